@@ -147,9 +147,10 @@ services:
         -p threadcount=16 -p requestdistribution=uniform -p silence=false -p measurement.interval=1
       TARGET: "${YCSB_TARGET:-2000}"
     entrypoint: ["/bin/sh", "-c"]
+    # go-ycsb exits if it starts before PD has a leader.
     command:
       - >-
-        /go-ycsb load tikv -P /workloads/workloada $$COMMON;
+        until /go-ycsb load tikv -P /workloads/workloada $$COMMON; do sleep 2; done;
         exec /go-ycsb run tikv -P /workloads/workloada $$COMMON -p operationcount=2000000000 -p target=$$TARGET
 
   # `--profile observability`: docs/observability.md. Each image is the pinned one with its configuration copied in.
