@@ -10,6 +10,9 @@ from console.tikv.ycsb_output import TOTAL_OPERATION, parse_rows, strip_line
 from .lab import Lab
 
 LOG_LINES = 200
+MIN_STUCK_S = 30.0  # after a fault: TiKV elects leaders within 20 s
+# Of the throughput before the fault. Requests to the other stores still succeed between two time-outs of a thread.
+MAX_STUCK_SHARE = 0.2
 Summary = tuple[float, int]  # seconds since the run began, and operations since then
 
 
@@ -25,6 +28,8 @@ async def read_summaries(lab: Lab) -> list[Summary]:
     for line in (await lab.read_log_tail(clients[0].id, LOG_LINES)).splitlines():
         for row in parse_rows(strip_line(line)) or ():
             if not row.failed:
+                if summaries[row.operation] and row.takes_s < summaries[row.operation][-1][0]:
+                    summaries.clear()  # the earlier ones are of another run
                 summaries[row.operation].append((row.takes_s, row.count))
     if TOTAL_OPERATION in summaries:
         return summaries[TOTAL_OPERATION]

@@ -406,7 +406,8 @@ _ALL = (
         family="composite",
         title="Rolling restart",
         signature="one short gap after another, in order; leaders move away and back; nothing stays down",
-        help="Target: all (of its kind), or a share. The kill switch ends it after the one under way.",
+        help="Target: all (of its kind), or a share. The kill switch ends it after the one under way. "
+        "A load generator that does not reconnect is started again.",
         targets=_STORE_OR_PD,
         params=(Param("grace", STOP_GRACE_S, 0, 60, "s", "time until SIGKILL, each"),),
         one_by_one=True,

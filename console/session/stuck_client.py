@@ -7,10 +7,11 @@ for ever while the cluster is healthy.
 from __future__ import annotations
 
 from collections.abc import Callable
-from statistics import median
+from statistics import fmean, median
 from typing import TYPE_CHECKING
 
 from console.cluster.workload import MIN_USUAL_INTERVALS, USUAL_INTERVALS
+from console.faults.client_progress import MAX_STUCK_SHARE, MIN_STUCK_S
 from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.component_health import judge_components
@@ -21,8 +22,8 @@ if TYPE_CHECKING:
     from .operations import Operations
 
 CHECK_PERIOD_S = 5.0
-MIN_STUCK_S = 30.0  # after the revert: TiKV elects leaders within 20 s
-MAX_STUCK_SHARE = 0.05  # of the throughput before the fault
+JUDGED_S = 20.0  # a client works well until the leaders return to the store that it cannot reach
+WATCHED_S = 120.0  # after the revert
 
 
 class StuckClientCare:
@@ -36,7 +37,8 @@ class StuckClientCare:
     def take(self, event: SessionEvent) -> None:
         """Note the beginning and the end of faults."""
         if isinstance(event, Injected):
-            self._began, self._ended = (event.began if self._began is None else self._began), None
+            is_first = self._began is None or (self._ended is not None and event.began - self._ended > MIN_STUCK_S)
+            self._began, self._ended = (event.began if is_first else self._began), None
         elif isinstance(event, FaultRemoved):
             self._ended = event.t
 
@@ -58,6 +60,8 @@ class StuckClientCare:
                 self._tell(Noted(clock.now(), "console", text, "warn"))
                 await self._operations.set_load(False)
                 await self._operations.set_load(True)
+            elif clock.now() - self._ended < WATCHED_S:
+                continue
             self._began = self._ended = None
 
 
@@ -65,9 +69,9 @@ def is_client_stuck(cluster: Cluster, began: float, ended: float) -> bool:
     """Return whether all components are well and clients still do next to nothing since a fault that has ended."""
     intervals = cluster.workload.intervals
     before = [i.ops for i in intervals if i.t < began][-USUAL_INTERVALS:]
-    after = [i.ops for i in intervals if i.t - i.seconds >= ended]
+    after = [i.ops for i in intervals if i.t - i.seconds >= max(ended, cluster.t - JUDGED_S)]
     if len(before) < MIN_USUAL_INTERVALS or not after or median(before) <= 0:
         return False
     if not all(h.well for role in (Role.STORE, Role.PD) for h in judge_components(cluster, role)):
         return False
-    return max(after) < MAX_STUCK_SHARE * median(before)
+    return fmean(after) < MAX_STUCK_SHARE * median(before)

@@ -64,6 +64,30 @@ async def test_a_rolling_restart_leaves_the_rest_alone_while_the_clients_suffer(
         assert died == [f"die {bed.name('tikv0')}"]
 
 
+async def test_a_rolling_restart_starts_a_client_again_that_does_not_reconnect(
+    bed: Bed, hand: Hand, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def read_start(service: str) -> str:
+        return str((await bed.inspect(service))["State"]["StartedAt"])
+
+    before = {s: await read_start(s) for s in ("tikv0", "tikv1", "ycsb")}
+    summaries = [(0.0, 0)]
+
+    async def read_old_client(_: object) -> list[tuple[float, int]]:
+        is_stuck = await read_start("tikv0") != before["tikv0"] and await read_start("ycsb") == before["ycsb"]
+        seconds, count = summaries[-1]
+        summaries.append((seconds + 1, count + (6 if is_stuck else 100)))
+        return summaries
+
+    monkeypatch.setattr(composite, "read_summaries", read_old_client)
+    monkeypatch.setattr(composite, "MIN_STUCK_S", 0.0)
+    request = InjectionRequest("rolling-restart", "tikv0,tikv1", {"grace": 1})
+    done = await hand.actor.inject(request, build_monitored_cluster(), time.monotonic())
+    assert not isinstance(done, Refusal), done
+    assert [s for s in before if await read_start(s) == before[s]] == []
+    assert "did not reconnect and was started again" in repr(done[0])
+
+
 async def test_quorum_loss_needs_leave_and_room(bed: Bed, hands: Hands) -> None:
     """A majority must be asked for, allowed and within the limit; all of it is reverted."""
     narrow, wide = await hands(), await hands(limit=2)

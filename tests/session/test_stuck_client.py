@@ -25,11 +25,12 @@ def build_cluster(ops_after: float, *, state: str = "Up") -> Cluster:
     ("cluster", "stuck"),
     [
         (build_cluster(0), True),
+        (build_cluster(80), True),
         (build_cluster(900), False),
         (build_cluster(0, state="Disconnected"), False),
         (replace(build_cluster(0), workload=Workload()), False),
     ],
-    ids=["stuck", "recovered", "store still away", "no client"],
+    ids=["stuck", "a trickle to the other stores", "recovered", "store still away", "no client"],
 )
 def test_only_an_idle_client_of_a_healthy_cluster_is_stuck(cluster: Cluster, stuck: bool) -> None:
     assert is_client_stuck(cluster, BEGAN, ENDED) is stuck

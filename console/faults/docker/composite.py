@@ -6,12 +6,15 @@ import asyncio
 import time
 from typing import ClassVar
 
-from console.faults.client_progress import calculate_rate, read_summaries
+from console.faults.client_progress import MAX_STUCK_SHARE, MIN_STUCK_S, calculate_rate, read_summaries
 from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import NoEffect, Order, Undo, check_running
+from console.faults.load_generator import STOP_GRACE_S
+from console.model.component import Role
 from console.model.fault import Fault
 from console.model.vocabulary import FaultWord
 from console.observe.container_facts import ContainerFacts
+from console.observe.own_labels import ALLOW_LABEL
 
 from .docker_lab import DockerLab
 from .process import Pause, Restart
@@ -46,11 +49,24 @@ class RollingRestart(Restart):
     async def check_effect(self, lab: DockerLab, undo: Undo) -> str:
         effect = await super().check_effect(lab, undo)
         recovery, deadline = _Recovery(lab, undo), time.monotonic() + RECOVERY_TIMEOUT_S
+        note = ""
         while missing := await recovery.find_missing():
             if time.monotonic() > deadline:
-                raise NoEffect(f"{undo['service']} has not recovered within {RECOVERY_TIMEOUT_S:g} s: {missing}")
+                raise NoEffect(f"{undo['service']} has not recovered within {RECOVERY_TIMEOUT_S:g} s: {missing}{note}")
+            if not note and recovery.is_client_stuck() and await _restart_client(lab):
+                note = "; the load generator did not reconnect and was started again"
+                deadline = time.monotonic() + RECOVERY_TIMEOUT_S
             await asyncio.sleep(POLL_S)
-        return f"{effect}; it has recovered"
+        return f"{effect}; it has recovered{note}"
+
+
+async def _restart_client(lab: DockerLab) -> bool:
+    """Restart the load generator, if its label allows it. Return whether it was restarted."""
+    client = next((c for c in await lab.list_reachable() if c.role is Role.LOAD and c.running and not c.paused), None)
+    if client is None or client.labels.get(ALLOW_LABEL, "").lower() != "true":
+        return False
+    await lab.compose.find_engine(client.id).restart(client.id, STOP_GRACE_S)
+    return True
 
 
 class _Recovery:
@@ -60,10 +76,17 @@ class _Recovery:
         self._lab, self._undo = lab, undo
         self._leaders, self._leaders_since = -1, 0.0
         self._clients_since: float | None = None  # on the client's own clock
+        self._stuck_since: float | None = None
+
+    def is_client_stuck(self) -> bool:
+        """Return whether the clients have done next to nothing for long, although the target is back."""
+        return self._stuck_since is not None and time.monotonic() - self._stuck_since >= MIN_STUCK_S
 
     async def find_missing(self) -> str:
         """Return the reason why the next target has to wait, or an empty string."""
         failed = [c.message for c in await check_running(self._lab, self._undo) if not c.ok]
+        if failed:
+            self._stuck_since = None
         return failed[0] if failed else await self._find_missing_leaders() or await self._find_missing_clients()
 
     async def _find_missing_leaders(self) -> str:
@@ -84,11 +107,12 @@ class _Recovery:
         summaries = await read_summaries(self._lab) if before else []
         if not summaries:
             return ""
-        if self._clients_since is None:
+        if self._clients_since is None or summaries[-1][0] < self._clients_since:  # or a new run has begun
             self._clients_since = summaries[-1][0]
         rate = calculate_rate(summaries, self._clients_since)
         if rate is not None and rate < RECOVERED_SHARE * before:
             self._clients_since = summaries[-1][0]
+            self._stuck_since = (self._stuck_since or time.monotonic()) if rate < MAX_STUCK_SHARE * before else None
         elif rate is not None:
             return ""
         return f"the clients do {rate or 0:.0f} operations/s, {before:.0f} before"
