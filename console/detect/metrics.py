@@ -77,6 +77,8 @@ class MetricsDetector:
             now, usual = calculate_mean_ms(m.rates, total, count), baseline.find_usual(symptom)
             if now is None:
                 self._slowdowns.pop((symptom, name), None)
+                if symptom is not Symptom.DISK_WAITS:  # only leaders count these; a disk that counts nothing may hang
+                    ledger.clear_finding(Vantage.PROBE, symptom, name, m.at)
                 continue
             is_slow = usual is not None and now > MIN_SLOWDOWN * usual and now > usual + least
             self._slowdowns[symptom, name] = m.at, now / usual if is_slow and usual else 1.0

@@ -47,7 +47,7 @@ class PdPeersDetector:
             return
         name, at = self._last_loser
         if abs(self._pending - at) <= SAME_CAUSE_WINDOW_S and cluster.t - self._pending >= MIN_PENDING_S:
-            text = f"leaders left {name}although its heartbeats continue, and peers of their regions are pending"
+            text = f"leaders left {name} although its heartbeats continue, and peers of their regions are pending"
             ledger.raise_finding(
                 Finding(Vantage.PD, Symptom.PEERS_PENDING, name, min(at, self._pending), cluster.t, text)
             )

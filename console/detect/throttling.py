@@ -31,10 +31,10 @@ class _ThrottledSamples:
     samples: deque[tuple[float, float, float, float]] = field(default_factory=deque)  # t, seconds, throttled %, cpu %
 
     def add_sample(self, stats: ContainerStats, throttled: float) -> None:
-        """Add a sample, and drop those that are older than the window."""
+        """Add a sample, and drop those that are older than the window, unless a slow engine leaves too few."""
         self.samples.append((stats.at, min(WINDOW_S, stats.at - self.at), throttled, stats.cpu_pct or 0.0))
         self.at = stats.at
-        while self.samples[0][0] < stats.at - WINDOW_S:
+        while len(self.samples) > MIN_SAMPLES and self.samples[0][0] < stats.at - WINDOW_S:
             self.samples.popleft()
 
     def calculate_mean(self, which: int) -> float:

@@ -126,7 +126,8 @@ class ThroughputDetector:
     def _judge_stall(self, now: Interval, ratio: float, usual: float, ledger: Ledger) -> None:
         if ratio <= MAX_STALLED_SHARE and self._row:
             row = [i for i in self._row if i.ops <= usual * MAX_STALLED_SHARE]
-            first = next(i for i in self._row if i.ops < usual * MIN_RESUMED_SHARE)
+            # The row may reach back to an earlier fault, since the test takes long to forget one.
+            *_, first = takewhile(lambda i: i.ops < usual * MIN_RESUMED_SHARE, reversed(self._row))
             text = f"throughput fell from {usual:,.0f} to {now.ops:,.0f} ops/s"
             onset = _estimate_onset(first, usual)
             alone = len(row) >= 2 and self._justifies_incident

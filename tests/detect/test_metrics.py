@@ -62,3 +62,13 @@ def test_a_finding_says_how_long() -> None:
         detector.update_findings(cluster, ledger)
     finding = ledger.active[Vantage.PROBE, Symptom.DISK_WAITS, "tikv1"]
     assert finding.text == "tikv1 says: appending to its log takes 40.0 ms, usually 4.0 ms"
+
+
+def test_slow_commits_end_when_the_store_leads_nothing_any_more() -> None:
+    def scrape_commits(t: float, count: float, ms: float) -> Cluster:
+        metrics = StoreMetrics(t, {}, {"commit_n": count, "commit_s": count * ms / 1000})
+        return Cluster(t=t, stores={"tikv1": Store("tikv1", metrics=metrics)})
+
+    slowed = [*(scrape_commits(30.0 + 5 * n, 50, 30) for n in range(4)), scrape_commits(50, 50, 2500)]
+    assert list_findings(*slowed) == {(Symptom.COMMIT_WAITS, "tikv1")}
+    assert not list_findings(*slowed, scrape_commits(55, 0, 0))
