@@ -13,7 +13,9 @@ from typing import ClassVar
 
 from console.model.cluster import Cluster, Probe
 from console.model.cluster_level import is_console_delayed
+from console.model.component_health import may_wait_for_scrape
 from console.model.incident import Finding, Vantage
+from console.model.observation import Reach
 from console.model.vocabulary import Symptom
 
 from .probe import list_own_probes, list_targets
@@ -67,11 +69,14 @@ class PatchyDetector:
         if is_console_delayed(cluster):
             return
         for name, probe, _ in list_targets(cluster):
-            self._judge_probe(name, "published", probe, ledger)
+            self._judge_probe(name, "published", probe, cluster, ledger)
         for name, probe in list_own_probes(cluster):
-            self._judge_probe(name, "own", probe, ledger)
+            self._judge_probe(name, "own", probe, cluster, ledger)
 
-    def _judge_probe(self, name: str, address: str, probe: Probe, ledger: Ledger) -> None:
+    def _judge_probe(self, name: str, address: str, probe: Probe, cluster: Cluster, ledger: Ledger) -> None:
+        is_excused = probe.reach is Reach.SILENT and may_wait_for_scrape(name, cluster)
+        if is_excused and not ledger.has_finding(Vantage.PROBE, Symptom.RESENDS, name):
+            return
         outcomes_by_address = self._probed.setdefault(name, {})
         outcomes = outcomes_by_address.setdefault(address, _ProbeOutcomes())
         if not outcomes.add_outcome(probe):

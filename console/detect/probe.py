@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from typing import ClassVar
 
 from console.model.cluster import Cluster, Probe
-from console.model.cluster_level import is_console_delayed
-from console.model.component_health import answers_directly
+from console.model.cluster_level import is_console_delayed, is_host_busy
+from console.model.component_health import MAX_SCRAPE_SILENCE_S, answers_directly, may_wait_for_scrape
 from console.model.incident import Finding, Vantage
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom
@@ -16,8 +16,10 @@ from .standing_findings import Ledger
 
 MIN_SILENCE_S = 1.0  # minimum duration of a silence
 MIN_SILENCE_ROUND_TRIPS = 25  # minimum duration in the target's usual round trips; the longer one of both applies
+MAX_NEEDED_SILENCE_S = 3.0  # even on a busy host, a process that is well does not miss every request for so long
 EVENT_SOURCE = "docker events"  # a source that ends at the same moment as the engine
 DIRECT_PROBE_GRACE_S = 1.5
+_CAUSES_OF_SILENCE = (Symptom.PAUSED, Symptom.NO_NETWORK, Symptom.RESENDS, Symptom.CLIENT_TIMED_OUT)
 OWN_ADDRESS_SYMPTOMS = (Symptom.HANGS, Symptom.OUT_OF_REACH)
 PUBLISHED_PORT_SYMPTOMS = (Symptom.REFUSED, Symptom.SILENT, Symptom.UNREACHABLE, Symptom.CLOSED)
 
@@ -38,6 +40,8 @@ class ProbeDetector:
             symptom = _find_symptom(probe, closed, cluster.t)
             if symptom in (Symptom.SILENT, Symptom.UNREACHABLE) and (is_common_silence or is_console_delayed(cluster)):
                 continue
+            if symptom is Symptom.SILENT and is_scrape_silence(name, probe, cluster, ledger):
+                continue
             for other in PUBLISHED_PORT_SYMPTOMS:
                 if other != symptom and probe.reach.answered:
                     ledger.clear_finding(Vantage.PROBE, other, name, probe.at)
@@ -54,6 +58,24 @@ class ProbeDetector:
                     )
                 )
         _judge_own_addresses(cluster, ledger)
+
+
+def is_lateness_expected(name: str, cluster: Cluster) -> bool:
+    """Return whether uneven delays of a process say nothing: on a busy host the one with most work is the latest, and
+    the kernel's figures of the path would show a bad network."""
+    if (member := cluster.members.get(name)) is not None:
+        return is_host_busy(cluster) and member.probes.get("direct", Probe()).path_ms is not None
+    return may_wait_for_scrape(name, cluster) and cluster.stores[name].direct.path_ms is not None
+
+
+def is_scrape_silence(name: str, probe: Probe, cluster: Cluster, ledger: Ledger) -> bool:
+    """Return whether a scrape explains a silence of this length; beside another cause, only a short one."""
+    if probe.down_since is None or not may_wait_for_scrape(name, cluster):
+        return False
+    is_suspect = any(
+        f.component == name and f.alone and f.symptom in _CAUSES_OF_SILENCE for f in ledger.active.values()
+    )
+    return probe.at - probe.down_since < (MAX_NEEDED_SILENCE_S if is_suspect else MAX_SCRAPE_SILENCE_S)
 
 
 def _is_engine_down(own: Probe | None, probe: Probe, cluster: Cluster) -> bool:
@@ -127,7 +149,7 @@ def _measure_silence(probe: Probe, t: float) -> float | None:
     if probe.reach not in (Reach.SILENT, Reach.UNREACHABLE) or probe.down_since is None:
         return None
     needed = max(MIN_SILENCE_S, MIN_SILENCE_ROUND_TRIPS * (probe.rtt_usual_ms or 0.0) / 1000)
-    lasted = probe.at - probe.down_since
+    needed, lasted = min(needed, MAX_NEEDED_SILENCE_S), probe.at - probe.down_since
     return lasted if lasted >= needed and t - probe.down_since >= needed else None
 
 

@@ -14,12 +14,13 @@ from typing import ClassVar
 
 from console.model.cluster import Cluster, Probe
 from console.model.cluster_level import is_console_delayed
+from console.model.component_health import may_wait_for_scrape
 from console.model.incident import Finding, Vantage
 from console.model.observation import Reach
 from console.model.vocabulary import Shape, Symptom
 
 from .cusum import LateTest
-from .probe import list_targets
+from .probe import is_lateness_expected, list_targets
 from .standing_findings import Ledger
 
 MIN_DELAY_MS = 4.0  # a smaller delay is ignored
@@ -174,10 +175,14 @@ class RoundTripDetector:
             if probe.at <= target.at:
                 continue
             target.at = probe.at
+            if probe.reach is Reach.SILENT and may_wait_for_scrape(name, cluster):
+                continue
             taken = not is_console_delayed(cluster) and self._add_answer(target, probe, own_delay_ms)
             if taken and ledger.has_finding(Vantage.PROBE, Symptom.SLOW, name) and not self._is_later_than_any(target):
                 target.end_episode()
-            if taken and (not target.test.alarmed or self._is_late_alone(target)):
+            if target.episode.shape is not Shape.SHIFTED and is_lateness_expected(name, cluster):
+                ledger.clear_finding(Vantage.PROBE, Symptom.SLOW, name, probe.at)
+            elif taken and (not target.test.alarmed or self._is_late_alone(target)):
                 self._judge_target(name, target, cluster.t, ledger)
 
     def _judge_host(self, t: float, ledger: Ledger) -> None:

@@ -17,6 +17,7 @@ from console.model.vocabulary import Symptom
 from console.tikv.names import find_role
 
 from .detector import is_pd_answering, is_pd_view_outdated
+from .probe import is_lateness_expected, is_scrape_silence
 from .standing_findings import Ledger
 from .store_baseline import StoreBaseline, calculate_mean_ms, raise_store_finding
 
@@ -52,7 +53,8 @@ class StoreLinksDetector:
         has_news = False
         for name, store in cluster.stores.items():
             metrics, baseline = store.metrics, self._baselines.setdefault(name, StoreBaseline())
-            if store.status.lost:
+            is_only_late = store.status.reach is Reach.SILENT and is_scrape_silence(name, store.status, cluster, ledger)
+            if store.status.lost and not is_only_late:
                 self._last_lost[name] = cluster.t
             if store.status.reach is Reach.REFUSED:
                 self._last_refused[name] = cluster.t
@@ -106,8 +108,13 @@ class StoreLinksDetector:
             for name in cluster.stores:
                 if name == centre:
                     text = f"the stores say: {name} {what}"
-                    raise_store_finding(ledger, symptom, name, cluster.t, text, float(len(pairs)))
-                elif not any(name in p for p in pairs):
+                    is_stalled = ledger.has_finding(Vantage.WORKLOAD, Symptom.STALLED, None)  # so it has no work
+                    alone = symptom is Symptom.PEERS_LOST or is_stalled or not is_lateness_expected(name, cluster)
+                    raise_store_finding(ledger, symptom, name, cluster.t, text, float(len(pairs)), alone=alone)
+                    continue
+                # A peer that cannot be scraped any more keeps its last report, so the store's own report outranks one.
+                tolerated = 1 if symptom is Symptom.PEERS_LOST and not broken.get(name) else 0
+                if sum(name in p for p in pairs) <= tolerated:
                     ledger.clear_finding(Vantage.PROBE, symptom, name, cluster.t)
 
     def _judge_pd_requests(self, cluster: Cluster, ledger: Ledger) -> None:
@@ -132,7 +139,8 @@ def _judge_link(
     rate: float, latency: float | None, usual_rate: float | None, usual_latency: float | None
 ) -> Symptom | None:
     """Return what is wrong with one link, by the tests a second and their mean in ms; None for a healthy one."""
-    if usual_rate is not None and usual_rate >= MIN_LINK_RATE:  # every test is counted
+    # A starved host makes several tests a second late, so only tests that were in time show that every test is counted.
+    if usual_rate is not None and usual_rate >= MIN_LINK_RATE and (usual_latency or 0.0) < MIN_LATE_MS:
         if rate < 0.5 * usual_rate:
             return Symptom.PEERS_LOST
         if latency is None or usual_latency is None:

@@ -18,6 +18,7 @@ from .vocabulary import Complaint
 EMPTY_MAPPING: Mapping[Any, Any] = MappingProxyType({})
 
 
+BUSY_PRESSURE = 50.0  # percent of the time
 MISSES_UNTIL_LOST = 2
 
 
@@ -272,6 +273,11 @@ class Observer(Struct, frozen=True):
     late_ms: float = 0.0  # the lag by which the console was judged starved
     pressure: float | None = None  # percent of time in which a process waited for a CPU of this machine
     load: float | None = None  # running and waiting processes per core
+
+    @property
+    def is_host_busy(self) -> bool:
+        """Whether processes of this machine wait for a CPU most of the time."""
+        return (self.pressure or 0.0) >= BUSY_PRESSURE
 
 
 class Cluster(Struct, frozen=True):

@@ -15,7 +15,6 @@ from .vocabulary import Symptom
 STALLED_INTERVALS, MAX_INTERVAL_DELAY_S = 3, 4.0  # intervals in a row without an operation; how late the next may be
 MIN_HEARD_S = 5.0  # before that, a session may not have heard of every component
 STARVED_DELAY_MS, STARVED_S = 1000.0, 5.0  # one delay, or a row of delays, after which the console sees too little
-BUSY_PRESSURE = 50.0  # percent of the time
 FRESH_S = 5.0
 UNKNOWN_STATE, LOST_MAJORITY = "unobservable", "lost-majority"  # kinds of reasons
 CLIENT_SYMPTOMS = (Symptom.STALLED, Symptom.FALLEN, Symptom.CLIENT_SLOW)
@@ -135,7 +134,7 @@ def is_console_delayed(cluster: Cluster) -> bool:
 def is_host_busy(cluster: Cluster) -> bool:
     """Return whether processes of this machine wait for a CPU most of the time. A cluster beside the console is then
     slow too, and late by seconds, without a fault."""
-    return (cluster.observer.pressure or 0.0) >= BUSY_PRESSURE
+    return cluster.observer.is_host_busy
 
 
 def is_console_starved(cluster: Cluster) -> bool:

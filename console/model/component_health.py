@@ -19,6 +19,7 @@ _DOWN_STATES = ("exited", "dead", "removed", "paused")
 MAX_HEARTBEAT_AGE_S = 90.0  # one is due every 10 s; some clusters are set to one a minute
 MAX_EVENT_DELAY_S = 1.0  # the engine may report a start this late
 MAX_ANSWER_TRAVEL_S = 0.3  # an answer that arrives so soon after a death was on its way before it
+MAX_SCRAPE_SILENCE_S = 9.0  # measured at a load of 15 to 20 for each core: mostly 1 to 4 s, once 8 s
 _TLS_ERRORS = ("SpeaksTls", "BadTls")  # the process is there, and does not talk to the console
 
 
@@ -62,7 +63,7 @@ def judge_store(cluster: Cluster, name: str) -> ComponentHealth:
     if is_tombstone(store.pd):
         return ComponentHealth(name, Role.STORE, Condition.REMOVED, "it has left the cluster")
     state = store.pd.state if store.pd is not None else None
-    port = _judge_port(_choose_probe(store.status, store.direct))
+    port = _judge_store_port(cluster, store)
     if port is None and name not in cluster.containers:
         port = _judge_by_heartbeats(store.pd)
     condition, why = _judge_container(cluster, name) or _judge_unobservable(cluster, name, port) or port or _UNHEARD
@@ -129,6 +130,26 @@ def _judge_port(probe: Probe) -> tuple[Condition, str] | None:
     if any(word in probe.detail for word in _TLS_ERRORS):
         return Condition.UNKNOWN, probe.detail.partition(" ")[2] or probe.detail
     return Condition.WELL, f"its port is {probe.reach.value}"
+
+
+def may_wait_for_scrape(name: str, cluster: Cluster) -> bool:
+    """Return whether a late answer of a store may only have waited for its page of metrics.
+
+    TiKV's status port has one thread, which needs seconds for that page on a busy host. The kernel accepts connections
+    meanwhile, so a connection attempt that is lost has another cause.
+    """
+    store = cluster.stores.get(name)
+    if store is None or store.metrics is None or "append_n" not in store.metrics.values:
+        return False
+    return cluster.observer.is_host_busy and Reach.UNREACHABLE not in (store.direct.reach, store.status.reach)
+
+
+def _judge_store_port(cluster: Cluster, store: Store) -> tuple[Condition, str] | None:
+    probe = _choose_probe(store.status, store.direct)
+    is_short = probe.down_since is not None and probe.at - probe.down_since < MAX_SCRAPE_SILENCE_S
+    if probe.reach is Reach.SILENT and is_short and may_wait_for_scrape(store.name, cluster):
+        return Condition.WELL, "its port answers late"
+    return _judge_port(probe)
 
 
 def list_silent(cluster: Cluster) -> list[str]:

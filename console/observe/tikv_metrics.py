@@ -21,7 +21,7 @@ from .pace import FIXED_PACE, PERIODS, Pace, RepeatedQuestion
 from .supervised_source import Emit, HealthReporter, SourceError, repeat_every
 
 UNSERVED_PERIOD_S = 60.0
-DEADLINE_S = 2.0
+DEADLINE_S = 4.0  # a store on a busy host needs as long, and writes the page even if nobody waits for it
 PAGE_DEADLINE_FACTOR = 2  # deadlines that a slowly arriving page may take
 MAX_PEERS = 64
 

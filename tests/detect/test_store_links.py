@@ -88,3 +88,14 @@ def test_rows_of_late_tests_show_a_lost_or_a_slow_link() -> None:
 
 def test_a_busy_host_causes_single_late_tests() -> None:
     assert not list_cut_off(*QUIET_LINKS, scrape_late_tests(30, 0.4, 160), symptom=Symptom.PEERS_SLOW)[-1]
+
+
+def test_fewer_late_tests_after_a_starved_host_are_no_lost_link() -> None:
+    starved = [scrape_late_tests(5.0 * n, 1.6, 250) for n in range(6)]
+    assert not any(list_cut_off(*starved, scrape_late_tests(30, 0.2, 160)))
+
+
+def test_the_old_report_of_one_peer_keeps_no_store_cut_off() -> None:
+    cut, healed = scrape_late_tests(30, 9.7, 3200), scrape_late_tests(35, 0.0, 0.0)
+    healed = replace(healed, stores={**healed.stores, "tikv2": cut.stores["tikv2"]})
+    assert list_cut_off(*QUIET_LINKS, cut, healed)[-2:] == [True, False]

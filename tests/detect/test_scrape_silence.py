@@ -1,0 +1,60 @@
+"""Test that a status port which waits for the console's own scrape is no failure, and that a failure still is one."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from console.detect import Detection
+from console.model.component_health import judge_store
+from console.model.observation import Observation
+from console.model.vocabulary import Symptom
+
+from .builders import OK_ANSWER, SILENT_ANSWER, Stream
+
+LOST_ATTEMPT = {"error": "ConnectTimeout", "msg": "", "rtt_ms": 500.0}
+
+
+def observe_minute(
+    is_silent: Callable[[int], bool], *, pressure: float = 95.0, is_cut: bool = False, usual_ms: float = 1.0
+) -> Detection:
+    """Observe a minute, in some seconds of which tikv1 does not answer."""
+    detection, stream = Detection(), Stream()
+    for t in range(60):
+        missed = t >= 20 and is_silent(t)
+        answer = stream.broken["tikv1", "status"] = SILENT_ANSWER if missed else {**OK_ANSWER, "rtt_ms": usual_ms}
+        detection.feed(Observation(t, "console", "host", {"pressure": pressure}))
+        detection.feed(Observation(t, "tikv1", "direct", LOST_ATTEMPT if missed and is_cut else answer))
+        if not missed:
+            detection.feed(Observation(t, "tikv1", "metrics", {"append_n": 70.0 * t}))
+        for obs in stream.run(t, t + 1):
+            detection.feed(obs)
+    return detection
+
+
+def list_symptoms(detection: Detection) -> set[Symptom]:
+    return {f.symptom for incident in detection.incidents for f in incident.findings}
+
+
+def test_silence_at_every_scrape_is_no_incident_on_a_busy_host() -> None:
+    assert not list_symptoms(observe_minute(lambda t: t % 5 < 2))
+
+
+def test_the_same_silence_is_one_on_an_idle_host() -> None:
+    assert Symptom.SILENT in list_symptoms(observe_minute(lambda t: t % 5 < 2, pressure=5.0))
+
+
+def test_a_silence_that_lasts_is_one_on_a_busy_host() -> None:
+    assert Symptom.SILENT in list_symptoms(observe_minute(lambda t: t > 45))
+
+
+@pytest.mark.parametrize("usual_ms", [1.0, 300.0])
+def test_a_flapping_link_is_seen_however_slow_the_usual_answers_are(usual_ms: float) -> None:
+    assert Symptom.SILENT in list_symptoms(observe_minute(lambda t: t % 10 < 5, is_cut=True, usual_ms=usual_ms))
+
+
+@pytest.mark.parametrize(("since", "is_lost"), [(57, False), (45, True)])
+def test_the_health_of_the_store_agrees_with_the_incidents(since: int, is_lost: bool) -> None:
+    detection = observe_minute(lambda t: t >= since)
+    assert judge_store(detection.cluster, "tikv1").failing is bool(detection.incidents) is is_lost
