@@ -17,6 +17,7 @@ from .detector import Detector
 from .docker import DockerDetector
 from .egress import EgressDetector
 from .foreign_load import ForeignLoadDetector
+from .foreign_requests import ForeignRequestsDetector
 from .fusion import Fusion
 from .hot_store import CarrierDetector
 from .metrics import MetricsDetector
@@ -62,6 +63,7 @@ DETECTORS: tuple[type[Detector], ...] = (
     ClientLatencyDetector,
     CarrierDetector,
     ForeignLoadDetector,
+    ForeignRequestsDetector,
     ClientSilenceDetector,
     ComplaintDetector,
 )

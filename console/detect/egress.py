@@ -23,9 +23,13 @@ _WATCHED_ROLES = (Role.PD, Role.STORE)
 FLAT_SAMPLES, FLAT_TOLERANCE = 5, 0.08  # samples in a row, and their maximum spread
 # On a busy machine the moments of sampling vary, so that a cap shows a spread of 17 % (measured).
 CLEAR_SAMPLES, CLEAR_TOLERANCE, CLEAR_SHARE = 4, 0.2, 0.15
+# Docker 20.10 takes a second for each container, so a sample covers eight. Two are enough for a process whose answers
+# stay away although it sends: a frozen or cut one sends next to nothing.
+LONG_SAMPLES, MIN_LONG_SAMPLE_S = 2, 5.0
 # Under a constant latency, which the round trips show, a rate is even now and then; under a cap it is from the start.
 MAX_DELAY_S = 4.0  # from the first long round trip to the first even sample
 MAX_SHARE_OF_USUAL = 0.7  # of the usual rate
+MAX_BURST = 2.0  # times the capped rate; a sample above it ends the cap
 MIN_RATE = 4000.0  # bytes per second; heartbeats alone are below it, and as regular
 PAST_SAMPLES = 60  # samples that define the usual rate
 
@@ -74,12 +78,29 @@ class EgressDetector:
             and rates[-1] < CLEAR_SHARE * usual
             and _is_even(rates[-CLEAR_SAMPLES:], CLEAR_SAMPLES, CLEAR_TOLERANCE)
         )
-        if is_flat or is_clear:
+        is_queued = rates[-1] < MAX_SHARE_OF_USUAL * usual and _is_sending_in_silence(name, sent, ledger)
+        if is_flat or is_clear or is_queued:
             text = f"{name} sends {rates[-1] / 1000:,.0f} kB every second, a constant rate"
-            onset = sent.now[0 if is_flat else -CLEAR_SAMPLES][0]
-            ledger.raise_finding(Finding(Vantage.DOCKER, Symptom.CAPPED, name, onset, sent.at, text, alone=False))
-        elif middle > (1 + FLAT_TOLERANCE) * MAX_SHARE_OF_USUAL * usual:
+            onset = sent.now[0 if is_flat else -CLEAR_SAMPLES if is_clear else -LONG_SAMPLES][0]
+            ledger.raise_finding(
+                Finding(Vantage.DOCKER, Symptom.CAPPED, name, onset, sent.at, text, alone=False, value=rate)
+            )
+        elif middle > (1 + FLAT_TOLERANCE) * MAX_SHARE_OF_USUAL * usual or _is_above_cap(name, rate, ledger):
             ledger.clear_finding(Vantage.DOCKER, Symptom.CAPPED, name, sent.at)
+
+
+def _is_above_cap(name: str, rate: float, ledger: Ledger) -> bool:
+    capped = ledger.active.get((Vantage.DOCKER, Symptom.CAPPED, name))
+    return capped is not None and rate > MAX_BURST * (capped.value or rate)
+
+
+def _is_sending_in_silence(name: str, sent: _SentRates, ledger: Ledger) -> bool:
+    """Return whether a process has sent evenly for two long samples, while none of its answers arrived in time."""
+    silence = ledger.active.get((Vantage.PROBE, Symptom.SILENT, name))
+    latest = list(sent.now)[-LONG_SAMPLES:]
+    if silence is None or silence.onset > latest[0][0] or sent.at - latest[0][0] < MIN_LONG_SAMPLE_S:
+        return False
+    return _is_even([rate for _, rate in latest], LONG_SAMPLES, CLEAR_TOLERANCE)
 
 
 def _find_delay(ledger: Ledger, name: str) -> Finding | None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass, field, replace
 
 from console.model.incident import Finding, Incident, Vantage
@@ -25,7 +26,7 @@ OUTRIGHT_FAILURES = frozenset(
         *(Symptom.REFUSED, Symptom.CLOSED, Symptom.SILENT, Symptom.UNREACHABLE),
     )
 )
-_SLOWNESS = frozenset(
+SLOWNESS = frozenset(
     (
         *(Symptom.SLOW, Symptom.DISK_WAITS, Symptom.COMMIT_WAITS, Symptom.CPU_WAITS),
         *(Symptom.SLOW_SCORE, Symptom.LEADERS_LEFT),
@@ -77,7 +78,7 @@ class OpenIncident:
     @property
     def is_only_slow(self) -> bool:
         """Whether its component answered all the time, and took longer for it or for its work."""
-        return all(f.symptom in _SLOWNESS or f.component is None or not f.alone for f in self.findings)
+        return all(f.symptom in SLOWNESS or f.component is None or not f.alone for f in self.findings)
 
     def find_recovery(self) -> float | None:
         """Return when its components recovered, while clients may still feel it; None if they have not, or if the
@@ -114,8 +115,11 @@ class OpenIncident:
     def began(self) -> float:
         """The earliest exact onset. An inexact one counts where none is exact, or where it is earlier by more than the
         period of its witness."""
-        first = min(f.onset for f in self.findings)
-        exact = min((f.onset for f in self.findings if ONSETS[f.symptom].is_exact), default=first)
+        # A busy host causes weak findings at any time, so one from long before the first strong one dates nothing.
+        earliest = min((f.onset for f in self.findings if f.alone), default=-math.inf) - PERIOD_S
+        dating = [f for f in self.findings if f.onset >= earliest]
+        first = min(f.onset for f in dating)
+        exact = min((f.onset for f in dating if ONSETS[f.symptom].is_exact), default=first)
         return first if exact - first > PERIOD_S else exact
 
     def find_end(self, t: float) -> float | None:
@@ -164,6 +168,7 @@ def _merge_findings(earlier: Finding, later: Finding) -> Finding:
     came_again = earlier.cleared is not None and later.active
     # The attributes of the first occurrence explain how the incident began; a later exit can have another cause.
     attrs = {**later.attrs, **earlier.attrs} if came_again else {**earlier.attrs, **later.attrs}
+    is_corrected = attrs.get("hot_store") != earlier.attrs.get("hot_store")
     return replace(
         earlier,
         cleared=later.cleared,
@@ -171,5 +176,5 @@ def _merge_findings(earlier: Finding, later: Finding) -> Finding:
         times=earlier.times + came_again,
         again=later.seen if came_again else earlier.again,
         attrs=attrs,
-        text=later.text if later.alone and not earlier.alone else earlier.text,
+        text=later.text if (later.alone and not earlier.alone) or is_corrected else earlier.text,
     )

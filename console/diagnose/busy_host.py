@@ -12,9 +12,10 @@ HOST = "host"  # the component that such an explanation names
 
 
 def find_busy_host(incident: Incident) -> tuple[Hypothesis, ...]:
-    """Return the explanation by an overloaded host; empty if a component stands out, or the stores do not all wait."""
+    """Return the explanation by an overloaded host; empty if a component stands out, the stores do not all wait, or
+    other clients make them wait."""
     waits = [f for f in incident.findings if f.symptom is Symptom.HOST_WAITS]
-    if not waits or incident.components:
+    if not waits or incident.components or any(f.symptom is Symptom.FOREIGN_LOAD for f in incident.findings):
         return ()
     seen = tuple(format_evidence(f.seen, incident.began, f.vantage.value, f.text) for f in waits)
     test = "look at the load and the disk of the machine that the stores share: other processes need its time"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from console.detect.open_incident import SLOWNESS
 from console.model.cluster import Cluster, Container
 from console.model.component import Role
 from console.model.incident import Finding, Incident, Vantage
@@ -49,16 +50,24 @@ def list_candidates(incident: Incident, cluster: Cluster) -> tuple[str, ...]:
     These are the components of the incident in the order in which they were affected, else the PD leader that was lost.
     Where only clients are affected, it is the client, and the one store that carries its load or `ANYWHERE`.
     """
+    client = next((c.service for c in cluster.containers.values() if c.role is Role.LOAD), "ycsb")
     if incident.components:
         first = {c: min(f.seen for f in incident.findings if f.component == c) for c in incident.components}
-        return tuple(sorted(incident.components, key=lambda c: first[c]))
+        affected = tuple(sorted(incident.components, key=lambda c: first[c]))
+        return (*affected, client) if _is_slowed_by_load(incident) else affected
     leaders = {f.attrs.get("leader", "") for f in incident.findings if f.symptom is Symptom.LEADER_LOST} - {""}
     if leaders:
         return tuple(sorted(leaders))
-    client = next((c.service for c in cluster.containers.values() if c.role is Role.LOAD), "ycsb")
     carrier = next((f.attrs["store"] for f in incident.findings if f.symptom is Symptom.CARRIES_ALL), UNKNOWN_COMPONENT)
     clients = any(f.vantage is Vantage.WORKLOAD or f.symptom is Symptom.FOREIGN_LOAD for f in incident.findings)
     return (carrier, client) if clients else ()
+
+
+def _is_slowed_by_load(incident: Incident) -> bool:
+    """Return whether the components were only slow, and other clients had begun to load them at that time."""
+    return all(f.symptom in SLOWNESS for f in incident.findings if f.component is not None and f.alone) and any(
+        f.symptom is Symptom.FOREIGN_LOAD and f.onset - incident.began <= MAX_BUSY_DELAY_S for f in incident.findings
+    )
 
 
 # Which findings of an incident count.
@@ -75,16 +84,28 @@ def _list_relevant(incident: Incident, component: str, end: float) -> list[Findi
     """List the findings of a component, and those without one, that say something about it.
 
     On a slow link, or one that loses packets, a short silence is a few late answers in a row, and no clue of its own.
+    Behind a full queue, every answer is late.
     """
-    symptoms = {f.symptom for f in incident.findings if f.component == component}
+    # Slow links that a busy host explains say nothing.
+    findings = [f for f in incident.findings if f.alone or f.symptom is not Symptom.PEERS_SLOW]
+    symptoms = {f.symptom for f in findings if f.component == component}
     is_patchy, is_link_slow = Symptom.PATCHY in symptoms, not symptoms.isdisjoint(_SLOW_LINK)
+    is_queued = Symptom.CAPPED in symptoms or any(
+        f.attrs.get("queue") for f in incident.findings if f.component == component
+    )
+    # A queue that fills makes TCP send a few packets again. Loss alone leaves no unbroken silence.
+    is_queue_full = is_queued and any(
+        f.component == component and f.symptom is Symptom.SILENT and not _is_short_silence(f, end) for f in findings
+    )
     busiest = _find_longest_busy(incident, end)
     return [
         f
-        for f in incident.findings
+        for f in findings
         if f.component in (component, None)
         and (f.symptom not in _BUSY or f is busiest)
         and not _is_leader_return(f, incident)
+        and not (is_queue_full and f.symptom is Symptom.RESENDS)
+        and not (is_queued and f.symptom in _SILENCE and f.times < MIN_FLAPS)
         and not (is_link_slow and _is_short_silence(f, end) and (is_patchy or f.times < MIN_FLAPS))
     ]
 
@@ -135,6 +156,8 @@ def _add_finding(evidence: Evidence, finding: Finding, began: float) -> None:
         _add_exit_details(evidence, finding)
     if finding.symptom is Symptom.LEADER_MOVED and finding.attrs.get("quiet"):
         evidence.add_clue(Clue.PD_LEADER_MOVED_QUIETLY, sentence)
+    if finding.attrs.get("hot_store"):
+        evidence.add_clue(Clue.BUSY_HOT_STORE, sentence)
     if finding.attrs.get("queue"):
         evidence.add_clue(Clue.PATH_QUEUE, sentence)
     if finding.attrs.get("evicting"):

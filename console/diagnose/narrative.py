@@ -31,7 +31,8 @@ def find_severity(best: Hypothesis, incident: Incident, advice: FaultAdvice) -> 
 def _is_host_problem(incident: Incident) -> bool:
     """Return whether all answers are late and no component stands out: the cause is the host, not the cluster."""
     told = {f.symptom for f in incident.findings}
-    return Symptom.ALL_LATE in told and not incident.components and Symptom.STALLED not in told
+    has_other_cause = bool(incident.components) or not told.isdisjoint((Symptom.STALLED, Symptom.FOREIGN_LOAD))
+    return Symptom.ALL_LATE in told and not has_other_cause
 
 
 def choose_action(best: Hypothesis, incident: Incident, advice: FaultAdvice) -> str:

@@ -158,6 +158,7 @@ class Clue(StrEnum):
     METRICS_PD_LOST = "metrics.pd-lost"
     BUSY_ALL_BUSY = "busy.all-busy"
     BUSY_ONE_BUSY = "busy.one-busy"
+    BUSY_HOT_STORE = "busy.hot-store"
     BUSY_FOREIGN_LOAD = "busy.foreign-load"
     DOCKER_EXITED = "docker.exited"
     DOCKER_EXIT_0 = "docker.exit-0"

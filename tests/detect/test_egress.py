@@ -55,3 +55,25 @@ def test_with_long_round_trips_only_a_rate_that_was_even_from_the_start_is_a_cap
     then: tuple[float, ...], capped: bool
 ) -> None:
     assert is_reported_capped(*USUAL_RATES, *then, far_since=6.5) is capped
+
+
+@pytest.mark.parametrize(
+    ("then", "is_silent", "capped"),
+    [
+        ((616e3, 25e3, 24e3), True, True),
+        ((616e3, 25e3, 24e3), False, False),
+        ((616e3, 900.0, 900.0), True, False),
+        ((616e3, 25e3, 24e3, 393e3), True, False),
+    ],
+    ids=["capped", "less load", "frozen", "ended"],
+)
+def test_two_samples_of_a_slow_engine_show_the_cap_of_a_silent_store(
+    then: tuple[float, ...], is_silent: bool, capped: bool
+) -> None:
+    detector, ledger = EgressDetector(), Ledger()
+    if is_silent:
+        ledger.raise_finding(Finding(Vantage.PROBE, Symptom.SILENT, "tikv2", 54, 56, "it does not answer"))
+    for number, rate in enumerate((*USUAL_RATES, *then)):
+        container = Container("lab-tikv2-1", "tikv2", Role.STORE, stats=ContainerStats(at=8.0 * number, tx_rate=rate))
+        detector.update_findings(Cluster(t=8.0 * number, containers={"tikv2": container}), ledger)
+    assert ledger.has_finding(Vantage.DOCKER, Symptom.CAPPED, "tikv2") is capped

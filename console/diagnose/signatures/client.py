@@ -40,6 +40,7 @@ CLIENT_SIGNATURES: tuple[Signature, ...] = (
         (
             *_HEALTHY_CLUSTER,
             ExpectedClue(Clue.BUSY_FOREIGN_LOAD, 12),
+            ExpectedClue(Clue.BUSY_HOT_STORE, -8),
             ExpectedClue(Clue.BUSY_ALL_BUSY, 6, -5, 12),
             ExpectedClue(Clue.BUSY_ONE_BUSY, -4),
             ExpectedClue(Clue.WORKLOAD_FALLEN, 1),
@@ -58,6 +59,7 @@ CLIENT_SIGNATURES: tuple[Signature, ...] = (
         _LOAD_ROLE,
         (
             *_HEALTHY_CLUSTER,
+            ExpectedClue(Clue.BUSY_HOT_STORE, 14),
             ExpectedClue(Clue.BUSY_ONE_BUSY, 6, -5, 12),
             ExpectedClue(Clue.BUSY_ALL_BUSY, -4),
             ExpectedClue(Clue.WORKLOAD_FALLEN, 1),
