@@ -181,7 +181,12 @@ async def _undo_and_verify(
     pace: RevertPace,
 ) -> Revert:
     """Revert a fault that may be in effect. Raises Overtaken if another process has done so meanwhile."""
-    injection = recorder.injection = await _mark_reverting(recorder.journal, recorder.injection, reason)
+    try:
+        injection = recorder.injection = await _mark_reverting(recorder.journal, recorder.injection, reason)
+    except Overtaken:
+        if on_undone is not None:
+            on_undone(recorder.injection)
+        raise
     lab, undo = recorder.lab, dict(injection.undo)
     try:
         error = await _try_undo(lab, kind, undo, pace)

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from console.faults import revert_scheduler
+from console.faults import revert_procedure, revert_scheduler
 from console.faults.actor import Actor
 from console.faults.docker import helper, orphans
 from console.faults.docker.docker_lab import DockerLab
@@ -136,3 +136,13 @@ async def test_it_is_over_when_no_call_can_land_any_more(bed: Bed, hand: Hand, m
         return map_states(hand.database) == {done.id: "reverted"}
 
     await bed.wait_until(is_ended, "its end", 30)
+
+
+async def test_the_end_is_reported_although_another_process_was_faster(hand: Hand) -> None:
+    stale = await hand.inject_or_fail("pause", "tikv1")
+    await hand.actor.revert_injections([stale.id])
+    ended: list[str] = []
+    result = await revert_procedure.revert_one(
+        hand.actor.lab, hand.actor.journal, stale, on_undone=lambda i: ended.append(i.id)
+    )
+    assert (result.detail, ended) == (revert_procedure.REVERTED_ELSEWHERE, [stale.id])
