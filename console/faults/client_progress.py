@@ -36,6 +36,12 @@ async def read_summaries(lab: Lab) -> list[Summary]:
     return max(summaries.values(), key=lambda found: found[-1][1], default=[])
 
 
+def limit_to_average(rate: float, latest: Summary) -> float:
+    """Return a rate, at most the average of the whole run: a client with a target is faster while it catches up."""
+    seconds, count = latest
+    return min(rate, count / seconds) if seconds > 0 and count else rate
+
+
 def calculate_rate(summaries: list[Summary], since_s: float = 0.0) -> float | None:
     """Return the operations per second between the first and the last summary that are not older than `since_s`; None
     if there are not two."""

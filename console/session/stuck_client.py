@@ -11,7 +11,7 @@ from statistics import fmean, median
 from typing import TYPE_CHECKING
 
 from console.cluster.workload import MIN_USUAL_INTERVALS, USUAL_INTERVALS
-from console.faults.client_progress import MAX_STUCK_SHARE, MIN_STUCK_S
+from console.faults.client_progress import MAX_STUCK_SHARE, MIN_STUCK_S, limit_to_average
 from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.component_health import judge_components
@@ -74,4 +74,5 @@ def is_client_stuck(cluster: Cluster, began: float, ended: float) -> bool:
         return False
     if not all(h.well for role in (Role.STORE, Role.PD) for h in judge_components(cluster, role)):
         return False
-    return fmean(after) < MAX_STUCK_SHARE * median(before)
+    counters = cluster.workload.counters
+    return fmean(after) < MAX_STUCK_SHARE * limit_to_average(median(before), (counters.takes_s, counters.count or 0))

@@ -34,3 +34,9 @@ def build_cluster(ops_after: float, *, state: str = "Up") -> Cluster:
 )
 def test_only_an_idle_client_of_a_healthy_cluster_is_stuck(cluster: Cluster, stuck: bool) -> None:
     assert is_client_stuck(cluster, BEGAN, ENDED) is stuck
+
+
+def test_a_client_that_has_caught_up_with_its_target_is_not_stuck() -> None:
+    cluster = build_cluster(150)
+    counters = replace(cluster.workload.counters, takes_s=1000.0, count=150_000)
+    assert not is_client_stuck(replace(cluster, workload=replace(cluster.workload, counters=counters)), BEGAN, ENDED)

@@ -6,7 +6,13 @@ import asyncio
 import time
 from typing import ClassVar
 
-from console.faults.client_progress import MAX_STUCK_SHARE, MIN_STUCK_S, calculate_rate, read_summaries
+from console.faults.client_progress import (
+    MAX_STUCK_SHARE,
+    MIN_STUCK_S,
+    calculate_rate,
+    limit_to_average,
+    read_summaries,
+)
 from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import NoEffect, Order, Undo, check_running
 from console.faults.load_generator import STOP_GRACE_S
@@ -43,7 +49,8 @@ class RollingRestart(Restart):
 
     async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
         row = await lab.find_store(target.service) or {}
-        rate = calculate_rate(await read_summaries(lab)) or 0.0
+        summaries = await read_summaries(lab)
+        rate = limit_to_average(calculate_rate(summaries) or 0.0, summaries[-1]) if summaries else 0.0
         return {**await super().plan(lab, target, order), "leaders": row.get("leaders") or 0, "client_rate": rate}
 
     async def check_effect(self, lab: DockerLab, undo: Undo) -> str:
