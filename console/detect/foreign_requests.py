@@ -102,7 +102,8 @@ class ForeignRequestsDetector:
         """Return the requests as a multiple of those that the client explains, or of the usual ones if it does less."""
         if len(self._past) < MIN_PAST_SCRAPES:
             return 1.0
-        expected = max(self._find_requests_per_op() * now.peak_ops, min(r.total for r in self._list_latest()))
+        ops = (now.mean_ops + now.peak_ops) / 2  # the scrapes may cover only the client's faster seconds
+        expected = max(self._find_requests_per_op() * ops, min(r.total for r in self._list_latest()))
         return now.total / expected if now.total - expected >= MIN_INCREASE else 1.0
 
     def _find_requests_per_op(self) -> float:

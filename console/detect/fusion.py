@@ -16,6 +16,7 @@ CORROBORATION_S = 25.0  # how long a weak finding waits for a second one, or for
 MAX_WAITING = 200
 EXIT_REPORT_S = 3.0  # a closed port may be found so long before the engine reports the exit
 MIN_SUFFERING_S = 6.0  # a process that was affected for longer than this has ended for another reason
+MAX_LOAD_DELAY_S = 20.0  # counters may show a load so long after the clients have felt it
 MIN_SLOWNESS_S = 15.0  # what makes a component fail soon after it became slow is the same cause
 # The symptoms of a process that still runs, or of its connections.
 _SYMPTOMS_OF_RUNNING = frozenset(
@@ -111,6 +112,7 @@ class Fusion:
             self._split_at_exit(finding)
             or self._split_at_stronger_cause(finding)
             or self._split_after_recovery(finding)
+            or self._split_at_new_load(finding)
         ):
             return None
         if finding.key in self._active:  # a finding that was never raised need not be looked for in every incident
@@ -163,7 +165,8 @@ class Fusion:
     def _split_after_recovery(self, finding: Finding) -> bool:
         """End the incident that only slower clients keep open, if its component had recovered and is affected again: as
         late as this, an incident that has ended is not reopened either. Return whether there was one."""
-        if finding.component is None or not finding.alone or finding.key in self._active:
+        is_trouble = finding.alone or finding.symptom is Symptom.PEERS_SLOW  # the first sign of a bad link
+        if finding.component is None or not is_trouble or finding.key in self._active:
             return False
         incident = next(
             (i for i in reversed(self._incidents) if i.over is None and i.components == (finding.component,)), None
@@ -172,6 +175,20 @@ class Fusion:
         if incident is None or recovered is None or finding.onset - recovered < REOPEN_S:
             return False
         incident.over = recovered
+        self._move_client_findings(incident, finding)
+        return True
+
+    def _split_at_new_load(self, finding: Finding) -> bool:
+        """End the incident of clients that were slow long before other clients came. Return whether there was one."""
+        if finding.symptom is not Symptom.FOREIGN_LOAD or finding.key in self._active:
+            return False
+        incident = next((i for i in reversed(self._incidents) if i.over is None and not i.components), None)
+        if incident is None or finding.onset - incident.began <= MAX_LOAD_DELAY_S:
+            return False
+        loads = (f.cleared for f in incident.findings if f.symptom is Symptom.FOREIGN_LOAD)
+        if any(ended is None or finding.onset - ended < REOPEN_S for ended in loads):
+            return False
+        incident.over = finding.onset
         self._move_client_findings(incident, finding)
         return True
 

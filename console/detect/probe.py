@@ -75,6 +75,8 @@ def is_scrape_silence(name: str, probe: Probe, cluster: Cluster, ledger: Ledger)
     is_suspect = any(
         f.component == name and f.alone and f.symptom in _CAUSES_OF_SILENCE for f in ledger.active.values()
     )
+    links = ledger.active.get((Vantage.PROBE, Symptom.PEERS_LOST, name))
+    is_suspect |= links is not None and links.onset > probe.down_since  # its peers miss it since it fell silent
     return probe.at - probe.down_since < (MAX_NEEDED_SILENCE_S if is_suspect else MAX_SCRAPE_SILENCE_S)
 
 

@@ -5,8 +5,11 @@ from __future__ import annotations
 import pytest
 
 from console.detect.foreign_requests import ForeignRequestsDetector
+from console.detect.fusion import Fusion
 from console.detect.standing_findings import Ledger
 from console.model.cluster import Cluster, Interval, Store, StoreMetrics, Workload
+from console.model.incident import Finding, Vantage
+from console.model.vocabulary import Symptom
 
 Scrape = tuple[int, tuple[int, ...]]  # operations a second of the client, and requests a second of each store
 USUAL: Scrape = 150, (145, 75, 0)
@@ -52,3 +55,11 @@ def test_a_store_with_most_leaders_is_hot_only_if_the_others_get_no_more(
 
 def test_a_store_that_always_serves_everything_is_not_hot() -> None:
     assert find_load((150, (900, 0, 0)), usual=(150, (220, 0, 0))) == ""
+
+
+@pytest.mark.parametrize(("onset", "beginnings"), [(38, [30]), (125, [30, 125])])
+def test_a_load_does_not_take_the_beginning_of_an_older_slowness(onset: float, beginnings: list[float]) -> None:
+    fusion = Fusion()
+    fusion.update_incidents(35, [Finding(Vantage.WORKLOAD, Symptom.FALLEN, None, 30, 35, "throughput fell")])
+    fusion.update_incidents(onset, [Finding(Vantage.PROBE, Symptom.FOREIGN_LOAD, None, onset, onset, "other clients")])
+    assert [i.began for i in fusion.incidents] == beginnings
