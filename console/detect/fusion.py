@@ -165,8 +165,7 @@ class Fusion:
     def _split_after_recovery(self, finding: Finding) -> bool:
         """End the incident that only slower clients keep open, if its component had recovered and is affected again: as
         late as this, an incident that has ended is not reopened either. Return whether there was one."""
-        is_trouble = finding.alone or finding.symptom is Symptom.PEERS_SLOW  # the first sign of a bad link
-        if finding.component is None or not is_trouble or finding.key in self._active:
+        if finding.component is None or not finding.alone or finding.key in self._active:
             return False
         incident = next(
             (i for i in reversed(self._incidents) if i.over is None and i.components == (finding.component,)), None

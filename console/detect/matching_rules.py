@@ -41,11 +41,15 @@ def match_closest_in_time(incidents: Sequence[OpenIncident], finding: Finding, r
     """A finding without a component belongs to the incident that began closest to it and may explain it.
 
     The loss of PD's leader follows from the loss of a PD member, never from that of a store. What clients notice may
-    follow from either, but not from a short disturbance that has ended.
+    follow from either, but not from a short disturbance that has ended; and they do not stall for a component that has
+    recovered long before.
     """
 
     def may_explain(incident: OpenIncident) -> bool:
         if incident.components and incident.over is not None and not incident.sure:
+            return False
+        recovered = incident.find_recovery() if finding.symptom is Symptom.STALLED else None
+        if recovered is not None and finding.onset - recovered >= REOPEN_S:
             return False
         if finding.symptom is not Symptom.LEADER_LOST or not incident.components:
             return True

@@ -94,6 +94,7 @@ class StoreLinksDetector:
 
     def _judge_links(self, cluster: Cluster, ledger: Ledger) -> None:
         """Raise a finding for the store that all broken links have in common; a single link does not identify one."""
+        has_work = not ledger.has_finding(Vantage.WORKLOAD, Symptom.STALLED, None)
         for symptom, links, what in (
             (Symptom.PEERS_LOST, self._lost, "and its peers cannot reach each other"),
             (Symptom.PEERS_SLOW, self._slow, "and its peers exchange messages far more slowly than usual"),
@@ -106,11 +107,12 @@ class StoreLinksDetector:
             witnesses = sum(bool(targets) for targets in broken.values())
             centre = find_common_store(pairs, set(cluster.stores)) if witnesses > 1 else None
             for name in cluster.stores:
+                if symptom is Symptom.PEERS_SLOW and has_work and is_lateness_expected(name, cluster):
+                    ledger.clear_finding(Vantage.PROBE, symptom, name, cluster.t)
+                    continue
                 if name == centre:
                     text = f"the stores say: {name} {what}"
-                    is_stalled = ledger.has_finding(Vantage.WORKLOAD, Symptom.STALLED, None)  # so it has no work
-                    alone = symptom is Symptom.PEERS_LOST or is_stalled or not is_lateness_expected(name, cluster)
-                    raise_store_finding(ledger, symptom, name, cluster.t, text, float(len(pairs)), alone=alone)
+                    raise_store_finding(ledger, symptom, name, cluster.t, text, float(len(pairs)))
                     continue
                 # A peer that cannot be scraped any more keeps its last report, so the store's own report outranks one.
                 tolerated = 1 if symptom is Symptom.PEERS_LOST and not broken.get(name) else 0

@@ -86,8 +86,7 @@ def _list_relevant(incident: Incident, component: str, end: float) -> list[Findi
     On a slow link, or one that loses packets, a short silence is a few late answers in a row, and no clue of its own.
     Behind a full queue, every answer is late.
     """
-    # Slow links that a busy host explains say nothing.
-    findings = [f for f in incident.findings if f.alone or f.symptom is not Symptom.PEERS_SLOW]
+    findings = incident.findings
     symptoms = {f.symptom for f in findings if f.component == component}
     is_patchy, is_link_slow = Symptom.PATCHY in symptoms, not symptoms.isdisjoint(_SLOW_LINK)
     is_queued = Symptom.CAPPED in symptoms or any(
