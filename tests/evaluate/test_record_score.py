@@ -87,6 +87,7 @@ BLIND_FLOORS = {
     "overload": 0.0,
     "live_session_control": 0.7,
     "tikv_session_busy_host": 0.8,
+    "tikv_session_starved_host": 0.75,
 }
 
 
