@@ -49,3 +49,9 @@ async def test_a_container_gets_its_address_back(labs: tuple[DockerLab, DockerLa
     (network, endpoint), *_ = undo["networks"].items()
     assert endpoint["ipv4"] == target.networks[network]["IPAddress"]
     assert f"--ip {endpoint['ipv4']} {network}" in KINDS["partition"].describe_revert(undo)
+
+
+async def test_busy_loops_join_the_control_group_that_podman_made(labs: tuple[DockerLab, DockerLab]) -> None:
+    target = next(c for c in await labs[0].list_containers() if c.service == "tikv1")
+    undo = await KINDS["cpu-stress"].plan(labs[0], target, Order("stress", {"workers": 1}, 10.0))
+    assert undo["group"] == f"/libpod_parent/libpod-{target.id}"

@@ -151,6 +151,8 @@ class MemoryLimit(_LimitFault):
 class _HelperFault(FaultKind[DockerLab]):
     """The base of kinds whose effect ends with their helper container."""
 
+    ends_by_itself: ClassVar[bool] = True
+
     async def check_availability(self, lab: DockerLab) -> Availability:
         return await helper.check_kernel_support(lab)
 
@@ -165,6 +167,14 @@ class _HelperFault(FaultKind[DockerLab]):
         listed = await lab.engine.list_containers({HELPER_LABEL: undo["id"]})
         sentence = "a helper is still there" if listed else "no helper of this injection is left"
         return [Check(not listed, sentence, final=not listed)]
+
+
+async def _find_control_group(lab: DockerLab, target: ContainerFacts) -> str:
+    """Return the path of a container's control group, as the driver `cgroupfs` names it."""
+    parent = str(((await lab.engine.inspect(target.id)).get("HostConfig") or {}).get("CgroupParent") or "").strip("/")
+    if await lab.engine.is_podman():
+        return f"/{parent or 'libpod_parent'}/libpod-{target.id}"
+    return f"/{parent or 'docker'}/{target.id}"
 
 
 class CpuStress(_HelperFault):
@@ -191,18 +201,18 @@ class CpuStress(_HelperFault):
         return availability
 
     async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
-        del lab
         words = ["burn", f"{int(order.params['workers'])}"]
         return {
             **build_undo(target),
             "id": order.id,
             "words": words,
+            "group": await _find_control_group(lab, target),
             "seconds": int(order.duration_s + helper.EXTRA_LIFETIME_S),
         }
 
     def build_helper_spec(self, undo: Undo) -> helper.HelperSpec:
         command = ("hold", undo["id"], str(undo["seconds"]), *undo["words"])
-        return helper.HelperSpec(join="", command=command, cgroup_parent=f"/docker/{undo['container']}")
+        return helper.HelperSpec(join="", command=command, cgroup_parent=undo["group"])
 
     async def check_effect(self, lab: DockerLab, undo: Undo) -> str:
         if not await lab.engine.list_containers({HELPER_LABEL: undo["id"]}):
@@ -317,7 +327,7 @@ class DiskThrottle(_HelperFault):
         spec = helper.HelperSpec(
             join="", command=(), capabilities=(), binds=(f"{volume}:/fill:ro", *_CGROUP_HELPER.binds)
         )
-        output = await helper.run_once(lab, undo, ("device", "/fill", f"/docker/{target.id}"), spec)
+        output = await helper.run_once(lab, undo, ("device", "/fill", await _find_control_group(lab, target)), spec)
         words = output.strip().splitlines()[-1].split("\t") if output.strip() else []
         if len(words) != 3:
             raise EngineError(
