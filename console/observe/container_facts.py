@@ -43,6 +43,7 @@ class ContainerFacts:
     unhealthy: bool = False  # its own health check fails
     log_driver: str = ""  # where its output goes; empty if the platform does not say
     addresses: tuple[str, ...] = ()  # every `host` or `host:port` that may refer to it, for `tikv.address`
+    extra_hosts: Mapping[str, str] = field(default_factory=dict)  # name -> IP address, added to its hosts file
 
     def build_url(self, port: str, scheme: str = "http") -> str | None:
         """Return the base URL of a container port: the published one, else its own address; None if neither is

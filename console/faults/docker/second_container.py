@@ -14,14 +14,16 @@ from console.observe.engine import EngineError
 from .docker_lab import DockerLab
 from .helper import EXTRA_LIFETIME_S, build_helper_name, build_labels
 
+_RESOLVER_KEYS = ("ExtraHosts", "Dns", "DnsSearch", "DnsOptions")  # the target may find PD by these alone
+
 
 async def plan_container(lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
-    """Return what the container is made of: `image`, `entrypoint`, `command`, `env`, `network`, `seconds`. Raises
-    EngineError."""
+    """Return what the container is made of: `image`, `entrypoint`, `command`, `env`, `network`, `resolver`, `seconds`.
+    Raises EngineError."""
     if not target.networks:
         raise EngineError(f"{target.service} has no network of its own, so a second container could not use its ports")
     inspected = await lab.engine.inspect(target.id)
-    config = inspected.get("Config") or {}
+    config, host = inspected.get("Config") or {}, inspected.get("HostConfig") or {}
     return {
         **build_undo(target),
         "id": order.id,
@@ -30,6 +32,7 @@ async def plan_container(lab: DockerLab, target: ContainerFacts, order: Order) -
         "command": list(config.get("Cmd") or []),
         "env": list(config.get("Env") or []),
         "network": sorted(target.networks)[0],
+        "resolver": {key: host[key] for key in _RESOLVER_KEYS if host.get(key)},
         "seconds": order.duration_s + EXTRA_LIFETIME_S,
     }
 
@@ -42,6 +45,7 @@ async def start_container(lab: DockerLab, undo: Undo, role: str, memory: int) ->
         "Env": undo["env"],
         "Labels": build_labels(lab, undo["id"], float(undo["seconds"])),
         "HostConfig": {
+            **undo["resolver"],
             "NetworkMode": undo["network"],
             "Memory": memory,
             "MemorySwap": memory,

@@ -34,6 +34,7 @@ _DIRECTION_WORDS = ("in", "out", "both")
 class NamespaceFault(FaultKind[DockerLab]):
     """The base of kinds that act in one network namespace only. Subclasses return the arguments of `chx hold`."""
 
+    ends_by_itself: ClassVar[bool] = True
     needs: ClassVar[tuple[tuple[str, ...], ...]] = (("iptables",), ("comment",))
 
     async def check_availability(self, lab: DockerLab) -> Availability:
@@ -87,8 +88,14 @@ def _get_direction(order: Order) -> str:
 
 def list_addresses(target: ContainerFacts, others: Iterable[ContainerFacts], order: Order) -> str:
     """Return the others' addresses as the target reaches them, comma separated. Raises PlatformError if there is none,
-    or if they cannot be told apart from those of containers that are not meant."""
+    if one on another host is unknown, or if they cannot be told apart from those of containers that are not meant."""
     meant = [o for o in others if o.id != target.id]
+    for other in meant:
+        if other.running and other.host != target.host and not _list_reached(target, other):
+            raise EngineError(
+                f"{target.service} cannot be cut off from {other.service} on {other.host}, whose address is unknown: "
+                f"let it advertise an IP address, or name it in the extra_hosts of {target.service}"
+            )
     found = {a for other in meant for a in _list_reached(target, other)}
     if not found:
         raise EngineError(
@@ -105,7 +112,7 @@ def list_addresses(target: ContainerFacts, others: Iterable[ContainerFacts], ord
 
 def _list_reached(target: ContainerFacts, other: ContainerFacts) -> set[str]:
     """Return the IP addresses at which the target reaches another container: on a network that both are on, or across
-    hosts the addresses that it advertises."""
+    hosts the addresses that it advertises or that the target's hosts file has for it."""
     shared = {
         str(endpoint["IPAddress"])
         for name, endpoint in other.networks.items()
@@ -116,6 +123,7 @@ def _list_reached(target: ContainerFacts, other: ContainerFacts) -> set[str]:
     if shared or other.host == target.host:
         return shared
     hosts = {get_host(a) for a in list_advertised_addresses(other.command)}
+    hosts = {target.extra_hosts.get(name, name) for name in hosts or {other.service}}
     return {h for h in hosts if is_ip_address(h) and h not in ("127.0.0.1", "0.0.0.0", "::1", "::")}  # noqa: S104
 
 

@@ -82,6 +82,7 @@ def parse_container(inspected: Mapping[str, Any], where: EngineEndpoint) -> Cont
         if where.remote
         else tuple(a for n in networks.values() if (a := _parse_ip(n.get("IPAddress")))),
         addresses=_list_addresses(inspected, (service, name), networks, published, command),
+        extra_hosts=dict(str(line).partition(":")[::2] for line in read_list(host.get("ExtraHosts"))),
     )
 
 
