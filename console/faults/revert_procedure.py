@@ -186,7 +186,8 @@ async def _undo_and_verify(
     try:
         error = await _try_undo(lab, kind, undo, pace)
         if error is not None and error.away:
-            reason = f"{error}; trying again until the engine answers"
+            end = "ends by itself when its time is up" if kind.ends_by_itself else "does not end by itself"
+            reason = f"{error}; trying again until the engine answers; this fault {end}"
             return await recorder.record(InjectionEvent.REVERT_POSTPONED, reason)
         if error is not None:
             return await recorder.record(InjectionEvent.REVERT_FAILED, str(error))

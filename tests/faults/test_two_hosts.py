@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
 import pytest_asyncio
 
+from console.faults.docker.docker_lab import DockerLab
+from console.faults.docker.shaping import list_addresses
+from console.faults.kind import Order
 from console.model.cluster import Cluster
 from console.model.fault import InjectionRequest, Outcome, Refusal
+from console.observe.engine import Engine, EngineError, find_endpoints
 from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import Options
@@ -116,6 +120,7 @@ async def test_the_kill_switch_names_the_engine_that_does_not_answer(hosts: TwoH
     assert results["tikv0"].outcome is Outcome.COMPLETE
     assert results["tikv1"].outcome is Outcome.FAILED
     assert "b: " in results["tikv1"].detail
+    assert "does not end by itself" in results["tikv1"].detail
     assert (hosts.read_status("tikv0"), hosts.read_status("tikv1")) == ("running", "paused")
     await hosts.door.open()
 
@@ -133,3 +138,13 @@ async def test_a_host_is_a_target(hosts: TwoHosts, session: Session) -> None:
     unknown = await session.operations.inject(InjectionRequest("pause", "host:c"))
     assert isinstance(unknown, Refusal)
     assert unknown.reason == "host:c: there is no such host (there are: a, b)"
+
+
+async def test_a_cut_leaves_out_no_peer_on_another_host(hosts: TwoHosts) -> None:
+    lab = await DockerLab.create(map(Engine, find_endpoints(hosts.address)), hosts.project)
+    found = {c.service: c for c in await lab.list_containers()}
+    await lab.disconnect()
+    peers, order = [found["tikv2"], replace(found["tikv1"], networks={})], Order("cut", {}, 10.0)
+    with pytest.raises(EngineError, match="tikv1 on b, whose address is unknown"):
+        list_addresses(found["tikv0"], peers, order)
+    assert "192.0.2.7" in list_addresses(replace(found["tikv0"], extra_hosts={"tikv1": "192.0.2.7"}), peers, order)

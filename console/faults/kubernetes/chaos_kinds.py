@@ -30,6 +30,7 @@ class ChaosFault(FaultKind[KubeLab]):
     """The base of these kinds. Subclasses return the part of the object's `spec` that makes the fault."""
 
     outlives_container: ClassVar[bool] = True  # the object stays when its pod is replaced
+    ends_by_itself: ClassVar[bool] = True
     object_kind: ClassVar[str] = "NetworkChaos"
 
     async def check_availability(self, lab: KubeLab) -> Availability:

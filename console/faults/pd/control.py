@@ -135,6 +135,7 @@ async def list_evicted_stores(lab: Lab) -> set[int]:
 class SchedulingStopped(_ControlPlaneFault):
     """A fault that stops all scheduling by PD; PD drops the setting by itself when its time is up."""
 
+    ends_by_itself: ClassVar[bool] = True
     spec: ClassVar[Fault] = FAULTS[FaultWord.SCHEDULING_STOPPED].done_by(
         "POST /config?ttlSecond=... with every schedule limit 0"
     )
