@@ -252,9 +252,9 @@ class RealBed(Bed):
 
     async def read_throttle(self, service: str, raw: Any = None) -> str:
         """Read the limit from the host's control group files."""
-        id_ = (raw or await self.inspect(service))["Id"]
+        path = self.find_control_group(raw or await self.inspect(service)).lstrip("/")
         group = Path("/sys/fs/cgroup")
-        places = (group / "blkio/docker" / id_ / "blkio.throttle.write_bps_device", group / "docker" / id_ / "io.max")
+        places = (group / "blkio" / path / "blkio.throttle.write_bps_device", group / path / "io.max")
         return "".join(p.read_text() for p in places if p.exists()).strip()
 
     # -- misbehaviour --------------------------------------------------------------------------------------------------

@@ -4,13 +4,18 @@ from __future__ import annotations
 
 import shutil
 import tempfile
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
 import pytest
+import pytest_asyncio
 
+from console.faults.docker.docker_lab import DockerLab
 from console.model.fault import Outcome
+from console.observe.engine import Engine, find_endpoints
 from console.session.live import Session
+from tests.faults.bed import LOAD
+from tests.faults.test_every_kind import test_there_and_back  # noqa: F401  (every target runs on Podman)
 
 from .conftest import ENGINE_URL, explain_no_standins
 from .test_two_engines import (
@@ -19,7 +24,7 @@ from .test_two_engines import (
     test_an_engine_that_is_frozen,  # noqa: F401  (run here with a Podman as the second engine)
     test_an_engine_that_is_killed_during_a_fault,  # noqa: F401
 )
-from .two_engines import PodmanEngine, TwoEngineBed, explain_no_second_engine
+from .two_engines import SECOND_HOST, JoinedBed, PodmanEngine, TwoEngineBed, explain_no_second_engine
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(600), pytest.mark.xdist_group("two engines")]
 
@@ -31,12 +36,29 @@ def two() -> Iterator[TwoEngineBed]:
     if why:
         pytest.skip(why)
     with tempfile.TemporaryDirectory(prefix="ccp-", ignore_cleanup_errors=True) as folder:  # a short path for sockets
-        bed = TwoEngineBed(ENGINE_URL, Path(folder), PodmanEngine)
+        bed = TwoEngineBed(ENGINE_URL, Path(folder), PodmanEngine, (*SECOND_HOST, LOAD))
         try:
             bed.start()
             yield bed
         finally:
             bed.close()
+
+
+@pytest_asyncio.fixture
+async def bed(two: TwoEngineBed) -> JoinedBed:
+    joined = JoinedBed(two)
+    joined.cannot = {**joined.cannot, **dict.fromkeys(("cpu", "memory"), "Podman updates no container")}
+    joined.lost_port = (*joined.lost_port, "silent")  # Podman holds the port of a container without a network
+    joined.events_wait_s = 5.0  # it lists no event if the end has passed
+    await joined.wait_until_well()
+    return joined
+
+
+@pytest_asyncio.fixture
+async def lab(two: TwoEngineBed) -> AsyncIterator[DockerLab]:
+    opened = await DockerLab.create(map(Engine, find_endpoints(two.address)), two.project)
+    yield opened
+    await opened.disconnect()
 
 
 @pytest.mark.parametrize("kind", ["partition", "stop", "loss", "disk-full"])

@@ -13,6 +13,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from console.faults.docker.helper import LAB_LABEL
+from console.observe.own_labels import HELPER_LABEL
 from tests.faults.bed import LOAD, MEMBERS, SERVICES, STORES
 
 from .realbed import RealBed
@@ -117,11 +119,17 @@ class _HostBed(RealBed):
 class TwoEngineBed:
     """Three PD members, three stores and a load generator: `a` is the machine's own engine, `b` the second one."""
 
-    def __init__(self, first_url: str, folder: Path, second: type[SecondEngine] = SecondEngine) -> None:
-        self.second = second(folder)
+    def __init__(
+        self,
+        first_url: str,
+        folder: Path,
+        second: type[SecondEngine] = SecondEngine,
+        second_host: Sequence[str] = SECOND_HOST,
+    ) -> None:
+        self.second, self.second_host = second(folder), second_host
         token = os.urandom(4).hex()
         net = f"198.19.{int(token[:2], 16)}"
-        numbers = {s: (20 if s not in SECOND_HOST else 140) + n for n, s in enumerate(SERVICES)}
+        numbers = {s: (20 if s not in second_host else 140) + n for n, s in enumerate(SERVICES)}
         addresses = {s: f"{net}.{n}" for s, n in numbers.items()}
         self._subnets = (f"{net}.0/25", f"{net}.128/25")
         self.beds = tuple(
@@ -140,7 +148,7 @@ class TwoEngineBed:
             asyncio.run(bed.start_cluster(services))
 
     def _list_services(self) -> tuple[Sequence[str], Sequence[str]]:
-        return [s for s in (*MEMBERS, *STORES, LOAD) if s not in SECOND_HOST], SECOND_HOST
+        return [s for s in (*MEMBERS, *STORES, LOAD) if s not in self.second_host], self.second_host
 
     def _set_forwarding(self, change: str) -> None:
         """Let the two networks reach each other, or remove that."""
@@ -151,7 +159,7 @@ class TwoEngineBed:
 
     def read_status(self, service: str) -> str:
         """Return a container's state as `docker inspect` on its engine has it."""
-        bed = self.beds[service in SECOND_HOST]
+        bed = self.beds[service in self.second_host]
         return bed.run_docker_now("inspect", "--format", "{{.State.Status}}", bed.name(service)).strip()
 
     def close(self) -> None:
@@ -163,3 +171,27 @@ class TwoEngineBed:
         finally:
             self._set_forwarding("-D")
             self.second.close()
+
+
+class JoinedBed(RealBed):
+    """Both hosts as one bed, to look at faults on the second: a question about a container goes to its own engine."""
+
+    def __init__(self, two: TwoEngineBed) -> None:
+        super().__init__(two.second.url)
+        self._two, self.project, self.cannot = two, two.project, two.beds[1].cannot
+
+    def run_docker_now(self, *words: str, code: int | None = 0, stdin: Any = None) -> str:
+        is_first = any(self.name(s) in words for s in SERVICES if s not in self._two.second_host)
+        return self._two.beds[not is_first].run_docker_now(*words, code=code, stdin=stdin)
+
+    async def inspect_all(self) -> dict[str, dict[str, Any]]:
+        return dict(zip(SERVICES, await asyncio.gather(*map(self.inspect, SERVICES)), strict=True))
+
+    async def list_helpers(self, injection: str = "") -> list[str]:
+        mark = f"label={HELPER_LABEL}={injection}" if injection else f"label={LAB_LABEL}"
+        return (await self.run_docker("ps", "-a", "--filter", mark, "--format", "{{.Names}}")).split()
+
+    def find_control_group(self, raw: Any) -> str:
+        """Ask the kernel: each engine has its own names."""
+        lines = Path(f"/proc/{raw['State']['Pid']}/cgroup").read_text().splitlines()
+        return next(line for line in lines if raw["Id"] in line).split(":", 2)[2]

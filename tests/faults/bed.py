@@ -57,6 +57,8 @@ class Bed:
     }
     lasting_s = 6.0  # the duration of a fault that ends by itself
     cannot: Mapping[str, str] = {}  # kinds that cannot work on this engine, and why
+    lost_port: tuple[str, ...] = ("unpublished", "refused")  # `probe_port` of a container that ended or has no network
+    events_wait_s = 0.0  # how long `docker events` has to listen
 
     def name(self, service: str) -> str:
         """Return the container of a service."""
@@ -164,6 +166,10 @@ class Bed:
         """Return the write limit of the container's control group; empty if there is none."""
         raise NotImplementedError
 
+    def find_control_group(self, raw: Any) -> str:
+        """Return the path of an inspected container's control group."""
+        return f"/docker/{raw['Id']}"
+
     async def list_helpers(self, injection: str = "") -> list[str]:
         """List helper containers in any state: of one injection, or of all injections into this cluster."""
         lab = f"{(await self.read_info())['ID']}/{self.project}"
@@ -234,8 +240,10 @@ class Bed:
 
     async def list_changes(self, since: float) -> list[str]:
         """List what was done to this cluster's containers and networks since then, by the engine's own events."""
-        shown = await self.run_docker("events", f"--since={since:.6f}", f"--until={await self.read_time():.6f}",
-                                  "--format", "{{json .}}")  # fmt: skip
+        until = await self.read_time() + self.events_wait_s
+        shown = await self.run_docker(
+            "events", f"--since={since:.6f}", f"--until={until:.6f}", "--format", "{{json .}}"
+        )
         found = []
         for event in map(json.loads, shown.splitlines()):
             of = event["Actor"]["Attributes"]

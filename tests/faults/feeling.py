@@ -122,7 +122,7 @@ async def _has_cpu_limit(s: InjectedFault) -> bool:
 async def _has_cpu_stress(s: InjectedFault) -> bool:
     (helper,) = await s.bed.list_helpers(s.injection)
     raw = await s.bed.inspect_named(helper)
-    return bool(raw["State"]["Running"] and raw["HostConfig"]["CgroupParent"] == f"/docker/{s.before['Id']}")
+    return bool(raw["State"]["Running"] and raw["HostConfig"]["CgroupParent"] == s.bed.find_control_group(s.before))
 
 
 async def _has_memory_limit(s: InjectedFault) -> bool:

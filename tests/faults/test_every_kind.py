@@ -36,7 +36,7 @@ async def observe_before(bed: Bed, kind: str, target: str) -> InjectedFault:
 async def test_there_and_back(bed: Bed, hand: Hand, kind: str, target: str) -> None:
     """Docker, HTTP requests and iptables-save show the effect; after the revert all is as it was."""
     target = (await bed.read_pd_state())["leader"] if kind == "leader-transfer" else target
-    able = (await hand.actor.list_availability())[kind]
+    able = await hand.actor.check_availability(kind, hand.actor.lab.hosts[-1:])  # the targets run on the last host
     assert able.ok == (kind not in bed.cannot), (able, bed.cannot.get(kind))
     before, picture = await observe_before(bed, kind, target), await bed.snapshot_all()
     if not able.ok:
@@ -48,7 +48,7 @@ async def test_there_and_back(bed: Bed, hand: Hand, kind: str, target: str) -> N
     injection = await hand.inject_or_fail(kind, target, **before.params)
     assert await EFFECT_CHECKS[kind](replace(before, injection=injection.id))
     if kind in ("kill", "stop", "partition"):
-        assert await bed.probe_port(target) in ("unpublished", "refused")
+        assert await bed.probe_port(target) in bed.lost_port
     if KINDS[kind].spec.momentary:
         assert list_steps(hand.database, injection.id) == ["intent", "applying", "applied", "reverted"]
     else:
