@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -31,6 +31,11 @@ from .common import (
     wait_until_observed,
 )
 
+if TYPE_CHECKING:
+    from console.session.live import Session
+
+ENGINE_WAIT_S = 10.0  # a frozen engine is known only when its first request has timed out
+
 
 @click.command()
 @cluster_options
@@ -56,11 +61,18 @@ async def _observe_cluster(options: Any, timeout_s: float, workload: bool) -> tu
         deadline = time.monotonic() + timeout_s
         if complete := await wait_until_observed(session, timeout_s):
             await wait_until_judged(session, min(MAX_JUDGING_S, deadline - time.monotonic()))
+        await session.wait_until(lambda: _has_heard_of_hosts(session), ENGINE_WAIT_S)
         if workload:  # a client may print a line every ten seconds, and a rate needs two lines
             await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), 30.0)
         return session.view(), complete
     finally:
         await session.close("status was shown")
+
+
+def _has_heard_of_hosts(session: Session) -> bool:
+    """Return whether each of several engines has answered or failed."""
+    actor, sources = session.operations.actor, session.view().cluster.sources
+    return actor is None or all(f"docker@{host}" in sources for host in actor.lab.hosts if host)
 
 
 def to_data(view: View) -> dict[str, Any]:
@@ -142,8 +154,8 @@ def _describe_store(view: View, name: str) -> dict[str, Any]:
     }
 
 
-def _format_place(component: Mapping[str, Any]) -> str | None:
-    return f"{component['host']} ({component['zone']})" if component["zone"] else component["host"]
+def _format_place(component: Mapping[str, Any]) -> str:
+    return f"{component['host']} ({component['zone']})" if component["zone"] else component["host"] or "-"
 
 
 def _format_container(component: Mapping[str, Any]) -> str:

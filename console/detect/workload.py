@@ -59,6 +59,9 @@ class ClientSilenceDetector:
         last = max(load.last_summary, load.last_line or 0.0)
         quiet = cluster.t - last > MAX_QUIET_INTERVALS * usual + 0.5
         ended = load.finished or (container is not None and container.state in ("exited", "created", "dead", "removed"))
+        engine = cluster.sources.get(f"docker@{container.host}") if container else None
+        if quiet and engine is not None and (engine.last_ok or 0.0) < last + 2 * usual:
+            return  # the lines come through this engine, which has not answered since they stopped
         if quiet and not ended and not (source and not source.ok) and not is_console_delayed(cluster):
             text = f"{name} has printed nothing for {cluster.t - last:.1f} s: no data, which is not zero"
             ledger.raise_finding(

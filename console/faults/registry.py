@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from console.model.fault import Injection, InjectionEvent, Revert
+from console.model.fault import Injection, InjectionEvent, InjectionState, Revert
 from console.storage import StorageError
 from console.storage.journal import Journal
 
@@ -113,7 +113,9 @@ class Registry:
         """Add everything that is live in the journal. A journal that cannot be read changes nothing."""
         with contextlib.suppress(StorageError):
             for injection in await self.journal.list_live():
-                self._by_id.setdefault(injection.id, injection)
+                known = self._by_id.setdefault(injection.id, injection)
+                if known.lands_boot and injection.state is InjectionState.VERIFIED:  # by another process, just now
+                    self._by_id[injection.id] = replace(known, lands_boot=injection.lands_boot)
 
     async def read_result(self, injection: Injection) -> None:
         """Adopt the journal's state of a reverted injection; if the journal cannot be read, the state in which it

@@ -245,7 +245,8 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any], undo: Undo, pace: RevertPace
         except TimeoutError:
             if refused:  # the engine has said why
                 break
-            last = PlatformError(f"the engine did not carry out the revert within {pace.undo_s:g} s", away=True)
+            engine = f"the engine of {undo.get('host')}" if len(lab.hosts) > 1 else "the engine"
+            last = PlatformError(f"{engine} did not carry out the revert within {pace.undo_s:g} s", away=True)
         await asyncio.sleep(max(0.0, min(pause, deadline - time.monotonic())))
         pause = min(2 * pause, MAX_PAUSE_S)
     return last

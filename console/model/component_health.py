@@ -232,6 +232,6 @@ def list_failing(cluster: Cluster) -> list[ComponentHealth]:
 
 
 def is_load_running(cluster: Cluster) -> bool | None:
-    """Return whether the container of the load generator runs; None where there is none."""
+    """Return whether the container of the load generator runs; None where there is none, or it is unobservable."""
     container = next((c for c in cluster.containers.values() if c.role is Role.LOAD), None)
-    return None if container is None else container.state == "running"
+    return None if container is None or container.state == "unobservable" else container.state == "running"
