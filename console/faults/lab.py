@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, ClassVar, TypeVar
 
 from console.model.component import Role
+from console.model.observation import PROXY_FORBIDS
 from console.model.platform_error import PlatformError
 from console.observe.container_facts import ContainerFacts
 from console.observe.own_labels import MISSING_PERMISSION
@@ -173,6 +174,8 @@ class Lab(ABC):
         if health is None or base is None:
             return True, f"{container.service}: no health port that can be reached from here, not checked"
         answer = await self.pd.ask_member(container.service, base, "GET", health.path)
+        if answer.status == PROXY_FORBIDS:
+            return True, f"{container.service}: no right to ask its health port, not checked"
         if not answer.status:
             return False, f"{container.service} does not answer {health.path}"
         return answer.status < 500, f"{container.service} answers {health.path} with {answer.status}"

@@ -24,6 +24,9 @@ class Observation:
 # and dropped before fold, detection and diagnosis.
 DOCKER = "docker"
 KUBE = "kube"
+# HTTP statuses of a request that never left for its component: a proxy on the way forbade it, or was busy or away.
+PROXY_FORBIDS, PROXY_AWAY = 407, 599
+NOT_ASKED = (PROXY_FORBIDS, PROXY_AWAY)
 YCSB = "ycsb"
 LAB = "lab"
 CONSOLE = "console"
@@ -106,6 +109,8 @@ class HttpAnswer:
         if not isinstance(status, int):
             return HttpAnswer(Reach.UNKNOWN, detail="no status")
         body = data.get("body")
+        if status in NOT_ASKED:
+            return HttpAnswer(Reach.UNKNOWN, detail=str(body or "a proxy did not pass the request on")[:200])
         if 200 <= status < 300:
             return HttpAnswer(Reach.OK, status, body, rtt_ms=rtt_ms, resent=resent, path_ms=path_ms)
         return HttpAnswer(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from console.faults.lab import Lab
+from console.model.observation import PROXY_AWAY
 from console.model.platform_error import PlatformError
 
 ORDER_TIMEOUT_S = 4.0  # a request may have to wait for a new leader
@@ -15,7 +16,9 @@ async def ask(lab: Lab, method: str, path: str, body: Any = None) -> Any:
     answer = await lab.pd.ask_any(method, path, body, deadline_s=ORDER_TIMEOUT_S)
     if answer.ok:
         return answer.body
-    raise PlatformError(f"PD: {method} {path}: {answer.failure}", answer.status or None, away=not answer.status)
+    raise PlatformError(
+        f"PD: {method} {path}: {answer.failure}", answer.status or None, away=answer.status in (0, PROXY_AWAY)
+    )
 
 
 async def find_leader(lab: Lab) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import random
 import ssl
 from collections.abc import AsyncIterator, Mapping
 from typing import TYPE_CHECKING, Any
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
 DEADLINE_S = 10.0
 MAX_WAIT_S = 5.0  # of a server that asks to come back later
 JSON_TYPE, MERGE_PATCH = "application/json", "application/merge-patch+json"
-TOO_MANY_REQUESTS, UNAUTHORIZED_STATUS = 429, 401
+TOO_MANY_REQUESTS, UNAUTHORIZED_STATUS, FORBIDDEN_STATUS = 429, 401, 403
 
 
 class KubeApi:
@@ -43,7 +44,7 @@ class KubeApi:
         deadline_s: float = DEADLINE_S,
     ) -> Any:
         """Return the decoded answer. Waits as long as a busy server asks for. Raises PlatformError."""
-        what = f"{method} {path}"
+        what, status = f"{method} {path}", None
         try:
             async with asyncio.timeout(deadline_s):
                 while True:
@@ -51,10 +52,11 @@ class KubeApi:
                         raw = await http_body.read_body(_Raw(answer), caps.KUBE_ANSWER)
                     if answer.status != TOO_MANY_REQUESTS:
                         return _read_answer(answer.status, raw, what)
-                    wait = parse_whole(answer.headers.get("Retry-After", "")) or 1
-                    await asyncio.sleep(min(wait, MAX_WAIT_S))
+                    status = answer.status
+                    await wait_as_asked(answer)
         except TimeoutError as error:
-            raise PlatformError(f"the API server did not answer within {deadline_s:g} s: {what}", away=True) from error
+            failure = f"was too busy (HTTP {status}) for" if status else "did not answer within"
+            raise PlatformError(f"the API server {failure} {deadline_s:g} s: {what}", status, away=True) from error
         except caps.Excess as error:
             raise PlatformError(f"{what}: {error}") from error
 
@@ -108,7 +110,9 @@ class KubeApi:
             ) as connection:  # fmt: skip
                 yield connection
         except (aiohttp.ClientError, ssl.SSLError, OSError) as error:
-            raise PlatformError(f"{path}: {clean_line(str(error) or type(error).__name__, 200)}", away=True) from error
+            status = error.status if isinstance(error, aiohttp.ClientResponseError) else None
+            why = clean_line(str(error) or type(error).__name__, 200)
+            raise PlatformError(f"{path}: {why}", status, away=True) from error
 
     def _get_session(self) -> aiohttp.ClientSession:
         import aiohttp
@@ -137,6 +141,21 @@ class _Raw:
 
     def aiter_raw(self) -> AsyncIterator[bytes]:
         return self._answer.content.iter_any()
+
+
+async def wait_as_asked(answer: aiohttp.ClientResponse) -> None:
+    """Wait as long as a busy server asks for, and a little at random: requests refused together would meet again."""
+    wait_s = min(parse_whole(answer.headers.get("Retry-After", "")) or 1, MAX_WAIT_S)
+    await asyncio.sleep(wait_s * random.uniform(1.0, 1.25))
+
+
+def read_status_message(raw: bytes) -> str | None:
+    """Return the message of the API server's own refusal; None for any other body."""
+    try:
+        body = read_mapping(json_text.decode_json(raw, caps.KUBE_OBJECT))
+    except (caps.Excess, ValueError):
+        return None
+    return clean_line(str(body.get("message")), 400) if body.get("kind") == "Status" else None
 
 
 def _encode(body: Any) -> bytes:

@@ -40,6 +40,7 @@ class KubePods:
         self._zone_by_node: dict[str, str] = {}
         self._bridge = PortBridge(api)
         self._pods: dict[str, Mapping[str, Any]] = {}  # by uid, as listed last
+        self._facts: dict[tuple[str, ...], ContainerFacts] = {}  # of these, by `_get_key`
 
     @staticmethod
     def find(address: str) -> KubePods:
@@ -54,23 +55,32 @@ class KubePods:
         return format_kube_address(self.api.access.context, self.namespace, self.cluster)
 
     async def read_permissions(self) -> None:
-        """Read the labels of the namespace. Without the right to do so nothing may be injected."""
+        """Read the labels of the namespace. Without the right to do so nothing may be injected. Raises
+        PlatformError if the API server does not answer."""
         try:
             answer = read_mapping(await self.api.ask("GET", f"/api/v1/namespaces/{self.namespace}"))
-        except PlatformError:
+        except PlatformError as error:
+            if error.away:
+                raise
             answer = {}
         labels = read_mapping(read_mapping(answer.get("metadata")).get("labels"))
         self.permissions = {n: str(labels.get(to_kube_label(n), "")) for n in (ALLOW_LABEL, ENVIRONMENT_LABEL)}
 
-    async def read_zones(self) -> None:
-        """Read the zones of the nodes. Without the right to do so only pods that carry the label have one."""
+    async def _learn_zones(self, pods: Iterable[ContainerFacts]) -> None:
+        """Read the zones of the nodes if a pod without a zone is on a new one. Without the right to do so only pods
+        that carry the label have one."""
+        new = {p.host: "" for p in pods if p.host and not p.zone and p.host not in self._zone_by_node}
+        if not new:
+            return
         try:
             answer = read_mapping(await self.api.ask("GET", "/api/v1/nodes", headers=NAMES_ONLY))
-        except PlatformError:
-            return
+        except PlatformError as error:
+            if error.away:
+                return
+            answer = {}
         nodes = [read_mapping(read_mapping(n).get("metadata")) for n in read_list(answer.get("items"))]
         zones = {str(n.get("name")): str(read_mapping(n.get("labels")).get(ZONE_LABEL, "")) for n in nodes}
-        self._zone_by_node = zones
+        self._zone_by_node |= new | zones
 
     async def list_pods(self) -> tuple[list[Mapping[str, Any]], str]:
         """Return all pods of the namespace, and the version from which a watch goes on. Raises PlatformError."""
@@ -80,23 +90,30 @@ class KubePods:
 
     async def adopt(self, pods: Iterable[Mapping[str, Any]]) -> list[ContainerFacts]:
         """Return the cluster's pods, sorted by name, with ports that can be reached from here."""
-        facts = [(parse_pod(pod, self.permissions, self._zone_by_node), pod) for pod in pods]
-        ours = [(f, p) for f, p in facts if f.role is not Role.OTHER and self.cluster in ("", f.project)]
-        self._pods = {f.id: p for f, p in ours}
-        found = await asyncio.gather(*(self._publish(f) for f, _ in ours))
-        return sorted(found, key=lambda f: natural_sort_key(f.service))
+        keyed = {self._get_key(pod): pod for pod in pods}
+        read = {key: self._facts.get(key) or parse_pod(pod, self.permissions) for key, pod in keyed.items()}
+        ours = {key: f for key, f in read.items() if f.role is not Role.OTHER and self.cluster in ("", f.project)}
+        self._pods = {f.id: keyed[key] for key, f in ours.items()}
+        await self._learn_zones(ours.values())
+        self._facts = {key: f if f.published and f.zone else await self._publish(f) for key, f in ours.items()}
+        return sorted(self._facts.values(), key=lambda f: natural_sort_key(f.service))
+
+    def _get_key(self, pod: Mapping[str, Any]) -> tuple[str, ...]:
+        """Return a value that changes whenever the facts about a pod do."""
+        metadata = read_mapping(pod.get("metadata"))
+        return str(metadata.get("uid")), str(metadata.get("resourceVersion")), *self.permissions.values()
 
     async def _publish(self, facts: ContainerFacts) -> ContainerFacts:
         ports = {
             port: ("127.0.0.1", await self._bridge.open(f"{self.path}/{facts.name}", int(port.partition("/")[0])))
             for port in list_ports(facts.role)
         }
-        return replace(facts, published=ports)
+        return replace(facts, published=ports, zone=facts.zone or self._zone_by_node.get(facts.host, ""))
 
     async def list_containers(self) -> list[ContainerFacts]:
         """Return the cluster's pods, sorted by name, with the namespace's present permissions. Raises
         PlatformError."""
-        (pods, _), *_ = await asyncio.gather(self.list_pods(), self.read_permissions(), self.read_zones())
+        (pods, _), _ = await asyncio.gather(self.list_pods(), self.read_permissions())
         return await self.adopt(pods)
 
     async def find_pod(self, name: str) -> ContainerFacts | None:
@@ -107,7 +124,7 @@ class KubePods:
             if error.missing:
                 return None
             raise
-        return await self._publish(parse_pod(pod, self.permissions, self._zone_by_node))
+        return await self._publish(parse_pod(pod, self.permissions))
 
     async def delete_pod(self, name: str, uid: str, grace_s: int) -> None:
         """Delete exactly this pod, not another one of its name. Raises PlatformError."""

@@ -17,9 +17,11 @@ from console.observe.container_rows import build_row
 from console.observe.pace import Pace
 from console.observe.supervised_source import Emit, HealthReporter, supervise
 
+from .kube_api import TOO_MANY_REQUESTS, read_status_message, wait_as_asked
 from .kube_pods import KubePods
 
-WATCH_S = 300  # then the server ends the watch, and it is asked for again
+WATCH_S = 60  # then the server ends the watch, and it is asked for again
+WATCH_GRACE_S = 10.0  # a watch that is open for so much longer has lost its connection without a sign
 CHECK_PERIOD_S = 5.0  # a quiet watch does not tell whether the server still answers
 SETTLE_S = 0.1  # a change of a pod comes in several pieces
 GONE_STATUS = 410  # the version to go on from is too old
@@ -46,7 +48,7 @@ class PodSource:
             group.create_task(self._publish_changes())
 
     async def _list_and_watch(self) -> None:
-        await asyncio.gather(self._pods.read_permissions(), self._pods.read_zones())
+        await self._pods.read_permissions()
         pods, version = await self._pods.list_pods()
         self._known = {_get_name(p): p for p in pods}
         self._changed.set()
@@ -55,8 +57,9 @@ class PodSource:
                 checking = group.create_task(self._check_server())
                 try:
                     while True:
-                        version = await self._watch(version)
-                except Outdated:
+                        async with asyncio.timeout(WATCH_S + WATCH_GRACE_S):
+                            version = await self._watch(version)
+                except (Outdated, TimeoutError):
                     return  # the supervisor begins anew
                 finally:
                     checking.cancel()
@@ -65,8 +68,13 @@ class PodSource:
 
     async def _check_server(self) -> None:
         while True:
-            await self._pods.api.ask("GET", "/version", deadline_s=CHECK_PERIOD_S)
-            self._health.report_ok()
+            try:
+                await self._pods.api.ask("GET", "/version", deadline_s=CHECK_PERIOD_S)
+                self._health.report_ok()
+            except PlatformError as error:
+                if error.status != TOO_MANY_REQUESTS:
+                    raise
+                self._health.report_failure(str(error))  # the open watch goes on, and a new one would be refused
             await self._clock.sleep(CHECK_PERIOD_S)
 
     async def _watch(self, version: str) -> str:
@@ -96,8 +104,12 @@ class PodSource:
         async with self._pods.api.open("GET", self._pods.path, parameters=asked) as answer:
             if answer.status == GONE_STATUS:
                 raise Outdated
+            if answer.status == TOO_MANY_REQUESTS:  # a new list would burden the server more
+                await wait_as_asked(answer)
+                return
             if answer.status != 200:
-                raise PlatformError(f"the pods cannot be watched: HTTP {answer.status}", answer.status)
+                why = read_status_message(await answer.content.read(4096)) or f"HTTP {answer.status}"
+                raise PlatformError(f"the pods cannot be watched: {why}", answer.status)
             rest = b""
             async for piece in answer.content.iter_any():
                 *lines, rest = (rest + piece).split(b"\n")

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from console.model.platform_error import PlatformError
 
-from .kube_api import KubeApi
+from .kube_api import FORBIDDEN_STATUS, TOO_MANY_REQUESTS, KubeApi
 
 if TYPE_CHECKING:
     import aiohttp
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 TUNNEL_PROTOCOL = "v4.channel.k8s.io"
 DATA_CHANNEL, ERROR_CHANNEL = 0, 1
 PIECE_SIZE = 64 * 1024
+MAX_SILENCE_S = 60.0
 
 
 async def carry_bytes(
@@ -27,7 +28,8 @@ async def carry_bytes(
 ) -> None:
     """Connect a local connection with a pod's port until one of them ends.
 
-    A port that cannot be reached closes the local connection at once.
+    A port that cannot be reached closes the local connection at once. If the API server is away or busy, the connection
+    stays silent: a reset would look like the death of every pod.
     """
     try:
         async with api.connect(f"{pod_path}/portforward", {"ports": str(port)}, TUNNEL_PROTOCOL) as tunnel:
@@ -36,10 +38,20 @@ async def carry_bytes(
                 await _receive_bytes(tunnel, writer)
             finally:
                 sending.cancel()
-    except (PlatformError, ConnectionError):
+    except PlatformError as error:
+        if error.status in (None, TOO_MANY_REQUESTS, FORBIDDEN_STATUS):
+            await _stay_silent(reader)
+    except ConnectionError:
         pass  # whoever asks sees a connection that was reset, as from a process that has ended
     finally:
         writer.transport.abort()
+
+
+async def _stay_silent(reader: asyncio.StreamReader) -> None:
+    with contextlib.suppress(ConnectionError, TimeoutError):
+        async with asyncio.timeout(MAX_SILENCE_S):
+            while await reader.read(PIECE_SIZE):
+                continue
 
 
 async def _send_bytes(reader: asyncio.StreamReader, tunnel: aiohttp.ClientWebSocketResponse) -> None:

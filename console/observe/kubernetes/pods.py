@@ -6,7 +6,6 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from console.boundary.shapes import read_list, read_mapping
-from console.model.cluster import EMPTY_MAPPING
 from console.model.component import Role
 from console.model.finite_number import parse_whole
 from console.observe.container_facts import ContainerFacts
@@ -20,9 +19,7 @@ _ROLE_BY_COMPONENT = {"pd": Role.PD, "tikv": Role.STORE}
 _ROLE_BY_PORT = {2379: Role.PD, STORE_PORT: Role.STORE}
 
 
-def parse_pod(
-    pod: Mapping[str, Any], permissions: Mapping[str, str], zone_by_node: Mapping[str, str] = EMPTY_MAPPING
-) -> ContainerFacts:
+def parse_pod(pod: Mapping[str, Any], permissions: Mapping[str, str]) -> ContainerFacts:
     """Read one pod. `permissions`: the console's own labels on its namespace, which the pod's own may narrow."""
     metadata, spec = read_mapping(pod.get("metadata")), read_mapping(pod.get("spec"))
     status = read_mapping(pod.get("status"))
@@ -57,7 +54,7 @@ def parse_pod(
         labels={**labels, **_read_permissions(labels, permissions)},
         networks={"pods": {"IPAddress": str(status.get("podIP", ""))}},
         host=str(spec.get("nodeName", "")),
-        zone=labels.get(ZONE_LABEL) or zone_by_node.get(str(spec.get("nodeName", "")), ""),
+        zone=labels.get(ZONE_LABEL, ""),
         addresses=_list_addresses(name, metadata, spec, status, command),
     )
 

@@ -2,6 +2,8 @@
 
 A request goes to the pod through the API server's own proxy, which shows no client certificate to a pod. So a
 connection that begins with a TLS handshake is carried to the pod as it is, by port-forward.
+
+A failure of the API server says nothing about a pod: such a request is answered with a status of `NOT_ASKED`.
 """
 
 from __future__ import annotations
@@ -13,18 +15,20 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from console.boundary import caps
+from console.model.observation import PROXY_AWAY, PROXY_FORBIDS
 from console.model.platform_error import PlatformError
 
-from .kube_api import KubeApi
-from .pod_tunnel import carry_bytes
+from .kube_api import FORBIDDEN_STATUS, TOO_MANY_REQUESTS, KubeApi, read_status_message
+from .pod_tunnel import MAX_SILENCE_S, carry_bytes
 
 if TYPE_CHECKING:
     from aiohttp import web
 
-_NOT_REACHED = b"error trying to reach service"  # the API server's words for a pod that does not answer
-_REFUSED = b"connection refused"
+_NOT_REACHED = "error trying to reach service"  # the API server's words for a pod that does not answer
+_CLOSED_WORDS = ("connection refused", "connection reset", "EOF")
+_NO_POD_STATUSES = (400, 404)  # the pod has no address yet, or does not exist
+_PASSED_HEADERS = ("content-type", "pd-allow-follower-handle")
 TLS_HANDSHAKE = b"\x16"
-MAX_SILENCE_S = 60.0
 Carry = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Coroutine[Any, Any, None]]
 
 
@@ -73,27 +77,32 @@ class PortBridge:
             listener = await asyncio.get_running_loop().create_server(
                 lambda: _NewConnection(server, carry, self._new_connections), "127.0.0.1", 0
             )
-            self._servers[pod_path, port] = (listener.sockets[0].getsockname()[1], server, listener)
+            opened = (listener.sockets[0].getsockname()[1], server, listener)
+            if self._servers.setdefault((pod_path, port), opened) is not opened:
+                listener.close()  # another caller was faster
         return self._servers[pod_path, port][0]
 
     def _build_handler(self, prefix: str) -> Callable[[web.BaseRequest], Coroutine[Any, Any, web.StreamResponse]]:
         from aiohttp import web
 
         async def pass_on(request: web.BaseRequest) -> web.StreamResponse:
+            if ".." in request.path.split("/"):  # it would lead away from the pod, with the console's rights
+                return web.Response(status=400, text="a path with .. is not passed on")
             body = await request.read() if request.can_read_body else None
-            headers = {"Content-Type": request.content_type} if body is not None else {}
+            headers = {name.title(): request.headers[name] for name in _PASSED_HEADERS if name in request.headers}
+            passed: web.StreamResponse | None = None
             try:
                 async with self._api.open(request.method, prefix + request.path_qs, body, headers=headers) as answer:
-                    if answer.status == 503:
-                        return await _answer_unreached(request, await answer.content.read(4096))
+                    if answer.status >= 400:
+                        return await _answer_error(request, answer.status, await answer.content.read(4096))
                     passed = web.StreamResponse(status=answer.status)
                     passed.content_type = answer.content_type
                     await passed.prepare(request)
                     async for piece in answer.content.iter_any():
                         await passed.write(piece)
                     return passed
-            except PlatformError:
-                return _hang_up(request)
+            except PlatformError as error:
+                return web.Response(status=PROXY_AWAY, text=str(error)) if passed is None else _hang_up(request)
 
         return pass_on
 
@@ -109,14 +118,20 @@ class PortBridge:
         self._servers.clear()
 
 
-async def _answer_unreached(request: web.BaseRequest, said: bytes) -> web.StreamResponse:
+async def _answer_error(request: web.BaseRequest, status: int, body: bytes) -> web.StreamResponse:
     """Answer as the pod itself would: a closed port hangs up at once, a silent one says nothing."""
     from aiohttp import web
 
-    if _NOT_REACHED not in said:  # the pod's own 503
-        return web.Response(status=503, body=said[: caps.MAX_TEXT_LENGTH])
-    if _REFUSED not in said:
-        await asyncio.sleep(MAX_SILENCE_S)
+    message = read_status_message(body)
+    if status == TOO_MANY_REQUESTS:
+        return web.Response(status=PROXY_AWAY, text="the API server refuses requests as too many")
+    if message is None:  # the pod's own error
+        return web.Response(status=status, body=body[: caps.MAX_TEXT_LENGTH])
+    if _NOT_REACHED in message:
+        if not any(word in message for word in _CLOSED_WORDS):
+            await asyncio.sleep(MAX_SILENCE_S)
+    elif status not in _NO_POD_STATUSES:
+        return web.Response(status=PROXY_FORBIDS if status == FORBIDDEN_STATUS else PROXY_AWAY, text=message)
     return _hang_up(request)
 
 
