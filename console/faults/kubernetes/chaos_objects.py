@@ -27,6 +27,8 @@ RESOURCE_BY_KIND = {
 }
 NOT_INSTALLED = "Chaos Mesh is not installed in this cluster: it has no resources of chaos-mesh.org"
 PAUSE_ANNOTATION = "experiment.chaos-mesh.org/pause"
+FILTER_ANNOTATION = "chaos-mesh.org/inject"
+_NO_TARGET = f"it found no target; if it filters namespaces, this one needs the annotation {FILTER_ANNOTATION}=enabled"
 INJECTION_LABEL = HELPER_LABEL.replace(".", "/", 1)
 ASKED_ANNOTATION = "chaos-console/asked"
 INJECT_TIMEOUT_S, RECOVER_TIMEOUT_S, POLL_S = 20.0, 7.0, 0.3
@@ -101,9 +103,7 @@ async def wait_until_injected(pods: KubePods, kind: str, name: str) -> None:
     if chaos is None:
         raise PlatformError(f"the object {name} was deleted before Chaos Mesh had injected it")
     if not is_injected(chaos):
-        why = find_message(chaos, "Apply") or (
-            "it found no target" if not _list_records(chaos) else "no reason was given"
-        )
+        why = find_message(chaos, "Apply") or (_NO_TARGET if not _list_records(chaos) else "no reason was given")
         raise PlatformError(f"Chaos Mesh has not injected the fault within {INJECT_TIMEOUT_S:g} s: {why}")
 
 
@@ -127,7 +127,8 @@ async def recover(pods: KubePods, kind: str, name: str, *, one_shot: bool) -> No
             raise PlatformError(f"{unconfirmed}: {error}; is chaos-controller-manager running?") from error
         chaos = await _wait_for(pods, kind, name, RECOVER_TIMEOUT_S, _is_recovered)
         if chaos is not None and not _is_recovered(chaos):
-            why = find_message(chaos, "Recover") or "no word from chaos-controller-manager; restarting it may help"
+            why = find_message(chaos, "Recover") or find_message(chaos, "Apply")  # it ends an injection first
+            why = why or "no word from chaos-controller-manager; restarting it may help"
             raise PlatformError(
                 f"{unconfirmed}: {why}; `kubectl -n {pods.namespace} describe {RESOURCE_BY_KIND[kind]} {name}`"
             )

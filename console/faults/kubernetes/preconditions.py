@@ -17,7 +17,7 @@ from console.observe.own_labels import ALLOW_LABEL
 from console.tikv.command_line import read_flags
 
 from .chaos_kinds import ChaosFault
-from .chaos_objects import RESOURCE_BY_KIND
+from .chaos_objects import FILTER_ANNOTATION, RESOURCE_BY_KIND
 from .kube_kinds import CHAOS_KINDS
 from .kube_lab import KubeLab
 
@@ -26,6 +26,7 @@ DAEMON_NAMESPACE = "chaos-mesh"
 ROLE_FILE = "docs/kubernetes-role.yaml"
 CHAOS_GROUP = "chaos-mesh.org"
 TRIED_DURATION_S = 60.0
+_NO_WEBHOOK = "the API server does not reach Chaos Mesh's webhook, so its faults can neither begin nor end"
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +86,13 @@ async def check_all(lab: KubeLab) -> list[Precondition]:
     if not count[Role.PD] or not count[Role.STORE]:
         return [*found, await _explain_missing_pods(lab, text)]
     found += [Precondition("pods", True, text), _check_permission(lab)]
-    return [*found, _check_zones(pods), *await _check_kinds(lab, pods), await _check_runtime(lab)]
+    return [
+        *found,
+        _check_zones(pods),
+        *await _check_kinds(lab, pods),
+        await _check_runtime(lab),
+        *await _check_namespace_filter(lab),
+    ]
 
 
 async def _review(lab: KubeLab, rights: Sequence[Right]) -> list[bool]:
@@ -156,7 +163,7 @@ async def _check_kinds(lab: KubeLab, pods: Sequence[ContainerFacts]) -> list[Pre
         try:
             await kind.plan(lab, target, Order("doctor", defaults, TRIED_DURATION_S, pods))
         except PlatformError as error:
-            return str(error)
+            return _NO_WEBHOOK if "failed calling webhook" in str(error) else str(error)
         return ""
 
     errors = dict(zip(CHAOS_KINDS, await asyncio.gather(*(try_kind(k) for k in CHAOS_KINDS)), strict=True))
@@ -166,6 +173,9 @@ async def _check_kinds(lab: KubeLab, pods: Sequence[ContainerFacts]) -> list[Pre
     for kind, why in errors.items():
         if why:
             reasons.setdefault(why, []).append(kind.spec.kind)
+    if reasons.pop(_NO_WEBHOOK, None):
+        remedy = f"kubectl -n {DAEMON_NAMESPACE} rollout restart deployment chaos-controller-manager"
+        found.append(Precondition("faults", False, _NO_WEBHOOK, remedy))
     return [*found, *(Precondition("faults", None, f"{', '.join(kinds)}: {why}") for why, kinds in reasons.items())]
 
 
@@ -189,8 +199,28 @@ async def _check_runtime(lab: KubeLab) -> Precondition:
     return Precondition("chaos-daemon", True, text)
 
 
+async def _check_namespace_filter(lab: KubeLab) -> list[Precondition]:
+    """Report a Chaos Mesh that leaves this namespace alone, if its settings may be read. A dry run passes there."""
+    path = f"/apis/apps/v1/namespaces/{DAEMON_NAMESPACE}/deployments/chaos-controller-manager"
+    try:
+        controller = read_mapping(await lab.pods.api.ask("GET", path))
+        namespace = read_mapping(await lab.pods.api.ask("GET", f"/api/v1/namespaces/{lab.pods.namespace}"))
+    except PlatformError:
+        return []
+    settings = [e for c in _list_containers(controller) for e in read_list(c.get("env"))]
+    marked = read_mapping(read_mapping(namespace.get("metadata")).get("annotations")).get(FILTER_ANNOTATION)
+    if marked == "enabled" or {"name": "ENABLE_FILTER_NAMESPACE", "value": "true"} not in settings:
+        return []
+    remedy = f"kubectl annotate namespace {lab.pods.namespace} {FILTER_ANNOTATION}=enabled"
+    return [Precondition("faults", False, "Chaos Mesh's namespace filter leaves this namespace out", remedy)]
+
+
+def _list_containers(workload: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    template = read_mapping(read_mapping(workload.get("spec")).get("template"))
+    return [read_mapping(c) for c in read_list(read_mapping(template.get("spec")).get("containers"))]
+
+
 def _read_expected_runtime(daemon: Mapping[str, Any]) -> str:
-    template = read_mapping(read_mapping(daemon.get("spec")).get("template"))
-    containers = map(read_mapping, read_list(read_mapping(template.get("spec")).get("containers")))
+    containers = _list_containers(daemon)
     words = [str(w) for c in containers for key in ("command", "args") for w in read_list(c.get(key))]
     return read_flags(words).get("--runtime", "docker")
