@@ -18,7 +18,7 @@ from console.observe.kubernetes.pods import get_container_name
 
 from . import chaos_objects, object_owner
 from .kube_lab import KubeLab
-from .pod_end import check_ended
+from .pod_end import check_ended, wait_until_ended
 
 EXTRA_LIFETIME_S = 10  # Chaos Mesh ends a fault by itself this long after the end of its injection
 AVAILABILITY_CACHE_S = 5.0  # several kinds are objects of one resource, and are asked for at once
@@ -92,7 +92,10 @@ class ChaosFault(FaultKind[KubeLab]):
         if pod is None:
             raise TargetGone(f"the pod {undo['name']} was removed")
         gone = Check(True, f"Chaos Mesh has recovered {undo['name']}, and its object is gone")
-        return [gone, *await check_running(lab, {**undo, "container": pod.id})]
+        checks = [gone, *await check_running(lab, {**undo, "container": pod.id})]
+        if pod.id != undo["container"] and all(c.ok for c in checks):
+            raise TargetGone(f"the pod {undo['name']} was replaced, which ended the fault early; the new one is well")
+        return checks
 
     def describe_revert(self, undo: Undo) -> str:
         resource = chaos_objects.RESOURCE_BY_KIND[self.object_kind]
@@ -131,14 +134,13 @@ class ContainerKill(_PodFault):
         return {"action": "container-kill", "containerNames": [get_container_name(lab.pods.get_pod(target.id))]}
 
     async def apply(self, lab: KubeLab, undo: Undo) -> None:
-        await chaos_objects.create(lab.pods, undo["object"])
+        """No revert follows a fault that ends with its call, so the object is deleted here."""
+        await super().apply(lab, undo)
+        await self.revert(lab, undo)
+        await wait_until_ended(lab, undo)
 
     async def check_effect(self, lab: KubeLab, undo: Undo) -> str:
-        try:
-            return await check_ended(lab, undo)
-        except NoEffect as error:
-            chaos = await chaos_objects.read(lab.pods, self.object_kind, chaos_objects.get_name(undo["id"]))
-            raise NoEffect(chaos_objects.find_message(chaos or {}, "Apply") or str(error)) from error
+        return await check_ended(lab, undo)
 
 
 class _Cut(ChaosFault):

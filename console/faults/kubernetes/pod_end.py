@@ -2,16 +2,31 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
+import time
 from dataclasses import replace
 from typing import ClassVar
 
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Check, FaultKind, NoEffect, Order, TargetGone, Undo, build_undo, check_running
+from console.faults.kind import (
+    Check,
+    FaultKind,
+    NoEffect,
+    Order,
+    TargetGone,
+    Undo,
+    build_undo,
+    check_running,
+    finish_despite_cancel,
+)
 from console.model.fault import Fault
 from console.model.vocabulary import FaultWord
 from console.observe.container_facts import ContainerFacts
 
 from .kube_lab import KubeLab
+
+KUBELET_DELAY_S, POLL_S = 15.0, 0.3  # a kubelet reports the end of a process seconds later
 
 
 async def check_ended(lab: KubeLab, undo: Undo) -> str:
@@ -22,9 +37,20 @@ async def check_ended(lab: KubeLab, undo: Undo) -> str:
     return f"the process of {undo['name']} has ended"
 
 
+async def wait_until_ended(lab: KubeLab, undo: Undo, grace_s: float = 0.0) -> None:
+    """Wait until the pod's status shows the end of the process, or should have. Raises PlatformError."""
+    deadline = time.monotonic() + grace_s + KUBELET_DELAY_S
+    while time.monotonic() < deadline:
+        with contextlib.suppress(NoEffect):
+            await check_ended(lab, undo)
+            return
+        await asyncio.sleep(POLL_S)
+
+
 class PodEnd(FaultKind[KubeLab]):
     """A pod that is deleted."""
 
+    interruptible: ClassVar[bool] = True
     outlives_container: ClassVar[bool] = True  # what follows is seen on the next pod
     spec: ClassVar[Fault] = replace(
         FAULTS[FaultWord.STOP].done_by("the pod is deleted in order, and its controller makes another one"),
@@ -35,7 +61,8 @@ class PodEnd(FaultKind[KubeLab]):
         return {**build_undo(target), "grace": int(order.params["grace"])}
 
     async def apply(self, lab: KubeLab, undo: Undo) -> None:
-        await lab.pods.delete_pod(undo["name"], undo["container"], undo["grace"])
+        await finish_despite_cancel(lab.pods.delete_pod(undo["name"], undo["container"], undo["grace"]))
+        await wait_until_ended(lab, undo, undo["grace"])
 
     async def check_effect(self, lab: KubeLab, undo: Undo) -> str:
         return await check_ended(lab, undo)
