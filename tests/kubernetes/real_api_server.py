@@ -1,0 +1,169 @@
+"""A real kube-apiserver with its etcd, in front of a simulated cluster that plays kubelet, pods and Chaos Mesh.
+
+Pod addresses are made up: the API server sends every request for a pod to a proxy on the loopback.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import socket
+import subprocess
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Any
+
+from aiohttp import web
+
+from console.faults.kubernetes.chaos_objects import GROUP_PATH, RESOURCE_BY_KIND
+from console.model.platform_error import PlatformError
+from console.observe.kubernetes.kube_api import KubeApi
+from console.observe.kubernetes.kube_config import load_access
+from tests.pki import create_certificates
+
+PATIENCE_S, POLL_S = 180, 0.2
+PODS, CUTS = "/api/v1/namespaces/tidb/pods", f"{GROUP_PATH}/namespaces/tidb/networkchaos"
+POD_ADDRESS = "198.18.0.1"  # the API server refuses addresses of the loopback
+USER = "YOUR-USER"  # as the shipped role names it
+
+
+async def wait_until(look: Callable[[], Awaitable[Any]]) -> None:
+    """Wait until `look` returns a true value, and no error of the API server."""
+    async with asyncio.timeout(PATIENCE_S):
+        while True:
+            with contextlib.suppress(PlatformError):
+                if await look():
+                    return
+            await asyncio.sleep(POLL_S)
+
+
+class RealApiServer:
+    """`programs`: the folder with `etcd` and `kube-apiserver`. `simulated`: the kubeconfig of the simulated cluster."""
+
+    def __init__(self, programs: Path, folder: Path, simulated: Path) -> None:
+        self._programs, self._folder = programs, folder
+        self._port, self._etcd_port, self._peer_port, self._proxy_port = _find_free_ports(4)
+        self._processes: dict[str, subprocess.Popen[bytes]] = {}
+        self._cleanup = contextlib.AsyncExitStack()
+        create_certificates(folder)
+        self.admin = KubeApi(load_access(file=self._add_user("admin", "system:masters")))
+        self.kubeconfig = self._add_user(USER, "people")
+        self._simulated = KubeApi(load_access(file=simulated))
+
+    def _add_user(self, name: str, group: str) -> Path:
+        token, path = os.urandom(16).hex(), self._folder / f"{name}.kubeconfig"
+        with (self._folder / "tokens.csv").open("a") as tokens:
+            tokens.write(f"{token},{name},{name},{group}\n")
+        cluster = {"server": f"https://127.0.0.1:{self._port}", "certificate-authority": str(self._folder / "ca.pem")}
+        config = {
+            "current-context": "real",
+            "clusters": [{"name": "real", "cluster": cluster}],
+            "users": [{"name": name, "user": {"token": token}}],
+            "contexts": [{"name": "real", "context": {"cluster": "real", "user": name, "namespace": "tidb"}}],
+        }
+        path.write_text(json.dumps(config))
+        return path
+
+    async def start(self) -> None:
+        """Start both programs, and create the namespace, its pods and the resources of Chaos Mesh."""
+        client, peer = (f"http://127.0.0.1:{port}" for port in (self._etcd_port, self._peer_port))
+        self._run_program(
+            "etcd", f"--listen-client-urls={client}", f"--advertise-client-urls={client}", f"--listen-peer-urls={peer}",
+            f"--initial-advertise-peer-urls={peer}", f"--initial-cluster=default={peer}", "--unsafe-no-fsync",
+        )  # fmt: skip
+        proxy = web.Server(self._ask_pod, access_log=None, handler_cancellation=True)
+        listener = await asyncio.get_running_loop().create_server(proxy, "127.0.0.1", self._proxy_port)
+        self._cleanup.callback(listener.close)
+        await self.start_server()
+        namespace = await self._simulated.ask("GET", "/api/v1/namespaces/tidb")
+        await self.admin.ask("POST", "/api/v1/namespaces", namespace)
+        for kind, resource in RESOURCE_BY_KIND.items():
+            await self._define_resource(kind, resource)
+        for pod in (await self._simulated.ask("GET", PODS))["items"]:
+            await self._create_pod(pod)
+        self._cleanup.callback(asyncio.create_task(self._play_chaos_mesh()).cancel)
+
+    async def start_server(self) -> None:
+        """Start the API server, and wait until it is ready."""
+        self._run_program(
+            "kube-apiserver", f"--etcd-servers=http://127.0.0.1:{self._etcd_port}", "--bind-address=127.0.0.1",
+            f"--secure-port={self._port}", "--advertise-address=198.18.0.2", "--endpoint-reconciler-type=none",
+            "--tls-cert-file=server.pem", "--tls-private-key-file=server.key", "--token-auth-file=tokens.csv",
+            "--authorization-mode=RBAC", "--disable-admission-plugins=ServiceAccount", "--service-account-issuer=test",
+            "--service-account-key-file=key.pem", "--service-account-signing-key-file=key.pem",
+        )  # fmt: skip
+
+        async def is_ready() -> bool:
+            for name, process in self._processes.items():
+                assert process.poll() is None, (self._folder / f"{name}.log").read_text()[-2000:]
+            await self.admin.ask("GET", "/readyz")
+            return True
+
+        await wait_until(is_ready)
+
+    def kill_program(self, name: str) -> None:
+        """Kill `etcd` or `kube-apiserver`."""
+        process = self._processes.pop(name)
+        process.kill()
+        process.wait()
+
+    def _run_program(self, name: str, *words: str) -> None:
+        environment = {"HTTP_PROXY": f"http://127.0.0.1:{self._proxy_port}", "GOMEMLIMIT": "600MiB"}
+        with (self._folder / f"{name}.log").open("ab") as log:
+            self._processes[name] = subprocess.Popen(
+                [self._programs / name, *words], cwd=self._folder, env=environment, stdout=log, stderr=log
+            )
+
+    async def _define_resource(self, kind: str, resource: str) -> None:
+        schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+        spec = {
+            "group": "chaos-mesh.org",
+            "scope": "Namespaced",
+            "names": {"kind": kind, "plural": resource},
+            "versions": [{"name": "v1alpha1", "served": True, "storage": True, "schema": schema}],
+        }
+        definition = {"metadata": {"name": f"{resource}.chaos-mesh.org"}, "spec": spec}
+        await self.admin.ask("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
+        await wait_until(lambda: self.admin.ask("GET", f"{GROUP_PATH}/{resource}"))
+
+    async def _create_pod(self, pod: dict[str, Any]) -> None:
+        metadata = {key: pod["metadata"][key] for key in ("name", "labels")}
+        volumes = [{"name": mount["name"]} for mount in pod["spec"]["containers"][0]["volumeMounts"]]
+        await self.admin.ask("POST", PODS, {"metadata": metadata, "spec": {**pod["spec"], "volumes": volumes}})
+        status = {**pod["status"], "podIP": POD_ADDRESS}
+        await self.admin.ask("PATCH", f"{PODS}/{metadata['name']}/status", {"status": status})
+
+    async def _ask_pod(self, request: web.BaseRequest) -> web.StreamResponse:
+        path = f"{request.headers['X-Forwarded-Uri']}?{request.query_string}"
+        async with self._simulated.open(request.method, path, await request.read() or None) as answer:
+            return web.Response(status=answer.status, body=await answer.read(), content_type=answer.content_type)
+
+    async def _play_chaos_mesh(self) -> None:
+        """Hand each NetworkChaos to the simulated Chaos Mesh, and its status back."""
+        while True:
+            await asyncio.sleep(POLL_S)
+            with contextlib.suppress(PlatformError):
+                played = {o["metadata"]["name"]: o for o in (await self._simulated.ask("GET", CUTS))["items"]}
+                for real in (await self.admin.ask("GET", CUTS))["items"]:
+                    name = real["metadata"]["name"]
+                    if name not in played:
+                        await self._simulated.ask("POST", CUTS, real)
+                    elif real["metadata"]["annotations"] != played[name]["metadata"]["annotations"]:
+                        await self._simulated.ask("PATCH", f"{CUTS}/{name}", {"metadata": real["metadata"]})
+                    elif real.get("status") != played[name]["status"]:
+                        await self.admin.ask("PATCH", f"{CUTS}/{name}", {"status": played[name]["status"]})
+
+    async def close(self) -> None:
+        """End everything."""
+        for name in list(self._processes):
+            self.kill_program(name)
+        await self._cleanup.aclose()
+        await self.admin.close()
+        await self._simulated.close()
+
+
+def _find_free_ports(count: int) -> list[int]:
+    with contextlib.ExitStack() as held:
+        return [held.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)]

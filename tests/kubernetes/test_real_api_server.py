@@ -1,0 +1,109 @@
+"""Test the console with the shipped role on a real API server. `.ci/kube` finds the programs and runs these tests."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+import pytest_asyncio
+import yaml
+
+from console.faults.kubernetes.kube_lab import KubeLab
+from console.faults.kubernetes.preconditions import NEEDED_RIGHTS, PROXY_RIGHTS, ROLE_FILE, check_all
+from console.model.fault import InjectionRequest, Outcome, Refusal
+from console.model.observation import KUBE
+from console.observe.kubernetes.kube_pods import KubePods
+from console.session.factory import open_session
+from console.session.live import Session
+from console.session.options import Options
+from console.settings import Settings
+from console.sim.server import SimServer
+from tests.faults.journal_file import kill_watchdog
+from tests.unhurried import relax_deadlines
+
+from .conftest import ADDRESS
+from .real_api_server import CUTS, PATIENCE_S, PODS, RealApiServer, wait_until
+
+PROGRAMS = os.environ.get("CHAOS_KUBE_PROGRAMS", "")
+RIGHTS_PATH = "/apis/rbac.authorization.k8s.io/v1/namespaces/tidb"
+ROLE, BINDING = yaml.safe_load_all((Path(__file__).parents[2] / ROLE_FILE).read_text())
+pytestmark = [
+    pytest.mark.skipif(not PROGRAMS, reason="a real Kubernetes API server is started by .ci/kube"),
+    pytest.mark.asyncio(loop_scope="module"),
+    pytest.mark.timeout(600),
+]
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def real(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[RealApiServer]:
+    with SimServer(seed=3, kube=True) as simulated, pytest.MonkeyPatch.context() as environment:
+        server = RealApiServer(Path(PROGRAMS), tmp_path_factory.mktemp("kube"), Path(simulated.addresses.kubeconfig))
+        environment.setenv("KUBECONFIG", str(server.kubeconfig))
+        try:
+            await server.start()
+            await server.admin.ask("POST", f"{RIGHTS_PATH}/roles", ROLE)
+            await server.admin.ask("POST", f"{RIGHTS_PATH}/rolebindings", BINDING)
+            await wait_for_remedies()
+            yield server
+        finally:
+            await server.close()
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def session(real: RealApiServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Session]:
+    relax_deadlines(monkeypatch.setattr)
+    opened = await open_session(Options(docker_host=ADDRESS, home=tmp_path))
+    await opened.start()
+
+    def has_answers() -> bool:
+        return sum(bool(s.pd and s.status.last_ok) for s in opened.view().cluster.stores.values()) == 3
+
+    assert await opened.wait_until(has_answers, PATIENCE_S)
+    yield opened
+    await opened.close("the test is over")
+    kill_watchdog(tmp_path / "console.db")
+
+
+async def wait_for_remedies(*rules: str) -> None:
+    """Wait until `doctor` asks for just these rules: a changed role takes effect a moment later."""
+    lab = KubeLab.create(KubePods.find(ADDRESS), Settings())
+
+    async def is_asked_for() -> bool:
+        remedies = [p.remedy for p in await check_all(lab) if p.met is False]
+        return len(remedies) == len(rules) and all(rule in "".join(remedies) for rule in rules)
+
+    try:
+        await wait_until(is_asked_for)
+    finally:
+        await lab.disconnect()
+
+
+async def test_each_missing_right_is_named(real: RealApiServer) -> None:
+    rights, path = (*NEEDED_RIGHTS, *PROXY_RIGHTS), f"{RIGHTS_PATH}/roles/chaos-console"
+    for missing in rights:
+        rules = [{"apiGroups": [r.group], "resources": [r.resource], "verbs": [r.verb]} for r in rights if r != missing]
+        await real.admin.ask("PATCH", path, {"rules": rules})
+        await wait_for_remedies(f"resources: [{missing.resource}], verbs: [{missing.verb}]")
+    await real.admin.ask("PATCH", path, {"rules": ROLE["rules"]})
+    await wait_for_remedies()
+
+
+@pytest.mark.parametrize("kind", ["eviction", "partition"])
+async def test_a_fault_is_injected_and_reverted(real: RealApiServer, session: Session, kind: str) -> None:
+    done = await session.operations.inject(InjectionRequest(kind, "tikv1", allow_quorum_loss=True))
+    assert not isinstance(done, Refusal), done
+    result = await session.operations.revert(done[0].id)
+    assert result.outcome is Outcome.COMPLETE, result
+    assert (await real.admin.ask("GET", CUTS))["items"] == []
+
+
+async def test_the_watch_outlives_the_server(real: RealApiServer, session: Session) -> None:
+    real.kill_program("kube-apiserver")
+    assert await session.wait_until(lambda: not session.view().cluster.sources[KUBE].ok, PATIENCE_S)
+    await real.start_server()
+    assert await session.wait_until(lambda: session.view().cluster.sources[KUBE].ok, PATIENCE_S)
+    assert not [e.text for e in session.timeline.events if "closed the connection" in e.text]
+    await real.admin.ask("DELETE", f"{PODS}/tikv2", parameters={"gracePeriodSeconds": "0"})
+    assert await session.wait_until(lambda: any("tikv2 exited" in e.text for e in session.timeline.events), PATIENCE_S)
