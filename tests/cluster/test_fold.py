@@ -305,5 +305,6 @@ def test_recorded_flights_fold_to_a_whole_cluster(name: str) -> None:
     assert len(cluster.stores) == 3, "one component for each store of PD"
     assert len(cluster.members) == 3
     assert len(cluster.workload.intervals) > 50
-    ages = [cluster.t - s.pd.beat_at for s in cluster.stores.values() if s.pd and s.pd.beat_at is not None]
+    # A record is thinned, so PD's last answer in it can be some seconds older than its end.
+    ages = [s.pd.at - s.pd.beat_at for s in cluster.stores.values() if s.pd and s.pd.beat_at is not None]
     assert all(-0.5 <= a <= 12 for a in ages), "a well cluster's heartbeats are young at the end of every flight"
