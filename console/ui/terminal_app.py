@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, cast
 
 from rich.color import ColorSystem
@@ -11,10 +13,12 @@ from textual import constants
 from textual._compositor import ChopsUpdate, LayoutUpdate
 from textual.app import App
 from textual.driver import Driver
+from textual.geometry import Offset, Region
 from textual.screen import Screen
 from textual.timer import Timer
+from textual.widget import Widget
 
-from .terminal_image import CellUpdate, TerminalImage
+from .terminal_image import CellUpdate, Piece, TerminalImage, list_pieces
 from .terminal_link import TerminalLink
 
 if TYPE_CHECKING:
@@ -31,6 +35,7 @@ class TerminalApp(App[int], inherit_bindings=False):
         super().__init__(ansi_color=ansi_color)
         self._image, self._link = TerminalImage(), TerminalLink()
         self._resized: Timer | None = None
+        self._changed_rows: dict[Widget, set[Region]] = {}
 
     def get_driver_class(self) -> type[Driver]:
         """Return Textual's driver with the console's own handling of input."""
@@ -45,10 +50,44 @@ class TerminalApp(App[int], inherit_bindings=False):
         if not self._is_link_free():
             super()._display(screen, None)
         elif isinstance(renderable, LayoutUpdate | ChopsUpdate) and not (self.is_headless or self._batch_count):
-            update = CellUpdate(renderable, self._image, self.console._color_system or ColorSystem.TRUECOLOR)
-            super()._display(screen, update if update.sequences else None)
+            self._write_pieces(screen, list_pieces(renderable))
         else:
             super()._display(screen, renderable)
+
+    def _write_pieces(self, screen: Screen[object], pieces: Iterable[Piece]) -> None:
+        update = CellUpdate(pieces, self._image, self.console._color_system or ColorSystem.TRUECOLOR)
+        super()._display(screen, update if update.sequences else None)
+
+    def refresh_rows(self, widget: Widget, rows: Sequence[Region]) -> None:
+        """Draw these parts of a widget again, each one row high, together with those of other widgets.
+
+        Textual would pass three messages, wait for a timer and render every widget between the first change and the
+        last. A widget that nothing covers needs none of that, and is written straight to the terminal.
+        """
+        if self.is_headless:
+            widget.refresh(*rows)
+            return
+        if not self._changed_rows:
+            asyncio.get_running_loop().call_soon(self._draw_changed_rows)
+        self._changed_rows.setdefault(widget, set()).update(rows)
+
+    def _draw_changed_rows(self) -> None:
+        changed, self._changed_rows = self._changed_rows, {}
+        if self._exit or not self._screen_stack:
+            return
+        screen, pieces = self.screen, list[Piece]()
+        is_picture_due = (
+            self._batch_count or screen._layout_required or screen._repaint_required or screen._dirty_widgets
+        )
+        can_write = not is_picture_due and self._is_link_free()
+        for widget, rows in changed.items():
+            corner = _find_uncovered_corner(screen, widget) if can_write else None
+            if corner is None or not all(map(widget.outer_size.region.contains_region, rows)):
+                widget.refresh(*rows)
+            else:
+                pieces += ((corner.y + row.y, corner.x + row.x, widget.render_lines(row)[0]) for row in sorted(rows))
+        if pieces:
+            self._write_pieces(screen, pieces)
 
     def _is_link_free(self) -> bool:
         """Return whether the terminal takes another picture. A queue of pictures would stop the event loop."""
@@ -86,3 +125,13 @@ class TerminalApp(App[int], inherit_bindings=False):
         if self._resized is not None:
             self._resized.stop()
         self._resized = self.set_timer(RESIZE_SETTLE_S, self.action_redraw)
+
+
+def _find_uncovered_corner(screen: Screen[object], widget: Widget) -> Offset | None:
+    """Return the upper left corner of a widget if all of the widget is visible on this screen."""
+    visible = screen._compositor.visible_widgets  # from front to back
+    if widget not in visible:
+        return None
+    region, clip = visible[widget]
+    foremost = next(other for other, (place, _) in visible.items() if other is widget or place.overlaps(region))
+    return region.offset if foremost is widget and clip.contains_region(region) else None

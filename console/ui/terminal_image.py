@@ -36,6 +36,7 @@ class Pen(NamedTuple):
 
 _INVISIBLE_ON_BLANKS = frozenset(("", "1", "2", "3"))  # bold, dim, italic
 PLAIN_PEN = Pen()
+Piece = tuple[int, int, Strip]  # row, first column and content
 Cell = tuple[str, Pen]  # the text of a cell; empty if the text of an earlier cell covers it
 _UNKNOWN_CELL: Cell = ("\0", PLAIN_PEN)  # differs from every cell: the terminal's content is not known there
 
@@ -52,11 +53,13 @@ class TerminalImage:
         self._rows.clear()
         self._pen = None
 
-    def build_update(self, pieces: Iterable[tuple[int, int, Strip]], colours: ColorSystem) -> str:
-        """Return the text that makes the terminal show these pieces (row, first column, strip)."""
+    def build_update(self, pieces: Iterable[Piece], colours: ColorSystem) -> str:
+        """Return the text that makes the terminal show these pieces."""
         out: list[str] = []
         for y, x, strip in pieces:
-            new = list(_split_cells(strip, colours))
+            new: list[Cell] = []
+            for text, style, _ in strip:
+                new += _split_cells(text, style, colours)
             row = self._rows.setdefault(y, [])
             if len(row) < x + len(new):
                 row.extend([_UNKNOWN_CELL] * (x + len(new) - len(row)))
@@ -82,10 +85,10 @@ class TerminalImage:
 
 
 class CellUpdate(CompositorUpdate):
-    """One of Textual's updates, reduced to the cells that it changes."""
+    """Pieces of a picture, reduced to the cells that they change."""
 
-    def __init__(self, update: LayoutUpdate | ChopsUpdate, image: TerminalImage, colours: ColorSystem) -> None:
-        self.sequences = image.build_update(_list_pieces(update), colours)
+    def __init__(self, pieces: Iterable[Piece], image: TerminalImage, colours: ColorSystem) -> None:
+        self.sequences = image.build_update(pieces, colours)
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         """Yield nothing: Textual calls `render_segments` instead."""
@@ -96,8 +99,8 @@ class CellUpdate(CompositorUpdate):
         return self.sequences
 
 
-def _list_pieces(update: LayoutUpdate | ChopsUpdate) -> Iterator[tuple[int, int, Strip]]:
-    """Yield row, first column and strip of every piece in an update."""
+def list_pieces(update: LayoutUpdate | ChopsUpdate) -> Iterator[Piece]:
+    """Yield every piece of one of Textual's updates."""
     if isinstance(update, LayoutUpdate):
         for y, strips in enumerate(update.strips, update.region.y):
             x = update.region.x
@@ -110,17 +113,16 @@ def _list_pieces(update: LayoutUpdate | ChopsUpdate) -> Iterator[tuple[int, int,
         yield from ((y, x, strip) for x, strip in chops.items() if strip is not None)
 
 
-def _split_cells(strip: Strip, colours: ColorSystem) -> Iterator[Cell]:
-    for text, style, _ in strip:
-        pen, blank = (PLAIN_PEN, PLAIN_PEN) if style is None else _build_pens(style, colours)
-        for piece in text if text.isascii() else _split_text(text):
-            yield piece, blank if piece == " " else pen
+@lru_cache(maxsize=1024)
+def _split_cells(text: str, style: Style | None, colours: ColorSystem) -> tuple[Cell, ...]:
+    pen, blank_pen = (PLAIN_PEN, PLAIN_PEN) if style is None else _build_pens(style, colours)
+    blank = (" ", blank_pen)
+    return tuple([blank if piece == " " else (piece, pen) for piece in (text if text.isascii() else _split_text(text))])
 
 
-@lru_cache(maxsize=4096)
 def _split_text(text: str) -> tuple[str, ...]:
     """Split a text into cells. A text with characters that take two cells, or none, stays in one piece."""
-    if all(cell_len(character) == 1 for character in text):
+    if all(cell_len(character) == 1 for character in set(text)):
         return tuple(text)
     return (text, *[""] * (cell_len(text) - 1))
 

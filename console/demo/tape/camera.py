@@ -12,7 +12,7 @@ from console.model.fault import Revert
 from console.model.view import ComponentDetails, View
 from console.session.shown_session import ShownSession
 from console.ui.app import ConsoleApp
-from console.ui.terminal_image import CellUpdate, TerminalImage
+from console.ui.terminal_image import TerminalImage, list_pieces
 
 START_SEQUENCE = "\x1b[?25l\x1b[2J"  # no cursor, an empty screen
 # The last line is cleared for the shell's prompt and the cursor; the picture above it stays.
@@ -96,4 +96,4 @@ async def draw_svg(picture: View, size: tuple[int, int], theme: str = "chaos") -
 def _draw_changes(app: ConsoleApp, image: TerminalImage) -> str:
     """Return the text for the cells that have changed on the terminal."""
     update = cast(LayoutUpdate, app.screen._compositor.render_update(full=True))
-    return CellUpdate(update, image, ColorSystem.TRUECOLOR).sequences
+    return image.build_update(list_pieces(update), ColorSystem.TRUECOLOR)

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Self
+from typing import TYPE_CHECKING, Self, cast
 
 from rich.segment import Segment
 from rich.style import Style
+from textual.color import Color
 from textual.geometry import Region
 from textual.strip import Strip
 from textual.widget import Widget
 
 from console.ui.styled_text import EMPTY_LINE, STYLE_NAMES, TEXT_STYLE, Line, Span, count_cells, measure_width, pad
+
+if TYPE_CHECKING:
+    from console.ui.terminal_app import TerminalApp
 
 # The background of the selected row covers neither the frame nor text with its own background.
 _STYLES_WITHOUT_CURSOR = frozenset(
@@ -52,6 +56,7 @@ class Board(Widget):
         self._highlight: int | None = None
         self._style_cache: dict[tuple[str, bool], Style] = {}
         self._strips: dict[int, Strip] = {}  # the rows as they were last rendered
+        self._background: Color | None = None  # cached, as Textual blends it from all ancestors each time
 
     @property
     def rows_shown(self) -> tuple[Line, ...]:
@@ -80,15 +85,20 @@ class Board(Widget):
             elif (part := find_changed_cells(a, b)) is not None:
                 dirty.append(Region(part[0], y, part[1] - part[0], 1))
         if dirty:
-            self.refresh(*dirty)
+            self._forget_strips(dirty)
+            cast("TerminalApp", self.app).refresh_rows(self, dirty)
 
     def refresh(self, *regions: Region, repaint: bool = True, layout: bool = False, recompose: bool = False) -> Self:
         """Render these regions again for the next picture, or the whole widget."""
         if not regions:
             self._strips.clear()
-        for y in {y for region in regions for y in region.line_range}:
-            self._strips.pop(y, None)
+        self._forget_strips(regions)
         return super().refresh(*regions, repaint=repaint, layout=layout, recompose=recompose)
+
+    def _forget_strips(self, regions: Sequence[Region]) -> None:
+        for region in regions:
+            for y in region.line_range:
+                self._strips.pop(y, None)
 
     def rebuild(self) -> None:
         """Build the lines again and paint them; subclasses implement this."""
@@ -107,6 +117,7 @@ class Board(Widget):
         """Forget the cached styles, because colours may have changed."""
         self._style_cache.clear()
         self._strips.clear()
+        self._background = None
         super().notify_style_update()
 
     @property
@@ -137,8 +148,10 @@ class Board(Widget):
         strip = self._strips.get(y)
         if strip is None:
             strip = self.render_line(y)
+            if self._background is None:
+                self._background = self.background_colors[1]
             for line_filter in self.get_line_filters():
-                strip = strip.apply_filter(line_filter, self.background_colors[1])
+                strip = strip.apply_filter(line_filter, self._background)
             self._strips[y] = strip
         return strip
 

@@ -1,0 +1,49 @@
+"""Test that rows which are written straight to the terminal give the picture that Textual itself would compose."""
+
+import asyncio
+
+import pyte
+import pytest
+from textual.drivers.headless_driver import HeadlessDriver
+
+from console.ui.app import ConsoleApp
+
+from . import fakes
+from .driving import Driver
+from .fake_session import FakeSession
+
+SIZE = (120, 40)
+VIEWS = (fakes.build_injected, fakes.build_detected, fakes.build_diagnosed, fakes.build_crowded, fakes.build_view)
+
+
+@pytest.fixture
+def terminal(monkeypatch):
+    """A terminal of pyte that gets all that the app writes."""
+    screen = pyte.Screen(*SIZE)
+    stream = pyte.Stream(screen)
+    monkeypatch.setattr(HeadlessDriver, "is_headless", False)
+    monkeypatch.setattr(HeadlessDriver, "write", lambda _, data: stream.feed(data))
+    return screen
+
+
+async def wait_until_drawn(driver):
+    for _ in range(2):  # a new layout lets the panes paint once more
+        await driver.wait_until_idle()
+        drawn = asyncio.Event()
+        driver.app.screen.call_after_refresh(drawn.set)
+        await drawn.wait()
+
+
+@pytest.mark.parametrize("key", ["j", "f", "question_mark"], ids=["dashboard", "under a dialog", "another screen"])
+async def test_the_terminal_shows_the_composed_picture(terminal, key):
+    session = FakeSession(fakes.build_view())
+    app = ConsoleApp(session)
+    async with app.run_test(size=SIZE) as pilot:
+        driver, dashboard = Driver(app, pilot, session), app.screen
+        await wait_until_drawn(driver)
+        await driver.press(key)
+        for build in VIEWS:
+            await wait_until_drawn(driver)
+            dashboard.show_view(build())
+            await wait_until_drawn(driver)
+            assert terminal.display == [strip.text for strip in app.screen._compositor.render_strips()]
