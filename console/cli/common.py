@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from console.model.exit_codes import ExitCode
+from console.model.module_loading import pause_garbage_collection
 from console.model.quantity import parse_quantity
 from console.model.text import clean_line, clean_structure, describe_not_found
 
@@ -215,8 +216,9 @@ async def _run_until_signal(work: Coroutine[Any, Any, T]) -> T:
 
 async def start_session(options: Options) -> Session:
     """Open and start a session. Raises Failure."""
-    from console.session.cluster_search import OpenError
-    from console.session.factory import open_session
+    with pause_garbage_collection():
+        from console.session.cluster_search import OpenError
+        from console.session.factory import open_session
 
     try:
         session = await open_session(options)

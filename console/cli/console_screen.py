@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from console.model.exit_codes import ExitCode
+from console.model.module_loading import pause_garbage_collection
 
 from .common import Failure
 from .screen_settings import check_screen_settings
@@ -52,9 +53,10 @@ def show_console(
 ) -> int:
     """Run the screen and return the exit code. `open_drill` opens the drill that was chosen on the screen, if any, once
     the console has closed."""
-    from console.settings import get_state_dir
-    from console.ui.app import ConsoleApp
-    from console.ui.app_runner import run_app
+    with pause_garbage_collection():
+        from console.settings import get_state_dir
+        from console.ui.app import ConsoleApp
+        from console.ui.app_runner import run_app
 
     check_screen_settings(settings.screen)
     app = ConsoleApp(

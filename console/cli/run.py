@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from console.model.exit_codes import ExitCode
+from console.model.module_loading import pause_garbage_collection
 from console.model.theme_names import THEME_NAMES
 
 from .common import Failure, Number, build_options, cluster_options
@@ -69,8 +70,11 @@ def run(read_only: bool, theme: str | None, no_mouse: bool, fps: float, web: boo
 
 def _import_session() -> None:
     """Import what a session needs: half of all modules. The screen already answers keys in the meantime."""
-    import console.runs.in_session
-    import console.session.factory  # noqa: F401
+    with pause_garbage_collection():
+        import aiohttp  # noqa: F401
+
+        import console.runs.in_session
+        import console.session.factory  # noqa: F401
 
 
 def _serve_browser(port: int) -> int:
