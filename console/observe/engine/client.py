@@ -47,7 +47,7 @@ class Engine:
         self._urgent = asyncio.Semaphore(64)
         self._of_host = f"{where.host}: " if where.host else ""
         self._closed = False
-        self._client: docker.APIClient | None = None
+        self._clients: dict[float, docker.APIClient] = {}  # by deadline, which the SDK takes only for a whole client
         self._api_version = ""
         self._is_podman: bool | None = None  # until it was asked
         self._lock = threading.Lock()
@@ -83,11 +83,11 @@ class Engine:
             client._version = self._api_version  # the SDK has no public way to set the version later
         return client
 
-    def _get_client(self) -> docker.APIClient:
+    def _get_client(self, deadline_s: float) -> docker.APIClient:
         with self._lock:
-            if self._client is None:
-                self._client = self._connect(self.deadline_s)
-            return self._client
+            if deadline_s not in self._clients:
+                self._clients[deadline_s] = self._connect(deadline_s)
+            return self._clients[deadline_s]
 
     async def _call(
         self, what: str, work: Callable[[docker.APIClient], T], *, deadline_s: float | None = None, urgent: bool = False
@@ -108,11 +108,8 @@ class Engine:
 
         from .sdk import docker
 
-        own: docker.APIClient | None = None
         try:
-            if deadline > self.deadline_s:
-                own = self._connect(deadline)
-            return work(own or self._get_client())
+            return work(self._get_client(max(deadline, self.deadline_s)))
         except EngineError as error:
             raise EngineError(f"{what}: {error}", error.status) from error
         except docker.errors.APIError as error:
@@ -122,17 +119,14 @@ class Engine:
             raise EngineError(f"{self._of_host}{what}: {describe_engine_error(error)}", away=True) from error
         except (ValueError, TypeError, LookupError, AttributeError) as error:
             raise EngineError(f"{what}: the engine gave an unexpected answer ({type(error).__name__})") from error
-        finally:
-            if own is not None:
-                own.close()
 
     async def close(self) -> None:
         """End streams and threads, without waiting for calls that hang."""
         self._closed = True
         for stop in list(self._streams):
             stop.set()
-        if self._client is not None:
-            self._client.close()
+        for client in list(self._clients.values()):
+            client.close()
 
     # -- reading ----------------------------------------------------------------------------------------------------
 
