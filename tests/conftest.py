@@ -107,6 +107,7 @@ def _own_secrets(monkeypatch: pytest.MonkeyPatch) -> None:
     """Forget the secrets of the test before, which would be redacted here too."""
     monkeypatch.setattr(text, "_KNOWN_SECRETS", set())
     text._redact_cached.cache_clear()
+    text._clean_field.cache_clear()
 
 
 @pytest.fixture

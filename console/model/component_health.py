@@ -215,10 +215,22 @@ def list_components(cluster: Cluster, role: Role, *, voters: bool = True) -> lis
     return sorted(names, key=natural_sort_key)
 
 
+class _Judgements:
+    """The judgements on the cluster that was asked about last. A cluster never changes, and level, guard and panes ask
+    about the same one many times."""
+
+    last: tuple[Cluster | None, dict[tuple[Role, str], ComponentHealth]] = (None, {})
+
+
 def judge_components(cluster: Cluster, role: Role, *, voters: bool = True) -> list[ComponentHealth]:
     """Judge every store, or every PD member, in natural order."""
     judge = judge_store if role is Role.STORE else judge_member
-    return [judge(cluster, name) for name in list_components(cluster, role, voters=voters)]
+    judged_cluster, known = _Judgements.last
+    if judged_cluster is not cluster:
+        known = {}
+        _Judgements.last = cluster, known
+    names = list_components(cluster, role, voters=voters)
+    return [known.get((role, name)) or known.setdefault((role, name), judge(cluster, name)) for name in names]
 
 
 def list_serving_stores(cluster: Cluster) -> list[str]:

@@ -110,6 +110,7 @@ def register_secret(*values: str) -> None:
         if len(value) >= MIN_SECRET_LENGTH:
             _KNOWN_SECRETS.update({value, quote(value, safe=""), json.dumps(value)[1:-1]})
     _redact_cached.cache_clear()
+    _clean_field.cache_clear()
 
 
 def register_credentials(url: str) -> str:
@@ -207,8 +208,8 @@ def clean_structure(data: Any, max_length: int = 10_000_000) -> Any:
 
 def _clean_value(data: Any, name: str, depth: int, max_length: int) -> Any:
     if isinstance(data, str):
-        text = (data if data.isprintable() else strip_unprintable(data))[:max_length]
-        return (_redact_named_value(name, text) if name and _is_secret(name) else "") or redact_secrets(text)
+        is_short = len(data) + len(name) < MAX_CACHED_LENGTH
+        return (_clean_field if is_short else _clean_field.__wrapped__)(data, name, max_length)
     if data is None:
         return None
     if isinstance(data, (int, float)):
@@ -230,6 +231,13 @@ def _clean_value(data: Any, name: str, depth: int, max_length: int) -> Any:
 
 
 _VALUE_KEYS = ("value", "Value")
+
+
+@lru_cache(maxsize=8192)
+def _clean_field(text: str, name: str, max_length: int) -> str:
+    """Return the text of a field of this name, printable and without secrets."""
+    text = (text if text.isprintable() else strip_unprintable(text))[:max_length]
+    return (_redact_named_value(name, text) if name and _is_secret(name) else "") or redact_secrets(text)
 
 
 def _find_value_name(data: Mapping[Any, Any]) -> str:

@@ -29,9 +29,11 @@ def _build_branch(prefix: str, least: int) -> str:
     return f"{re.escape(prefix)}{body}{{{least},}}+"
 
 
+# Shorter words are not compared with every prefix. The shortest JSON Web Token below has 11 characters.
+_MIN_TOKEN_LENGTH = min(11, *(len(prefix) + least for prefix, least in _MIN_LENGTH_BY_PREFIX.items()))
 # A token begins where a word begins and is matched whole, so every character is read a limited number of times.
 TOKEN_PATTERN = re.compile(
-    r"(?<![A-Za-z0-9])(?:"
+    rf"(?<![A-Za-z0-9])(?=[\w.=~+/:-]{{{_MIN_TOKEN_LENGTH}}})(?:"
     + "|".join(_build_branch(p, n) for p, n in sorted(_MIN_LENGTH_BY_PREFIX.items(), key=lambda item: -len(item[0])))
     + r"|eyJ[\w=-]{8,}+(?:\.[\w=-]*+){0,4}"  # a JSON Web Token, or other Base64 of a text that begins with {"
     + r"|[0-9]{8,10}:[\w-]{30,}+)"  # a Telegram bot's token

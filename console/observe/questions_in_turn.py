@@ -10,6 +10,7 @@ import heapq
 from itertools import count
 
 MAX_WAIT_S = 0.01  # after this time the next request is sent, even if the last one is not answered
+TIMER_STEP_S = 0.002  # uvloop counts in milliseconds: a timer for less would be set again and again without a pause
 Turn = int
 
 
@@ -62,7 +63,7 @@ class QuestionQueue:
         if not self._waiting:
             return
         due, turn, called = self._waiting[0]
-        if due > loop.time():
+        if due > loop.time() + TIMER_STEP_S:
             self._timer = loop.call_at(due, self._wake_next)
             return
         heapq.heappop(self._waiting)

@@ -77,6 +77,7 @@ _FAILED_RESULTS = frozenset({"err_timeout", "err_undetermind", "err_other", "err
 _REQUEST_METRIC = "tikv_grpc_msg_duration_seconds"  # half of a page: 200 types and priorities, nearly all at zero
 _BUCKET_SERIES = f"{_REQUEST_METRIC}_bucket"  # requests of all types, by their upper limit in seconds
 MAX_BUCKETS = 64
+_NONZERO_VALUE = re.compile(r" (?!0\r?\n)[^\n]*")
 _ALL_SERIES = (*_PLAIN_SERIES, *_PEER_SERIES, _BUCKET_SERIES, _RESULT_SERIES, _FAILED_SERIES)
 _METRICS = sorted({re.sub(r"_(sum|count|bucket)$", "", s) for s in _ALL_SERIES})
 
@@ -117,7 +118,7 @@ def _find_lines(text: str) -> Iterator[str]:
         at = text.find(start) if at < 0 else at
         if at >= 0 and metric == _REQUEST_METRIC:
             position = text.find("\n", text.rfind(start) + 1)
-            yield from _drop_zeros(text[at + 1 : position].splitlines())
+            yield from _drop_zeros(text, at + 1, position + 1)
             continue
         while at >= 0:
             position = text.find("\n", at + 1)
@@ -125,10 +126,15 @@ def _find_lines(text: str) -> Iterator[str]:
             at = position if text.startswith(start, position) else -1
 
 
-def _drop_zeros(lines: list[str]) -> Iterator[str]:
+def _drop_zeros(text: str, start: int, end: int) -> Iterator[str]:
     """Yield the lines that change a sum over all types of requests, and the first ones, which name its parts."""
-    yield from lines[:MAX_BUCKETS]
-    yield from (line for line in lines[MAX_BUCKETS:] if not line.endswith(" 0"))
+    for _ in range(MAX_BUCKETS):
+        if (line_end := text.find("\n", start, end)) < 0:
+            return
+        yield text[start:line_end]
+        start = line_end + 1
+    for value in _NONZERO_VALUE.finditer(text, start, end):
+        yield text[text.rfind("\n", 0, value.start()) + 1 : value.end()]
 
 
 def _find_names(series: str, labels: str, known: int) -> tuple[str, ...]:

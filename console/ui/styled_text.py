@@ -60,6 +60,7 @@ def get_plain_text(spans: Line) -> str:
     return "".join(text for text, _ in spans)
 
 
+@lru_cache(maxsize=2048)  # most lines of a picture were in the one before
 def measure_width(spans: Line) -> int:
     """Return how many cells a line takes."""
     total = 0
@@ -92,6 +93,7 @@ def cut(spans: Line, limit: int) -> Line:
     return tuple(s for s in out if s[0])
 
 
+@lru_cache(maxsize=2048)
 def pad(spans: Line, size: int, style: str = "t") -> Line:
     """Shorten or fill the line to exactly `size` cells. A size below zero, as in a tiny terminal, counts as zero."""
     have = measure_width(spans)

@@ -15,7 +15,7 @@ from console.model.view import View
 SILENCE_NOTICE_S = 3.0  # probes run twice a second, so a longer silence is worth a notice
 CALM_PICTURE_PERIOD_S = 2.0  # between two pictures while nothing happens
 IDLE_AFTER_S, IDLE_PICTURE_PERIOD_S = 10.0, 4.0  # after so long without events or input, the period grows to this
-INPUT_FOLLOW_S = 5.0  # time after an operator's action during which every change is drawn at once
+INPUT_FOLLOW_S = 1.0  # after an operator's action, new figures are drawn at once for so long; events always are
 
 
 CHECK_PERIOD_S = BEAT_S  # the period of the check

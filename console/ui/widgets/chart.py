@@ -158,17 +158,11 @@ def _draw_line(canvas: list[list[Span]], levels: Sequence[float | None], top: fl
 
 def _draw_area(values: Sequence[float | None], styles: Sequence[str], top: float, high: int) -> list[list[Span]]:
     """Return the cells of the filled area, top row first."""
-    canvas: list[list[Span]] = []
-    for y in range(high):
-        floor = (high - 1 - y) * 8
-        row: list[Span] = []
-        for value, style in zip(values, styles, strict=True):
-            level = 0 if value is None else round(value / top * high * 8)
-            if value and not level:
-                level = 1  # a value above zero always shows
-            row.append((BLOCK_GLYPHS[max(0, min(8, level - floor))], style))
-        canvas.append(row)
-    return canvas
+    levels = [round(value / top * high * 8) or 1 if value else 0 for value in values]  # above zero always shows
+    glyphs = {
+        level: [BLOCK_GLYPHS[max(0, min(8, level - 8 * y))] for y in reversed(range(high))] for level in set(levels)
+    }
+    return [[(glyphs[level][y], style) for level, style in zip(levels, styles, strict=True)] for y in range(high)]
 
 
 def _place_marks(marks: Sequence[tuple[float, str]], end: int, wide: int, step: int) -> list[tuple[int, str]]:
