@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import nullcontext
 from typing import TYPE_CHECKING, Any
 
 import click
 
+from console.faults.watchdog_process import keep_watchdog_ready
 from console.model.exit_codes import ExitCode
 from console.model.fault import Injection, InjectionRequest, Outcome, Preview, Refusal, Revert
 from console.model.quantity import parse_quantity
@@ -141,6 +143,7 @@ def inject(
     n-2, a share (40%) or random: random, random:2, random:2@SEED. Numbers may have a unit: 30s, 5m, 100ms, 10%, 1GiB.
     """
     from console.faults.fault_catalogue import FAULTS
+    from console.storage.database import DATABASE_FILE
 
     if kind not in FAULTS:  # said before any engine is asked
         raise Failure(f"UNKNOWN_KIND: {describe_not_found('fault kind', kind, sorted(FAULTS))}", ExitCode.USAGE)
@@ -153,9 +156,10 @@ def inject(
         )
     request = InjectionRequest(kind, target, parse_params(params, kind), duration, allow_quorum_loss, abort_if)
     options = build_options(**given, detached=dry_run or not stay, own=True)
-    if stay and not dry_run:
-        return run_async(_inject_and_stay(options, request, as_json))
-    answer = run_async(_inject_and_leave(options, request, dry_run))
+    with nullcontext() if dry_run or options.sim else keep_watchdog_ready(options.home / DATABASE_FILE):
+        if stay and not dry_run:
+            return run_async(_inject_and_stay(options, request, as_json))
+        answer = run_async(_inject_and_leave(options, request, dry_run))
     if isinstance(answer, Preview):
         return _print_preview(answer, as_json)
     injected = _require_injected(answer)

@@ -71,8 +71,6 @@ def run(read_only: bool, theme: str | None, no_mouse: bool, fps: float, web: boo
 def _import_session() -> None:
     """Import what a session needs: half of all modules. The screen already answers keys in the meantime."""
     with pause_garbage_collection():
-        import aiohttp  # noqa: F401
-
         import console.runs.in_session
         import console.session.factory  # noqa: F401
 

@@ -17,7 +17,6 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from console.model.data_folder import refuse_link
 from console.model.fault import DETACHED_OWNER, Injection, InjectionState
 from console.model.platform_error import PlatformError
 from console.settings import Settings, SettingsError, load_settings
@@ -38,6 +37,7 @@ from . import revert_procedure
 from .lab import Lab
 from .platforms import find_platform
 from .revert_scheduler import describe_expiry, is_expired
+from .watchdog_process import LOG_NAME, open_log, read_arguments, spawn_watchdog
 
 POLL_S = 1.0
 LEASE_S = 15.0
@@ -170,33 +170,11 @@ async def _revert_due(state: WatchdogState, due: list[Injection]) -> int:
     return len(results)
 
 
-def build_command(database: Path, address: str, project: str, lab: str) -> list[str]:
-    """Return the command line of a watchdog for this lab."""
-    where = ["--database", str(database), "--docker-host", address, "--project", project, "--lab", lab]
-    return [sys.executable, "-m", "console.faults.watchdog", *where]
-
-
-def spawn_watchdog(database: Path, address: str, project: str, lab: str) -> subprocess.Popen[bytes]:
-    """Start a watchdog in its own session, without a terminal, so that it outlives this process. Raises OSError."""
-    log = database.with_name("watchdog.log")
-    with open(os.open(refuse_link(log), os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600), "ab") as sink:
-        return subprocess.Popen(
-            build_command(database, address, project, lab),
-            stdin=subprocess.DEVNULL,
-            stdout=sink,
-            stderr=sink,
-            start_new_session=True,
-            close_fds=True,
-            cwd="/",
-            env={**os.environ, "PYTHONPATH": str(Path(__file__).resolve().parents[2])},
-        )
-
-
 async def ensure_watchdog_running(db: Database, database: Path, address: str, project: str, lab: str) -> None:
     """Wait until a watchdog runs for this lab, and start one if necessary. Raises OSError if none starts."""
     deadline = time.monotonic() + START_TIMEOUT_S
     process: subprocess.Popen[bytes] | None = None
-    log = database.with_name("watchdog.log")
+    log = database.with_name(LOG_NAME)
     while True:
         watching = await find_holder(db, lab, WATCHDOG_LEASE)
         if watching is not None and watching.alive:
@@ -217,7 +195,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="chaos-console watchdog")
     for name in ("--database", "--docker-host", "--project", "--lab"):
         parser.add_argument(name, required=True)
-    given = parser.parse_args()
+    given = parser.parse_args(read_arguments())
+    os.dup2(open_log(Path(given.database)), sys.stderr.fileno())  # one that stood by began without a log
     logging.basicConfig(format="%(asctime)s %(message)s", level=logging.WARNING)
     _log.setLevel(logging.INFO)
     signal.signal(signal.SIGHUP, signal.SIG_IGN)

@@ -22,7 +22,7 @@ from console.faults.actor import Actor
 from console.faults.docker.docker_lab import DockerLab
 from console.faults.docker.kinds import KINDS
 from console.faults.lab_control import Policy
-from console.faults.watchdog import spawn_watchdog
+from console.faults.watchdog_process import spawn_watchdog
 from console.model.cluster import Cluster, SourceHealth
 from console.model.fault import Injection, InjectionRequest
 from console.observe.engine import Engine, EngineError, find_endpoint

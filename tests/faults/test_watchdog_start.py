@@ -9,9 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from console.faults import watchdog
+from console.faults import watchdog, watchdog_process
 from console.storage import Database
 from console.storage.leases import acquire_lease
+
+from .journal_file import find_watchdog
 
 
 async def _ensure_running(db: Database) -> None:
@@ -45,3 +47,29 @@ async def test_one_that_fails_is_an_error_at_once(tmp_path: Path, monkeypatch: p
     with pytest.raises(OSError, match=r"the watchdog ended with code 3; see .*watchdog\.log"):
         await _ensure_running(db)
     await db.close()
+
+
+async def test_one_that_stands_by_takes_the_lab(tmp_path: Path) -> None:
+    db = await Database.open(tmp_path / "console.db")
+    with watchdog_process.keep_watchdog_ready(db.path):
+        (process,) = watchdog_process._standing_by
+        await _ensure_running(db)
+    await db.close()
+    assert find_watchdog(db.path) == process.pid
+    assert Path(f"/proc/{process.pid}/fd/2").resolve() == tmp_path / "watchdog.log"
+    process.terminate()
+    assert process.wait() == 0
+
+
+def test_one_that_gets_no_lab_is_ended(tmp_path: Path) -> None:
+    with watchdog_process.keep_watchdog_ready(tmp_path / "console.db"):
+        (process,) = watchdog_process._standing_by
+    assert process.returncode is not None
+
+
+def test_one_whose_command_dies_ends_by_itself(tmp_path: Path) -> None:
+    with watchdog_process.keep_watchdog_ready(tmp_path / "console.db"):
+        (process,) = watchdog_process._standing_by
+        process.stdin.close()
+        assert process.wait() == 2
+    assert not (tmp_path / "console.db").exists()
