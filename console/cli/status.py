@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections.abc import Mapping
 from typing import Any
@@ -37,10 +38,17 @@ from .common import (
 @click.option("--json", "as_json", is_flag=True, help="One JSON object.")
 @click.option("--workload", is_flag=True, help="Wait until the client's throughput is known too (up to 30 s).")
 @click.option("--wait", "seconds", type=Seconds(0.5, 120), default=6.0, help="Seconds to observe at most.")
-def status(as_json: bool, workload: bool, seconds: float, **given: Any) -> int:
+@click.option(
+    "--for",
+    "least_s",
+    type=Seconds(0, 600),
+    default=0.0,
+    help="Observe so long first, for trouble that comes and goes.",
+)
+def status(as_json: bool, workload: bool, seconds: float, least_s: float, **given: Any) -> int:
     """Show the state of the cluster. Exit 0: healthy, 1: degraded, 5: unreachable."""
     view, complete = run_async(
-        _observe_cluster(build_options(**given, read_only=True, record=False), seconds, workload)
+        _observe_cluster(build_options(**given, read_only=True, record=False), least_s, seconds, workload)
     )
     check_answered(view)
     if as_json:
@@ -50,9 +58,10 @@ def status(as_json: bool, workload: bool, seconds: float, **given: Any) -> int:
     return ExitCode.OK if complete and view.level is Level.GREEN else ExitCode.CHECK_FAILED
 
 
-async def _observe_cluster(options: Any, timeout_s: float, workload: bool) -> tuple[View, bool]:
+async def _observe_cluster(options: Any, least_s: float, timeout_s: float, workload: bool) -> tuple[View, bool]:
     session = await start_session(options)
     try:
+        await asyncio.sleep(least_s)
         deadline = time.monotonic() + timeout_s
         if complete := await wait_until_observed(session, timeout_s):
             await wait_until_judged(session, min(MAX_JUDGING_S, deadline - time.monotonic()))
