@@ -88,6 +88,9 @@ class ClusterCommand(click.Command):
         return super().parse_args(ctx, args)
 
 
+read_only_option = click.option("--read-only", is_flag=True, help="Refuse every injection, with exit 3.")
+
+
 def cluster_options(command: F) -> F:
     """Add the options that choose the cluster and how it is observed."""
     for option in reversed(

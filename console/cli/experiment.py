@@ -23,6 +23,7 @@ from .common import (
     cluster_options,
     emit_json,
     print_table,
+    read_only_option,
     run_async,
     start_session,
 )
@@ -105,6 +106,7 @@ def read_clean_text(path: Path) -> str:
 @experiment.command("run", cls=ClusterCommand)
 @click.argument("name")
 @cluster_options
+@read_only_option
 @click.option("--repeat", type=click.IntRange(1, 100), default=1, help="Run it so many times, and show the variance.")
 @click.option("--limit", type=click.IntRange(1, 50), help="Targets that may have a fault at once, for this run.")
 @click.option("--approve", metavar="NAME", default="", help="The approver, if it changes data; for the audit log.")

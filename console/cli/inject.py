@@ -11,7 +11,7 @@ import click
 
 from console.faults.watchdog_process import keep_watchdog_ready
 from console.model.exit_codes import ExitCode
-from console.model.fault import Injection, InjectionRequest, Outcome, Preview, Refusal, Revert
+from console.model.fault import Fault, Injection, InjectionRequest, Outcome, Preview, Refusal, Revert
 from console.model.quantity import parse_quantity
 from console.model.text import clean_line, describe_not_found
 
@@ -24,6 +24,7 @@ from .common import (
     cluster_options,
     emit_json,
     print_table,
+    read_only_option,
     run_async,
     start_session,
     wait_until_observed,
@@ -93,19 +94,17 @@ async def _list_faults(options: Options) -> Any:
         await session.close("the catalogue was shown")
 
 
-def parse_params(pairs: tuple[str, ...], kind: str) -> dict[str, float]:
+def parse_params(pairs: tuple[str, ...], fault: Fault) -> dict[str, float]:
     """Parse `name=value` pairs, where the parameters of a kind may have a unit. Raises Failure naming the first wrong
     one."""
-    from console.faults.fault_catalogue import FAULTS
-
-    units = {p.name: p.unit for p in FAULTS[kind].params}
+    units = {p.name: p.unit for p in fault.params}
     params = {}
     for pair in pairs:
         name, _, value = pair.partition("=")
         try:
             params[name.strip()] = parse_quantity(value, units.get(name.strip(), ""))
         except ValueError as error:
-            known = f"{kind} takes {', '.join(units) or 'no parameter'}"
+            known = f"{fault.kind} takes {', '.join(units) or 'no parameter'}"
             reason = error if name.strip() in units else known
             raise Failure(f"--param {pair!r}: expected name=number; {reason}", ExitCode.USAGE) from error
         if not name.strip():
@@ -122,6 +121,7 @@ def parse_params(pairs: tuple[str, ...], kind: str) -> dict[str, float]:
 @click.option("--watch", is_flag=True, help="Stay until it has ended; ctrl+c reverts it.")
 @click.option("--abort-if", multiple=True, metavar="CONDITION", help="Revert it when this is true: 'errors > 5%'.")
 @click.option("--allow-quorum-loss", is_flag=True, help="Allow the loss of a majority, if the limit permits it.")
+@read_only_option
 @click.option("--dry-run", is_flag=True, help="Show what would happen; inject nothing.")
 @click.option("--json", "as_json", is_flag=True, help="One JSON object.")
 def inject(
@@ -142,11 +142,9 @@ def inject(
     store-with-most-leaders, hottest-store, store-of-region:7, load, host:NAME, zone:NAME, a label (zone=a), n-1,
     n-2, a share (40%) or random: random, random:2, random:2@SEED. Numbers may have a unit: 30s, 5m, 100ms, 10%, 1GiB.
     """
-    from console.faults.fault_catalogue import FAULTS
     from console.storage.database import DATABASE_FILE
 
-    if kind not in FAULTS:  # said before any engine is asked
-        raise Failure(f"UNKNOWN_KIND: {describe_not_found('fault kind', kind, sorted(FAULTS))}", ExitCode.USAGE)
+    fault = _find_fault(kind)
     stay = watch or bool(abort_if)
     if given.get("sim") and not stay and not dry_run:
         raise Failure(
@@ -154,7 +152,11 @@ def inject(
             "or serve a cluster with `sim` and use --docker-host",
             ExitCode.USAGE,
         )
-    request = InjectionRequest(kind, target, parse_params(params, kind), duration, allow_quorum_loss, abort_if)
+    request = InjectionRequest(kind, target, parse_params(params, fault), duration, allow_quorum_loss, abort_if)
+    if (mistake := _find_mistake(fault, request)) is not None:
+        if dry_run:
+            return _print_preview(Preview(kind, (), fault.mechanism, fault.signature, "", 0.0, "", mistake), as_json)
+        _require_injected(mistake)
     options = build_options(**given, detached=dry_run or not stay, own=True)
     with nullcontext() if dry_run or options.sim else keep_watchdog_ready(options.home / DATABASE_FILE):
         if stay and not dry_run:
@@ -170,6 +172,34 @@ def inject(
             seconds = i.expires_wall - i.began_wall
             click.echo(f"{i.id}: {i.kind} on {i.component}, reverted by itself after {seconds:.0f} s")
     return ExitCode.OK
+
+
+def _find_fault(kind: str) -> Fault:
+    """Return the fault of this name. Raises Failure."""
+    from console.faults.fault_catalogue import FAULTS
+    from console.session.game_master import GAME_MASTER, GAME_MASTER_SPEC
+
+    known = {**FAULTS, GAME_MASTER: GAME_MASTER_SPEC}
+    if kind not in known:
+        raise Failure(f"UNKNOWN_KIND: {describe_not_found('fault kind', kind, sorted(known))}", ExitCode.USAGE)
+    return known[kind]
+
+
+def _find_mistake(fault: Fault, request: InjectionRequest) -> Refusal | None:
+    """Return the refusal of a request that is wrong on every cluster, so that no engine has to be asked."""
+    from console.faults import guard
+    from console.model.abort_conditions import AbortError, parse_condition
+
+    if reason := guard.describe_wrong_parameter(fault, request.params):
+        return Refusal("BAD_PARAMETER", reason)
+    if request.duration_s is not None and (reason := guard.describe_wrong_duration(request.duration_s)):
+        return Refusal("BAD_DURATION", reason)
+    try:
+        for condition in request.abort_if:
+            parse_condition(condition)
+    except AbortError as error:
+        return Refusal("BAD_ABORT", str(error))
+    return None
 
 
 def _require_injected(answer: tuple[Injection, ...] | Refusal) -> tuple[Injection, ...]:
@@ -284,7 +314,7 @@ def _print_preview(preview: Preview, as_json: bool) -> int:
         emit_json(data)
     else:
         for key, value in data.items():
-            if value not in (None, [], ""):
+            if value not in (None, [], "", 0.0):
                 shown = ", ".join(value) if isinstance(value, list) else value
                 text = shown["sentence"] if isinstance(shown, dict) else shown
                 if key == "expires_s":

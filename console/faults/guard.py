@@ -144,8 +144,13 @@ def describe_wrong_parameter(fault: Fault, given: Mapping[str, float]) -> str | 
 
 
 def _check_duration(s: Situation) -> str | None:
-    if not math.isfinite(s.duration_s) or not MIN_DURATION_S <= s.duration_s <= MAX_DURATION_S:
-        return f"a duration of {s.duration_s:g} s is outside {MIN_DURATION_S:g} to {MAX_DURATION_S:g} s"
+    return describe_wrong_duration(s.duration_s)
+
+
+def describe_wrong_duration(seconds: float) -> str | None:
+    """Return a message about a duration that no fault may have, or None."""
+    if not math.isfinite(seconds) or not MIN_DURATION_S <= seconds <= MAX_DURATION_S:
+        return f"a duration of {seconds:g} s is outside {MIN_DURATION_S:g} to {MAX_DURATION_S:g} s"
     return None
 
 

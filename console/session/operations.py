@@ -134,6 +134,7 @@ class Operations:
             )
             return Refusal("BAD_ABORT", str(error))
         if request.kind == game_master.GAME_MASTER:
+            await self.check_availability()  # a session that has just begun knows no kind that works
             earlier_ids = {i.id for i in self.actor.injections}
             done = await self.master.inject_secret_fault(request, self.faults, earlier_ids, self._inject_by_actor)
         else:

@@ -14,6 +14,7 @@ from tests.conftest import RECORDS
 
 ROOT = Path(__file__).resolve().parents[2]
 RECORD_PATH = str(RECORDS / "kill_store_leader.jsonl.gz")
+NO_ENGINE = ("--docker-host", "unix:///no/such.sock")
 
 
 def run_console(*arguments: str, **more: str) -> subprocess.CompletedProcess[str]:
@@ -34,6 +35,11 @@ def run_console(*arguments: str, **more: str) -> subprocess.CompletedProcess[str
         (("inject", "kill"), 2, "TARGET"),
         (("inject", "--kube", "murder", "tikv0"), 2, "no fault kind 'murder'"),
         (("inject", "kill", "tikv0", "--param", "grace"), 2, "grace"),
+        (("inject", "kill", "tikv0", "--duration", "15m", *NO_ENGINE), 2, "900 s is outside"),
+        (("inject", "stop", "tikv0", "--param", "grace=99", *NO_ENGINE), 2, "BAD_PARAMETER"),
+        (("inject", "kill", "tikv0", "--abort-if", "soon", *NO_ENGINE), 2, "BAD_ABORT"),
+        (("inject", "game-master", "random", *NO_ENGINE), 5, "the engine socket does not exist"),
+        (("inject", "kill", "tikv0", "--sim", "--watch", "--read-only"), 3, "READ_ONLY"),
         (("inject", "kill", "tikv0", "--sim"), 2, "--docker-host"),
         (("status", "--pd", "127.0.0.1:1", "--sim"), 2, "--pd"),
         (("status", "--pd", ","), 2, "--pd"),
