@@ -13,7 +13,7 @@ from console.sim.physics.kernel.kernel import format_rfc3339
 from console.sim.physics.programs.chx import run_chx
 
 from .kube_state import KubeState
-from .pod_objects import NAMESPACE, list_pod_containers
+from .pod_objects import NAMESPACE
 
 KIND_BY_RESOURCE = {
     "podchaos": "PodChaos", "networkchaos": "NetworkChaos", "stresschaos": "StressChaos", "iochaos": "IOChaos",
@@ -37,6 +37,7 @@ class ChaosController:
         self._state, self._world = state, state.world
         self.recoveries: dict[tuple[str, str], list[Recover]] = {}
         self.failure = ""  # why nothing can be recovered; for tests of recoveries that fail
+        self.is_down = False  # its webhook does not answer for new objects
 
     def check(self, value: dict[str, Any]) -> None:
         """Judge a new object as the webhooks do. Raises ChaosRefusal."""
@@ -88,7 +89,7 @@ class ChaosController:
         value = self._state.objects.get(resource, {}).get(name)
         if value is None or "deletionTimestamp" in value["metadata"]:
             return
-        targets = self._select(value["spec"].get("selector") or {})
+        targets = self._select(value["spec"])
         try:
             recoveries = [self._apply(resource, name, value["spec"], t) for t in targets]
         except ChaosRefusal as error:
@@ -109,9 +110,18 @@ class ChaosController:
         self._set_status(resource, name, "Stop", "Not Injected", "Recover")
         return True
 
-    def _select(self, selector: dict[str, Any]) -> list[SimContainer]:
-        names = (selector.get("pods") or {}).get(NAMESPACE, ())
-        return [c for c in list_pod_containers(self._world) if c.service in names]
+    def _select(self, spec: dict[str, Any]) -> list[SimContainer]:
+        """Return the pods that a selector names, or that have its labels. A mode takes the first ones."""
+        selector, pods = spec.get("selector") or {}, self._state.objects["pods"]
+        labels = (selector.get("labelSelectors") or {}).items()
+        if selector.get("pods"):
+            names = selector["pods"].get(NAMESPACE, ())
+        else:
+            names = [name for name, pod in pods.items() if labels <= pod["metadata"]["labels"].items()]
+        found = [c for c in map(self._state.find_container, names) if c is not None]
+        value = int(text) if (text := str(spec.get("value"))).isdecimal() else 0
+        counts = {"all": len(found), "one": 1, "fixed": value}
+        return found[: counts.get(spec.get("mode", "all"), len(found) * value // 100)]
 
     def _set_status(
         self, resource: str, name: str, phase: str, record: str, operation: str = "", message: str = ""
@@ -123,7 +133,7 @@ class ChaosController:
             stamp = format_rfc3339(self._world.kernel.get_wall_time())
             kind = "Failed" if message else "Succeeded"
             events.append({"type": kind, "operation": operation, "message": message, "timestamp": stamp})
-        pods = ((value["spec"].get("selector") or {}).get("pods") or {}).get(NAMESPACE, ())
+        pods = [c.service for c in self._select(value["spec"])]
         records = [{"id": f"{NAMESPACE}/{p}", "selectorKey": ".", "phase": record, "events": events,
                     "injectedCount": int(record != "Not Injected"), "recoveredCount": int(phase == "Stop")}
                    for p in pods]  # fmt: skip
@@ -169,12 +179,14 @@ class ChaosController:
         action = spec.get("action")
         if action == "partition":
             side = {"to": "out", "from": "in", "both": "both"}[spec.get("direction", "to")]
-            others = self._select((spec.get("target") or {}).get("selector") or {}) or list_pod_containers(self._world)
+            if not spec.get("target"):  # the API server's proxy is cut off too
+                return ["drop", side, "all"]
+            others = self._select(spec["target"])
             addresses = sorted({c.address for c in others if c.address and c is not target})
             return ["drop", side, ",".join(addresses)]
         if action == "bandwidth":
             return ["rate", re.sub(r"\D", "", spec["bandwidth"]["rate"])]
-        if action == "netem":
+        if action in ("netem", "delay", "loss", "duplicate", "corrupt"):
             return _find_netem_words(spec)
         if resource == "stresschaos":
             return ["burn", str((spec["stressors"].get("cpu") or {"workers": 1})["workers"])]
@@ -199,6 +211,10 @@ def _find_netem_words(spec: dict[str, Any]) -> Sequence[str]:
     if loss := spec.get("loss"):
         return ["loss", "out", loss["loss"]]
     word = "duplicate" if "duplicate" in spec else "corrupt"
+    if word not in spec:
+        raise ChaosRefusal(
+            "invalid spec for netem action, at least one is required from delay, loss, duplicate, corrupt"
+        )
     return ["netem", word, f"{spec[word][word]}%"]
 
 

@@ -19,6 +19,7 @@ from console.sim.wire.docker.stream import Pipe, write_pipe
 from console.sim.wire.http import BodyTooLong, WireRequest, read_request
 
 from . import kube_discovery, pod_ports
+from .access_review import PROTOBUF_PREFIX, decode_review
 from .chaos_controller import KIND_BY_RESOURCE, RECORDS_FINALIZER, ChaosController, ChaosRefusal
 from .kube_answers import KubeRefusal, answer_value, build_status
 from .kube_discovery import CHAOS_GROUP, CHAOS_VERSION, RIGHTS_KINDS, RIGHTS_VERSION
@@ -40,6 +41,7 @@ class KubeServer:
         self.chaos = ChaosController(self.state)
         self.denied: set[str] = set()  # rights that nobody has, as `create networkchaos` or `get pods/log`
         self.has_chaos_mesh = True
+        self.is_busy = False  # new requests are refused with 429; open watches go on
         self.lists = KubeLists(self.state)
         self.namespace_labels = {"chaos-console/allow": "true"}
         routes: tuple[tuple[str, str, Handler], ...] = (
@@ -53,7 +55,7 @@ class KubeServer:
             ("POST", _RIGHTS, self._create_right),
             ("GET", _RIGHTS + r"/([\w-]+)", self._read_right),
             ("PATCH", _RIGHTS + r"/([\w-]+)", self._patch_right),
-            ("POST", r"/apis/authorization\.k8s\.io/v1/self\w+", self._answer_review),
+            ("POST", r"/apis/authorization\.k8s\.io/v1/selfsubjectaccessreviews", self._answer_review),
             ("GET", r"/api/v1/namespaces/\w+/events", self._answer_events),
             ("GET", _NAMED, self._list_pods),
             ("GET", r"/api/v1/namespaces/[\w-]+/pods", self._answer_empty_list),
@@ -75,6 +77,9 @@ class KubeServer:
         try:
             asked = await read_request(request)
             self._clock.sync()
+            if self.is_busy:
+                text = "Too many requests, please try again later."
+                return web.Response(status=429, text=text, headers={"Retry-After": "1"})
             if (right := _find_right(asked)) in self.denied:
                 verb, _, resource = right.partition(" ")
                 words = f'User "you" cannot {verb} resource "{resource}" in the namespace "{NAMESPACE}"'
@@ -148,7 +153,7 @@ class KubeServer:
         return answer_value(self.state.put(parts[0], {**self._find(*parts), **_read_body(asked)}))
 
     async def _answer_review(self, _request: object, asked: WireRequest, _parts: object) -> web.StreamResponse:
-        review = _read_body(asked)
+        review = decode_review(asked.body) if asked.body.startswith(PROTOBUF_PREFIX) else _read_body(asked)
         right = (review.get("spec") or {}).get("resourceAttributes") or {}
         resource = "/".join(filter(None, (right.get("resource"), right.get("subresource"))))
         allowed = f"{right.get('verb')} {resource}" not in self.denied
@@ -245,6 +250,8 @@ class KubeServer:
         kind, name = self._get_kind(resource), str((value.get("metadata") or {}).get("name", ""))
         if name in self.state.objects.get(resource, {}):
             raise KubeRefusal(409, "AlreadyExists", f'{resource}.{CHAOS_GROUP} "{name}" already exists')
+        if self.chaos.is_down:
+            raise KubeRefusal(500, "InternalError", f'failed calling webhook "m{kind.lower()}.kb.io"')
         try:
             self.chaos.check(value)
         except ChaosRefusal as error:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from typing import Any, NamedTuple
 
 from console.sim.physics.engine.containers import SimContainer
@@ -71,10 +72,13 @@ class KubeState:
         """Adopt what has changed in the simulated containers."""
         self._containers = {c.service: c for c in list_pod_containers(self.world)}
         for container in self._containers.values():
-            pod = build_pod(self.world, container, self._build_uid(container), is_replaced=container.id in self.failed)
-            known = self.objects["pods"].get(container.service)
-            if known is None or _is_different(known, pod):
-                self.put("pods", pod)
+            self._refresh_pod(container)
+
+    def _refresh_pod(self, container: SimContainer) -> None:
+        pod = build_pod(self.world, container, self._build_uid(container), is_replaced=container.id in self.failed)
+        known = self.objects["pods"].get(container.service)
+        if known is None or _is_different(known, pod):
+            self.put("pods", pod)
 
     def _build_uid(self, container: SimContainer) -> str:
         text = f"{container.id}/{self._generation.get(container.id, 0)}"
@@ -90,7 +94,8 @@ class KubeState:
         if event.kind == "container" and event.action == "die" and container is not None:
             self._restart_later(container)
         if container is not None:
-            self.world.kernel.call_later(0.01, self.refresh)
+            is_known = self._containers.get(container.service) is container
+            self.world.kernel.call_later(0.01, partial(self._refresh_pod, container) if is_known else self.refresh)
 
     def _restart_later(self, container: SimContainer) -> None:
         """Start a process that has ended again, as the kubelet does."""
@@ -110,10 +115,15 @@ class KubeState:
             self._generation[container.id] = self._generation.get(container.id, 0) + 1
             container.restart_count = 0
             self.drop("pods", container.service)
-            self.refresh()
+            self._refresh_pod(container)
 
-        self.world.calls.stop(container, grace_s)
-        self.world.kernel.call_later(0.5, create)
+        def create_soon() -> None:
+            self.world.kernel.call_later(0.5, create)
+
+        if stopping := self.world.calls.stop(container, grace_s):
+            stopping.on_done(create_soon)
+        else:
+            create_soon()
 
 
 def _is_different(known: dict[str, Any], pod: dict[str, Any]) -> bool:

@@ -18,9 +18,10 @@ PIECE_SIZE = 64 * 1024
 
 async def pass_request(asked: WireRequest, url: str) -> web.StreamResponse:
     """Answer as the pod does. Raises aiohttp.ClientError, OSError and TimeoutError for a pod that does not answer."""
+    passed = {name: value for name, value in asked.headers.items() if name.lower().startswith("pd-")}
     async with (
         aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=PROXY_TIMEOUT_S)) as session,
-        session.request(asked.method, url, data=asked.body or None) as answer,
+        session.request(asked.method, url, data=asked.body or None, headers=passed) as answer,
     ):
         headers = {"Content-Type": answer.content_type, "Date": answer.headers.get("Date", "")}
         return web.Response(status=answer.status, body=await answer.read(), headers=headers)
