@@ -58,6 +58,7 @@ class Lab(ABC):
     platform: ClassVar[str]
 
     missing_permission: ClassVar[str] = MISSING_PERMISSION
+    can_execute: ClassVar[bool] = True  # whether commands can be run in its containers
 
     def __init__(self, lab_id: str, address: str, project: str, tls: TlsAccess = NO_TLS) -> None:
         self.id, self.address, self.project = lab_id, address, project

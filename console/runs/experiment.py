@@ -126,7 +126,7 @@ class SessionContext:
 
     async def write_canary(self) -> tuple[bool | None, str]:
         failure = await self._canary.write(LabCanaryAccess(self._actor.lab))
-        return (not failure if self._canary.has_client else None), failure
+        return (not failure if self._canary.has_client and self._actor.lab.can_execute else None), failure
 
     async def read_canary(self) -> tuple[bool | None, str]:
         answer = await self._canary.read(LabCanaryAccess(self._actor.lab))

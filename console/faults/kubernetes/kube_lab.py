@@ -23,6 +23,7 @@ class KubeLab(Lab):
     """One cluster in one namespace. A container of the lab is a pod; its id is the pod's uid."""
 
     platform: ClassVar[str] = KUBE_PLATFORM
+    can_execute: ClassVar[bool] = False
     missing_permission: ClassVar[str] = (
         f"its namespace has no label {to_kube_label(ALLOW_LABEL)}=true, or the pod refuses"
     )
