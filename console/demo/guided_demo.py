@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from console.model.cluster import name_vantage
 from console.model.cluster_level import count_well
 from console.model.component import Role
 from console.model.component_health import judge_components
@@ -226,7 +227,7 @@ class GuidedDemo:
         for lane in VANTAGE_LANES:
             at = dict(timer.lanes).get(lane) if timer else None
             after = "not detected yet" if at is None or timer is None else f"{at - timer.zero:.1f} s"
-            self._stage.print_line(f"{lane:>9}  {after}")
+            self._stage.print_line(f"{name_vantage(lane, self._session.view().cluster):>9}  {after}")
         if not self._list_detected_lanes():
             self._note_deviation(f"nothing was detected within {deadline:.0f} s")
         async with run_meanwhile("what PD says", self._wait_for_pd(part)):
@@ -337,7 +338,8 @@ class GuidedDemo:
             self._stage.show_caption(
                 captions.build_summary(timer, incident, run.verdict if run is not None else "", self._refused)
             )
-            for name, at in captions.list_milestones(timer):
+            for milestone, at in captions.list_milestones(timer):
+                name = name_vantage(milestone, self._session.view().cluster)
                 self._stage.print_line(f"{name:>12}  {'-' if at is None else f'{at - timer.zero:.1f} s'}")
         if run is not None and run.verdict:
             self._stage.print_line(f"the diagnosis compared with the truth: {run.verdict}")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import ClassVar
 
-from console.model.cluster import Cluster, Probe
+from console.model.cluster import Cluster, Probe, runs_in_pods
 from console.model.cluster_level import is_console_delayed
 from console.model.component_health import answers_directly
 from console.model.incident import Finding, Vantage
@@ -36,6 +36,8 @@ class ProbeDetector:
         is_common_silence = len(probed) >= 3 and len(silent) * 5 > len(probed) * 3
         for name, probe, closed in probed:
             symptom = _find_symptom(probe, closed, cluster.t)
+            if symptom is Symptom.SILENT and runs_in_pods(cluster):
+                symptom = Symptom.UNREACHABLE  # the console's own bridge accepted the connection, not the pod
             if symptom in (Symptom.SILENT, Symptom.UNREACHABLE) and (is_common_silence or is_console_delayed(cluster)):
                 continue
             for other in PUBLISHED_PORT_SYMPTOMS:
@@ -151,4 +153,6 @@ def _describe_symptom(name: str, symptom: Symptom, probe: Probe, t: float) -> st
     since = t - (probe.down_since if probe.down_since is not None else t)
     if symptom is Symptom.SILENT:
         return f"{name} accepts connections and does not answer, for {since:.1f} s"
+    if probe.reach is Reach.SILENT:
+        return f"{name} does not answer through the API server, for {since:.1f} s"
     return f"{name} cannot be reached: connection attempts are lost, for {since:.1f} s"

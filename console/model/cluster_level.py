@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from .cluster import Cluster, Store
+from .cluster import Cluster, Store, runs_in_pods
 from .component import Role
 from .component_health import Condition, is_load_running, judge_components, list_failing
 from .incident import Incident
+from .observation import KUBE
 from .standing_trouble import Trouble, find_troubles
 from .view import Level
 from .vocabulary import Symptom
@@ -104,6 +105,8 @@ def is_unobservable(cluster: Cluster) -> bool:
         len(sources) >= 2 and not any(s.ok for s in sources)
     ):
         return True
+    if runs_in_pods(cluster) and not any(s.ok for s in sources if s.name == KUBE or s.name in cluster.members):
+        return True  # every answer comes through the API server
     stores, members = judge_components(cluster, Role.STORE), judge_components(cluster, Role.PD)
     if cluster.t <= MIN_HEARD_S or not (stores or members):
         return False

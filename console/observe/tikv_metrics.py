@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 
 from console.boundary import caps, http_body
 from console.model.finite_number import is_in_counter_range
-from console.model.observation import Observation
+from console.model.observation import NOT_ASKED, Observation
 from console.tikv.http_connections import HttpConnections, HttpError
 from console.tikv.tls import NO_TLS, TlsAccess
 
@@ -223,7 +223,7 @@ class StoreMetricsSource:
         deadline = self._clock.to_real_seconds(DEADLINE_S)
         async with connections.stream("GET", f"{url}/metrics", deadline_s=deadline, name=name) as response:
             if response.status_code != 200:
-                return None
+                return "" if response.status_code in NOT_ASKED else None
             page = await http_body.read_body(response, caps.METRICS_PAGE)
         caps.METRICS_PAGE.check_count(page.count(b"\n"), "lines")
         return page.decode(errors="replace")

@@ -90,7 +90,7 @@ class KubeApi:
                     yield answer
                     return
         except (aiohttp.ClientError, ssl.SSLError, OSError) as error:
-            why = clean_line(str(error) or type(error).__name__, 200)
+            why = _describe_error(error)
             raise PlatformError(
                 f"the API server at {self.access.server} cannot be reached: {why}", away=True
             ) from error
@@ -111,7 +111,7 @@ class KubeApi:
                 yield connection
         except (aiohttp.ClientError, ssl.SSLError, OSError) as error:
             status = error.status if isinstance(error, aiohttp.ClientResponseError) else None
-            why = clean_line(str(error) or type(error).__name__, 200)
+            why = _describe_error(error)
             raise PlatformError(f"{path}: {why}", status, away=True) from error
 
     def _get_session(self) -> aiohttp.ClientSession:
@@ -156,6 +156,16 @@ def read_status_message(raw: bytes) -> str | None:
     except (caps.Excess, ValueError):
         return None
     return clean_line(str(body.get("message")), 400) if body.get("kind") == "Status" else None
+
+
+def _describe_error(error: Exception) -> str:
+    import aiohttp
+
+    if isinstance(error, aiohttp.ClientPayloadError):
+        return "the connection was cut"
+    if isinstance(error.__cause__, ConnectionRefusedError):
+        return "connection refused"
+    return clean_line(str(error) or type(error).__name__, 200)
 
 
 def _encode(body: Any) -> bytes:

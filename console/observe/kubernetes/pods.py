@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -15,6 +16,8 @@ from console.tikv.ports import HEALTH_PORTS, STORE_PORT
 
 CLUSTER_LABEL, COMPONENT_LABEL = "app.kubernetes.io/instance", "app.kubernetes.io/component"  # of both operators
 ZONE_LABEL = "topology.kubernetes.io/zone"  # of nodes; newer API servers copy it to their pods
+# Chaos Mesh's pod-failure puts this image in a container's place. It runs if the container has no command of its own.
+_PAUSE_IMAGE = re.compile(r"(^|/)pause([:@]|$)")
 _ROLE_BY_COMPONENT = {"pd": Role.PD, "tikv": Role.STORE}
 _ROLE_BY_PORT = {2379: Role.PD, STORE_PORT: Role.STORE}
 
@@ -33,6 +36,8 @@ def parse_pod(pod: Mapping[str, Any], permissions: Mapping[str, str]) -> Contain
     running, ended, waiting = (read_mapping(read_mapping(state.get("state")).get(s)) for s in
                                ("running", "terminated", "waiting"))  # fmt: skip
     last = ended or read_mapping(read_mapping(state.get("lastState")).get("terminated"))
+    if running and _PAUSE_IMAGE.search(str(state.get("image"))):
+        running, ended = {}, last or running
     return ContainerFacts(
         id=str(metadata.get("uid", "")),
         name=name,
