@@ -55,6 +55,8 @@ def validate_files(files: Sequence[str], **given: Any) -> int:
 
     All that `chaos validate` checks is checked too, which imports the modules that a file names.
     """
+    from console.experiments.rollback_plan import MANUAL_MARK, is_marked_manual, list_manual_steps
+
     worst, runtime_fields = ExitCode.OK, build_runtime_fields(**given)
     for name in files:
         try:
@@ -64,6 +66,10 @@ def validate_files(files: Sequence[str], **given: Any) -> int:
             worst = max(worst, ExitCode(failure.exit_code))
         else:
             click.echo(f"{name}: {chosen_experiment.title}: can be run")
+            for step in list_manual_steps(chosen_experiment):
+                if not is_marked_manual(step):
+                    remedy = f"name an activity of `rollbacks`, or begin the step with {MANUAL_MARK!r}"
+                    click.echo(f"{name}: rollback_plan: nothing does {clean_line(step, 200)!r}; {remedy}", err=True)
     return worst
 
 
@@ -161,6 +167,9 @@ async def _execute_runs(options: Options, chosen_experiment: Experiment, repeat:
 
     try:
         if session.components.read_only:
+            row = {"experiment": chosen_experiment.title, "code": "READ_ONLY", "why": session.components.read_only}
+            if session.components.actor is not None:
+                await session.components.actor.record_action("refused", **row)
             raise Failure(f"READ_ONLY: {session.components.read_only}", ExitCode.REFUSED)
         db = session.components.database
         for _ in range(repeat):
@@ -185,6 +194,8 @@ def _print_result(run: Run, home: Path) -> None:
         if g.mandatory and not g.passed:
             click.echo(f"          gate closed    {g.name}: {clean_line(g.said, 300)}")
     click.echo(f"{run.status.value}, rollback {run.rollback.value}: {clean_line(run.why, 400)}")
+    for step in run.manual_steps:
+        click.echo(f"left for a person: {clean_line(step, 300)}")
     if run.exit_code != ExitCode.OK and run.experiment.on_call:
         click.echo(f"on call: {clean_line(run.experiment.on_call, 200)}")
     click.echo(f"report: {home / 'experiments' / run.id / 'report.md'}")
@@ -242,13 +253,15 @@ async def _find_run(run_id: str) -> Any:
 @click.option("--previous", metavar="RUN", help="Attach the outcome of an earlier run.")
 def print_brief(name: str, previous: str | None) -> int:
     """Print an experiment as a brief for another engineer."""
-    from console.experiments.brief import build_brief as text
+    from console.experiments.brief import build_brief
+    from console.runs.known_state import UnknownRun, load_known_state
 
     chosen_experiment = load_experiment(name)
-    earlier = run_async(_find_run(previous)) if previous else None
-    if previous and earlier is None:
-        raise Failure(f"no run {previous!r}", ExitCode.USAGE)
-    click.echo(text(chosen_experiment, earlier.journal.get("chaos-console") if earlier else None), nl=False)
+    try:
+        known = run_async(query_database(lambda db: load_known_state(db, chosen_experiment, previous)))
+    except UnknownRun as error:
+        raise Failure(str(error), ExitCode.USAGE) from error
+    click.echo(build_brief(chosen_experiment, known), nl=False)
     return ExitCode.OK
 
 
@@ -280,6 +293,8 @@ def write_draft(prompt: str, out: str | None) -> int:
     _write_output(str(yaml.safe_dump(draft.data, sort_keys=False, allow_unicode=True, width=100)), out)
     for gap in draft.gaps:
         click.echo(f"to fill in: {gap}", err=True)
+    for note in draft.notes:
+        click.echo(f"note: {note}", err=True)
     return ExitCode.CHECK_FAILED if draft.gaps else ExitCode.OK
 
 

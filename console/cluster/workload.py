@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from console.model.cluster import ClientComplaint, Cluster, Container, Interval, Workload
 from console.model.observation import Observation
+from console.model.redaction import REDACTED_TEXT
 from console.model.vocabulary import Complaint
 from console.tikv.address import resolve_component
 from console.tikv.interval_output import IntervalRow, is_last_word, parse_interval
@@ -53,6 +54,8 @@ def fold_line(cluster: Cluster, obs: Observation) -> Cluster:
     """Fold one raw line of a load client: a summary of any style, a log line, or a property."""
     line = strip_line(str(obs.data))
     load = replace(cluster.workload, last_line=obs.t)
+    if REDACTED_TEXT in line:
+        load = replace(load, secret_lines=load.secret_lines + 1)
     summary = parse_rows(line, obs.t)
     if summary is not None:
         load = _add_summary(load, obs.t, summary)

@@ -12,6 +12,7 @@ from . import criteria
 from .gates import RunEnding, find_blast_radius, judge_all_gates
 from .hardening import list_advice
 from .outage import describe_outage
+from .rollback_plan import list_manual_steps
 from .run_state import RunState
 
 
@@ -75,6 +76,8 @@ def judge_run(state: RunState, setting: RunSetting) -> Run:
         record=setting.record,
         rerun_command=setting.rerun_command,
         how=setting.how,
+        effects=state.effects,
+        manual_steps=tuple(list_manual_steps(experiment)) if state.began is not None else (),
     )
 
 
@@ -90,7 +93,9 @@ def measure_run(state: RunState) -> tuple[float | None, float | None, tuple[Crit
         return detection, recovery, ()
     intended, deviated = find_blast_radius(state)
     unintended = [c for c in deviated if c not in intended]
-    measures = criteria.RunMeasures(state.samples, detection, recovery, len(incidents), len(unintended), state.loads)
+    measures = criteria.RunMeasures(
+        state.samples, detection, recovery, len(incidents), len(unintended), state.loads, state.effects
+    )
     return detection, recovery, tuple(criteria.parse_criterion(c).judge(measures) for c in state.experiment.criteria)
 
 

@@ -2,17 +2,34 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Sequence
+from typing import NamedTuple
 
-from console.model.experiment import Experiment, Step
+from console.model.experiment import CONTEXT_LABELS, Experiment, Step
 from console.model.text import clean_line
 
 DEFAULT_ABORT = "monitoring is stale (always)"  # the condition of an experiment that names none of its own
 
+NOBODY_ON_CALL = "nobody is named in the file"
+NOTHING_KNOWN = "none known"
 
-def build_brief(e: Experiment, earlier: Mapping[str, Any] | None) -> str:
-    """Return the brief (Markdown). `earlier`: the last run, if there was one."""
+
+class KnownState(NamedTuple):
+    """The state of the lab as this machine has recorded it. `previous`: lines about earlier runs."""
+
+    baseline: str = ""
+    issues: Sequence[str] = ()
+    changes: Sequence[str] = ()
+    previous: Sequence[str] = ()
+
+
+def build_brief(e: Experiment, known: KnownState | None) -> str:
+    """Return the brief (Markdown)."""
+    known = known or KnownState()
+
+    def format_context(name: str, recorded: Sequence[str] = ()) -> str:
+        return f"{CONTEXT_LABELS[name]}: {'; '.join([*e.context.get(name, ()), *recorded]) or NOTHING_KNOWN}"
+
     steps = [
         f"- {s.name}: {s.summary}" + (f" with {given}" if (given := _list_parameters(s)) else "")
         if s.injects or s.reverts
@@ -28,6 +45,9 @@ def build_brief(e: Experiment, earlier: Mapping[str, Any] | None) -> str:
         f"Environment: {e.environment}. Type: {e.type}. Scope: {e.scope or 'none given'}.",
         f"Steady state: latency < {limits.latency_ms:g} ms, errors < {limits.errors_percent:g} %, "
         f"coverage {limits.coverage_percent:g} %.",
+        f"Baseline: {known.baseline or 'not measured yet; the run measures it first'}",
+        format_context("known_issues", known.issues),
+        format_context("recent_changes", known.changes),
         "",
         "## Objective",
         f"Confirm or reject the hypothesis within {e.duration_s:g} s of fault.",
@@ -43,7 +63,8 @@ def build_brief(e: Experiment, earlier: Mapping[str, Any] | None) -> str:
         "Rollback: " + "; ".join(e.rollback_plan),
         "Abort if: " + ("; ".join(e.abort_if) or DEFAULT_ABORT),
         *([f"Abort after the restore if: {'; '.join(e.abort_after)}"] if e.abort_after else []),
-        f"On call: {e.on_call or 'nobody is named in the file'}. Kill switch: ctrl+r, or `chaos-console revert`.",
+        *([format_context("monitoring")] if "monitoring" in e.context else []),
+        f"On call: {e.on_call or NOBODY_ON_CALL}. Kill switch: ctrl+r, or `chaos-console revert`.",
         "",
         "## Files",
         *([f"- {f}" for f in e.files] or ["- none"]),
@@ -53,8 +74,8 @@ def build_brief(e: Experiment, earlier: Mapping[str, Any] | None) -> str:
         "report.md, report.json, behaviour.jsonl, recovery.json, plot.svg, ci.sh, and PASS or FAIL for each of:",
         *([f"- {c}" for c in e.criteria] or ["- steady state holds again after the revert"]),
     ]
-    if earlier:
-        lines += ["", "## Previous Run", f"{earlier.get('id')}: {earlier.get('status')}, {earlier.get('why')}"]
+    if known.previous:
+        lines += ["", "## Previous Run", *known.previous]
     return "\n".join(clean_line(line, 2000) for line in lines) + "\n"
 
 

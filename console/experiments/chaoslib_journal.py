@@ -69,6 +69,12 @@ def build_journal(run: Run) -> dict[str, Any]:
                 "ops": [_round_value(s.ops) for s in run.samples],
             },
             "loads": [asdict(load) for load in run.loads],
+            "stores": [
+                {**s._asdict(), "before": s.before._asdict(), "under_fault": s.under_fault._asdict()}
+                for s in run.effects.stores
+            ],
+            "connections": [errors._asdict() for errors in run.effects.connections],
+            "manual_steps": list(run.manual_steps),
             "intended": list(run.intended),
             "deviated": list(run.deviated),
             "seen_s": dict(run.seen),

@@ -8,11 +8,13 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from console.model.experiment import CriterionVerdict, MeasuredLoad, Sample
+from console.model.run_effects import RunEffects
 
 _CRITERION_PATTERN = re.compile(
     r"(?P<metric>[a-z_]+)\s*(?P<op><=|>=|<|>|=)\s*(?P<value>[A-Za-z0-9.]+)\s*(?P<unit>%|ms|s)?"
 )
 _LEVEL_ORDER = ("GREEN", "YELLOW", "ORANGE", "RED")
+_NO_EFFECTS = RunEffects()
 
 
 class CriterionError(ValueError):
@@ -29,6 +31,7 @@ class RunMeasures:
     incidents: int
     affected: int  # components that deviated without being a target
     loads: Sequence[MeasuredLoad] = ()
+    effects: RunEffects = _NO_EFFECTS
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,6 +172,17 @@ CRITERION_METRICS: Mapping[str, CriterionMetric] = {
         _build_late_reader("cpu_percent", statistics.median),
     ),
     "stores": CriterionMetric("", "fewest stores that answer and are Up", _build_fault_reader("stores", min)),
+    "spare_stores": CriterionMetric(
+        "",
+        "stores that could take lost replicas, at the end of the fault",
+        lambda m: sum(s.spare for s in m.effects.stores) if m.effects.stores else None,
+    ),
+    "short_regions": CriterionMetric(
+        "", "regions with fewer replicas than PD's rules ask for, at the end", lambda m: m.effects.short_regions
+    ),
+    "logged_secrets": CriterionMetric(
+        "", "lines of the client's log with something like a secret", lambda m: m.effects.secret_lines
+    ),
     "members": CriterionMetric("", "fewest PD members that answer", _build_fault_reader("members", min)),
     "level": CriterionMetric("", "worst level of the header during the fault", _find_worst_level),
     "incidents": CriterionMetric("", "incidents that were opened", lambda m: float(m.incidents)),

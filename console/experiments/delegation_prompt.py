@@ -1,5 +1,5 @@
 """Drafts an experiment file from a written request (Markdown). It takes over what the text says, lists what is missing,
-and guesses nothing. The text has the form of `brief.py`; headings and fields may come in any order.
+and guesses nothing. Headings and fields may come in any order; `brief.py` writes such a text.
 """
 
 from __future__ import annotations
@@ -16,17 +16,15 @@ from console.model.text import clean_line
 from console.tikv.selectors import TARGET_KINDS_BY_SELECTOR
 
 from . import criteria
-from .brief import DEFAULT_ABORT
+from .brief import DEFAULT_ABORT, NOBODY_ON_CALL, NOTHING_KNOWN
 from .own_activity import build_action
-from .validation import EXTENSION_NAME, FILL_IN, REQUIRED_FIELDS
+from .prompt_fields import MAX_LINES, PromptFields
+from .validation import EXTENSION_NAME, FILL_IN, REQUIRED_FIELDS, RESTORE_PHASE
 
-MAX_LINES = 500
-_HEADING_PATTERN = re.compile(r"^\s{0,3}#{1,6}\s+(.+?)\s*#*\s*$")
-_ITEM_PATTERN = re.compile(r"^\s*(?:[-*+]|\d+[.)])\s+(.+)$")
-_HYPOTHESIS_PATTERN = re.compile(r"\bwhen\b[^.]*\bshould\b[^.]*", re.IGNORECASE)
-_SECONDS_PATTERN = re.compile(r"\b(\d{1,4})\s*(s|sec|seconds?|min|minutes?)\b", re.IGNORECASE)
+_HYPOTHESIS_PATTERN = re.compile(r"\bwhen\b[^.]{0,500}\bshould\b(?:[^.]|\.\d)*", re.IGNORECASE)
+_SECONDS_PATTERN = re.compile(r"\b(\d{1,4}(?:\.\d+)?)[\s-]*(s|sec|seconds?|min|minutes?)\b", re.IGNORECASE)
 _TARGETS_PATTERN = re.compile(
-    r"(?:at most|max(?:imum)?(?: of)?|blast radius:?)\s*(?:at most\s*)?(\d{1,3})\b", re.IGNORECASE
+    r"(?:at most|max(?:imum)?(?: of)?)\s*(\d{1,3})\s*(?:target|store|member|node|component)", re.IGNORECASE
 )
 _COMPONENT_PATTERN = re.compile(r"\b(?:tikv|pd)-?\d+\b", re.IGNORECASE)
 _KIND_BY_SYNONYM = {
@@ -37,53 +35,57 @@ _KIND_BY_SYNONYM = {
     "packet loss": "loss",
     "delay": "latency",
     "cpu starvation": "cpu",
+    "removal": "kill",
+    "connection loss": "partition",
+    "connection timeout": "partition",
+    "disconnect": "partition",
 }
+_COUNT_BY_WORD = {"single": 1, "one": 1, "two": 2, "three": 3}
+_COUNT_PATTERN = re.compile(rf"(?i)(?:at most |only |an? )*({'|'.join(_COUNT_BY_WORD)}|\d{{1,3}})\b(?!\s*%)")
+_AFTER_RESTORE = re.compile(r"(?i)\s+after (?:the )?(?:restor\w+|revert|rollback)")
+# Plain words in a condition, and the console's own for them.
+_PLAIN_WORDS = (
+    (r"error rate", "errors"),
+    (r"response time", "latency"),
+    (r"recovery time|time to recover|(?:system )?recovers?", "recovery"),
+    (r"detection time|(?:\w+ )?detected", "detection"),
+    (r"rebalancing(?: time)?", "moving"),
+    (r"(?:cpu )?utili[sz]ation", "cpu"),
+    (r"(?:stays |is )?(?:below|under|less than)", "<"),
+    (r"(?:is )?(?:above|exceeds|more than)", ">"),
+    (r"within|at most", "<="),
+    (r"at least", ">="),
+)
+_INJECTION_FIELD = r".*injection.*"
 
 
 @dataclass(frozen=True, slots=True)
 class ExperimentDraft:
-    """A drafted experiment. `gaps`: one line per field that is missing or was not understood."""
+    """A drafted experiment. `gaps`: one line per field that is missing or was not understood; `notes`: one
+    per part of the request that has no field, and stands in the description."""
 
     data: dict[str, Any]
     gaps: tuple[str, ...]
+    notes: tuple[str, ...] = ()
 
 
 def draft_experiment(text: str) -> ExperimentDraft:
     """Return the experiment that a request describes."""
-    title, parts = _split_sections(text)
-    prompt = _Prompt(text, title, parts)
-    kind, target = prompt.find_kind(), prompt.find_target()
-    hypothesis = _HYPOTHESIS_PATTERN.search(" ".join(text.split()))
-    duration, limit = prompt.find_number(_SECONDS_PATTERN), prompt.find_number(_TARGETS_PATTERN)
-    own_block: dict[str, Any] = {
-        "name": EXTENSION_NAME,
-        "version": 1,
-        "experiment_type": prompt.find_choice("type", EXPERIMENT_TYPES) or FILL_IN,
-        "target_component": target or FILL_IN,
-        "hypothesis": f"{clean_line(hypothesis[0], 1000).strip()}." if hypothesis else FILL_IN,
-        "environment": prompt.find_choice("environment", ENVIRONMENTS) or FILL_IN,
-        "blast_radius": {"max_targets": limit} if limit else FILL_IN,
-        "duration": duration or FILL_IN,
-        "rollback_plan": prompt.list_entries("rollback") or FILL_IN,
-    }
+    prompt = PromptFields(text)
+    own_block = _read_required_fields(prompt, " ".join(text[:50_000].split()))
     gaps = [f"{name}: {REQUIRED_FIELDS[name]}" for name in REQUIRED_FIELDS if own_block[name] == FILL_IN]
-    for name, field, parse in (
-        ("abort_if", "abort if", abort_conditions.parse_condition),
-        ("success_criteria", "expected output", criteria.parse_criterion),
-    ):
-        understood, not_understood = _split_parsable(
-            [t for t in prompt.list_entries(field) if t != DEFAULT_ABORT], parse
-        )
-        own_block |= {name: understood} if understood else {}
-        gaps += [f"{name}: {why}" for why in not_understood]
-    if on_call := prompt.find_field("on call"):
-        own_block["on_call"] = on_call
-    if kind is None:
+    own_block |= {name: value for name, value in _read_optional_fields(prompt, gaps).items() if value}
+    if (kind := _find_kind(prompt)) is None:
         gaps.append(f"method: no fault is named; one of {', '.join(FAULTS)}")
-    arguments = {"kind": kind or FILL_IN, "target": target or FILL_IN, "duration": duration or 60}
+    if prompt.is_cut:
+        gaps.append(f"only the first {MAX_LINES} lines were read")
+    duration = 60 if own_block["duration"] == FILL_IN else own_block["duration"]
+    arguments = {"kind": kind or FILL_IN, "target": own_block["target_component"], "duration": duration}
+    told = [prompt.find_text(name) for name in (r".*(context|background).*", r".*objective.*", _INJECTION_FIELD)]
+    unused = prompt.list_unused()
     data = {
-        "title": clean_line(title, 200) or FILL_IN,
-        "description": clean_line(prompt.find_section("context", "background", "objective"), 2000) or FILL_IN,
+        "title": clean_line(prompt.title, 200) or FILL_IN,
+        "description": "\n".join(clean_line(part, 2000) for part in (*told, *unused) if part) or FILL_IN,
         "configuration": {},
         "method": [build_action(f"{kind or 'inject'}-it", "inject", arguments)],
         "rollbacks": [build_action("put-everything-back", "revert_all")],
@@ -91,101 +93,111 @@ def draft_experiment(text: str) -> ExperimentDraft:
         "extensions": [own_block],
     }
     gaps += [f"{name}: missing: a sentence" for name in ("title", "description") if data[name] == FILL_IN]
-    return ExperimentDraft(data, tuple(gaps))
+    notes = tuple(f"only in the description, and not checked: {clean_line(part, 100)}" for part in unused)
+    return ExperimentDraft(data, tuple(gaps), notes)
 
 
-def _split_parsable(texts: list[str], parse: Callable[[str], object]) -> tuple[list[str], list[str]]:
-    """Return the texts that `parse` accepts, and the errors of the others."""
-    understood, reasons = [], []
-    for text in texts:
-        try:
-            parse(text)
-        except ValueError as error:
-            reasons.append(clean_line(error, 300))
-        else:
-            understood.append(text)
-    return understood, reasons
+def _read_required_fields(prompt: PromptFields, whole: str) -> dict[str, Any]:
+    """Return the required fields of the console's block, FILL IN where the request is silent."""
+    stated = _HYPOTHESIS_PATTERN.search(whole)
+    hypothesis = prompt.find_text("hypothesis").strip('"') or (stated[0] if stated else "")
+    limit = _find_target_count(prompt, whole)
+    found = {
+        "experiment_type": _find_choice(prompt.find_text("(experiment )?type"), EXPERIMENT_TYPES),
+        "target_component": _find_target(prompt),
+        "hypothesis": hypothesis and f"{clean_line(hypothesis, 1000).strip(' .')}.",
+        "environment": _find_choice(prompt.find_text(r"(\w+ )?environment"), ENVIRONMENTS),
+        "blast_radius": limit and {"max_targets": limit},
+        "duration": _find_duration(prompt, whole),
+        "rollback_plan": prompt.list_entries(r"rollback( \w+)?"),
+    }
+    return {"name": EXTENSION_NAME, "version": 1, **{name: value or FILL_IN for name, value in found.items()}}
 
 
-def _split_sections(text: str) -> tuple[str, dict[str, list[str]]]:
-    """Return the title, and the lines under each heading, by its text in lower case."""
-    title, parts, present = "", dict[str, list[str]](), ""
-    for line in text.splitlines()[:MAX_LINES]:
-        if (heading := _HEADING_PATTERN.match(line)) is not None:
-            present = heading[1].lower()
-            title = title or re.sub(r"^(brief|task|experiment)\s*:\s*", "", heading[1], flags=re.IGNORECASE)
-        else:
-            parts.setdefault(present, []).append(line)
-    return title, parts
+def _read_optional_fields(prompt: PromptFields, gaps: list[str]) -> dict[str, Any]:
+    """Return the optional fields, and add a gap for each condition that cannot be checked."""
+
+    def parse_all(name: str, entries: list[str], parse: Callable[[str], object]) -> list[str]:
+        understood = []
+        for entry in entries:
+            condition = _translate_condition(entry)
+            try:
+                parse(condition)
+            except ValueError as error:
+                gaps.append(f"{name}: {clean_line(str(error).replace(condition, entry), 300)}")
+            else:
+                understood.append(condition)
+        return understood
+
+    aborts = [entry for entry in prompt.list_entries(r"abort( \w+)?") if entry != DEFAULT_ABORT]
+    early = [entry for entry in aborts if not _AFTER_RESTORE.search(entry)]
+    late = [_AFTER_RESTORE.sub("", entry) for entry in aborts if entry not in early]
+    late += prompt.list_entries("abort after the restore if")
+    expected = prompt.list_entries("success criteria") or prompt.list_entries("expected output")
+    on_call = prompt.find_text("on call( contact)?").strip(" .")
+    return {
+        "abort_if": [
+            *parse_all("abort_if", early, abort_conditions.parse_condition),
+            *({"if": c, "phase": RESTORE_PHASE} for c in parse_all("abort_if", late, abort_conditions.parse_condition)),
+        ],
+        "success_criteria": parse_all("success_criteria", expected, criteria.parse_criterion),
+        "on_call": "" if on_call == NOBODY_ON_CALL else clean_line(on_call, 300),
+        **{
+            name: [entry for entry in prompt.list_entries(name.replace("_", " ")) if entry != NOTHING_KNOWN]
+            for name in ("known_issues", "recent_changes", "monitoring")
+        },
+    }
 
 
-class _Prompt:
-    def __init__(self, text: str, title: str, parts: dict[str, list[str]]) -> None:
-        self._text, self._title, self._parts = text[:50_000], title, parts
+def _translate_condition(text: str) -> str:
+    """Return a condition in the console's words: `Recovery time < 2 minutes` is `recovery < 120 s`."""
+    for plain, own in _PLAIN_WORDS:
+        text = re.sub(rf"(?i)\b(?:{plain})\b", own, text)
+    return _SECONDS_PATTERN.sub(lambda time: f"{_to_seconds(time)} s", text[:1].lower() + text[1:])
 
-    def find_section(self, *names: str) -> str:
-        """Return the text under the first heading that contains one of these names."""
-        for name in names:
-            for heading, lines in self._parts.items():
-                if name in heading and (text := " ".join(" ".join(lines).split())):
-                    return text
-        return ""
 
-    def find_field(self, name: str) -> str:
-        """Return the text after `name:`, to the end of its sentence or line."""
-        found = re.search(rf"(?im)\b{re.escape(name)}\W{{0,4}}:\s*\**\s*([^\n]+)", self._text)
-        return clean_line(re.split(r"\.\s", found[1])[0], 300).strip(" .*`") if found else ""
+def _to_seconds(time: re.Match[str]) -> float:
+    seconds = float(time[1]) * (60 if time[2].lower().startswith("m") else 1)
+    return int(seconds) if seconds.is_integer() else seconds
 
-    def list_entries(self, name: str) -> list[str]:
-        """Return the parts of a field, or else the list under a heading with that name."""
-        if text := self.find_field(name):
-            return [part for p in text.split(";") if (part := p.strip())]
-        for heading, lines in self._parts.items():
-            if name in heading:
-                return [
-                    clean_line(item[1], 300).strip(" .`")
-                    for line in lines
-                    if (item := _ITEM_PATTERN.match(line)) is not None
-                ]
-        return []
 
-    def find_choice(self, name: str, words: tuple[str, ...]) -> str:
-        """Return the value of a field if it is one of these words."""
-        said = self.find_field(name).lower()
-        return next((w for w in words if w.lower() == said), "")
+def _find_choice(text: str, choices: tuple[str, ...]) -> str:
+    """Return the choice that a text begins with, or the only one that it names."""
+    places = {choice: at for choice in choices if (at := _find_word(choice.lower(), text.lower())) >= 0}
+    return next((choice for choice, at in places.items() if at == 0 or len(places) == 1), "")
 
-    def find_number(self, pattern: re.Pattern[str]) -> int | None:
-        """Return the first number that matches, times in seconds; the section about the fault is searched first."""
-        for text in (self.find_field("duration"), self.find_section("injection", "safety"), self._text):
-            if (found := pattern.search(text)) is not None:
-                minutes = len(found.groups()) > 1 and found[2].lower().startswith("m")
-                return int(found[1]) * (60 if minutes else 1)
-        return None
 
-    def find_kind(self) -> str | None:
-        """Return the first fault kind that is named in the field, sections or title about the fault."""
-        for text in (
-            self.find_field("fault"),
-            self.find_section("injection"),
-            self._title,
-            self.find_section("objective"),
-        ):
-            words = text.lower()
-            places = {(at, kind) for name, kind in self._list_kind_names() if (at := _find_word(name, words)) >= 0}
-            if places:
-                return str(min(places)[1])  # a plain str, because it is written to a file
-        return None
+def _find_duration(prompt: PromptFields, whole: str) -> float | None:
+    """Return the seconds of the fault. A field for them decides alone: other times are limits of other things."""
+    lasting = re.search(r"(?i)\b(?:for|lasts) \d.{0,20}|\d+ s of fault", whole)
+    stated = prompt.find_text(r"(\w+ )?duration")
+    texts = [stated] if stated else [prompt.find_text(_INJECTION_FIELD), lasting[0] if lasting else ""]
+    return next((_to_seconds(time) for text in texts if (time := _SECONDS_PATTERN.search(text))), None)
 
-    @staticmethod
-    def _list_kind_names() -> list[tuple[str, str]]:
-        return [*((name, name) for name in FAULTS), *_KIND_BY_SYNONYM.items()]
 
-    def find_target(self) -> str:
-        """Return a selector or a component, from its field or else from the section about the fault."""
-        text = self.find_field("target") or self.find_field("component") or self.find_section("injection")
-        named = [r for r in TARGET_KINDS_BY_SELECTOR if _find_word(r, text.lower()) >= 0]
-        component = _COMPONENT_PATTERN.search(text)
-        return max(named, key=len) if named else component[0].lower().replace("-", "") if component else ""
+def _find_target_count(prompt: PromptFields, whole: str) -> int | None:
+    count = _COUNT_PATTERN.match(prompt.find_text("blast radius", keep=True)) or _TARGETS_PATTERN.search(whole)
+    return None if count is None else _COUNT_BY_WORD.get(count[1].lower()) or int(count[1])
+
+
+def _find_kind(prompt: PromptFields) -> str | None:
+    """Return the first fault kind that is named in the field, sections or title about the fault."""
+    names = {**{name: name for name in FAULTS}, **_KIND_BY_SYNONYM}
+    # The failure types `latency` and `crash` are classes of faults, so any other word about the fault says more.
+    injection = prompt.find_text(_INJECTION_FIELD)
+    without_class = re.sub(r"(?i)failure type: (latency|crash)\b", "", injection)
+    for text in (prompt.find_text("fault"), without_class, injection, prompt.title, prompt.find_text("objective")):
+        if places := [(at, kind) for name, kind in names.items() if (at := _find_word(name, text.lower())) >= 0]:
+            return str(min(places)[1])  # a plain str, because it is written to a file
+    return None
+
+
+def _find_target(prompt: PromptFields) -> str:
+    """Return a selector or a component, from its field or else from the section about the fault."""
+    text = prompt.find_text("target|(target )?component", keep=True) or prompt.find_text(_INJECTION_FIELD)
+    named = [r for r in TARGET_KINDS_BY_SELECTOR if _find_word(r, text.lower()) >= 0]
+    component = _COMPONENT_PATTERN.search(text)
+    return max(named, key=len) if named else component[0].lower().replace("-", "") if component else ""
 
 
 def _find_word(word: str, text: str) -> int:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from console.model.experiment import CriterionVerdict, Sample
+from console.model.run_effects import ERROR_CLASSES, TIMED_OUT
 
 from .outage import MIN_OUTAGE_S, RunOutage, find_outage
 from .run_state import RunState
@@ -24,6 +25,11 @@ _ADVICE_BY_METRIC = {
     "recovery": "measure what the revert waits for: a store's first heartbeat comes every 10 s",
     "detection": "probe the stores directly: PD reports a dead store only after 20 s",
     "stores": "one more store than replicas leaves room for a repair",
+    "spare_stores": "one more store than replicas leaves room for a repair",
+    "short_regions": "look for replicas that did not come back: `pd-ctl region check miss-peer`, and `down-peer`",
+    "logged_secrets": "keep credentials out of the client's log, and replace those that it has shown",
+    "cpu": "add a store or cores: the remaining stores have to carry the load of a lost one",
+    "moving": "let PD move data faster: raise `store limit`, if the clients can bear it",
     "members": "five PD members survive two losses, three survive one",
     "affected": "separate the failure domains: components without a fault failed too",
     "level": "an alert at the right level needs a rule of its own",
@@ -46,6 +52,8 @@ def list_advice(state: RunState, verdicts: Sequence[CriterionVerdict], unintende
     if state.deviated:
         recommendations.append(f"find out why the hypothesis did not hold after the method: {state.deviated}")
     recommendations += _advise_on_run_outage(state, recommendations)
+    if find_outage(state.fault_samples) and any(ERROR_CLASSES[c.error] == TIMED_OUT for c in state.effects.connections):
+        recommendations.append(_ADVICE_BY_METRIC["latency"])
     if unintended and _ADVICE_BY_METRIC["affected"] not in recommendations:
         recommendations.append(_ADVICE_BY_METRIC["affected"])
     if state.began is not None and not state.incidents:

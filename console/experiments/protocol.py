@@ -117,6 +117,9 @@ class Execution:
         incidents = context.list_incidents()
         cluster = context.cluster()
         state.samples.append(steady_state.take_sample(cluster, context.now(), state.phase, incidents, context.level()))
+        state.effect_watch.add_cluster(
+            cluster, injected=state.phase != "baseline", reverted=state.revert_began is not None
+        )
         self._ramp.add_metrics()
         if state.began is not None:
             state.incidents |= {i.id: i for i in incidents if i.ended is None or i.opened >= state.began}

@@ -9,6 +9,9 @@ from dataclasses import dataclass, field
 from console.model.experiment import Experiment, HypothesisState, MeasuredLoad, PlayedActivity, RunMark, Sample
 from console.model.fault import DURATION_OVER, Injection, Outcome, Refusal, Revert
 from console.model.incident import Incident
+from console.model.run_effects import RunEffects
+
+from .effect_watch import EffectWatch
 
 
 @dataclass
@@ -48,6 +51,12 @@ class RunState:
     recovered: float | None = None
     canary: tuple[bool | None, str] = (None, "no canary was written")
     unchecked: str = ""  # why no canary was written although the file leaves it open
+    effect_watch: EffectWatch = field(default_factory=EffectWatch)
+
+    @property
+    def effects(self) -> RunEffects:
+        """The effects on stores and connections so far; none where nothing was injected."""
+        return RunEffects() if self.began is None else self.effect_watch.summarize_effects(self.began)
 
     @property
     def fault_samples(self) -> Sequence[Sample]:

@@ -13,6 +13,7 @@ from console.faults.fault_catalogue import FAULTS
 from console.model import abort_conditions
 from console.model.exit_codes import ExitCode
 from console.model.experiment import (
+    CONTEXT_LABELS,
     ENVIRONMENTS,
     EXPERIMENT_SCOPES,
     EXPERIMENT_TYPES,
@@ -45,6 +46,7 @@ REQUIRED_FIELDS = {
 }
 KNOWN_FIELDS = {
     *REQUIRED_FIELDS,
+    *CONTEXT_LABELS,
     "name",
     "version",
     "scope",
@@ -168,7 +170,8 @@ class _Checker:
         self._check_number("recovery_s", 5, 600)
         if own_block.get("blast_radius") is not None and self._read_max_targets() is None:
             self.add_problem("blast_radius", "expected {max_targets: N} alone, N a whole number of at least 1")
-        self._read_texts("rollback_plan")
+        for name in ("rollback_plan", *CONTEXT_LABELS):
+            self._read_texts(name)
         self._check_each("success_criteria", criteria.parse_criterion, criteria.CriterionError)
         self._check_abort_conditions()
         self._check_limits()
@@ -369,6 +372,7 @@ class _Checker:
             needs_canary=own_block.get("canary") is True,
             widens=str(own_block.get("widens") or ""),
             runtime=self.runtime,
+            context={name: tuple(own_block[name]) for name in CONTEXT_LABELS if own_block.get(name)},
         )
 
 

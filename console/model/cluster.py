@@ -219,6 +219,7 @@ class Workload(Struct, frozen=True):
     malformed: int = 0
     not_understood: int = 0  # lines that are neither summary nor log nor property
     suppressed: int = 0
+    secret_lines: int = 0  # lines from which a secret was redacted
     properties: Mapping[str, str] = EMPTY_MAPPING
     finished: bool = False
     by_stores: bool = False  # the intervals are of the stores' counters, and a count is of requests

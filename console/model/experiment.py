@@ -10,11 +10,19 @@ from typing import Any
 from .cluster import EMPTY_MAPPING
 from .exit_codes import ExitCode
 from .fault import Outcome
+from .run_effects import RunEffects
 
 EXPERIMENT_TYPES = ("Infrastructure", "Schedule", "Data")
 ENVIRONMENTS = ("test", "staging", "production")
 EXPERIMENT_SCOPES = ("db-failure", "service-degradation", "load", "dependency", "recovery-time", "blast-radius")
 MAX_DURATION_S = 600.0
+# Lists in a file that only inform the reader of its brief and its report.
+CONTEXT_LABELS = {
+    "known_issues": "Known issues",
+    "recent_changes": "Recent changes",
+    "monitoring": "Monitoring",
+    "previous_runs": "Previous runs",
+}
 
 
 class Status(StrEnum):
@@ -178,6 +186,7 @@ class Experiment:
     needs_canary: bool = False  # whether the file asks for the records, so that nothing breaks without them
     widens: str = ""  # title of the smaller experiment that must be confirmed first
     runtime: Runtime = Runtime()
+    context: Mapping[str, tuple[str, ...]] = field(default_factory=lambda: EMPTY_MAPPING)  # by `CONTEXT_LABELS`
 
     @property
     def breaks(self) -> bool:
@@ -302,6 +311,8 @@ class Run:
     record: str = ""
     rerun_command: str = ""  # the command that repeats the run
     how: str = ""  # seed, speed, version
+    effects: RunEffects = field(default_factory=RunEffects)
+    manual_steps: tuple[str, ...] = ()  # of the rollback plan, which a person still has to do
 
     @property
     def exit_code(self) -> ExitCode:

@@ -9,7 +9,7 @@ import statistics
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from .cluster import Cluster, Interval, is_container_source
+from .cluster import Cluster, Interval, Store, is_container_source
 from .cluster_level import count_well
 from .component import Role
 from .component_health import has_votes, list_failing
@@ -134,12 +134,15 @@ def _measure_moving_time(cluster: Cluster) -> float | None:
 
 def _measure_cpu(cluster: Cluster) -> float | None:
     """Return the CPU time of the busiest store, as a share of what it may use."""
-    shares = []
-    for store in cluster.stores.values():
-        metrics = store.metrics
-        if metrics is not None and metrics.values.get("cores") and "cpu_s" in metrics.rates:
-            shares.append(100 * metrics.rates["cpu_s"] / metrics.values["cores"])
-    return max(shares, default=None)
+    return max((share for s in cluster.stores.values() if (share := measure_store_cpu(s)) is not None), default=None)
+
+
+def measure_store_cpu(store: Store) -> float | None:
+    """Return the CPU time of a store, in percent of what it may use."""
+    metrics = store.metrics
+    if metrics is None or not metrics.values.get("cores") or "cpu_s" not in metrics.rates:
+        return None
+    return 100 * metrics.rates["cpu_s"] / metrics.values["cores"]
 
 
 def _measure_staleness(cluster: Cluster) -> float | None:

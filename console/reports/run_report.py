@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import pairwise
 
-from console.model.experiment import Run
+from console.model.experiment import CONTEXT_LABELS, Run
 from console.model.incident import Vantage
 from console.model.run_behaviour import format_number, summarize_behaviour
 from console.model.text import escape_markdown, escape_markdown_cell, format_utc
+
+from .run_effects import build_connections_section, build_stores_section
 
 _VANTAGE_NAMES: dict[str, str] = {
     Vantage.DOCKER: "Docker (containers and their events)",
@@ -28,6 +30,8 @@ def build_report(run: Run) -> str:
         _build_load_steps,
         _build_detection,
         _build_behaviour,
+        build_stores_section,
+        build_connections_section,
         _build_unexpected,
         _build_advice,
         _build_blast_radius,
@@ -56,6 +60,7 @@ def _build_head(run: Run) -> list[str]:
         f"- Type: {e.type}{f', {e.scope}' if e.scope else ''}, failure type {e.failure_type}",
         f"- Blast radius allowed: {e.max_targets} target(s)",
         *([f"- On call: {_escape_text(e.on_call)}"] if e.on_call else []),
+        *(f"- {CONTEXT_LABELS[name]}: {_escape_text('; '.join(entries))}" for name, entries in e.context.items()),
         "",
         "## Hypothesis",
         "",
@@ -214,6 +219,8 @@ def _describe_radius(run: Run, unintended: Sequence[str]) -> str:
 
 def _build_rollback(run: Run) -> list[str]:
     lines = _format_list(run.reverts) or ["- nothing was injected, so nothing was reverted"]
+    lines += ["- checked automatically; no person has confirmed it"] if run.reverts else []
+    lines += [f"- [ ] left for a person: {_escape_text(step)}" for step in run.manual_steps]
     return [f"## Rollback Status: {run.rollback.value}", "", *lines, ""]
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ from console.experiments import library
 from console.experiments.brief import build_brief
 from console.experiments.delegation_prompt import draft_experiment
 from console.experiments.parser import parse_document, read_document
+from console.experiments.rollback_plan import list_manual_steps
 from console.experiments.validation import check_experiment
 from console.model.experiment import Experiment
 
@@ -62,6 +64,8 @@ def test_what_brief_prints_comes_back(path: Path) -> None:
     assert (ours["target_component"], ours["environment"], ours["experiment_type"]) == (e.target, e.environment, e.type)
     assert ours["blast_radius"] == {"max_targets": e.max_targets}
     assert ours["success_criteria"] == [str(c) for c in e.criteria]
+    assert ours["duration"] == e.duration_s
+    assert not list_manual_steps(e)
 
 
 @pytest.mark.parametrize("text", ["", "#", "x" * 100_000, "# a\n" * 5000, "\x1b[2J \ud800", "Duration: 9999 min"])
@@ -87,3 +91,63 @@ def test_a_brief_without_conditions_of_its_own_asks_for_none() -> None:
     ]
     assert without
     assert not [g for e in without for g in draft_experiment(build_brief(e, None)).gaps if "abort" in g]
+
+
+LABELLED = """## Chaos Experiment: Lose a store
+
+**Experiment Type:** Schedule
+**Target Component:** tikv1
+**Fault:** complete removal
+
+**Hypothesis:**
+When Dr. No's store is gone, the system should:
+1. Notice it within 1 minute
+2. Go on serving
+
+**Environment:** test (never production)
+
+**Blast Radius:**
+- Single store
+- Rack 10 only
+
+**Duration:** 5 minutes
+
+**Rollback Plan:**
+1. Restart the store
+2. Tell the night shift
+
+**Abort if:** Error rate > 50% after restore; rebalancing exceeds 2 minutes
+**Monitoring:** the board
+
+**Success Criteria:**
+- [ ] Gap detected within 1 minute
+- [ ] Recovery time < 2 minutes
+- [ ] Nobody complains
+
+**Deliverables:**
+- A cake
+"""
+
+
+@pytest.mark.parametrize(
+    "text", [LABELLED, re.sub(r"\*\*(.+):\*\* ?", r"### \1\n\n", LABELLED)], ids=["labels", "headings"]
+)
+def test_every_part_is_taken_over_or_named(text: str) -> None:
+    draft = draft_experiment(text)
+    e = check_data(draft.data)
+    assert (e.title, e.type, e.environment) == ("Lose a store", "Schedule", "test")
+    assert (e.target, e.max_targets, e.duration_s, e.method[0].kind) == ("tikv1", 1, 300, "kill")
+    assert e.hypothesis.endswith("Go on serving.")
+    assert e.criteria == ("detection <= 60 s", "recovery < 120 s")
+    assert (e.abort_if, e.abort_after) == (("moving > 120 s",), ("errors > 50%",))
+    assert e.context == {"monitoring": ("the board",)}
+    assert list_manual_steps(e) == ["Tell the night shift"]
+    assert ["Nobody complains" in gap for gap in draft.gaps] == [True]
+    assert "Rack 10 only" in e.description
+    assert "A cake" in e.description
+    assert draft.notes
+
+
+def test_a_duration_without_a_number_is_not_taken_from_elsewhere() -> None:
+    draft = draft_experiment(LABELLED.replace("5 minutes", "until it is well"))
+    assert any(gap.startswith("duration") for gap in draft.gaps)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -56,7 +57,7 @@ async def test_one_that_stands_by_takes_the_lab(tmp_path: Path) -> None:
         await _ensure_running(db)
     await db.close()
     assert find_watchdog(db.path) == process.pid
-    assert Path(f"/proc/{process.pid}/fd/2").resolve() == tmp_path / "watchdog.log"
+    assert os.readlink(f"/proc/{process.pid}/fd/2") == str(tmp_path / "watchdog.log")
     process.terminate()
     assert process.wait() == 0
 

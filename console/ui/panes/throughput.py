@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Interval
+from console.model.run_effects import ERROR_CLASSES
 from console.model.store_latency import measure_stores_p99_ms
 from console.ui.formatting import format_age, format_count, format_milliseconds, round_to_two_digits, shorten_number
 from console.ui.load_status import LoadState, find_last_interval, find_load_state, measure_silence_s
@@ -18,6 +19,7 @@ from console.ui.widgets.listing import Row
 
 from .base import Pane
 
+PRESENT_ERRORS_S = 10.0  # for so long after its last line, a burst of the client's errors is shown
 MIN_TWO_PLOT_ROWS = 20  # rows from which latency gets its own plot
 FIGURES_WIDTH = 21  # six digits and a comma
 UNIT_BY_STATE = {LoadState.FLOWS: "ops/s", LoadState.SERVED: "requests/s"}
@@ -173,6 +175,15 @@ class Throughput(Pane):
             if stale_source is None
             else line((f"{stale_source[0].name} stale {format_age(stale_source[1])}", "warn"))
         )
+
+    def build_footer(self) -> Line:
+        """Return the client's present connection errors by class."""
+        cluster, counts = self.view.cluster, Counter[str]()
+        for burst in cluster.workload.complaints.values():
+            if cluster.t - burst.at <= PRESENT_ERRORS_S:
+                counts[ERROR_CLASSES[burst.kind]] += burst.count
+        classes = ", ".join(f"{count} {name}" for name, count in counts.most_common())
+        return line((f"connections: {classes}", "warn")) if counts else EMPTY_LINE
 
     def build_summary(self) -> list[Line]:
         last = self._read_last_interval()

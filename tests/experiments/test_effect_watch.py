@@ -1,0 +1,64 @@
+"""Test the effects of a fault on stores and connections, from observations to the report."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from console.cluster import fold
+from console.experiments.criteria import RunMeasures, parse_criterion
+from console.experiments.effect_watch import EffectWatch
+from console.model.cluster import Cluster
+from console.model.observation import Observation
+from console.model.text import clean_structure
+from console.reports.run_effects import build_connections_section, build_stores_section
+from tests.detect.builders import REFUSED_ANSWER, Stream
+
+INJECTED_AT, REVERTED_AT = 10, 40
+REFUSED_LINE = '[2026/01/01] [INFO] ["[health check] check health error"] [store=tikv1:20160] [connection refused]'
+
+
+def watch_kill(lines, *, regions=12, has_log=True):
+    """Return the effects of a store that is dead for 30 s. `lines`: of the client's log, by second."""
+    stream, cluster, watch = Stream(), Cluster(), EffectWatch()
+    for t in range(50):
+        is_dead = INJECTED_AT <= t < REVERTED_AT
+        stream.states["tikv1"] = "exited" if is_dead else "running"
+        stream.leaders = {"tikv0": 6, "tikv2": 6} if is_dead else {}
+        stream.broken = {("tikv1", "status"): REFUSED_ANSWER} if is_dead else {}
+        said = [Observation(t, "ycsb", "line", clean_structure(lines[t]))] if t in lines else []
+        said.append(Observation(t, "pd0", "regions", {"status": 200, "body": {"count": regions}}))
+        for obs in (*said, *stream.run(t, t + 1)):
+            cluster = fold(cluster, obs) if has_log or obs.src != "ycsb" else cluster
+        watch.add_cluster(cluster, injected=t >= INJECTED_AT, reverted=t >= REVERTED_AT)
+    return SimpleNamespace(effects=watch.summarize_effects(INJECTED_AT), intended=("tikv1",))
+
+
+def judge(criterion, run):
+    return parse_criterion(criterion).judge(RunMeasures((), None, None, 0, 0, effects=run.effects)).passed
+
+
+def test_bursts_of_errors_since_the_injection_are_added_up():
+    run = watch_kill(dict.fromkeys((1, 11, 12, 30), REFUSED_LINE))
+    assert "| tikv1 | refused | failed at once | 3 | 1.0 s | 20.0 s |" in build_connections_section(run)
+    assert judge("logged_secrets = 0", run) is True
+
+
+def test_a_secret_in_the_log_fails_its_criterion():
+    assert judge("logged_secrets = 0", watch_kill({20: "[2026/01/01] retry with password=hunter2222"})) is False
+
+
+def test_without_a_log_nothing_is_claimed():
+    run = watch_kill({}, has_log=False)
+    assert "not measured" in " ".join(build_connections_section(run))
+    assert judge("logged_secrets = 0", run) is None
+
+
+def test_a_lost_store_has_no_figures_and_the_others_have_their_new_load():
+    text = "\n".join(build_stores_section(watch_kill({})))
+    assert "| tikv1 | lost | 4 → - |" in text
+    assert "| tikv0 | well | 4 → 6 |" in text
+
+
+@pytest.mark.parametrize(("regions", "spare"), [(12, 0), (16, 2)])
+def test_a_store_that_holds_every_region_is_no_spare(regions, spare):
+    assert judge(f"spare_stores = {spare}", watch_kill({}, regions=regions)) is True
