@@ -135,7 +135,7 @@ def _run_step(step: str, given: dict[str, Any]) -> int:
     try:
         result = run_async(query_database(lambda db: _execute_step(db, step, files, topic, given)))
     except OSError as error:
-        raise Failure(f"the certificate cannot be written: {error}", ExitCode.NOT_RUN) from error
+        raise Failure(f"the files cannot be written: {error}", ExitCode.NOT_RUN) from error
     except ValueError as error:
         raise Failure(str(error), ExitCode.USAGE) from error
     if given["as_json"]:
@@ -177,7 +177,7 @@ async def _execute_step(db: Database, step: str, files: SessionFiles, topic: str
             files, _list_sealed_inputs(material) if material is not None else steps.list_notarized_inputs(files)
         )
         written += [files.sums, steps.write_summary(files, record, found, sums)]
-        await steps.seal_files(db, describe_operator(), files)
+        await steps.seal_files(db, describe_operator(), files, found)
     return _build_result(files, written, found, notes)
 
 

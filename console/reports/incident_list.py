@@ -5,12 +5,14 @@ from __future__ import annotations
 import datetime
 from collections.abc import Sequence
 from itertools import groupby
+from statistics import median
 
 from console.model.text import escape_markdown_cell, pluralize
 
 from .kpi import UnplannedOutage
 
 MAX_INCIDENTS = 20
+WORKING_HOURS = range(8, 18)
 NOTHING_LEARNT = "nothing is written down yet: `chaos-console tickets note {ticket} TEXT`"
 
 
@@ -31,6 +33,27 @@ def summarize_outages(outages: Sequence[UnplannedOutage]) -> str:
     lost = sum(o.lost or 0.0 for o in outages)
     cost = f", about {format_count(lost)} operations lost" if lost else ""
     return f"{pluralize(len(outages), 'incident')}, {format_length(_sum_seconds(outages))} in all{cost}"
+
+
+def describe_response(outages: Sequence[UnplannedOutage], until: float) -> list[str]:
+    """Return a Markdown list on how fast people answered and the incidents ended, and how many came out of hours."""
+    answered = [o.acknowledged - o.began for o in outages if o.acknowledged is not None]
+    ended = [o.ended - o.began for o in outages if o.ended < until]
+    starts = [datetime.datetime.fromtimestamp(o.began, datetime.UTC).astimezone() for o in outages]
+    late = sum(start.isoweekday() > 5 or start.hour not in WORKING_HOURS for start in starts)
+
+    def describe_times(times: Sequence[float]) -> str:
+        spread = (
+            f", after {format_length(median(times))} (median; at most {format_length(max(times))})" if times else ""
+        )
+        return f"{len(times)} of {len(outages)}{spread}"
+
+    hours = f"{WORKING_HOURS.start}:00 to {WORKING_HOURS.stop}:00"
+    return [
+        f"- Acknowledged: {describe_times(answered)}",
+        f"- Ended: {describe_times(ended)}",
+        f"- Began outside of working hours (Monday to Friday, {hours} on this machine's clock): {late}",
+    ]
 
 
 def format_length(seconds: float) -> str:

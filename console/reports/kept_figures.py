@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from console.model.listed_rows import Kpi
 from console.model.ticket import Ticket, TicketEntry
 from console.storage import Database, client_minutes, drill_attempts, runs, tickets, watched_time
+from console.storage.audit_counts import AuditCount, list_counts
 from console.storage.audit_logins import LoginHour, list_login_hours
 from console.storage.client_minutes import ClientMinute
 from console.storage.drill_attempts import Attempt
@@ -18,6 +19,7 @@ from console.storage.watched_time import WatchedTime
 from .kpi import UnplannedOutage, calculate_kpis, list_outages
 from .people_figures import count_people
 from .service_figures import measure_service, select_quiet_minutes
+from .use_figures import count_use
 
 DEMO_TYPE = "demo"
 
@@ -38,6 +40,7 @@ class PeriodFigures:
     logins: Sequence[LoginHour] = ()
     attempts: Sequence[Attempt] = ()
     minutes: Sequence[ClientMinute] = ()
+    counts: Sequence[AuditCount] = ()
 
     @property
     def outages(self) -> list[UnplannedOutage]:
@@ -60,6 +63,7 @@ class PeriodFigures:
             figures = calculate_kpis(began, ended, done, self.histories, seen, self.faults)
             figures += measure_service(began, ended, self.minutes)
             figures += count_people(began, ended, self.logins, self.attempts)
+            figures += count_use(began, ended, self.counts)
             of_parts.append({k.name: k.value for k in figures})
         return [replace(k, course=tuple(part.get(k.name) for part in of_parts)) for k in self.kpis]
 
@@ -77,8 +81,10 @@ async def load_period_figures(db: Database, since: float, until: float, mode: st
     minutes = select_quiet_minutes(await client_minutes.list_minutes(db, since, until, mode), faults)
     kpis += measure_service(since, until, minutes)
     kpis += count_people(since, until, logins, attempts)
+    counts = await list_counts(db, since, until)
+    kpis += count_use(since, until, counts)
     demos = len(listed_runs) - len(done)
-    return PeriodFigures(since, until, done, histories, watched, kpis, faults, demos, logins, attempts, minutes)
+    return PeriodFigures(since, until, done, histories, watched, kpis, faults, demos, logins, attempts, minutes, counts)
 
 
 def format_kpi_table(rows: Sequence[Kpi]) -> str:

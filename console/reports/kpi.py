@@ -36,7 +36,8 @@ TARGET_CONFIRMED = 80.0  # percent of the runs that confirmed or rejected their 
 @dataclass(frozen=True, slots=True)
 class UnplannedOutage:
     """One occurrence of a ticket that no injection caused. Unix seconds. `lost`: operations, None if not measured;
-    `fault`, `cause`: as diagnosed; `notes`: what people wrote on the ticket."""
+    `fault`, `cause`: as diagnosed; `notes`: what people wrote on the ticket; `acknowledged`: when a
+    person first acknowledged it."""
 
     component: str
     symptom: str
@@ -47,6 +48,7 @@ class UnplannedOutage:
     fault: str = ""
     cause: str = ""
     notes: tuple[str, ...] = ()
+    acknowledged: float | None = None
 
 
 History = tuple[Ticket, Sequence[TicketEntry]]
@@ -68,18 +70,20 @@ def _list_occurrences(ticket: Ticket, entries: Sequence[TicketEntry], until: flo
     notes = tuple(e.text for e in entries if e.what == TicketAct.NOTE)
     fault, cause = (str(ticket.diagnosis.get(name) or "") for name in ("fault", "narrative"))
     began: float | None = None
-    ended, injected, lost = until, False, None
+    ended, injected, lost, acknowledged = until, False, None, None
     for entry in (*entries, None):
         if entry is None or entry.what in ("opened", "back", "reopened"):
             if began is not None and not injected:
                 place = (ticket.component, ticket.symptom, began, ended)
-                yield UnplannedOutage(*place, ticket.id, lost, fault, cause, notes)
+                yield UnplannedOutage(*place, ticket.id, lost, fault, cause, notes, acknowledged)
             if entry is not None:
-                began, ended, injected, lost = entry.at_wall, until, False, None
+                began, ended, injected, lost, acknowledged = entry.at_wall, until, False, None, None
         elif entry.what == "over":
             ended, lost = entry.at_wall, parse_lost_operations(entry.text)
         elif entry.what == INJECTED_ENTRY:
             injected = True
+        elif entry.what == TicketState.ACKNOWLEDGED and acknowledged is None:
+            acknowledged = entry.at_wall
 
 
 def _is_injected(ticket: Ticket, faults: Sequence[FaultTime]) -> bool:

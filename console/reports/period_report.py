@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from console.model.text import escape_markdown_cell, pluralize
 from console.storage.runs import StoredRun
 
-from .incident_list import list_incidents, summarize_outages
+from .incident_list import describe_response, list_incidents, summarize_outages
 from .kpi import UnplannedOutage
 
 MAX_ADVICE = 12
@@ -42,6 +42,7 @@ def build_period_report(
         + ("" if earlier is None else f" The period before: {summarize_outages(earlier)}."),
         *([f"{pluralize(demos, 'demo')} played, not counted anywhere."] if demos else []),
         "",
+        *([*describe_response(outages, until), ""] if outages else []),
         *_build_summary(runs),
         "",
         "## Incidents",

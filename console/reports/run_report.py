@@ -10,7 +10,7 @@ from console.model.incident import Vantage
 from console.model.run_behaviour import format_number, summarize_behaviour
 from console.model.text import escape_markdown, escape_markdown_cell, format_utc
 
-from .run_effects import build_connections_section, build_stores_section
+from .effect_sections import build_connections_section, build_stores_section
 
 _VANTAGE_NAMES: dict[str, str] = {
     Vantage.DOCKER: "Docker (containers and their events)",

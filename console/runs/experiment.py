@@ -22,7 +22,7 @@ from console.faults.canary_access import LabCanaryAccess
 from console.model.cluster import Cluster
 from console.model.correlation import use_correlation_id
 from console.model.data_folder import make_private_folder
-from console.model.experiment import Experiment, HypothesisState, Run, Sample, Step
+from console.model.experiment import Experiment, HypothesisState, Run, Sample, Status, Step
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert
 from console.model.incident import Incident
 from console.model.session_events import RunEnded
@@ -241,7 +241,7 @@ async def _run_and_store(
         {"id": run.id, "title": experiment.title, "status": run.status, "rollback": run.rollback},
     )
     session.tell(RunEnded(session.now(), run))
-    if run.rollback is not Outcome.COMPLETE:
+    if run.rollback is not Outcome.COMPLETE or run.status is Status.REJECTED:
         await escalate_run(db, session.desks.tickets.lab, folder, run)
     return run
 

@@ -117,6 +117,15 @@ async def read_rows(db: Database, limit: int | None = None) -> list[AuditRow]:
     return [AuditRow(*r) for r in rows]
 
 
+async def read_rows_after(db: Database, seq: int, limit: int) -> list[AuditRow]:
+    """Return the rows that follow a row, in order. Raises StorageError."""
+    rows = await db.fetch_rows(
+        "SELECT seq, at_wall, actor, action, data, previous, hash FROM audit WHERE seq > ? ORDER BY seq LIMIT ?",
+        (seq, limit),
+    )
+    return [AuditRow(*r) for r in rows]
+
+
 async def verify(db: Database) -> AuditCheck:
     """Check whether the log is intact and was written here. Every problem with the log is part of the result and raises
     nothing; a database that cannot be opened fails earlier."""

@@ -20,7 +20,8 @@ class LoginHour:
 async def list_login_hours(db: Database, since: float, until: float) -> list[LoginHour]:
     """Return every hour of every person in a time span, oldest first. Raises StorageError."""
     rows = await db.fetch_rows(
-        "SELECT DISTINCT CAST(at_wall / ? AS INTEGER) * ?, json_extract(data, '$.login') FROM audit"
+        "SELECT DISTINCT CAST(at_wall / ? AS INTEGER) * ?,"
+        " coalesce(json_extract(data, '$.login.sudo'), json_extract(data, '$.login.user')) FROM audit"
         " WHERE at_wall >= ? AND at_wall < ? AND json_valid(data) ORDER BY 1, 2",
         (HOUR_S, HOUR_S, since, until),
     )

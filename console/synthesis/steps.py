@@ -13,6 +13,7 @@ import msgspec
 from console.boundary import caps, file_bytes, text_file, yaml_text
 from console.model.text import clean_line, escape_markdown_cell, format_utc
 from console.storage import Database
+from console.storage.audit_counts import CONTRADICTIONS_FOUND, CONTRADICTIONS_SETTLED
 from console.storage.runs import StoredRun
 
 from . import cognitive_map, notary, run_claims, text_claims
@@ -43,7 +44,10 @@ def write_contradictions(
     """Find the contradictions and write them. `from_texts`: those in the texts, if the model has found them, which
     replace the rules of thumb. Raises OSError."""
     found = run_claims.find_contradictions(given.run) if given.run is not None else []
-    found += text_claims.find_contradictions(given.statements) if from_texts is None else from_texts
+    statements = given.statements
+    in_texts = text_claims.find_contradictions(statements) if from_texts is None else from_texts
+    decisions = find_decisions(statements)
+    found += [text_claims.settle_contradiction(c, decisions) for c in in_texts]
     text = json.dumps({"topic": given.topic, "contradictions": [asdict(c) for c in found]}, indent=2)
     files.write_file(files.contradictions, text + "\n")
     return found
@@ -156,9 +160,10 @@ def _format_contradiction(c: Contradiction) -> list[str]:
             *([f"  - result: {_escape_text(c.result)}"] if c.result else []), ""]  # fmt: skip
 
 
-async def seal_files(db: Database, who: str, files: SessionFiles) -> None:
+async def seal_files(db: Database, who: str, files: SessionFiles, found: Sequence[Contradiction]) -> None:
     """Seal the files in the audit log. Raises StorageError, OSError."""
-    await notary.seal_session(db, who, files.session, files.sums, files.summary)
+    counts = {CONTRADICTIONS_FOUND: len(found), CONTRADICTIONS_SETTLED: sum(bool(c.result) for c in found)}
+    await notary.seal_session(db, who, files.session, files.sums, files.summary, **counts)
 
 
 def choose_session_name(topic: str) -> str:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import combinations
 
 from console.model.text import clean_line
@@ -112,6 +112,19 @@ def find_contradictions(statements: Iterable[Statement]) -> list[Contradiction]:
             found.append((likeness, Contradiction(about, *claims, test, found_by=f"rule of thumb: {rule}")))
             break
     return [c for _, c in sorted(found, key=lambda f: -f[0])[:MAX_FOUND]]
+
+
+def settle_contradiction(contradiction: Contradiction, decisions: Sequence[str]) -> Contradiction:
+    """Return the contradiction with the last decision that names what both of its claims are about, if there is one."""
+
+    def list_content_words(text: str) -> frozenset[str]:
+        return _read_statement(Statement("", text, "")).content_words
+
+    subject = list_content_words(contradiction.first.says) & list_content_words(contradiction.second.says)
+    for decision in reversed(decisions):
+        if 2 * len(subject & list_content_words(decision)) > len(subject):
+            return replace(contradiction, result=f"decided: {decision}")
+    return contradiction
 
 
 @dataclass(frozen=True, slots=True)

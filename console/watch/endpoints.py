@@ -33,8 +33,13 @@ class Endpoints:
     ValueError for a body that cannot be read. `larger`: the cap of each path whose requests may exceed `WEBHOOK_BODY`.
     """
 
-    def __init__(self, handlers: Mapping[str, RequestHandler], larger: Mapping[str, caps.Cap] | None = None) -> None:
-        self._handlers, self._larger = handlers, larger or {}
+    def __init__(
+        self,
+        handlers: Mapping[str, RequestHandler],
+        larger: Mapping[str, caps.Cap] | None = None,
+        on_forged: Callable[[str, str], None] = lambda _path, _address: None,
+    ) -> None:
+        self._handlers, self._larger, self._on_forged = handlers, larger or {}, on_forged
         self._request_times: dict[str, deque[float]] = {}
         self._reads = self._held_bytes = 0
 
@@ -53,6 +58,7 @@ class Endpoints:
             reply = await self._handlers[request.path](request.headers, body)
         except Forbidden as error:
             LOG.warning("refused at %s: %s", request.path, error)
+            self._on_forged(request.path, request.remote or "")
             return web.Response(status=401)
         except caps.Excess:
             return web.Response(status=413)

@@ -13,8 +13,10 @@ from console.boundary import caps
 from console.model.view import Level
 from console.session.live import Session
 from console.settings import Settings
+from console.storage import StorageError
 from console.storage.unsent_alerts import UnsentAlert, write_unsent_alerts
 from console.watch.alerts.alert import Alert, IncidentAlerts
+from console.watch.alerts.audit_alerts import AuditAlerts
 from console.watch.alerts.courier import Courier
 from console.watch.alerts.on_call import Escalation
 from console.watch.alerts.outbox import Outbox
@@ -27,6 +29,7 @@ from .chat_advisor import ChatAdvisor
 from .chats import Chats
 from .endpoints import Endpoints
 from .figures import MetricsCollector
+from .forged_requests import ForgedRequests
 from .own_measures import LoopLag, Tally
 from .repository_hook import build_webhook
 from .status_page import serve_status
@@ -61,6 +64,8 @@ class Watch:
         self.courier = Courier(settings.alerts, outbox, register=self._register)
         self._alerts = IncidentAlerts(f"{session.components.project}/{int(time.time())}", self._register)
         self._trouble_alerts = TroubleAlerts(session.components.project, self._register)
+        db = session.components.db
+        self._audit_alerts = None if db is None else AuditAlerts(db, lab, session.components.project, self._register)
 
     async def run(self, host: str, port: int | None) -> None:
         """Run until cancelled. Raises OSError if the port cannot be used, NoSecret."""
@@ -72,7 +77,10 @@ class Watch:
                 handlers["/github"] = (
                     await build_webhook(self._settings.github, self._home, self.courier.queue_alert)
                 ).handle_request
-            routes = Endpoints(handlers, {"/github": caps.GITHUB_DELIVERY}).routes
+            forged = ForgedRequests(self._home)
+            self._session.start_task("forged requests", forged.run())
+            stack.push_async_callback(forged.write_row)
+            routes = Endpoints(handlers, {"/github": caps.GITHUB_DELIVERY}, forged.add_request).routes
             if port is not None:
                 await stack.enter_async_context(serve_status(host, port, self._build_collector(chats), routes))
             if handlers:
@@ -118,7 +126,15 @@ class Watch:
         at = session.now(), time.time(), self._list_injected()
         troubles = self._trouble_alerts.list_due_alerts(view.cluster, view.incidents, *at, seeing=seeing)
         list_due = partial(self._alerts.list_due_alerts, session.judged, *at, seeing=seeing)
-        return [*await asyncio.to_thread(list_due), *troubles]
+        return [*await asyncio.to_thread(list_due), *troubles, *await self._list_audit_alerts()]
+
+    async def _list_audit_alerts(self) -> list[Alert]:
+        """List the alerts from the audit log. A database that is locked or damaged must not delay those on incidents;
+        the session reports it, and the rows are read with the next check."""
+        with suppress(StorageError, TimeoutError):
+            if self._audit_alerts is not None:
+                return await asyncio.wait_for(self._audit_alerts.list_due_alerts(), CHECK_PERIOD_S)
+        return []
 
     def _list_injected(self) -> list[str]:
         return [f"{i.kind} on {i.component}" for i in self._session.view().active]

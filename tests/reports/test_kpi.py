@@ -159,3 +159,10 @@ async def test_a_login_is_counted_once_an_hour(tmp_path: Path) -> None:
         hours = await list_login_hours(db, 0.0, 1e12)
     assert len({login.login for login in hours}) == 1
     assert len(hours) <= 2, "the hour may change meanwhile"
+
+
+def test_each_occurrence_has_its_own_first_acknowledgement() -> None:
+    history = build_history(
+        ("opened", 0.0), ("acknowledged", 5.0), ("acknowledged", 8.0), ("over", 9.0), ("back", 20.0)
+    )
+    assert [o.acknowledged for o in list_outages([(build_ticket(), history)], DAY_S)] == [5.0, None]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import datetime
 from pathlib import Path
 
 import pytest
@@ -64,3 +65,17 @@ def test_an_empty_period(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys
 )
 def test_days_that_are_none(words: tuple[str, ...]) -> None:
     assert command(["report", *words]) == 2
+
+
+def test_the_response_of_people() -> None:
+    """An incident that is still open has no length yet."""
+    monday_noon, sunday_noon = (datetime(2026, 1, day, 12).astimezone().timestamp() for day in (5, 11))
+    until = sunday_noon + 900
+    outages = [
+        UnplannedOutage("tikv1", "exited", monday_noon, monday_noon + 600, acknowledged=monday_noon + 45),
+        UnplannedOutage("tikv2", "exited", sunday_noon, until),
+    ]
+    text = build_period_report([], monday_noon, until, outages)
+    assert "- Acknowledged: 1 of 2, after 45 s" in text
+    assert "- Ended: 1 of 2, after 10 min (median; at most 10 min)" in text
+    assert "clock): 1" in text

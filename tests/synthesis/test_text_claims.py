@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.synthesis.text_claims import find_contradictions, split_statements
+from console.synthesis.text_claims import find_contradictions, settle_contradiction, split_statements
 
 RECOVERY_CLAIM = "The store recovers within {} after a kill."
 
@@ -85,3 +85,10 @@ def test_hostile_texts_are_bounded() -> None:
     )
     assert len(said) == 2000
     assert len(find_contradictions(said)) <= 50
+
+
+def test_only_a_decision_on_the_same_subject_settles_a_contradiction() -> None:
+    notes = "Ann: The election timeout is 10 s.\nBo: The election timeout is 20 s."
+    (found,) = find_contradictions(split_statements({"notes": notes}))
+    assert settle_contradiction(found, ["we buy disks", "the client timeout stays"]).result == ""
+    assert settle_contradiction(found, ["keep the election timeout"]).result == "decided: keep the election timeout"
