@@ -9,8 +9,13 @@ from .fact import AdviceRequest, Fact, format_live_source
 
 
 def describe_system(request: AdviceRequest) -> list[Fact]:
-    """Return the parts of the system."""
-    return [Fact(describe_parts(request.view), format_live_source("PD and the engine"))]
+    """Return the parts of the system, and the experiments that can be run on it."""
+    from console.experiments import library
+
+    return [
+        Fact(describe_parts(request.view), format_live_source("PD and the engine")),
+        Fact(f"Experiments: {', '.join(path.stem for path in library.list_files())}", "the library of experiments"),
+    ]
 
 
 def describe_invitation(request: AdviceRequest) -> list[Fact]:

@@ -37,12 +37,15 @@ if TYPE_CHECKING:
 @click.argument("incident", required=False, default="")
 @cluster_options
 @click.option("--wait", "seconds", type=Seconds(1, 600), default=20.0, help="Seconds to watch for an incident.")
+@click.option("--last-request", is_flag=True, help="Only print what the model was sent last, as JSON.")
 @click.option("--json", "as_json", is_flag=True, help="One JSON object.")
-def diagnose(incident: str, seconds: float, as_json: bool, **given: Any) -> int:
+def diagnose(incident: str, seconds: float, last_request: bool, as_json: bool, **given: Any) -> int:
     """Watch for an incident and diagnose it. Exit 0: nothing is wrong, 1: something is.
 
     INCIDENT is an id as `incidents` lists them, or a component; the default is the newest open incident.
     """
+    if last_request:
+        return _print_last_request()
     run = run_async(_diagnose_incident(build_options(**given, read_only=True), incident, seconds))
     if run is None:
         if as_json:
@@ -57,6 +60,17 @@ def diagnose(incident: str, seconds: float, as_json: bool, **given: Any) -> int:
     else:
         _print_diagnosis(run, run.diagnosis)
     return ExitCode.CHECK_FAILED
+
+
+def _print_last_request() -> int:
+    from console.session.diagnoser import read_last_prompt
+    from console.settings import get_state_dir
+
+    try:
+        emit_json(read_last_prompt(get_state_dir()))
+    except ValueError as error:
+        raise Failure(str(error), ExitCode.NOT_RUN) from error
+    return ExitCode.OK
 
 
 async def _diagnose_incident(options: Any, name: str, seconds: float) -> DiagnosisRun | None:

@@ -37,6 +37,7 @@ PRICE_BY_MODEL: dict[str, tuple[float, float]] = {
     "claude-sonnet-5-5": (2.0, 10.0),
     "claude-opus-5-5": (4.0, 20.0),
 }
+MODEL_BY_TIER = {name.split("-")[1]: name for name in PRICE_BY_MODEL}
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +59,8 @@ def build_model_settings(settings: DiagnoseSettings) -> ModelSettings:
     register_credentials(url or "")
     headers = {name: os.environ.get(v[4:], "") if v.startswith("env:") else v for name, v in settings.headers.items()}
     register_secret(*headers.values())
-    return ModelSettings(model=settings.model, base_url=url, looks=settings.looks, headers=headers or None)
+    model = MODEL_BY_TIER.get(settings.model.lower(), settings.model)
+    return ModelSettings(model=model, base_url=url, looks=settings.looks, headers=headers or None)
 
 
 def has_api_key() -> bool:

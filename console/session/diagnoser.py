@@ -10,6 +10,7 @@ from pathlib import Path
 
 import msgspec
 
+from console.boundary import caps, file_bytes, json_text
 from console.diagnose.bundle import Bundle
 from console.diagnose.pipeline import JudgedIncident
 from console.diagnose.stream import (
@@ -28,6 +29,7 @@ from console.model.text import clean_line
 RULES_AUTHOR = "rules"
 MAX_EARLIER = 10
 CLOSE_S = 2.0  # a connection that takes longer to close is abandoned
+PROMPTS_FOLDER = "prompts"  # in the data folder, with a folder for each flight record
 LOG = logging.getLogger(__name__)
 
 
@@ -167,3 +169,15 @@ def save_prompt(folder: Path, incident: str, request: dict[str, object], bundle:
     path.write_bytes(msgspec.json.format(msgspec.json.encode({"request": request, "components": bundle.components})))
     path.chmod(0o600)
     return path
+
+
+def read_last_prompt(home: Path) -> object:
+    """Return the newest saved request to the model. Raises ValueError if there is none or it is damaged, OSError."""
+    saved = [p for p in (home / PROMPTS_FOLDER).glob("*/prompt-*.json") if not p.stem.endswith("-looks")]
+    if not saved:
+        raise ValueError(f"no request to a model is saved in {home / PROMPTS_FOLDER}; the rules send none")
+    path = max(saved, key=lambda p: p.stat().st_mtime)
+    try:
+        return json_text.decode_json(file_bytes.read_file(path, caps.EXPERIMENT_FILE), caps.EXPERIMENT_FILE)
+    except ValueError as error:
+        raise ValueError(f"{path}: {error}") from error

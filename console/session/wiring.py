@@ -14,7 +14,7 @@ from .container_details import ComponentInspector
 from .contests import DecidingTests
 from .desks import Desks
 from .detection_timer import DetectionTiming
-from .diagnoser import Diagnoser
+from .diagnoser import PROMPTS_FOLDER, Diagnoser
 from .diagnosis_policy import DiagnosisPolicy
 from .live import Session
 from .model_tools import ModelTools
@@ -78,7 +78,7 @@ def build_session(components: Components) -> Session:
         pipeline,
         diagnoser,
         inspector.inspect_component,
-        prompts=record.path.parent.parent / "prompts" / record.path.stem if record is not None else None,
+        prompts=record.path.parent.parent / PROMPTS_FOLDER / record.path.stem if record is not None else None,
         look=tools.run_tool,
         earlier=ticket_keeper.describe_earlier_tickets,
         audit=actor.record_action if actor is not None else None,

@@ -11,7 +11,8 @@ from console.model.text import redact_secrets
 from .weakness import CRITICAL, NOTE, WARNING, Weakness
 
 CHECKED_POINTS = (
-    "secrets, checks that are switched off, shells and eval, swallowed exceptions, requests without a deadline, "
+    "secrets, checks that are switched off, shells and eval, SQL put together by hand, "
+    "swallowed exceptions, requests without a deadline, "
     "sleeping tests, tests that vanish, code without tests"
 )
 MAX_ADDED_LINES = 400  # added lines; more are hard to review at once
@@ -20,6 +21,7 @@ _HUNK_LINE = re.compile(r"^@@ -\d+(?:,\d+)? \+(\d+)")
 _TEST_PATH = re.compile(r"(^|/)tests?/|test_[^/]*$|[^/]*_test\.[a-z]+$")
 _PLAIN_ASSIGNMENT = re.compile(r"[\w.]+\s*[:=]\s*[A-Za-z_][A-Za-z_.]*(?:\([^'\"]*\))?(?=[\s,)\]}]|$)")
 _CODE_PATH = re.compile(r"\.(py|go|rs|ts|js|java|sh)$")
+_SQL_START = r"\s*(select\b.{1,200}\bfrom|insert into|update \S+ set|delete from)\b"
 # Gravity, pattern in an added line, meaning, remedy.
 _LINE_PATTERNS: tuple[tuple[str, str, str, str], ...] = (
     (CRITICAL, r"verify\s*=\s*False|InsecureSkipVerify|--insecure\b|CERT_NONE", "certificates are not checked", ""),
@@ -34,6 +36,13 @@ _LINE_PATTERNS: tuple[tuple[str, str, str, str], ...] = (
         r"(?<![\w.])(eval|exec)\(|pickle\.loads?\(|yaml\.load\((?!.*Safe)",
         "data from outside may be executed",
         "Parse it.",
+    ),
+    (
+        CRITICAL,
+        rf"""(?i)\bf["']{_SQL_START}.{{0,300}}\{{|["']{_SQL_START}.{{0,300}}["']\s*(\+|%\s|\.format\()"""
+        rf"""|Sprintf\("{_SQL_START}.{{0,300}}%[sv]""",
+        "an SQL statement is put together from values",
+        "Pass them as parameters.",
     ),
     (CRITICAL, r"privileged:\s*true|docker\.sock", "a container gets access to the host", ""),
     (
@@ -96,7 +105,7 @@ def _check_line(changed: ChangedLine) -> Iterator[Weakness]:
             CRITICAL,
             where,
             "a secret is written into the change",
-            "Remove it, and replace the secret: it has been exposed.",
+            "Remove it, and replace the secret, as it has been exposed.",
         )
     for gravity, pattern, what, remedy in _LINE_PATTERNS:
         if re.search(pattern, changed.text):

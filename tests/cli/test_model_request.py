@@ -1,0 +1,26 @@
+"""Test which model is asked, and that the request to it can be read afterwards."""
+
+import json
+from types import SimpleNamespace
+
+import pytest
+
+from console.cli.main import run
+from console.diagnose.anthropic import build_model_settings
+from console.session.diagnoser import PROMPTS_FOLDER, save_looks, save_prompt
+from console.settings import DiagnoseSettings, get_state_dir
+
+
+@pytest.mark.parametrize(("given", "asked"), [("Sonnet", "claude-sonnet-5-5"), ("my-gateway/x", "my-gateway/x")])
+def test_a_tier_stands_for_its_model(given, asked):
+    assert build_model_settings(DiagnoseSettings(model=given)).model == asked
+
+
+def test_the_last_request_is_printed(capsys):
+    assert run(["diagnose", "--last-request"]) == 6
+    assert "no request to a model is saved" in capsys.readouterr().err
+    folder = get_state_dir() / PROMPTS_FOLDER / "flight"
+    save_prompt(folder, "1", {"model": "m"}, SimpleNamespace(components=["tikv0"]))
+    save_looks(folder, "1", [])
+    assert run(["diagnose", "--last-request"]) == 0
+    assert json.loads(capsys.readouterr().out)["request"] == {"model": "m"}
