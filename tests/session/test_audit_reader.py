@@ -48,5 +48,10 @@ async def test_a_figure_has_its_course_over_the_parts_of_the_window(tmp_path: Pa
     assert uptime.course == (*(None,) * 11, 100.0, 100.0, 100.0)
     simulated = await KpiReader(db, "SIMULATED").list_kpis(14)
     assert not isinstance(simulated, str)
-    assert [k.name for k in simulated if k.value is not None] == ["people on this machine"]
+    assert [k.name for k in simulated if k.value is not None] == [
+        "people on this machine",
+        "acts on this machine",
+        "refused requests",
+        "contradictions settled",
+    ]
     await db.close()
