@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from console.model.advice import Proposal
 from console.model.text import pluralize
-from console.model.view import View
+from console.model.view import Level, View
 
 from . import manual_lookup
 from .fact import AdviceRequest, Fact, format_live_source
@@ -69,6 +69,6 @@ def _list_blocks(view: View, *, is_secret: bool) -> list[tuple[str, tuple[Propos
             "raise `limit` under `[safety]` in the settings."
         )
         return [(text, () if is_secret else propose_reverts(view))]
-    if view.blind:
+    if view.level is Level.BLIND:
         return [("The console cannot observe the cluster now, and it injects only into a cluster that it sees.", ())]
     return []

@@ -29,7 +29,10 @@ from .common import (
 if TYPE_CHECKING:
     from console.model.advice import Advice, AttachedFile
     from console.model.session_api import AdvisorApi
+    from console.model.view import View
     from console.session.options import Options
+
+LOAD_TIMEOUT_S = 4.0  # a rate needs two lines of the client
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,7 +162,8 @@ async def _open_advisor(options: Options, question: str, mode: str) -> AsyncIter
         else:
             try:
                 await wait_until_observed(session)
-                yield session.advisor()
+                await session.wait_until(lambda: _is_load_known(session.view()), LOAD_TIMEOUT_S)
+                yield session.advisor(from_shell=True)
             finally:
                 await session.close("the question is answered")
             return
@@ -168,6 +172,10 @@ async def _open_advisor(options: Options, question: str, mode: str) -> AsyncIter
             yield build_offline_advisor(db, options.settings, reason)
     except StorageError as error:
         raise Failure(str(error), ExitCode.NOT_RUN) from error
+
+
+def _is_load_known(view: View) -> bool:
+    return not view.load_on or bool(view.cluster.workload.intervals)
 
 
 def _write_piece(piece: str) -> None:

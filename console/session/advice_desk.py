@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from console.advisor.advisor import Advisor
 from console.advisor.conversation import Conversations
 from console.advisor.fact import FactSources
+from console.model.view import View
 from console.settings import Settings
 from console.storage import Database
 
@@ -26,13 +28,23 @@ def build_advisor(
     secret: bool,
     exam: bool,
     remote: bool,
+    from_shell: bool = False,
 ) -> Advisor:
     """Build the advisor of a live session. `visible_session`: the session as the asking person may see it; `exam`: that
     person is in a drill; `secret`: the game master keeps a secret; `remote`: the question comes from a chat, whose
-    questions are not stored with the operator's."""
+    questions are not stored with the operator's; `from_shell`: the session was opened read-only for this question,
+    which is about the operator's console."""
+
+    def get_view() -> View:
+        view = visible_session.view()
+        if not from_shell or components.actor is None:
+            return view
+        reason = "`read_only` under `[safety]` in the settings says so." if components.settings.safety.read_only else ""
+        return replace(view, read_only=bool(reason), read_only_reason=reason)
+
     desks = (visible_session.desks.tickets, visible_session.desks.reports, visible_session.desks.search)
     ground = FactSources(
-        visible_session.view,
+        get_view,
         *desks,
         has_secret=secret,
         in_drill=exam,

@@ -284,7 +284,12 @@ class Session:
         return result
 
     def advisor(
-        self, visible_session: SessionApi | None = None, *, exam: bool = False, remote: bool = False
+        self,
+        visible_session: SessionApi | None = None,
+        *,
+        exam: bool = False,
+        remote: bool = False,
+        from_shell: bool = False,
     ) -> AdvisorApi:
         """Return the advisor. `visible_session`: this session as a learner in a drill sees it; `remote`: for a chat."""
         from . import advice_desk
@@ -292,7 +297,14 @@ class Session:
         secret, lab = self.operations.master.keeps_secret, self.desks.tickets.lab
         asking_session = visible_session or cast("SessionApi", self)
         return advice_desk.build_advisor(
-            asking_session, self.components, self.tools.run_tool, lab=lab, secret=secret, exam=exam, remote=remote
+            asking_session,
+            self.components,
+            self.tools.run_tool,
+            lab=lab,
+            secret=secret,
+            exam=exam,
+            remote=remote,
+            from_shell=from_shell,
         )
 
     def note(self, text: str) -> None:

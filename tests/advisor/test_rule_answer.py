@@ -13,7 +13,7 @@ from console.advisor.proposals import PROPOSABLE_COMMANDS
 from console.model.diagnosis import DiagnosisStatus
 from console.model.fault import InjectionState
 from console.model.listed_rows import FoundIn, SearchResult
-from console.model.view import View
+from console.model.view import Level, View
 from console.session.search_desk import SearchDesk
 from console.settings import Settings
 from console.ui.commands import Problem, parse_command
@@ -70,9 +70,10 @@ async def test_what_is_no_business_of_the_console_is_not_answered(question: str)
         ({"journal": "disk full"}, "the journal cannot be written: disk full", ""),
         ({}, "Still active: kill on tikv1. Only 1 target may have a fault at a time", "revert"),
         ({"injections": ()}, "Nothing blocks injections now", ""),
-        ({"injections": (), "blind": True}, "cannot observe the cluster", ""),
+        ({"injections": (), "level": Level.BLIND}, "cannot observe the cluster", ""),
+        ({"injections": (), "blind": True}, "Nothing blocks", ""),
     ],
-    ids=["disarmed", "read-only", "journal", "limit", "free", "blind"],
+    ids=["disarmed", "read-only", "journal", "limit", "free", "blind", "data plane"],
 )
 async def test_why_a_key_does_nothing_is_said_from_the_state(state: dict[str, Any], said: str, proposal: str) -> None:
     answer = await ask_advisor(replace(DIAGNOSED_VIEW, **state), "why does f do nothing?")

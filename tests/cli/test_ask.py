@@ -46,3 +46,8 @@ def test_modes_and_drills_are_listed(capsys: pytest.CaptureFixture[str]) -> None
     assert "each of its drills was passed" in capsys.readouterr().err
     assert run(["drill", "run", "postmortem", "--scripted", "--seed", "5"]) == 0
     assert "PASS" in capsys.readouterr().out
+
+
+def test_the_command_does_not_blame_its_own_read_only_session(capsys: pytest.CaptureFixture[str]) -> None:
+    assert run(["ask", "--sim", "--blind", "why does f do nothing?"]) == 0
+    assert "console is read-only" not in capsys.readouterr().out
