@@ -68,7 +68,9 @@ class ServiceChecks:
             self._build_local_service("Traefik", s.services.traefik, 8080, "/ping"),
             self._build_local_service("Vault", s.services.vault or vault, 8200, "/v1/sys/health"),
             _CheckedService("Discord", f"{s.discord.api}/gateway" if discord else ""),
-            _CheckedService("PagerDuty", PAGERDUTY_URL if any(_is_pagerduty(r) for r in routes) else ""),
+            _CheckedService(
+                "PagerDuty", next((r.partition("@")[2] or PAGERDUTY_URL for r in routes if _is_pagerduty(r)), "")
+            ),
             _CheckedService("Slack", SLACK_URL if slack else ""),
             _CheckedService(
                 "e-mail", next((_find_mail_server(r) for r in routes if r.startswith(("mailto:", "mailtos:"))), "")

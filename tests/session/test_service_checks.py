@@ -59,3 +59,10 @@ async def test_since_when_outlives_a_session(tmp_path: Path, monkeypatch: pytest
         )
     (tmp_path / "services.json").write_text("{")
     assert await check_services(settings, tmp_path / "nowhere")
+
+
+async def test_a_pager_at_another_address_is_asked_there(tmp_path: Path) -> None:
+    with serve_http(LocalHttp(usual=LocalAnswer(405))) as url:
+        found = await check_services(Settings(alerts=[AlertRoute("pager", f"pagerduty:key@{url}")]), tmp_path)
+    assert found["PagerDuty"].standing is ServiceState.UP
+    assert "127.0.0.1" in found["PagerDuty"].detail
