@@ -27,8 +27,9 @@ _RESULT_WORDS = {True: "PASS", False: "FAIL", None: "NOT CHECKED"}
 @click.command()
 @click.argument("run_id", metavar="RUN")
 @click.option("--docker-host", metavar="URL", help="The engine's address, if it has changed.")
+@click.option("--confirm", is_flag=True, help="If no check fails, confirm the rollback in your name in the audit log.")
 @click.option("--json", "as_json", is_flag=True, help="One JSON object.")
-def verify(run_id: str, docker_host: str | None, as_json: bool) -> int:
+def verify(run_id: str, docker_host: str | None, confirm: bool, as_json: bool) -> int:
     """Check that all is well again after a RUN. It is named by its id, or the beginning of it.
 
     Checked are the cluster's components, leftovers of this console in it, error lines in its logs since the run began,
@@ -37,15 +38,28 @@ def verify(run_id: str, docker_host: str | None, as_json: bool) -> int:
     lines = run_async(query_database(lambda db: _check_run(db, run_id, docker_host)))
     failed = sum(x.passed is False for x in lines)
     unknown = sum(x.passed is None for x in lines)
+    confirmed = confirm and not failed
+    if confirmed:
+        run_async(query_database(lambda db: _confirm_rollback(db, run_id, unknown)))
     if as_json:
         from console.runs.verification import to_data
 
-        emit_json({"run": run_id, "healthy": not failed, "checks": to_data(lines)})
+        emit_json({"run": run_id, "healthy": not failed, "confirmed": confirmed, "checks": to_data(lines)})
     else:
         for x in lines:
             click.echo(f"{_RESULT_WORDS[x.passed]:<11}  {x.name:<14} {clean_line(x.said, 400)}")
         click.echo(f"{len(lines)} checks: {failed} failed, {unknown} not checked")
+        if confirm:
+            click.echo("confirmed in the audit log" if confirmed else "not confirmed, as a check has failed")
     return ExitCode.CHECK_FAILED if failed else ExitCode.OK
+
+
+async def _confirm_rollback(db: Database, run_id: str, unchecked: int) -> None:
+    from console.session.factory import describe_operator
+    from console.storage import audit, runs
+
+    run = await runs.find_run(db, run_id)
+    await audit.append(db, describe_operator(), "confirm", {"id": run.id if run else run_id, "unchecked": unchecked})
 
 
 async def _check_run(db: Database, run_id: str, docker_host: str | None) -> list[CheckResult]:

@@ -219,7 +219,7 @@ def _describe_radius(run: Run, unintended: Sequence[str]) -> str:
 
 def _build_rollback(run: Run) -> list[str]:
     lines = _format_list(run.reverts) or ["- nothing was injected, so nothing was reverted"]
-    lines += ["- checked automatically; no person has confirmed it"] if run.reverts else []
+    lines += [f"- checked by no person; `chaos-console verify {run.id} --confirm` confirms it"] if run.reverts else []
     lines += [f"- [ ] left for a person: {_escape_text(step)}" for step in run.manual_steps]
     return [f"## Rollback Status: {run.rollback.value}", "", *lines, ""]
 

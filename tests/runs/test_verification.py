@@ -18,7 +18,7 @@ from console.model.cluster import Cluster, Member, PdStore, Probe, Regions, Stor
 from console.model.fault import Injection, InjectionState, Target
 from console.model.observation import Reach
 from console.runs.experiment import write_run_files
-from console.runs.verification import REPORT_FILES, check_cluster, check_evidence, find_errors
+from console.runs.verification import REPORT_FILES, CheckResult, check_cluster, check_evidence, find_errors
 from console.storage import Database, audit, runs, runs_begun
 from console.storage.journal import Journal
 from tests.experiments.test_protocol import FakeWorld, run_experiment
@@ -168,3 +168,15 @@ def test_a_run_nobody_knows(capsys: pytest.CaptureFixture[str]) -> None:
     assert command(["verify", "nothing"]) == 2
     assert command(["experiment", "verify", "nothing"]) == 2
     assert "experiment runs" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("passed", [True, False])
+def test_a_rollback_is_confirmed_only_if_no_check_fails(passed, monkeypatch, capsys) -> None:
+    async def check_run(*_):
+        return [CheckResult("stores", passed, "")]
+
+    monkeypatch.setattr("console.cli.verify._check_run", check_run)
+    assert command(["verify", "run7", "--confirm"]) == (not passed)
+    capsys.readouterr()
+    command(["audit", "search", "confirm"])
+    assert ("run7" in capsys.readouterr().out) is passed
