@@ -58,3 +58,8 @@ groups:
         for: 2m
         labels: { severity: info }
         annotations: { summary: "The watch is short of CPU and sees late" }
+      - alert: AnswersLate
+        expr: quantile_over_time(0.99, chaos_console_poll_seconds[10m]) > 0.5
+        for: 5m
+        labels: { severity: info }
+        annotations: { summary: "{{ $labels.name }} misses the target of 500 ms for its answers" }

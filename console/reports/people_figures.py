@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from statistics import median
 
 from console.model.listed_rows import Kpi, KpiResult
 from console.model.text import pluralize
@@ -20,7 +21,16 @@ def count_people(since: float, until: float, logins: Sequence[LoginHour], attemp
     people = {login.login for login in active}
     tried = [a.passed for a in attempts if since <= a.at_wall < until]
     share = 100 * sum(tried) / len(tried) if tried else None
+    first_tries: dict[str, float] = {}
+    first_passes: dict[str, float] = {}
+    for attempt in attempts:
+        first_tries.setdefault(attempt.who, attempt.at_wall - attempt.seconds)
+        if attempt.passed:
+            first_passes.setdefault(attempt.who, attempt.at_wall)
+    minutes = [(at - first_tries[who]) / 60 for who, at in first_passes.items() if since <= at < until]
+    learning, result = (median(minutes), KpiResult.COUNT) if minutes else (None, KpiResult.NO_DATA)
     return [
         build_kpi("drills passed", share, "%", TARGET_PASSED, pluralize(len(tried), "attempt"), at_least=True),
+        Kpi("time to a first passed drill", learning, "min", "-", result, pluralize(len(minutes), "learner")),
         Kpi("people on this machine", float(len(people)), "", "-", KpiResult.COUNT, f"{len(active)} h of use"),
     ]

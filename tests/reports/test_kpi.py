@@ -149,6 +149,7 @@ def test_people_are_counted_and_have_no_target() -> None:
     assert (rows["people on this machine"].value, rows["people on this machine"].result) == (2, KpiResult.COUNT)
     assert rows["drills passed"].value == pytest.approx(66.7, abs=0.1)
     assert rows["drills passed"].result is KpiResult.FAIL
+    assert rows["time to a first passed drill"].value == pytest.approx(9 / 60)
     assert map_by_name(count_people(DAY_S, 2 * DAY_S, [], []))["drills passed"].result is KpiResult.NO_DATA
 
 
