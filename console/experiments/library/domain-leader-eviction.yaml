@@ -50,4 +50,5 @@ extensions:
       - "coverage_late >= 90%"
       - "stores >= 3"
       - "errors <= 5%"
+      - "moving <= 60 s"
       - "recovery < 120 s"
