@@ -108,6 +108,8 @@ def name_stores(cluster: Cluster, rows: Sequence[Mapping[str, Any]]) -> list[str
     The name is that of the container reached at the store's address, else the previous name, else the one derived from
     the address. Stores with the same name (two on one host, or similar host names) are named by their whole address.
     """
+    if not rows:
+        return []
     places = AddressBook(c for c in cluster.containers.values() if c.role in (Role.STORE, Role.OTHER))
     before = {store_id: store.name for store_id, store in _map_stores_by_id(cluster).items()}
     addresses = [_read_text(row.get("addr")) or f"store-{row['id']}" for row in rows]

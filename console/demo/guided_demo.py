@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from console.model.cluster import name_vantage
+from console.model.cluster import name_vantage, runs_in_pods
 from console.model.cluster_level import count_well
 from console.model.component import Role
 from console.model.component_health import judge_components
@@ -217,7 +218,9 @@ class GuidedDemo:
         return None
 
     async def _show_detection(self, part: ScriptChapter) -> None:
-        deadline = self._options.detect_s
+        deadline, view = self._options.detect_s, self._session.view()
+        if runs_in_pods(view.cluster) and any(i.kind == FaultWord.PARTITION for i in view.active):
+            part = replace(part, lanes=tuple(n for n in part.lanes if n != Vantage.DOCKER))  # no pod shows a cut
         if await self._stage.wait_until(lambda: bool(self._list_detected_lanes()), deadline):
             self._stage.show_caption(self._build_detection_caption(part))
             if not await self._stage.wait_until(lambda: self._list_detected_lanes() >= set(part.lanes), deadline):

@@ -74,6 +74,7 @@ MAX_DETECTOR_WAIT_S = 200.0
 # Delay between two runs for each process beyond MAX_UNTHROTTLED: in a large cluster urgent observations arrive in
 # bursts, and each run checks all processes.
 MAX_UNTHROTTLED, DELAY_PER_PROCESS_S = 32, 0.001
+JUDGED_STORES_PER_S = 250  # in a larger cluster while it is calm; otherwise so many at each tick
 MAX_PAUSE_S = (
     1.0  # a session always has observations in this time, because the console's own tick comes four times a second
 )
@@ -133,7 +134,7 @@ class Detection:
             self._fold_observation(Observation(obs.t, CONSOLE, "tick", gap))
         # Detectors have to see each answer of a probe before the next one replaces it.
         changed = (obs.src, obs.kind) in self._answered and self._run_detectors()
-        if obs.kind in PROBE_KINDS:
+        if obs.kind in PROBE_KINDS and len(self.cluster.stores) <= JUDGED_STORES_PER_S:
             self._answered.add((obs.src, obs.kind))
         self._fold_observation(seen)
         self._has_news = self._has_news or is_urgent(obs)
@@ -143,6 +144,8 @@ class Detection:
 
     def _choose_interval(self) -> float:
         """Return the minimum time between two runs: short after urgent observations, long while all is well."""
+        if (calm_s := len(self.cluster.stores) / JUDGED_STORES_PER_S) > 1:
+            return calm_s * (TICK_S if self._has_news or self._ledger.active else 1)
         if not self._has_news:
             return TICK_S if self._ledger.active else CALM_TICK_S
         many = len(self.cluster.stores) + len(self.cluster.members) - MAX_UNTHROTTLED

@@ -84,6 +84,7 @@ class NetworkScoreDetector:
 
     def __init__(self) -> None:
         self._history = _ScoreHistory[tuple[str, str]]()  # by link
+        self._scored_peers: dict[str, set[int]] = {}  # by store: the peers whose link ever had a score
         self._judged: dict[str, tuple[float, set[frozenset[str]]]] = {}  # when PD described a store, and its slow links
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
@@ -98,19 +99,25 @@ class NetworkScoreDetector:
             for link in self._find_slow(name, s.pd, names)
         }
         centre = find_common_store(slow, set(cluster.stores))
+        linked = {name for link in slow for name in link}
         for name in cluster.stores:
             key = Vantage.PD, Symptom.NETWORK_SCORE, name
             if name == centre:
                 text = f"the stores' scores of their links to {name} rise"
                 ledger.raise_finding(Finding(*key, cluster.t - HEARTBEAT_S, cluster.t, text, value=float(len(slow))))
-            elif not any(name in link for link in slow):
+            elif name not in linked:
                 ledger.clear_finding(*key, cluster.t)
 
     def _find_slow(self, name: str, pd: PdStore, names: Mapping[int, str]) -> set[frozenset[str]]:
         """Return the links of a store whose scores rose a moment ago. Each answer of PD is judged once: with many
         stores there are very many links."""
         if self._judged.get(name, (None,))[0] != pd.at:
-            scores = ((other, pd.network_scores.get(peer, 1)) for peer, other in names.items() if other != name)
+            scored = self._scored_peers.setdefault(name, set())
+            for peer in (pd.network_scores.keys() & names.keys()) - scored:
+                scored.add(peer)
+                if name in self._judged:  # the link was healthy until now
+                    self._history.has_risen_lately((name, names[peer]), 1, pd.at)
+            scores = ((names[p], pd.network_scores.get(p, 1)) for p in scored if names.get(p, name) != name)
             rising = [
                 o
                 for o, score in scores

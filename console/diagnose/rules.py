@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from console.model.cluster import Cluster, runs_in_pods
 from console.model.component import Role, natural_sort_key
@@ -201,6 +201,10 @@ def _build_diagnosis(hypotheses: tuple[Hypothesis, ...], incident: Incident, clu
     )
     if best.fault == FaultWord.KILL and exited_by_itself(incident, best.component):
         advice = SELF_EXIT_ADVICE
+    if best.fault == FaultWord.PARTITION and runs_in_pods(cluster):
+        advice = replace(
+            advice, action="Look for a NetworkChaos or a NetworkPolicy on {c}, then at its node's network."
+        )
     container = cluster.containers.get(best.component)
     words = {"c": best.component, "container": container.name if container else best.component}
     return Diagnosis(

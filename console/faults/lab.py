@@ -30,6 +30,7 @@ from .replica_shortage import ReplicaShortage, find_short_regions
 ASK_TIMEOUT_S = 2.0
 CLEANUP_TIMEOUT_S = 8.0  # time for a cancelled query to remove its helper container
 SHARED_ANSWER_S = 0.5  # callers within this time share one answer of PD
+LISTED_STORES_PER_S = 500  # a long list of stores is shared for longer
 MEMBERS_CACHE_S = 3.0
 DEFAULT_REPLICAS, REPLICAS_CACHE_S = 3, 60.0
 T = TypeVar("T")
@@ -65,6 +66,7 @@ class Lab(ABC):
         self.pd = PdClient(self._list_members, ASK_TIMEOUT_S, tls)  # asks the members that run
         self.folder: Path | None = None  # the data folder with the journal of this lab
         self._answers: dict[str, tuple[float, asyncio.Task[Any]]] = {}
+        self._store_count = 0  # in PD's last list
         self._cleanups: set[asyncio.Task[Any]] = set()  # tasks that remove helper containers
 
     @property
@@ -205,10 +207,15 @@ class Lab(ABC):
     async def list_stores(self) -> list[dict[str, Any]]:
         """Return PD's stores, `{id, addr, state, component, ...}`; `component` is the container reached at the address.
         Empty where no PD member answers."""
+        keep_s = max(SHARED_ANSWER_S, self._store_count / LISTED_STORES_PER_S)
+        return await self.ask_once("stores", self._read_stores, keep_s)
+
+    async def _read_stores(self) -> list[dict[str, Any]]:
         try:
-            rows = reduce_stores(await self._ask_pd("/stores"))
+            rows = reduce_stores(await self._read_pd("/stores"))
         except BadAnswer:
             return []
+        self._store_count = len(rows)
         book = AddressBook(await self.ask_once("containers", self.list_reachable, MEMBERS_CACHE_S))
         return [{**row, "component": book.resolve_component(str(row["addr"] or ""))} for row in rows]
 

@@ -24,6 +24,7 @@ from .registry import Registry
 APPLY_GRACE_S = 6.0  # how long the kill switch waits for an injection that is still being applied
 RETRY_DELAY_S = 5.0  # delay before the next attempt when the engine could not be reached
 OTHER_PROCESS_GRACE_S = 10.0  # how long another process has for the reverts that are its own
+FULL_PACE_REVERTS = 12
 
 UndoneListener = Callable[[Injection], None]
 
@@ -115,7 +116,7 @@ class RevertScheduler:
             injection = await self._wait_for_call(call, injection)
         self._registry.put(replace(self._registry[injection.id], state=InjectionState.REVERTING))
         result = await revert_procedure.revert_one(
-            self._lab, self._registry.journal, injection, reason, on_undone=on_undone, pace=self._pace
+            self._lab, self._registry.journal, injection, reason, on_undone=on_undone, pace=self._choose_pace()
         )
         self._retry_at[injection.id] = time.monotonic() + RETRY_DELAY_S
         if call is not None and not call.done():
@@ -124,6 +125,11 @@ class RevertScheduler:
         await self._registry.read_result(injection)
         await self._record_result(result)
         return result
+
+    def _choose_pace(self) -> revert_procedure.RevertPace:
+        """Return the pace of a revert: many at once read back less often, or their requests would delay each other."""
+        pace = self._pace or revert_procedure.RevertPace()
+        return replace(pace, poll_s=pace.poll_s * max(1.0, len(self._registry.reverts) / FULL_PACE_REVERTS))
 
     async def _revert_after_landing(self, call: asyncio.Task[None], injection: Injection) -> None:
         """Revert once more after an unanswered engine call, which may have taken effect after the first revert."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from enum import Enum, auto
 from typing import Any, NamedTuple
 
@@ -145,6 +145,11 @@ class Pace:
         if self.tempo is Tempo.IDLE and not idle:
             self._turns.wake_all()
         self._operator_idle = idle
+
+    @property
+    def unhealthy(self) -> Collection[str]:
+        """The processes whose last answer was bad or missing."""
+        return self._unhealthy
 
     @property
     def tempo(self) -> Tempo:

@@ -63,6 +63,9 @@ LOCAL_QUESTIONS = (
     PdQuestion("etcd", "/v3/maintenance/status", reduce_etcd, post={}),
 )
 STORE_QUESTIONS = (PdQuestion("stores", f"{PD_API}/stores", reduce_stores),)
+# Only the stores that are leaving: a short answer, which shows as well whether a member reaches the leader.
+SHORT_STORE_QUESTIONS = (PdQuestion("stores", f"{PD_API}/stores?state=1", reduce_stores),)
+LISTED_STORES_PER_S = 250
 VIEW_QUESTIONS = (
     PdQuestion("members", f"{PD_API}/members", reduce_members),
     PdQuestion("health", f"{PD_API}/health", reduce_health, deadline_s=HEALTH_DEADLINE_S),
@@ -89,6 +92,23 @@ SLOW_QUESTIONS = (
 )
 
 
+class StoreListTurn:
+    """Lets one member at a time list all stores where they are many: every member gives the leader's answer."""
+
+    def __init__(self, count_stores: Callable[[], int]) -> None:
+        self._count_stores, self._free_at = count_stores, 0.0
+
+    def take_turn(self, now: float, *, has_answered: bool) -> bool:
+        """Return whether a member may list all stores now. One that failed the last time leaves that to the others."""
+        stores = self._count_stores()
+        if stores <= LISTED_STORES_PER_S:
+            return True
+        if now < self._free_at or not has_answered:
+            return False
+        self._free_at = now + stores / LISTED_STORES_PER_S
+        return True
+
+
 class PdMemberProbe:
     """All requests to one member. Answers served by the leader are read every `poll_s`, the member's own ones more
     often."""
@@ -104,8 +124,10 @@ class PdMemberProbe:
         poll_s: float,
         lead: Callable[[], str | None],
         pace: Pace,
+        store_list: StoreListTurn | None = None,
     ) -> None:
         self.name = name
+        self._store_list, self._has_answered = store_list or StoreListTurn(lambda: 0), True
         self._url, self._own, self._clock, self._emit, self._poll_s, self._lead = url, own, clock, emit, poll_s, lead
         self._refused = False  # whether the published port refused the last connection
         self._skips_left: dict[str, int] = {}  # by kind: how many more times the request is left out
@@ -152,7 +174,9 @@ class PdMemberProbe:
 
     async def _ask_stores(self) -> None:
         self._health.period_s = self._get_poll_period()
-        if await self._ask_all(STORE_QUESTIONS):
+        lists_all = self._store_list.take_turn(self._clock.now(), has_answered=self._has_answered)
+        self._has_answered = await self._ask_all(STORE_QUESTIONS if lists_all else SHORT_STORE_QUESTIONS)
+        if self._has_answered:
             self._health.report_ok()
 
     async def _ask_views(self) -> None:
@@ -182,9 +206,9 @@ class PdMemberProbe:
         kept = reduce_answer(ask, answer)
         if not answer.status:
             kept = await self._tls.explain(url, kept)
-        if not answer.status or (ask in STORE_QUESTIONS and "body" not in kept):
+        if not answer.status or (ask.kind == "stores" and "body" not in kept):
             self._health.report_failure(f"{self.name}: {kept.get('error', '')} {kept.get('msg', '')}".strip())
-        elif ask in STORE_QUESTIONS and not answer.ok:
+        elif ask.kind == "stores" and not answer.ok:
             self._health.report_failure(answer.failure)
         kept["rtt_ms"] = round((self._clock.now() - began) * 1000, 1)
         if ask.counted and isinstance(kept.get("body"), int) and kept["body"] >= LONG_LIST_ITEMS:

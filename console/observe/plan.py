@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Protocol
 
 from console.model.observation import CONSOLE, Observation
@@ -18,7 +19,8 @@ from .container_facts import ContainerFacts
 from .gathered_observations import ObservationBuffer
 from .host_pressure import HostSource
 from .pace import PERIODS, Pace, RepeatedQuestion, Tempo
-from .pd import PdMemberProbe
+from .pd import PdMemberProbe, StoreListTurn
+from .store_round import MAX_SINGLY_PROBED, STORES_PER_BEAT, StoreRound
 from .supervised_source import Emit, HealthReporter, Tasks
 from .tikv import STATUS_PATH, StoreProbe
 from .ycsb import YcsbSource
@@ -69,7 +71,7 @@ class Plan:
     """The plan of what to observe. Without `containers` only PD is asked, at the URLs in `pd`.
 
     `build_source`: builds the source of the platform. `poll_s`: seconds between two reads of answers served by PD's
-    leader.
+    leader. `is_proxied`: every request goes through one server.
     """
 
     containers: ContainerReader | None = None
@@ -77,11 +79,13 @@ class Plan:
     pd: dict[str, str] = field(default_factory=dict)
     poll_s: float = 2.0
     tls: TlsAccess = NO_TLS
+    is_proxied: bool = False
 
 
 class Sources:
     """The running sources. `leader`: returns the known PD leader, so that cluster-wide requests are sent only once;
-    `status_addresses`: returns the addresses of the stores' status ports by name, as PD lists them."""
+    `status_addresses`: returns the addresses of the stores' status ports by name, as PD lists them; `suspects`:
+    returns the components that have a finding."""
 
     def __init__(
         self,
@@ -90,14 +94,21 @@ class Sources:
         emit: Emit,
         leader: Callable[[], str | None],
         status_addresses: Callable[[], Mapping[str, str]] = dict,
+        suspects: Callable[[], Collection[str]] = tuple,
     ) -> None:
         self.directory = ComponentAddresses(plan.pd, plan.tls)
         self.pd = PdClient(self.directory.list_members, tls=plan.tls)
-        self._pace = Pace(lambda: len(self.directory.status_urls))
+        self._pace = Pace(lambda: STORES_PER_BEAT if self.asks_in_round else len(self.directory.status_urls))
         self._gathered = ObservationBuffer(emit, lambda: self._pace.tempo is Tempo.IDLE)
         self._plan, self._clock, self._emit, self._leader = plan, clock, self._gathered.add, leader
-        self._status_addresses = status_addresses
+        self._status_addresses, self._suspects = status_addresses, suspects
+        self._store_list = StoreListTurn(lambda: len(self.directory.status_urls))
         self._tasks = Tasks()
+
+    @property
+    def asks_in_round(self) -> bool:
+        """Whether the stores are so many that minutes may pass until one is asked."""
+        return self._plan.is_proxied and len(self.directory.status_urls) > MAX_SINGLY_PROBED
 
     def start(self) -> None:
         """Begin to observe."""
@@ -140,12 +151,24 @@ class Sources:
             for name in list(self.directory.pd_urls):
                 if f"pd/{name}" not in self._tasks:
                     self._tasks.start(f"pd/{name}", self._build_pd_probe(name).run())
+            if self.asks_in_round:
+                await self._start_round(health)
+                continue
             for name in list(self.directory.status_urls):
                 if f"store/{name}" not in self._tasks:
-                    found_at = (self._build_status_lookup(name), self._build_own_lookup(name))
-                    store = StoreProbe(name, *found_at, self._clock, self._emit, health, self._plan.tls, self._pace)
-                    self._tasks.start(f"store/{name}", store.run())
+                    self._tasks.start(f"store/{name}", self._build_store_probe(health, name).run())
             await asyncio.sleep(0)
+
+    async def _start_round(self, health: HealthReporter) -> None:
+        if "round" not in self._tasks:
+            urls, build = self.directory.status_urls, partial(self._build_store_probe, health)
+            self._tasks.start("round", StoreRound(urls, build, self._suspects, self._clock, self._pace).run())
+            for name in list(urls):  # of a cluster that has grown
+                await self._tasks.stop(f"store/{name}")
+
+    def _build_store_probe(self, health: HealthReporter, name: str) -> StoreProbe:
+        found_at = (self._build_status_lookup(name), self._build_own_lookup(name))
+        return StoreProbe(name, *found_at, self._clock, self._emit, health, self._plan.tls, self._pace)
 
     async def _find_status_ports(self) -> None:
         """Without a platform, look for the stores' status ports at the addresses that PD lists. One that does not
@@ -164,7 +187,9 @@ class Sources:
     def _build_pd_probe(self, name: str) -> PdMemberProbe:
         places = self._build_pd_lookup(name), self._build_own_lookup(name)
         poll_s = self._plan.poll_s
-        return PdMemberProbe(name, self.pd, *places, self._clock, self._emit, poll_s, self._leader, self._pace)
+        return PdMemberProbe(
+            name, self.pd, *places, self._clock, self._emit, poll_s, self._leader, self._pace, self._store_list
+        )
 
     def _build_pd_lookup(self, name: str) -> Callable[[], str | None]:
         return lambda: self.directory.pd_urls.get(name)

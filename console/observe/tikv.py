@@ -46,12 +46,16 @@ class StoreProbe:
 
     async def run(self) -> None:
         """Probe the store until cancelled."""
-        status = self._repeat(self._get_status_period, self._ask_status)
+        status = self._repeat(self._get_status_period, self.ask_status)
         direct = self._repeat(self._reach.get_own_address_period, self._reach.ask_directly, DIRECT_OFFSET_S)
         async with asyncio.TaskGroup() as group:
             for work in (status, direct, self._watch_idle_connection):
                 group.create_task(supervise(self.name, self._health, work))
-            group.create_task(supervise(f"{self.name} metrics", self._metrics.health, self._metrics.run))
+            group.create_task(self.follow_metrics())
+
+    async def follow_metrics(self) -> None:
+        """Read the store's metrics until cancelled."""
+        await supervise(f"{self.name} metrics", self._metrics.health, self._metrics.run)
 
     def _repeat(
         self, period_s: Callable[[], float], once: Callable[[], Awaitable[None]], offset_s: float = 0.0
@@ -70,7 +74,8 @@ class StoreProbe:
         await self._clock.sleep(self._pace.choose_first_delay(RepeatedQuestion.PUBLISHED_PORT))
         await self._reach.watch_idle_connection()
 
-    async def _ask_status(self) -> None:
+    async def ask_status(self) -> None:
+        """Ask the status port once."""
         url = self._url()
         if url is None:
             return

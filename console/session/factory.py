@@ -190,6 +190,7 @@ async def _open_with_lab(
             build_source=build_source,
             poll_s=options.settings.observe.poll,
             tls=lab.pd.tls,
+            is_proxied=isinstance(lab, KubeLab),
         ),
         settings=options.settings,
         pipeline=DiagnosisPipeline(blind=options.blind),

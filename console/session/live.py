@@ -211,8 +211,8 @@ class Session:
         self.sources.set_operator_idle(relaxed)
 
     def is_probed(self, component: str) -> bool:
-        """Return whether a store's own port is probed, because its address is known."""
-        return component in self.sources.directory.status_urls
+        """Return whether a store's own port is probed within seconds."""
+        return component in self.sources.directory.status_urls and not self.sources.asks_in_round
 
     @property
     def judged(self) -> tuple[JudgedIncident, ...]:

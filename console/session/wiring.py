@@ -49,7 +49,12 @@ def build_session(components: Components) -> Session:
     def list_status_addresses() -> dict[str, str]:
         return {n: s.pd.status_address for n, s in pipeline.cluster.stores.items() if s.pd is not None}
 
-    sources = Sources(components.plan, clock, feed, lambda: pipeline.cluster.leader, list_status_addresses)
+    def list_suspects() -> set[str]:
+        return {f.component for f in pipeline.detection.standing if f.component}
+
+    sources = Sources(
+        components.plan, clock, feed, lambda: pipeline.cluster.leader, list_status_addresses, list_suspects
+    )
     usage = UsageHistory()
     inspector = ComponentInspector(components.plan.containers, pipeline, usage)
 

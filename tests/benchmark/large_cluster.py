@@ -43,7 +43,7 @@ def main(stores: int) -> None:
 def _measure_console(
     app: WatchedProgram, env: dict[str, str], journal: Path, faults: int
 ) -> Iterator[tuple[str, float]]:
-    for name, text in (("first picture", b"Topology"), ("pods shown", b"running"), ("PD's stores shown", b"<10s")):
+    for name, text in (("first picture", b"Topology"), ("pods shown", b"running"), ("PD's stores shown", b"up ")):
         while text not in app.screen_text and time.perf_counter() - app.began < PATIENCE_S:
             app.read(0.05)
         yield f"{name}, s", time.perf_counter() - app.began

@@ -21,6 +21,6 @@ async def test_a_relaxed_probe_says_how_often_it_is_to_be_heard() -> None:
         probe._reach.answers = True
         for _ in range(3 * LEARNING_ANSWERS):
             pace.note_answer("tikv0", {"status": 200, "rtt_ms": 1.0})
-        await probe._ask_status()
+        await probe.ask_status()
     said = next(o for o in told if o.kind == "source/probes")
     assert said.data == {"ok": True, "period_s": PERIODS[RepeatedQuestion.PUBLISHED_PORT].calm}

@@ -40,6 +40,9 @@ class KubeLab(Lab):
     async def list_containers(self) -> list[ContainerFacts]:
         return await self.pods.list_containers()
 
+    async def list_reachable(self) -> list[ContainerFacts]:
+        return self.pods.watched or await self.list_containers()
+
     async def inspect_container(self, container: str) -> ContainerFacts | None:
         name = self.pods.find_name(container)
         if name is None:

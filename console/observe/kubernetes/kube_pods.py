@@ -38,6 +38,8 @@ class KubePods:
         self.path = f"/api/v1/namespaces/{self.namespace}/pods"
         self.permissions: dict[str, str] = {}  # the console's own labels on the namespace
         self._zone_by_node: dict[str, str] = {}
+        self.watched: list[ContainerFacts] = []  # the cluster's pods, as long as a watch keeps them up to date
+        self.last_list: tuple[list[Mapping[str, Any]], str] | None = None  # the last answer of `list_pods`
         self._bridge = PortBridge(api)
         self._pods: dict[str, Mapping[str, Any]] = {}  # by uid, as listed last
         self._facts: dict[tuple[str, ...], ContainerFacts] = {}  # of these, by `_get_key`
@@ -86,7 +88,8 @@ class KubePods:
         """Return all pods of the namespace, and the version from which a watch goes on. Raises PlatformError."""
         answer = read_mapping(await self.api.ask("GET", self.path, deadline_s=30.0))
         pods = [read_mapping(p) for p in read_list(answer.get("items"))]
-        return pods, str(read_mapping(answer.get("metadata")).get("resourceVersion", ""))
+        self.last_list = pods, str(read_mapping(answer.get("metadata")).get("resourceVersion", ""))
+        return self.last_list
 
     async def adopt(self, pods: Iterable[Mapping[str, Any]]) -> list[ContainerFacts]:
         """Return the cluster's pods, sorted by name, with ports that can be reached from here."""

@@ -39,6 +39,8 @@ class PodSource:
         self._health = HealthReporter(KUBE, emit, clock, CHECK_PERIOD_S)
         self._known: dict[str, Mapping[str, Any]] = {}  # pods by name
         self._before: list[ContainerFacts] = []
+        self._first_list = pods.last_list  # by which the cluster was found
+        self._is_watching = False
         self._changed = asyncio.Event()
 
     async def run(self) -> None:
@@ -48,8 +50,11 @@ class PodSource:
             group.create_task(self._publish_changes())
 
     async def _list_and_watch(self) -> None:
-        await self._pods.read_permissions()
-        pods, version = await self._pods.list_pods()
+        listed, self._first_list = self._first_list, None
+        if listed is None:
+            await self._pods.read_permissions()
+        pods, version = listed or await self._pods.list_pods()
+        self._is_watching = True
         self._known = {_get_name(p): p for p in pods}
         self._changed.set()
         try:
@@ -65,6 +70,8 @@ class PodSource:
                     checking.cancel()
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from errors  # its message is shown to the operator
+        finally:
+            self._is_watching, self._pods.watched = False, []
 
     async def _check_server(self) -> None:
         while True:
@@ -121,9 +128,10 @@ class PodSource:
     async def _publish_changes(self) -> None:
         while True:
             await self._changed.wait()
-            await self._clock.sleep(SETTLE_S)
+            await self._clock.sleep(SETTLE_S if self._before else 0)
             self._changed.clear()
             facts = await self._pods.adopt(list(self._known.values()))
+            self._pods.watched = facts if self._is_watching else []
             self._directory.update(facts)
             self._health.report_ok()
             self._report_events(facts)

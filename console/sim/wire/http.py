@@ -8,6 +8,7 @@ from email.utils import formatdate
 from typing import Any
 from urllib.parse import parse_qs
 
+import msgspec
 from aiohttp import web
 
 MAX_BODY_BYTES = 1 << 20
@@ -82,7 +83,7 @@ def normalize_number(value: float) -> float | int:
 
 def answer_pretty(value: Any, status: int = 200) -> WireAnswer:
     """Return indented JSON with a newline, as PD answers most requests."""
-    return WireAnswer(status, (json.dumps(value, indent=2, ensure_ascii=False) + "\n").encode())
+    return WireAnswer(status, msgspec.json.format(json.dumps(value, ensure_ascii=False).encode()) + b"\n")
 
 
 def answer_compact(value: Any) -> WireAnswer:

@@ -65,6 +65,7 @@ class ServiceModel:
         self.spec = spec
         self.fabric = fabric
         self.raft = raft
+        self._neighbours: dict[int, list[int]] = {}
 
     def calculate_service(
         self, client: SimContainer, node: Peer, ops: float, memory_share: float, burners: int = 0
@@ -89,7 +90,7 @@ class ServiceModel:
     def _add_disk_and_peers(self, node: Peer, service: StoreService) -> None:
         disk = node.disk
         service.writable = not disk.full and not disk.hung and disk.available > 0
-        others = []
+        others, needed = [], min(self.spec.replicas, len(self.raft.stores)) // 2
         for peer in self._list_neighbours(node):
             if self.raft.is_linked(node.id, peer.id):
                 way = self.fabric.find_path(node.container, peer.container, STORE_PORT)
@@ -100,7 +101,8 @@ class ServiceModel:
                         estimate_retransmits(way),
                     )
                 )
-        needed = min(self.spec.replicas, len(self.raft.stores)) // 2
+                if len(others) == needed and not max(others)[0]:
+                    break  # no other peer can be faster
         others.sort()
         steady, loss = others[needed - 1][1:] if needed and len(others) >= needed else (0.0, (0.0, 0.0))
         held = max(disk.wait_s, steady)
@@ -114,9 +116,11 @@ class ServiceModel:
     def _list_neighbours(self, node: Peer) -> list[Peer]:
         """Return the next stores, which hold the other replicas of its regions. All others would be too many to check
         in a large cluster."""
-        ids = list(self.raft.stores)
-        after = ids.index(node.id) + 1
-        return [self.raft.stores[i] for i in (ids[after:] + ids[: after - 1])[:MAX_NEIGHBOURS]]
+        stores = self.raft.stores
+        if len(self._neighbours) != len(stores) or node.id not in self._neighbours:
+            ring, count = [*stores, *stores], min(MAX_NEIGHBOURS, len(stores) - 1)
+            self._neighbours = {store: ring[after : after + count] for after, store in enumerate(stores, 1)}
+        return [stores[i] for i in self._neighbours[node.id]]
 
     def _add_cpu(self, service: StoreService, ops: float) -> None:
         if service.cores >= self.spec.host_cores:

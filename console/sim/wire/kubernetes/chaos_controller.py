@@ -36,6 +36,7 @@ class ChaosController:
     def __init__(self, state: KubeState) -> None:
         self._state, self._world = state, state.world
         self.recoveries: dict[tuple[str, str], list[Recover]] = {}
+        self._queue: list[Callable[[], object]] = []
         self.failure = ""  # why nothing can be recovered; for tests of recoveries that fail
         self.is_down = False  # its webhook does not answer for new objects
 
@@ -57,7 +58,7 @@ class ChaosController:
     def handle_created(self, resource: str, name: str) -> None:
         """Inject a new object a moment later, and end it when its duration is over."""
         self._set_status(resource, name, "Run", "Not Injected")
-        self._world.kernel.call_later(REACTION_S, partial(self._inject, resource, name))
+        self._react(partial(self._inject, resource, name))
         duration = self._state.objects[resource][name]["spec"].get("duration")
         if duration:
             self._recover_later(parse_duration(duration), resource, name)
@@ -66,7 +67,18 @@ class ChaosController:
         """Recover a paused object."""
         annotations = self._state.objects[resource][name]["metadata"].get("annotations") or {}
         if annotations.get(PAUSE_ANNOTATION) == "true":
-            self._recover_later(REACTION_S, resource, name)
+            self._react(partial(self.recover, resource, name))
+
+    def _react(self, work: Callable[[], object]) -> None:
+        """Do the work a moment later, with all other work until then: each change of a large world takes long."""
+        if not self._queue:
+            self._world.kernel.call_later(REACTION_S, self._empty_queue)
+        self._queue.append(work)
+
+    def _empty_queue(self) -> None:
+        with self._world.kernel.change():
+            while self._queue:
+                self._queue.pop(0)()
 
     def _recover_later(self, delay_s: float, resource: str, name: str) -> None:
         def recover() -> None:

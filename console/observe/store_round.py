@@ -1,0 +1,66 @@
+"""Probes of very many stores behind one API server: a few in turn at each beat, and suspected ones all the time.
+
+The watch of the pods reports a death. A silent store is suspected as soon as a client or PD misses it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection, Mapping
+
+from .clock import Clock
+from .pace import Pace, RepeatedQuestion
+from .supervised_source import Tasks, repeat_every
+from .tikv import StoreProbe
+
+MAX_SINGLY_PROBED = 100  # stores; more of them are asked in a round
+STORES_PER_BEAT, SUSPECTS_PER_BEAT = 3, 6
+
+
+class StoreRound:
+    """`urls`: of all stores, as known at the moment. `list_suspects`: returns the components that have a finding."""
+
+    def __init__(
+        self,
+        urls: Mapping[str, str],
+        build_probe: Callable[[str], StoreProbe],
+        list_suspects: Callable[[], Collection[str]],
+        clock: Clock,
+        pace: Pace,
+    ) -> None:
+        self._urls, self._build_probe, self._list_suspects = urls, build_probe, list_suspects
+        self._clock, self._pace = clock, pace
+        self._probes: dict[str, StoreProbe] = {}
+        self._asked_at: dict[str, float] = {}
+        self._waiting: list[str] = []  # the rest of this round, the next store last
+        self._measured: set[str] = set()  # the suspects whose metrics are read
+        self._tasks = Tasks()
+
+    async def run(self) -> None:
+        """Probe until cancelled."""
+        try:
+            await repeat_every(self._clock, lambda: self._pace.get_period(RepeatedQuestion.ONLY_PORT), self._ask_next)
+        finally:
+            await asyncio.shield(self._tasks.close())
+
+    async def _ask_next(self) -> None:
+        suspects = sorted(name for name in {*self._list_suspects(), *self._pace.unhealthy} if name in self._urls)
+        due = sorted(suspects, key=lambda name: self._asked_at.get(name, 0.0))[:SUSPECTS_PER_BEAT]
+        self._waiting = self._waiting or list(self._urls)[::-1]
+        due += [self._waiting.pop() for _ in range(min(STORES_PER_BEAT, len(self._waiting)))]
+        for name in due:
+            self._asked_at[name] = self._clock.now()
+            self._tasks.start(name, self._get_probe(name).ask_status())
+        await self._choose_measured(set(suspects[:SUSPECTS_PER_BEAT]))
+
+    async def _choose_measured(self, names: set[str]) -> None:
+        for name in self._measured - names:
+            await self._tasks.stop(f"{name} metrics")
+        for name in names - self._measured:
+            self._tasks.start(f"{name} metrics", self._get_probe(name).follow_metrics())
+        self._measured = names
+
+    def _get_probe(self, name: str) -> StoreProbe:
+        if name not in self._probes:
+            self._probes[name] = self._build_probe(name)
+        return self._probes[name]
