@@ -182,8 +182,8 @@ class Throughput(Pane):
         for burst in cluster.workload.complaints.values():
             if cluster.t - burst.at <= PRESENT_ERRORS_S:
                 counts[ERROR_CLASSES[burst.kind]] += burst.count
-        classes = ", ".join(f"{count} {name}" for name, count in counts.most_common())
-        return line((f"connections: {classes}", "warn")) if counts else EMPTY_LINE
+        parts = (line((f"{count} {name}", "warn")) for name, count in counts.most_common())
+        return line(("client: ", "dim"), *join_parts(parts, self.body_width - 10)) if counts else EMPTY_LINE
 
     def build_summary(self) -> list[Line]:
         last = self._read_last_interval()
