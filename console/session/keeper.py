@@ -22,7 +22,7 @@ from console.storage.processes import describe_process
 
 BEAT_S = 0.5
 LEASE_S = 30.0  # for a console that hangs; a dead one is recognised by its process, a starved one keeps its lab
-RENEW_EVERY_BEATS = 4  # beats
+RENEW_EVERY_BEATS = 10  # beats
 REFRESH_EVERY_BEATS = 2
 REFRESH_ANYWAY_BEATS = 10  # even if no other process has written
 SWEEP_EVERY_S = 30.0  # for helpers that appeared late, or whose process died while it used them

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from .components import Components
 
 LOG = logging.getLogger(__name__)
-CHECK_PERIOD_S = 2.0
+CHECK_PERIOD_S = 4.0
 RECENT_CHANGES_S = 6 * 3600.0
 
 

@@ -13,7 +13,7 @@ from console.storage.unsent_alerts import UnsentAlert, read_unsent_alerts
 if TYPE_CHECKING:
     from .components import Components
 
-CHECK_PERIOD_S = 2.0
+CHECK_PERIOD_S = 4.0
 
 
 class UnsentAlertFeed:
