@@ -14,7 +14,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -28,6 +28,7 @@ TERMINAL_SIZE = (120, 40)
 START_COUNT = 5
 MEASURED_S = 10.0
 KEY_COUNT = 15
+BUSY_PROCESSES = 10  # with the command and its watchdog, a load of 12
 SEED = "1"
 
 
@@ -41,8 +42,9 @@ def main() -> int:
             rows |= {name: _measure_program(command, {"HOME": home}) for name, command in install_programs().items()}
         with _run_cluster(env) as where:
             rows["console"] = _measure_console([*console, *where], env)
+            injecting = _measure_inject(where, env)
         rows["with its cluster"] = _measure_console([*console, "--sim", "--seed", SEED], env)
-        code = _measure_code() | measure_kill_switch() | measure_search()
+        code = injecting | _measure_code() | measure_kill_switch() | measure_search()
     machine = f"{platform.machine()}, {os.cpu_count()} cores"
     result = {"machine": machine, "size": list(TERMINAL_SIZE), "rows": rows, "code": code}
     Path("bench.json").write_text(json.dumps(result, indent=2) + "\n")
@@ -110,6 +112,23 @@ def _measure_console(command: list[str], env: dict[str, str]) -> dict[str, Any]:
     row["memory MB"] = round(app.read_memory_mb())
     app.stop()
     return row
+
+
+def _measure_inject(where: list[str], env: dict[str, str]) -> dict[str, Any]:
+    """Time the command `inject` until it reports the fault: alone, and beside processes that only want the CPU."""
+    figures, console = {}, [sys.executable, "-u", "-m", "console"]
+    for busy in (0, BUSY_PROCESSES):
+        with ExitStack() as stack:
+            home = stack.enter_context(tempfile.TemporaryDirectory(ignore_cleanup_errors=True))  # no watchdog runs yet
+            own_env = {**os.environ, **env, "CHAOS_CONSOLE_HOME": home}
+            stack.callback(subprocess.run, [*console, "revert"], env=own_env, capture_output=True, check=True)
+            for _ in range(busy):
+                stack.callback(stack.enter_context(subprocess.Popen(["sh", "-c", "while :; do :; done"])).kill)
+            inject = [*console, "inject", "pause", "tikv1", *where]
+            with subprocess.Popen(inject, env=own_env, stdout=subprocess.PIPE) as process:
+                figures[f"inject beside {busy} busy processes s"] = round(_time_call(process.stdout.readline), 1)
+            assert process.returncode == 0
+    return figures
 
 
 def _measure_keys(app: WatchedProgram, keys: list[bytes]) -> dict[str, Any]:
