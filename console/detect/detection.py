@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 from functools import partial
 
 from console.cluster import fold
@@ -65,6 +66,13 @@ DETECTORS: tuple[type[Detector], ...] = (
     ClientSilenceDetector,
     ComplaintDetector,
 )
+PROMPT_DETECTORS = (
+    ThroughputDetector,
+    ClientLatencyDetector,
+    ComplaintDetector,
+    PdMemberDetector,
+    PdLeadershipDetector,
+)
 LOG = logging.getLogger(__name__)
 TICK_S = 0.25
 PROBE_KINDS = ("status", "ping", "direct")
@@ -97,7 +105,7 @@ class Detection:
         self._detectors = [make() for make in DETECTORS]
         self._ledger = Ledger()
         self._fusion = Fusion()
-        self._last_run_t = 0.0
+        self._last_run_t = self._last_full_run_t = 0.0
         self._has_news = False  # whether an urgent observation has arrived since the last run
         self._answered: set[tuple[str, str]] = set()  # source and kind of the probes answered since the last run
         self._last_observation_t, self._count, self._longest_pause = (
@@ -134,9 +142,11 @@ class Detection:
             self._fold_observation(Observation(obs.t, CONSOLE, "tick", gap))
         # Detectors have to see each answer of a probe before the next one replaces it.
         changed = (obs.src, obs.kind) in self._answered and self._run_detectors()
-        if obs.kind in PROBE_KINDS and len(self.cluster.stores) <= JUDGED_STORES_PER_S:
+        if obs.kind in PROBE_KINDS:
             self._answered.add((obs.src, obs.kind))
         self._fold_observation(seen)
+        if obs.kind == "event":  # a death is judged at once in a cluster of any size
+            self._last_full_run_t = -math.inf
         self._has_news = self._has_news or is_urgent(obs)
         if obs.t - self._last_run_t < self._choose_interval():
             return changed
@@ -144,8 +154,6 @@ class Detection:
 
     def _choose_interval(self) -> float:
         """Return the minimum time between two runs: short after urgent observations, long while all is well."""
-        if (calm_s := len(self.cluster.stores) / JUDGED_STORES_PER_S) > 1:
-            return calm_s * (TICK_S if self._has_news or self._ledger.active else 1)
         if not self._has_news:
             return TICK_S if self._ledger.active else CALM_TICK_S
         many = len(self.cluster.stores) + len(self.cluster.members) - MAX_UNTHROTTLED
@@ -193,10 +201,18 @@ class Detection:
         pauses_known = self.cluster.sparse and self._count >= MIN_RECORD_OBSERVATIONS
         return pauses_known and t - self._last_observation_t > max(MIN_RECORD_GAP_S, 2 * self._longest_pause)
 
+    def _choose_detectors(self) -> list[Detector]:
+        """Return the detectors of this run. In a large cluster, those that look at every store run less often."""
+        calm_s = len(self.cluster.stores) / JUDGED_STORES_PER_S
+        if calm_s > 1 and self.cluster.t - self._last_full_run_t < calm_s * (TICK_S if self._ledger.active else 1):
+            return [d for d in self._detectors if isinstance(d, PROMPT_DETECTORS)]
+        self._last_full_run_t = self.cluster.t
+        return list(self._detectors)
+
     def _run_detectors(self) -> bool:
         self._last_run_t, self._has_news = self.cluster.t, False
         self._answered.clear()
-        for detector in tuple(self._detectors):
+        for detector in self._choose_detectors():
             try:
                 detector.update_findings(self.cluster, self._ledger)
             except Exception as error:  # the failure of one detector must not stop the others

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from enum import StrEnum
+from functools import lru_cache
 
 from .finite_number import parse_whole
 
@@ -17,6 +18,7 @@ class Role(StrEnum):
     OTHER = "other"
 
 
+@lru_cache(maxsize=4096)
 def natural_sort_key(name: str) -> tuple[tuple[int, int | str], ...]:
     """Return a sort key that puts tikv2 before tikv10."""
     parts = ((part, parse_whole(part)) for part in re.split(r"(\d+)", name) if part)

@@ -6,8 +6,10 @@ A component that nobody has heard of is UNKNOWN, and never counts as well.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
+from functools import lru_cache
 
 from .cluster import MISSES_UNTIL_LOST, Cluster, Member, PdStore, Probe, Store
 from .component import Role, natural_sort_key
@@ -212,25 +214,45 @@ def list_components(cluster: Cluster, role: Role, *, voters: bool = True) -> lis
         names -= {n for n in names if is_leftover(cluster, n)}
     elif role is Role.PD:
         names |= set(cluster.members)
-    return sorted(names, key=natural_sort_key)
+    return list(_sort_names(frozenset(names)))
+
+
+@lru_cache(maxsize=8)
+def _sort_names(names: frozenset[str]) -> tuple[str, ...]:
+    return tuple(sorted(names, key=natural_sort_key))
 
 
 class _Judgements:
     """The judgements on the cluster that was asked about last. A cluster never changes, and level, guard and panes ask
     about the same one many times."""
 
-    last: tuple[Cluster | None, dict[tuple[Role, str], ComponentHealth]] = (None, {})
+    last: tuple[Cluster | None, dict[tuple[Role, bool], list[ComponentHealth]]] = (None, {})
+    by_store: Mapping[str, tuple[object, object, ComponentHealth]] = {}  # with the store and container that were judged
 
 
 def judge_components(cluster: Cluster, role: Role, *, voters: bool = True) -> list[ComponentHealth]:
     """Judge every store, or every PD member, in natural order."""
-    judge = judge_store if role is Role.STORE else judge_member
     judged_cluster, known = _Judgements.last
     if judged_cluster is not cluster:
         known = {}
         _Judgements.last = cluster, known
-    names = list_components(cluster, role, voters=voters)
-    return [known.get((role, name)) or known.setdefault((role, name), judge(cluster, name)) for name in names]
+    if (role, voters) not in known:
+        names = list_components(cluster, role, voters=voters)
+        is_store = role is Role.STORE
+        known[role, voters] = _judge_stores(cluster, names) if is_store else [judge_member(cluster, n) for n in names]
+    return list(known[role, voters])
+
+
+def _judge_stores(cluster: Cluster, names: list[str]) -> list[ComponentHealth]:
+    """Judge anew only the stores that have changed, or whose container has: `judge_store` looks at nothing else."""
+    before, judged = _Judgements.by_store, {}
+    for name in names:
+        store, container, known = cluster.stores.get(name), cluster.containers.get(name), before.get(name)
+        if known is None or known[0] is not store or known[1] is not container:
+            known = store, container, judge_store(cluster, name)
+        judged[name] = known
+    _Judgements.by_store = judged
+    return [health for _, _, health in judged.values()]
 
 
 def list_serving_stores(cluster: Cluster) -> list[str]:

@@ -6,6 +6,7 @@ notes. Header, `status`, `incidents`, chats and the advisor name the same ones (
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import NamedTuple
 
 from .cluster import Cluster, PdStore
@@ -36,9 +37,8 @@ class Trouble(NamedTuple):
 def find_troubles(cluster: Cluster) -> list[Trouble]:
     """Return the standing troubles."""
     stores = {name: s.pd for name, s in cluster.stores.items() if s.pd and not s.pd.engine and not is_tombstone(s.pd)}
-    troubles = [
-        trouble for name in sorted(stores, key=natural_sort_key) for trouble in _find_store_troubles(name, stores[name])
-    ]
+    found = {name: _find_store_troubles(name, pd.available, pd.capacity, pd.slow_score) for name, pd in stores.items()}
+    troubles = [t for name in sorted(filter(found.get, found), key=natural_sort_key) for t in found[name]]
     total = cluster.regions.total
     for check, one, several in _REPLICA_CHECKS:
         is_explained = check == "down-peer" and any(pd.state not in SERVING_STATES for pd in stores.values())
@@ -48,16 +48,17 @@ def find_troubles(cluster: Cluster) -> list[Trouble]:
     return troubles
 
 
-def _find_store_troubles(name: str, store: PdStore) -> list[Trouble]:
+@lru_cache(maxsize=4096)
+def _find_store_troubles(name: str, free: str | None, size: str | None, slow_score: int | None) -> tuple[Trouble, ...]:
     found = []
-    available, capacity = parse_size(store.available), parse_size(store.capacity)
+    available, capacity = parse_size(free), parse_size(size)
     if available is not None and capacity and available < (reserve := _find_reserve(capacity)):
         left = f"{format_size(available)} of its disk left" if available else "no space left on its disk"
         text = f"{name} has {left}; TiKV refuses writes below its reserve, by default {format_size(reserve)}"
         found.append(Trouble("low-space", name, text))
-    if (store.slow_score or 0) >= SLOW_SCORE:
+    if (slow_score or 0) >= SLOW_SCORE:
         found.append(Trouble("slow-store", name, f"PD calls {name} slow, by the worst score there is"))
-    return found
+    return tuple(found)
 
 
 def _find_reserve(capacity: float) -> float:

@@ -51,10 +51,11 @@ class StoreProbe:
         async with asyncio.TaskGroup() as group:
             for work in (status, direct, self._watch_idle_connection):
                 group.create_task(supervise(self.name, self._health, work))
-            group.create_task(self.follow_metrics())
+            group.create_task(supervise(f"{self.name} metrics", self._metrics.health, self._metrics.run))
 
     async def follow_metrics(self) -> None:
-        """Read the store's metrics until cancelled."""
+        """Read the store's metrics until cancelled. They report no health, which would look stale afterwards."""
+        self._metrics.health = HealthReporter(self.name, lambda _: None, self._clock, 0.0)
         await supervise(f"{self.name} metrics", self._metrics.health, self._metrics.run)
 
     def _repeat(

@@ -15,7 +15,7 @@ from tests.faults.journal_file import kill_watchdog, map_states
 from .pty_probe import WatchedProgram
 
 CONSOLE = [sys.executable, "-m", "console"]
-TERMINAL_SIZE = (120, 40)
+TERMINAL_SIZE = (160, 48)
 MAX_FAULTS = 50
 SETTLING_S, MEASURED_S, PATIENCE_S = 45.0, 30.0, 120.0
 
@@ -43,7 +43,7 @@ def main(stores: int) -> None:
 def _measure_console(
     app: WatchedProgram, env: dict[str, str], journal: Path, faults: int
 ) -> Iterator[tuple[str, float]]:
-    for name, text in (("first picture", b"Topology"), ("pods shown", b"running"), ("PD's stores shown", b"up ")):
+    for name, text in (("first picture", b"Topology"), ("pods shown", b"running"), ("PD's stores shown", b"<10s")):
         while text not in app.screen_text and time.perf_counter() - app.began < PATIENCE_S:
             app.read(0.05)
         yield f"{name}, s", time.perf_counter() - app.began

@@ -10,6 +10,7 @@ from urllib.parse import quote, unquote
 
 from console.boundary.shapes import read_list, read_mapping
 from console.model.component import Role, natural_sort_key
+from console.model.open_files import allow_files_for
 from console.model.platform_error import PlatformError
 from console.observe.container_facts import ContainerFacts
 from console.observe.own_labels import ALLOW_LABEL, ENVIRONMENT_LABEL
@@ -97,6 +98,7 @@ class KubePods:
         read = {key: self._facts.get(key) or parse_pod(pod, self.permissions) for key, pod in keyed.items()}
         ours = {key: f for key, f in read.items() if f.role is not Role.OTHER and self.cluster in ("", f.project)}
         self._pods = {f.id: keyed[key] for key, f in ours.items()}
+        allow_files_for(len(ours))
         await self._learn_zones(ours.values())
         self._facts = {key: f if f.published and f.zone else await self._publish(f) for key, f in ours.items()}
         return sorted(self._facts.values(), key=lambda f: natural_sort_key(f.service))

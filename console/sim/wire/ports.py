@@ -10,6 +10,7 @@ from random import SystemRandom
 
 from aiohttp import web
 
+from console.model.open_files import allow_files_for
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.pd.member import CLIENT_PORT, PdMember
 from console.sim.physics.store.ports import STATUS_PORT, STORE_PORT
@@ -73,6 +74,7 @@ class Ports:
 
     def open_all(self) -> None:
         """Open all ports. Raises OSError if one is not available."""
+        allow_files_for(len(self.world.stores))
         for member in self.world.pd.members.values():
             self._open_member_ports(member)
         for node in self.world.stores.values():

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -18,6 +19,7 @@ from .link import StoreLink
 
 # docs/facts/tikv.md 2.2: region cache and back-off after an election, at most 1 s.
 LEADER_DISCOVERY_S = (0.05, 1.0)
+MAX_EXACT_STORES = 250  # with more, regions return at whole seconds: each new moment updates the counters of all stores
 
 
 @dataclass(slots=True)
@@ -109,6 +111,8 @@ class Routes:
         elif lost is not None:
             if lost.ready_at is None:
                 lost.ready_at = self._estimate_ready_time(region, lost)
+                if len(self.links) > MAX_EXACT_STORES:
+                    lost.ready_at = float(math.ceil(lost.ready_at))
                 self.kernel.timeline.call_at(lost.ready_at, lambda: self._restore_region(region))
             if self.kernel.now >= lost.ready_at:
                 del self.lost_regions[region.id]
