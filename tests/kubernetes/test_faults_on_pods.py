@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from console.faults import apply
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.session.live import Session
 from console.sim.server import SimServer
@@ -40,8 +41,11 @@ async def test_a_fault_is_injected_and_taken_back(
 
 
 @pytest.mark.parametrize("kind", ["stop", "restart"])
-async def test_a_process_that_ends_comes_back_by_itself(session: Session, kind: str) -> None:
+async def test_a_process_that_ends_comes_back_by_itself(
+    session: Session, server: SimServer, kube: KubeServer, kind: str
+) -> None:
     await inject(session, kind)
+    assert count_objects(server, kube) == 0
     assert await session.wait_until(lambda: any("tikv1 exited" in e.text for e in session.timeline.events), PATIENCE_S)
     assert await session.wait_until(lambda: session.view().cluster.containers["tikv1"].state == "running", PATIENCE_S)
 
@@ -88,3 +92,32 @@ async def test_a_pd_member_is_ill_for_less_time_than_its_operator_waits(session:
     assert (short.refusal, short.expires_s) == (None, 240)
     assert long.refusal is not None
     assert "240 s is the most" in long.refusal.reason
+
+
+async def test_a_stop_may_take_its_whole_grace(
+    session: Session, server: SimServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(apply, "EFFECT_TIMEOUT_S", 0.0)
+    process = server.call(lambda world: world.find_container("tikv1").process)
+    monkeypatch.setattr(process, "handle_signal", lambda _: None)
+    await inject(session, "stop")
+
+
+async def test_a_pod_that_is_cut_off_is_unreachable(session: Session) -> None:
+    """It is not frozen: the console's own bridge accepts the connection."""
+    await inject(session, "partition")
+
+    def is_found() -> bool:
+        return any("tikv1 does not answer through" in f.text for i in session.view().incidents for f in i.findings)
+
+    assert await session.wait_until(is_found, PATIENCE_S)
+
+
+async def test_a_pod_that_is_replaced_ends_its_fault(session: Session, server: SimServer, kube: KubeServer) -> None:
+    before = session.view().cluster.containers["tikv1"].id
+    injection = await inject(session, "latency")
+    server.call(lambda world: kube.state.replace_pod(world.find_container("tikv1"), 0))
+    assert await session.wait_until(lambda: session.view().cluster.containers["tikv1"].id != before, PATIENCE_S)
+    result = await session.operations.revert(injection)
+    assert (result.outcome, count_objects(server, kube)) == (Outcome.COMPLETE, 0)
+    assert "was replaced" in result.detail

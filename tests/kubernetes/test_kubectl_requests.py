@@ -5,9 +5,15 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
+from console.faults.kubernetes import chaos_objects
+from console.faults.kubernetes.preconditions import REVIEWS_PATH
 from console.observe.kubernetes.kube_api import KubeApi
 from console.observe.kubernetes.kube_config import load_access
+from console.observe.kubernetes.kube_pods import KubePods
 from console.sim.server import SimServer
+from console.sim.wire.kubernetes.kube_server import KubeServer
+
+from .conftest import ADDRESS
 
 ROLES = "/apis/rbac.authorization.k8s.io/v1/namespaces/tidb/roles"
 NAMESPACE = "/api/v1/namespaces/tidb"
@@ -43,3 +49,20 @@ def test_a_role_is_applied(server: SimServer) -> None:
     (patch,) = (p["patch"] for path, p in schema["paths"].items() if "/roles/" in path)
     assert patch["parameters"][0]["name"] == "fieldValidation"
     assert made == read
+
+
+async def test_a_right_is_asked_for_in_protobuf(kube: KubeServer) -> None:
+    kube.denied.add("get pods")
+    bodies = [b"k8s\0\x0a\0\x12\x0f\x12\x0d\x0a\x0b\x12\x03get\x2a\x04" + resource for resource in (b"pods", b"jobs")]
+    answers = await ask(*(("POST", REVIEWS_PATH, body) for body in bodies))
+    assert [a["status"]["allowed"] for a in answers] == [False, True]
+
+
+async def test_an_object_selects_pods_by_their_labels(kube: KubeServer) -> None:
+    pods, selector = KubePods.find(ADDRESS), {"labelSelectors": {"app.kubernetes.io/component": "tikv"}}
+    spec = {"action": "delay", "mode": "one", "selector": selector, "delay": {"latency": "100ms"}}
+    await chaos_objects.create(pods, chaos_objects.build_object("NetworkChaos", "slow", spec, {}))
+    await chaos_objects.wait_until_injected(pods, "NetworkChaos", "cc-slow")
+    await pods.close()
+    records = kube.state.objects["networkchaos"]["cc-slow"]["status"]["experiment"]["containerRecords"]
+    assert [r["id"] for r in records] == ["tidb/tikv0"]

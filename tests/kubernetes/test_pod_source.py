@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from unittest import mock
+
 from console.model.fault import InjectionRequest, Refusal
 from console.observe.kubernetes.kube_pods import KubePods
+from console.observe.kubernetes.pods import parse_pod
 from console.session.live import Session
 from console.sim.server import SimServer
 from console.sim.wire.kubernetes.kube_server import KubeServer
@@ -53,3 +56,17 @@ async def test_without_the_right_to_list_nodes_the_pods_are_seen(server: SimServ
         assert {p.zone for p in await pods.list_containers()} == {""}
     finally:
         await pods.close()
+
+
+async def test_nodes_are_listed_once(server: SimServer) -> None:
+    pods = KubePods.find(ADDRESS)
+    with mock.patch.object(pods.api, "ask", wraps=pods.api.ask) as ask:
+        assert await pods.list_containers() == await pods.list_containers()
+    await pods.close()
+    assert [call.args[1] for call in ask.call_args_list].count("/api/v1/nodes") == 1
+
+
+def test_a_pause_image_in_the_place_of_a_store_is_no_store_that_runs() -> None:
+    state = {"name": "tikv", "image": "google-containers/pause:latest", "state": {"running": {"startedAt": "now"}}}
+    pod = {"spec": {"containers": [{"name": "tikv"}]}, "status": {"containerStatuses": [state]}}
+    assert parse_pod(pod, {}).state == "exited"

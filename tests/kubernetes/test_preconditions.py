@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from typing import Any
 
 import pytest
 import pytest_asyncio
@@ -64,3 +65,22 @@ async def test_a_place_without_a_cluster_is_named(server: SimServer, address: st
         await empty.disconnect()
     assert said in missing.message
     assert "--namespace" in missing.remedy
+
+
+async def test_a_dead_webhook_is_named_with_its_remedy(lab: KubeLab, kube: KubeServer) -> None:
+    kube.chaos.is_down = True
+    (missing,) = [p for p in await check_all(lab) if p.met is False]
+    assert "rollout restart" in missing.remedy
+
+
+async def test_a_namespace_filter_is_named_with_its_remedy(lab: KubeLab, monkeypatch: pytest.MonkeyPatch) -> None:
+    ask, container = lab.pods.api.ask, {"env": [{"name": "ENABLE_FILTER_NAMESPACE", "value": "true"}]}
+
+    async def add_controller(method: str, path: str, *body: Any, **more: Any) -> Any:
+        if "/deployments/" in path:
+            return {"spec": {"template": {"spec": {"containers": [container]}}}}
+        return await ask(method, path, *body, **more)
+
+    monkeypatch.setattr(lab.pods.api, "ask", add_controller)
+    (missing,) = [p for p in await check_all(lab) if p.met is False]
+    assert missing.remedy == "kubectl annotate namespace tidb chaos-mesh.org/inject=enabled"

@@ -1,0 +1,63 @@
+"""Test that a failure of the API server is not taken for a failure of the pods behind it."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+import pytest_asyncio
+
+from console.model.observation import KUBE, HttpAnswer, Reach
+from console.model.view import Level
+from console.observe import probe
+from console.observe.kubernetes.kube_pods import KubePods
+from console.session.live import Session
+from console.sim.server import SimServer
+from console.sim.wire.kubernetes.kube_server import KubeServer
+
+from .conftest import ADDRESS, PATIENCE_S
+
+
+@pytest_asyncio.fixture
+async def url(server: SimServer) -> AsyncIterator[str]:
+    """The bridged status port of tikv1."""
+    pods = KubePods.find(ADDRESS)
+    store = await pods.find_pod("tikv1")
+    assert store is not None
+    yield str(store.build_url("20180/tcp"))
+    await pods.close()
+
+
+async def read_reach(url: str) -> Reach:
+    return HttpAnswer.parse(await probe.get(url, "/status", PATIENCE_S)).reach
+
+
+async def test_a_request_that_is_not_passed_on_tells_nothing(url: str, server: SimServer, kube: KubeServer) -> None:
+    assert await read_reach(url) is Reach.OK
+    kube.denied.add("get pods/proxy")
+    assert await read_reach(url) is Reach.UNKNOWN
+    kube.is_busy = True
+    assert await read_reach(url) is Reach.UNKNOWN
+    server.close()
+    assert await read_reach(url) is Reach.UNKNOWN
+
+
+async def test_a_removed_pod_does_not_answer(url: str, server: SimServer, kube: KubeServer) -> None:
+    server.call(lambda _: kube.state.drop("pods", "tikv1"))
+    assert await read_reach(url) is Reach.RESET
+
+
+async def test_a_path_stays_at_its_pod(url: str) -> None:
+    for path in ("/../../tikv0", "/%2e%2e/%2e%2e/tikv0"):
+        assert (await probe.get(url, path, PATIENCE_S))["status"] == 400
+
+
+async def test_a_busy_server_makes_the_console_blind(session: Session, server: SimServer, kube: KubeServer) -> None:
+    """The watch is refused too, and goes on where it ended."""
+    kube.is_busy = True
+    server.call(lambda _: kube.lists.end_watches())
+    assert await session.wait_until(lambda: "429" in session.view().cluster.sources[KUBE].error, PATIENCE_S)
+    assert await session.wait_until(lambda: session.view().level is Level.BLIND, PATIENCE_S)
+    kube.denied.add("list pods")
+    server.call(lambda world: world.calls.kill(world.find_container("tikv2")))
+    kube.is_busy = False
+    assert await session.wait_until(lambda: any("tikv2 exited" in e.text for e in session.timeline.events), PATIENCE_S)

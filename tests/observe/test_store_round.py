@@ -1,0 +1,50 @@
+"""Test the requests to a very large cluster: stores are asked in turn, and one PD member at a time lists them."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass
+from typing import cast
+
+from console.observe.clock import Clock
+from console.observe.pace import Pace
+from console.observe.pd import StoreListTurn
+from console.observe.store_round import STORES_PER_BEAT, StoreRound
+from console.observe.supervised_source import run_meanwhile
+from console.observe.tikv import StoreProbe
+
+
+@dataclass
+class NotedProbe:
+    """A probe that only notes its requests."""
+
+    name: str
+    asked: asyncio.Queue[str]
+
+    async def ask_status(self) -> None:
+        self.asked.put_nowait(self.name)
+
+    async def follow_metrics(self) -> None:
+        self.asked.put_nowait(f"{self.name} metrics")
+
+
+async def test_suspects_are_asked_at_each_beat_and_the_others_once_in_a_round() -> None:
+    beats, queue, pace = 10, asyncio.Queue[str](), Pace(lambda: 3)
+    urls = {f"tikv{n}": "" for n in range(beats * STORES_PER_BEAT)}
+    pace.note_answer("tikv7", {"error": "ReadTimeout"})
+    stores = StoreRound(
+        urls, lambda n: cast(StoreProbe, NotedProbe(n, queue)), lambda: ["tikv8", "pd0"], Clock(50), pace
+    )
+    asked: list[str] = []
+    async with run_meanwhile("round", stores.run()):
+        while not urls.keys() <= set(asked):
+            asked.append(await queue.get())
+    assert {name: asked.count(name) for name in asked if asked.count(name) > 1} == {"tikv7": beats, "tikv8": beats}
+    assert set(asked) - urls.keys() == {"tikv7 metrics", "tikv8 metrics"}
+
+
+def test_a_long_list_is_read_by_one_member_that_answers() -> None:
+    turn = StoreListTurn(lambda: 1000)
+    assert not turn.take_turn(0.0, has_answered=False)
+    assert [turn.take_turn(t, has_answered=True) for t in (0.0, 0.0, 2.0, 4.0)] == [True, False, False, True]
+    assert StoreListTurn(lambda: 3).take_turn(0.0, has_answered=False)
