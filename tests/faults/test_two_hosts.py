@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -23,6 +24,7 @@ from console.sim.server import SimServer
 
 from .doorway import Doorway
 from .journal_file import kill_watchdog, map_states
+from .shell import ROOT
 
 PATIENCE_S = 60
 ON_FIRST, ON_SECOND = {"pd0", "pd2", "tikv0", "tikv2", "ycsb"}, {"pd1", "tikv1"}
@@ -148,3 +150,15 @@ async def test_a_cut_leaves_out_no_peer_on_another_host(hosts: TwoHosts) -> None
     with pytest.raises(EngineError, match="tikv1 on b, whose address is unknown"):
         list_addresses(found["tikv0"], peers, order)
     assert "192.0.2.7" in list_addresses(replace(found["tikv0"], extra_hosts={"tikv1": "192.0.2.7"}), peers, order)
+
+
+async def test_status_names_an_engine_that_is_frozen(hosts: TwoHosts) -> None:
+    hosts.door.hold("HTTP")
+    words = ["status", f"--project={hosts.project}", "--wait=60", *(f"--engine={e}" for e in hosts.address.split())]
+    process = await asyncio.create_subprocess_exec(
+        sys.executable, "-m", "tests.unhurried", *words, cwd=ROOT, stdout=asyncio.subprocess.PIPE
+    )
+    output = (await process.communicate())[0].decode()
+    hosts.door.let_go()
+    assert "the engine of b did not answer" in output
+    assert "None" not in output

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from unittest import mock
+
 import pytest
 
 from console.faults import apply
 from console.model.fault import InjectionRequest, Outcome, Refusal
+from console.runs.experiment import SessionContext
 from console.session.live import Session
 from console.sim.server import SimServer
 from console.sim.wire.kubernetes.kube_server import KubeServer
@@ -121,3 +124,9 @@ async def test_a_pod_that_is_replaced_ends_its_fault(session: Session, server: S
     result = await session.operations.revert(injection)
     assert (result.outcome, count_objects(server, kube)) == (Outcome.COMPLETE, 0)
     assert "was replaced" in result.detail
+
+
+async def test_an_experiment_goes_on_without_its_canary(session: Session) -> None:
+    written, reason = await SessionContext(session, mock.Mock(raw={})).write_canary()
+    assert written is None
+    assert "commands in a pod are not run" in reason

@@ -1,0 +1,24 @@
+"""Test that a client is not blamed for lines that the engine of its host does not deliver."""
+
+from __future__ import annotations
+
+import pytest
+
+from console.detect.standing_findings import Ledger
+from console.detect.workload import ClientSilenceDetector
+from console.model.cluster import Cluster, Container, Interval, SourceHealth, Workload
+from console.model.component import Role
+
+
+@pytest.mark.parametrize(("engine_answered_at", "is_blamed"), [(19.0, False), (28.0, True)])
+def test_silence_counts_once_the_engine_has_answered(engine_answered_at: float, is_blamed: bool) -> None:
+    intervals = tuple(Interval(t, 1.0, 100, 100.0, None, 0, None) for t in range(1, 21))
+    cluster = Cluster(
+        t=30.0,
+        containers={"ycsb": Container("ycsb", "ycsb", Role.LOAD, "running", host="b")},
+        sources={"docker@b": SourceHealth("docker@b", True, 0.0, engine_answered_at, engine_answered_at)},
+        workload=Workload(intervals, last_summary=20.0),
+    )
+    ledger = Ledger()
+    ClientSilenceDetector().update_findings(cluster, ledger)
+    assert bool(ledger.active) is is_blamed
