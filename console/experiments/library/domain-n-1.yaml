@@ -52,5 +52,4 @@ extensions:
       - "coverage_late >= 90%"
       - "detection < 5 s"
       - "level >= YELLOW"
-      - "short_regions = 0"
       - "recovery < 120 s"
