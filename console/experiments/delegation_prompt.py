@@ -12,7 +12,7 @@ from typing import Any
 from console.faults.fault_catalogue import FAULTS
 from console.model import abort_conditions
 from console.model.experiment import ENVIRONMENTS, EXPERIMENT_TYPES
-from console.model.text import clean_line
+from console.model.text import clean_line, strip_unprintable
 from console.tikv.selectors import TARGET_KINDS_BY_SELECTOR
 
 from . import criteria
@@ -71,6 +71,7 @@ class ExperimentDraft:
 
 def draft_experiment(text: str) -> ExperimentDraft:
     """Return the experiment that a request describes."""
+    text = strip_unprintable(text).replace("\N{NO-BREAK SPACE}", " ")  # as pasted from a terminal or a chat
     prompt = PromptFields(text)
     own_block = _read_required_fields(prompt, " ".join(text[:50_000].split()))
     gaps = [f"{name}: {REQUIRED_FIELDS[name]}" for name in REQUIRED_FIELDS if own_block[name] == FILL_IN]

@@ -130,7 +130,9 @@ When Dr. No's store is gone, the system should:
 
 
 @pytest.mark.parametrize(
-    "text", [LABELLED, re.sub(r"\*\*(.+):\*\* ?", r"### \1\n\n", LABELLED)], ids=["labels", "headings"]
+    "text",
+    [LABELLED, re.sub(r"\*\*(.+):\*\* ?", r"### \1\n\n", LABELLED), "\x1b[1m" + LABELLED.replace(" ", "\xa0")],
+    ids=["labels", "headings", "pasted"],
 )
 def test_every_part_is_taken_over_or_named(text: str) -> None:
     draft = draft_experiment(text)
