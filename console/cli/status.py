@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -31,16 +32,28 @@ from .common import (
     wait_until_observed,
 )
 
+if TYPE_CHECKING:
+    from console.session.live import Session
+
+ENGINE_WAIT_S = 10.0  # a frozen engine is known only when its first request has timed out
+
 
 @click.command()
 @cluster_options
 @click.option("--json", "as_json", is_flag=True, help="One JSON object.")
 @click.option("--workload", is_flag=True, help="Wait until the client's throughput is known too (up to 30 s).")
 @click.option("--wait", "seconds", type=Seconds(0.5, 120), default=6.0, help="Seconds to observe at most.")
-def status(as_json: bool, workload: bool, seconds: float, **given: Any) -> int:
+@click.option(
+    "--for",
+    "least_s",
+    type=Seconds(0, 600),
+    default=0.0,
+    help="Observe so long first, for trouble that comes and goes.",
+)
+def status(as_json: bool, workload: bool, seconds: float, least_s: float, **given: Any) -> int:
     """Show the state of the cluster. Exit 0: healthy, 1: degraded, 5: unreachable."""
     view, complete = run_async(
-        _observe_cluster(build_options(**given, read_only=True, record=False), seconds, workload)
+        _observe_cluster(build_options(**given, read_only=True, record=False), least_s, seconds, workload)
     )
     check_answered(view)
     if as_json:
@@ -50,17 +63,25 @@ def status(as_json: bool, workload: bool, seconds: float, **given: Any) -> int:
     return ExitCode.OK if complete and view.level is Level.GREEN else ExitCode.CHECK_FAILED
 
 
-async def _observe_cluster(options: Any, timeout_s: float, workload: bool) -> tuple[View, bool]:
+async def _observe_cluster(options: Any, least_s: float, timeout_s: float, workload: bool) -> tuple[View, bool]:
     session = await start_session(options)
     try:
+        await asyncio.sleep(least_s)
         deadline = time.monotonic() + timeout_s
         if complete := await wait_until_observed(session, timeout_s):
             await wait_until_judged(session, min(MAX_JUDGING_S, deadline - time.monotonic()))
+        await session.wait_until(lambda: _has_heard_of_hosts(session), ENGINE_WAIT_S)
         if workload:  # a client may print a line every ten seconds, and a rate needs two lines
             await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), 30.0)
         return session.view(), complete
     finally:
         await session.close("status was shown")
+
+
+def _has_heard_of_hosts(session: Session) -> bool:
+    """Return whether each of several engines has answered or failed."""
+    actor, sources = session.operations.actor, session.view().cluster.sources
+    return actor is None or all(f"docker@{host}" in sources for host in actor.lab.hosts if host)
 
 
 def to_data(view: View) -> dict[str, Any]:
@@ -142,8 +163,8 @@ def _describe_store(view: View, name: str) -> dict[str, Any]:
     }
 
 
-def _format_place(component: Mapping[str, Any]) -> str | None:
-    return f"{component['host']} ({component['zone']})" if component["zone"] else component["host"]
+def _format_place(component: Mapping[str, Any]) -> str:
+    return f"{component['host']} ({component['zone']})" if component["zone"] else component["host"] or "-"
 
 
 def _format_container(component: Mapping[str, Any]) -> str:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from console.model.cluster import name_vantage, runs_in_pods
 from console.model.cluster_level import count_well
 from console.model.component import Role
 from console.model.component_health import judge_components
@@ -216,7 +218,9 @@ class GuidedDemo:
         return None
 
     async def _show_detection(self, part: ScriptChapter) -> None:
-        deadline = self._options.detect_s
+        deadline, view = self._options.detect_s, self._session.view()
+        if runs_in_pods(view.cluster) and any(i.kind == FaultWord.PARTITION for i in view.active):
+            part = replace(part, lanes=tuple(n for n in part.lanes if n != Vantage.DOCKER))  # no pod shows a cut
         if await self._stage.wait_until(lambda: bool(self._list_detected_lanes()), deadline):
             self._stage.show_caption(self._build_detection_caption(part))
             if not await self._stage.wait_until(lambda: self._list_detected_lanes() >= set(part.lanes), deadline):
@@ -226,7 +230,7 @@ class GuidedDemo:
         for lane in VANTAGE_LANES:
             at = dict(timer.lanes).get(lane) if timer else None
             after = "not detected yet" if at is None or timer is None else f"{at - timer.zero:.1f} s"
-            self._stage.print_line(f"{lane:>9}  {after}")
+            self._stage.print_line(f"{name_vantage(lane, self._session.view().cluster):>9}  {after}")
         if not self._list_detected_lanes():
             self._note_deviation(f"nothing was detected within {deadline:.0f} s")
         async with run_meanwhile("what PD says", self._wait_for_pd(part)):
@@ -337,7 +341,8 @@ class GuidedDemo:
             self._stage.show_caption(
                 captions.build_summary(timer, incident, run.verdict if run is not None else "", self._refused)
             )
-            for name, at in captions.list_milestones(timer):
+            for milestone, at in captions.list_milestones(timer):
+                name = name_vantage(milestone, self._session.view().cluster)
                 self._stage.print_line(f"{name:>12}  {'-' if at is None else f'{at - timer.zero:.1f} s'}")
         if run is not None and run.verdict:
             self._stage.print_line(f"the diagnosis compared with the truth: {run.verdict}")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import ClassVar
 
-from console.model.cluster import Cluster, Probe
+from console.model.cluster import Cluster, Probe, runs_in_pods
 from console.model.cluster_level import is_console_delayed, is_host_busy
 from console.model.component_health import MAX_SCRAPE_SILENCE_S, answers_directly, may_wait_for_scrape
 from console.model.incident import Finding, Vantage
@@ -38,9 +38,11 @@ class ProbeDetector:
         is_common_silence = len(probed) >= 3 and len(silent) * 5 > len(probed) * 3
         for name, probe, closed in probed:
             symptom = _find_symptom(probe, closed, cluster.t)
-            if symptom in (Symptom.SILENT, Symptom.UNREACHABLE) and (is_common_silence or is_console_delayed(cluster)):
-                continue
             if symptom is Symptom.SILENT and is_scrape_silence(name, probe, cluster, ledger):
+                continue
+            if symptom is Symptom.SILENT and runs_in_pods(cluster):
+                symptom = Symptom.UNREACHABLE  # the console's own bridge accepted the connection, not the pod
+            if symptom in (Symptom.SILENT, Symptom.UNREACHABLE) and (is_common_silence or is_console_delayed(cluster)):
                 continue
             for other in PUBLISHED_PORT_SYMPTOMS:
                 if other != symptom and probe.reach.answered:
@@ -175,4 +177,6 @@ def _describe_symptom(name: str, symptom: Symptom, probe: Probe, t: float) -> st
     since = t - (probe.down_since if probe.down_since is not None else t)
     if symptom is Symptom.SILENT:
         return f"{name} accepts connections and does not answer, for {since:.1f} s"
+    if probe.reach is Reach.SILENT:
+        return f"{name} does not answer through the API server, for {since:.1f} s"
     return f"{name} cannot be reached: connection attempts are lost, for {since:.1f} s"

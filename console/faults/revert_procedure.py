@@ -191,7 +191,8 @@ async def _undo_and_verify(
     try:
         error = await _try_undo(lab, kind, undo, pace)
         if error is not None and error.away:
-            reason = f"{error}; trying again until the engine answers"
+            end = "ends by itself when its time is up" if kind.ends_by_itself else "does not end by itself"
+            reason = f"{error}; trying again until the engine answers; this fault {end}"
             return await recorder.record(InjectionEvent.REVERT_POSTPONED, reason)
         if error is not None:
             return await recorder.record(InjectionEvent.REVERT_FAILED, str(error))
@@ -249,7 +250,8 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any], undo: Undo, pace: RevertPace
         except TimeoutError:
             if refused:  # the engine has said why
                 break
-            last = PlatformError(f"the engine did not carry out the revert within {pace.undo_s:g} s", away=True)
+            engine = f"the engine of {undo.get('host')}" if len(lab.hosts) > 1 else "the engine"
+            last = PlatformError(f"{engine} did not carry out the revert within {pace.undo_s:g} s", away=True)
         await asyncio.sleep(max(0.0, min(pause, deadline - time.monotonic())))
         pause = min(2 * pause, MAX_PAUSE_S)
     return last

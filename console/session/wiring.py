@@ -14,7 +14,7 @@ from .container_details import ComponentInspector
 from .contests import DecidingTests
 from .desks import Desks
 from .detection_timer import DetectionTiming
-from .diagnoser import Diagnoser
+from .diagnoser import PROMPTS_FOLDER, Diagnoser
 from .diagnosis_policy import DiagnosisPolicy
 from .live import Session
 from .model_tools import ModelTools
@@ -49,7 +49,12 @@ def build_session(components: Components) -> Session:
     def list_status_addresses() -> dict[str, str]:
         return {n: s.pd.status_address for n, s in pipeline.cluster.stores.items() if s.pd is not None}
 
-    sources = Sources(components.plan, clock, feed, lambda: pipeline.cluster.leader, list_status_addresses)
+    def list_suspects() -> set[str]:
+        return {f.component for f in pipeline.detection.standing if f.component}
+
+    sources = Sources(
+        components.plan, clock, feed, lambda: pipeline.cluster.leader, list_status_addresses, list_suspects
+    )
     usage = UsageHistory()
     inspector = ComponentInspector(components.plan.containers, pipeline, usage)
 
@@ -78,7 +83,7 @@ def build_session(components: Components) -> Session:
         pipeline,
         diagnoser,
         inspector.inspect_component,
-        prompts=record.path.parent.parent / "prompts" / record.path.stem if record is not None else None,
+        prompts=record.path.parent.parent / PROMPTS_FOLDER / record.path.stem if record is not None else None,
         look=tools.run_tool,
         earlier=ticket_keeper.describe_earlier_tickets,
         audit=actor.record_action if actor is not None else None,

@@ -149,6 +149,7 @@ def test_people_are_counted_and_have_no_target() -> None:
     assert (rows["people on this machine"].value, rows["people on this machine"].result) == (2, KpiResult.COUNT)
     assert rows["drills passed"].value == pytest.approx(66.7, abs=0.1)
     assert rows["drills passed"].result is KpiResult.FAIL
+    assert rows["time to a first passed drill"].value == pytest.approx(9 / 60)
     assert map_by_name(count_people(DAY_S, 2 * DAY_S, [], []))["drills passed"].result is KpiResult.NO_DATA
 
 
@@ -159,3 +160,10 @@ async def test_a_login_is_counted_once_an_hour(tmp_path: Path) -> None:
         hours = await list_login_hours(db, 0.0, 1e12)
     assert len({login.login for login in hours}) == 1
     assert len(hours) <= 2, "the hour may change meanwhile"
+
+
+def test_each_occurrence_has_its_own_first_acknowledgement() -> None:
+    history = build_history(
+        ("opened", 0.0), ("acknowledged", 5.0), ("acknowledged", 8.0), ("over", 9.0), ("back", 20.0)
+    )
+    assert [o.acknowledged for o in list_outages([(build_ticket(), history)], DAY_S)] == [5.0, None]

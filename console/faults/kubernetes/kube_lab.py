@@ -23,6 +23,7 @@ class KubeLab(Lab):
     """One cluster in one namespace. A container of the lab is a pod; its id is the pod's uid."""
 
     platform: ClassVar[str] = KUBE_PLATFORM
+    can_execute: ClassVar[bool] = False
     missing_permission: ClassVar[str] = (
         f"its namespace has no label {to_kube_label(ALLOW_LABEL)}=true, or the pod refuses"
     )
@@ -38,6 +39,9 @@ class KubeLab(Lab):
 
     async def list_containers(self) -> list[ContainerFacts]:
         return await self.pods.list_containers()
+
+    async def list_reachable(self) -> list[ContainerFacts]:
+        return self.pods.watched or await self.list_containers()
 
     async def inspect_container(self, container: str) -> ContainerFacts | None:
         name = self.pods.find_name(container)

@@ -17,9 +17,11 @@ from console.observe.container_rows import build_row
 from console.observe.pace import Pace
 from console.observe.supervised_source import Emit, HealthReporter, supervise
 
+from .kube_api import TOO_MANY_REQUESTS, read_status_message, wait_as_asked
 from .kube_pods import KubePods
 
-WATCH_S = 300  # then the server ends the watch, and it is asked for again
+WATCH_S = 60  # then the server ends the watch, and it is asked for again
+WATCH_GRACE_S = 10.0  # a watch that is open for so much longer has lost its connection without a sign
 CHECK_PERIOD_S = 5.0  # a quiet watch does not tell whether the server still answers
 SETTLE_S = 0.1  # a change of a pod comes in several pieces
 GONE_STATUS = 410  # the version to go on from is too old
@@ -37,6 +39,8 @@ class PodSource:
         self._health = HealthReporter(KUBE, emit, clock, CHECK_PERIOD_S)
         self._known: dict[str, Mapping[str, Any]] = {}  # pods by name
         self._before: list[ContainerFacts] = []
+        self._first_list = pods.last_list  # by which the cluster was found
+        self._is_watching = False
         self._changed = asyncio.Event()
 
     async def run(self) -> None:
@@ -46,8 +50,11 @@ class PodSource:
             group.create_task(self._publish_changes())
 
     async def _list_and_watch(self) -> None:
-        await asyncio.gather(self._pods.read_permissions(), self._pods.read_zones())
-        pods, version = await self._pods.list_pods()
+        listed, self._first_list = self._first_list, None
+        if listed is None:
+            await self._pods.read_permissions()
+        pods, version = listed or await self._pods.list_pods()
+        self._is_watching = True
         self._known = {_get_name(p): p for p in pods}
         self._changed.set()
         try:
@@ -55,18 +62,26 @@ class PodSource:
                 checking = group.create_task(self._check_server())
                 try:
                     while True:
-                        version = await self._watch(version)
-                except Outdated:
+                        async with asyncio.timeout(WATCH_S + WATCH_GRACE_S):
+                            version = await self._watch(version)
+                except (Outdated, TimeoutError):
                     return  # the supervisor begins anew
                 finally:
                     checking.cancel()
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from errors  # its message is shown to the operator
+        finally:
+            self._is_watching, self._pods.watched = False, []
 
     async def _check_server(self) -> None:
         while True:
-            await self._pods.api.ask("GET", "/version", deadline_s=CHECK_PERIOD_S)
-            self._health.report_ok()
+            try:
+                await self._pods.api.ask("GET", "/version", deadline_s=CHECK_PERIOD_S)
+                self._health.report_ok()
+            except PlatformError as error:
+                if error.status != TOO_MANY_REQUESTS:
+                    raise
+                self._health.report_failure(str(error))  # the open watch goes on, and a new one would be refused
             await self._clock.sleep(CHECK_PERIOD_S)
 
     async def _watch(self, version: str) -> str:
@@ -96,8 +111,12 @@ class PodSource:
         async with self._pods.api.open("GET", self._pods.path, parameters=asked) as answer:
             if answer.status == GONE_STATUS:
                 raise Outdated
+            if answer.status == TOO_MANY_REQUESTS:  # a new list would burden the server more
+                await wait_as_asked(answer)
+                return
             if answer.status != 200:
-                raise PlatformError(f"the pods cannot be watched: HTTP {answer.status}", answer.status)
+                why = read_status_message(await answer.content.read(4096)) or f"HTTP {answer.status}"
+                raise PlatformError(f"the pods cannot be watched: {why}", answer.status)
             rest = b""
             async for piece in answer.content.iter_any():
                 *lines, rest = (rest + piece).split(b"\n")
@@ -109,9 +128,10 @@ class PodSource:
     async def _publish_changes(self) -> None:
         while True:
             await self._changed.wait()
-            await self._clock.sleep(SETTLE_S)
+            await self._clock.sleep(SETTLE_S if self._before else 0)
             self._changed.clear()
             facts = await self._pods.adopt(list(self._known.values()))
+            self._pods.watched = facts if self._is_watching else []
             self._directory.update(facts)
             self._health.report_ok()
             self._report_events(facts)

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 from console.boundary.shapes import read_list, read_mapping
-from console.model.cluster import EMPTY_MAPPING
 from console.model.component import Role
 from console.model.finite_number import parse_whole
 from console.observe.container_facts import ContainerFacts
@@ -16,13 +16,13 @@ from console.tikv.ports import HEALTH_PORTS, STORE_PORT
 
 CLUSTER_LABEL, COMPONENT_LABEL = "app.kubernetes.io/instance", "app.kubernetes.io/component"  # of both operators
 ZONE_LABEL = "topology.kubernetes.io/zone"  # of nodes; newer API servers copy it to their pods
+# Chaos Mesh's pod-failure puts this image in a container's place. It runs if the container has no command of its own.
+_PAUSE_IMAGE = re.compile(r"(^|/)pause([:@]|$)")
 _ROLE_BY_COMPONENT = {"pd": Role.PD, "tikv": Role.STORE}
 _ROLE_BY_PORT = {2379: Role.PD, STORE_PORT: Role.STORE}
 
 
-def parse_pod(
-    pod: Mapping[str, Any], permissions: Mapping[str, str], zone_by_node: Mapping[str, str] = EMPTY_MAPPING
-) -> ContainerFacts:
+def parse_pod(pod: Mapping[str, Any], permissions: Mapping[str, str]) -> ContainerFacts:
     """Read one pod. `permissions`: the console's own labels on its namespace, which the pod's own may narrow."""
     metadata, spec = read_mapping(pod.get("metadata")), read_mapping(pod.get("spec"))
     status = read_mapping(pod.get("status"))
@@ -36,6 +36,8 @@ def parse_pod(
     running, ended, waiting = (read_mapping(read_mapping(state.get("state")).get(s)) for s in
                                ("running", "terminated", "waiting"))  # fmt: skip
     last = ended or read_mapping(read_mapping(state.get("lastState")).get("terminated"))
+    if running and _PAUSE_IMAGE.search(str(state.get("image"))):
+        running, ended = {}, last or running
     return ContainerFacts(
         id=str(metadata.get("uid", "")),
         name=name,
@@ -57,7 +59,7 @@ def parse_pod(
         labels={**labels, **_read_permissions(labels, permissions)},
         networks={"pods": {"IPAddress": str(status.get("podIP", ""))}},
         host=str(spec.get("nodeName", "")),
-        zone=labels.get(ZONE_LABEL) or zone_by_node.get(str(spec.get("nodeName", "")), ""),
+        zone=labels.get(ZONE_LABEL, ""),
         addresses=_list_addresses(name, metadata, spec, status, command),
     )
 
