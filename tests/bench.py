@@ -42,9 +42,8 @@ def main() -> int:
             rows |= {name: _measure_program(command, {"HOME": home}) for name, command in install_programs().items()}
         with _run_cluster(env) as where:
             rows["console"] = _measure_console([*console, *where], env)
-            injecting = _measure_inject(where, env)
         rows["with its cluster"] = _measure_console([*console, "--sim", "--seed", SEED], env)
-        code = injecting | _measure_code() | measure_kill_switch() | measure_search()
+        code = _measure_inject(env) | _measure_code() | measure_kill_switch() | measure_search()
     machine = f"{platform.machine()}, {os.cpu_count()} cores"
     result = {"machine": machine, "size": list(TERMINAL_SIZE), "rows": rows, "code": code}
     Path("bench.json").write_text(json.dumps(result, indent=2) + "\n")
@@ -114,11 +113,12 @@ def _measure_console(command: list[str], env: dict[str, str]) -> dict[str, Any]:
     return row
 
 
-def _measure_inject(where: list[str], env: dict[str, str]) -> dict[str, Any]:
+def _measure_inject(env: dict[str, str]) -> dict[str, Any]:
     """Time the command `inject` until it reports the fault: alone, and beside processes that only want the CPU."""
     figures, console = {}, [sys.executable, "-u", "-m", "console"]
     for busy in (0, BUSY_PROCESSES):
         with ExitStack() as stack:
+            where = stack.enter_context(_run_cluster(env))  # the guard refuses one that has just had a fault
             home = stack.enter_context(tempfile.TemporaryDirectory(ignore_cleanup_errors=True))  # no watchdog runs yet
             own_env = {**os.environ, **env, "CHAOS_CONSOLE_HOME": home}
             stack.callback(subprocess.run, [*console, "revert"], env=own_env, capture_output=True, check=True)
