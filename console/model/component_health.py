@@ -265,11 +265,13 @@ def judge_components(cluster: Cluster, role: Role, *, voters: bool = True) -> li
 
 
 def _judge_stores(cluster: Cluster, names: list[str]) -> list[ComponentHealth]:
-    """Judge anew only the stores that have changed, or whose container has: `judge_store` looks at nothing else."""
+    """Judge anew only the stores that have changed, or whose container has. `judge_store` looks at nothing else, except
+    at the load of the host for a silent one."""
     before, judged = _Judgements.by_store, {}
     for name in names:
         store, container, known = cluster.stores.get(name), cluster.containers.get(name), before.get(name)
-        if known is None or known[0] is not store or known[1] is not container:
+        is_silent = store is not None and Reach.SILENT in (store.status.reach, store.direct.reach)
+        if is_silent or known is None or known[0] is not store or known[1] is not container:
             known = store, container, judge_store(cluster, name)
         judged[name] = known
     _Judgements.by_store = judged
