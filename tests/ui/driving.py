@@ -23,6 +23,7 @@ from console.ui.widgets.footer import Footer
 from .fake_session import FakeSession
 
 SCREEN_SIZE = (120, 40)
+MAX_PAUSES = 8  # an app that has ended, or whose handler a test holds back, never empties its queues
 Selector = str | type[Board]  # defined outside the driver, which has a method named `type`
 _CHARACTERS = {
     "colon": ":", "slash": "/", "space": " ", "question_mark": "?", "enter": "\r", "tab": "\t", "minus": "-",
@@ -50,8 +51,7 @@ class Driver:
         quiet = 0
         while quiet < 5:
             await asyncio.sleep(0)
-            busy = any(not pump._message_queue.empty() for pump in (self.app, *self.app._registry))
-            quiet = 0 if busy else quiet + 1
+            quiet = 0 if self._has_messages() else quiet + 1
 
     def is_overlay(self, kind: type[Overlay]) -> bool:
         """Return whether the open dialog is of this kind."""
@@ -69,9 +69,15 @@ class Driver:
         await self.wait_until_idle()
 
     async def wait_until_idle(self) -> None:
-        """Wait until no message is queued."""
-        for _ in range(2):
+        """Wait until no message is queued. A pause ends with a layout, whose new sizes are messages again."""
+        await self.pilot.pause()
+        for _ in range(MAX_PAUSES):
             await self.pilot.pause()
+            if not self._has_messages() and not any(screen._layout_required for screen in self.app.screen_stack[-1:]):
+                return
+
+    def _has_messages(self) -> bool:
+        return any(not pump._message_queue.empty() for pump in (self.app, *self.app._registry))
 
     async def show(self, view: View) -> None:
         """Let a new view arrive."""
