@@ -162,22 +162,18 @@ def _parse_injection(words: Sequence[str], view: View) -> Command | Problem:
         if target in list_targets(view):
             return Problem(f"{kind} does not work on {target}; it works on {', '.join(t.value for t in fault.targets)}")
         return Problem(f"no target {target}{_suggest_correction(target, valid_targets)}")
-    duration: float | None = None
+    units = {**{p.name: p.unit for p in fault.params}, "duration": "s"}
     params: dict[str, float] = {}
     for option in options:
-        name, equals, value = option.partition("=")
-        unit = next((p.unit for p in fault.params if p.name == name), "") if equals else "s"
-        try:
-            number = parse_quantity(value if equals else option, unit)
-        except ValueError:
-            return Problem(f"{option} is neither a number of seconds nor NAME=VALUE")
-        if not equals:
-            duration = number
-        elif name not in {p.name for p in fault.params}:
+        name, equals, value = option.partition("=") if "=" in option else ("duration", "", option)
+        if name not in units:
             names = ", ".join(p.name for p in fault.params) or "none"
             return Problem(f"{kind} has no parameter {name}; it has {names}")
-        else:
-            params[name] = number
+        try:
+            params[name] = parse_quantity(value, units[name])
+        except ValueError as error:
+            return Problem(f"{name}: {error}" if equals else f"{option} is neither a number of seconds nor NAME=VALUE")
+    duration = params.pop("duration", None)
     return Command("inject", " ".join(words), kind, target, duration, params)
 
 

@@ -37,6 +37,8 @@ def test_roles_are_targets() -> None:
         ("inject kill tikv7", "no target tikv7"),
         ("inject eviction pd0", "does not work on pd0; it works on store"),
         ("inject kill tikv1 soon", "neither a number of seconds nor NAME=VALUE"),
+        ("inject kill tikv1 duration=soon", "duration: "),
+        ("inject kill tikv1 grace=5s", "no parameter grace"),
         ("inject kill tikv1 delay=3", "kill has no parameter delay; it has none"),
         ("inject latency tikv1 speed=3", "it has delay, jitter"),
         ("theme pink", "no theme pink: chaos"),
