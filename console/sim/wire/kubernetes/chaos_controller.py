@@ -58,7 +58,7 @@ class ChaosController:
     def handle_created(self, resource: str, name: str) -> None:
         """Inject a new object a moment later, and end it when its duration is over."""
         self._set_status(resource, name, "Run", "Not Injected")
-        self._react(partial(self._inject, resource, name))
+        self._schedule_reaction(partial(self._inject, resource, name))
         duration = self._state.objects[resource][name]["spec"].get("duration")
         if duration:
             self._recover_later(parse_duration(duration), resource, name)
@@ -67,9 +67,9 @@ class ChaosController:
         """Recover a paused object."""
         annotations = self._state.objects[resource][name]["metadata"].get("annotations") or {}
         if annotations.get(PAUSE_ANNOTATION) == "true":
-            self._react(partial(self.recover, resource, name))
+            self._schedule_reaction(partial(self.recover, resource, name))
 
-    def _react(self, work: Callable[[], object]) -> None:
+    def _schedule_reaction(self, work: Callable[[], object]) -> None:
         """Do the work a moment later, with all other work until then: each change of a large world takes long."""
         if not self._queue:
             self._world.kernel.call_later(REACTION_S, self._empty_queue)
@@ -101,7 +101,7 @@ class ChaosController:
         value = self._state.objects.get(resource, {}).get(name)
         if value is None or "deletionTimestamp" in value["metadata"]:
             return
-        targets = self._select(value["spec"])
+        targets = self._select_pods(value["spec"])
         try:
             recoveries = [self._apply(resource, name, value["spec"], t) for t in targets]
         except ChaosRefusal as error:
@@ -122,7 +122,7 @@ class ChaosController:
         self._set_status(resource, name, "Stop", "Not Injected", "Recover")
         return True
 
-    def _select(self, spec: dict[str, Any]) -> list[SimContainer]:
+    def _select_pods(self, spec: dict[str, Any]) -> list[SimContainer]:
         """Return the pods that a selector names, or that have its labels. A mode takes the first ones."""
         selector, pods = spec.get("selector") or {}, self._state.objects["pods"]
         labels = (selector.get("labelSelectors") or {}).items()
@@ -145,7 +145,7 @@ class ChaosController:
             stamp = format_rfc3339(self._world.kernel.get_wall_time())
             kind = "Failed" if message else "Succeeded"
             events.append({"type": kind, "operation": operation, "message": message, "timestamp": stamp})
-        pods = [c.service for c in self._select(value["spec"])]
+        pods = [c.service for c in self._select_pods(value["spec"])]
         records = [{"id": f"{NAMESPACE}/{p}", "selectorKey": ".", "phase": record, "events": events,
                     "injectedCount": int(record != "Not Injected"), "recoveredCount": int(phase == "Stop")}
                    for p in pods]  # fmt: skip
@@ -193,7 +193,7 @@ class ChaosController:
             side = {"to": "out", "from": "in", "both": "both"}[spec.get("direction", "to")]
             if not spec.get("target"):  # the API server's proxy is cut off too
                 return ["drop", side, "all"]
-            others = self._select(spec["target"])
+            others = self._select_pods(spec["target"])
             addresses = sorted({c.address for c in others if c.address and c is not target})
             return ["drop", side, ",".join(addresses)]
         if action == "bandwidth":
