@@ -156,7 +156,7 @@ def inject(
     if (mistake := _find_mistake(fault, request)) is not None:
         if dry_run:
             return _print_preview(Preview(kind, (), fault.mechanism, fault.signature, "", 0.0, "", mistake), as_json)
-        _require_injected(mistake)
+        raise _build_refusal_failure(mistake)
     options = build_options(**given, detached=dry_run or not stay, own=True)
     with nullcontext() if dry_run or options.sim else keep_watchdog_ready(options.home / DATABASE_FILE):
         if stay and not dry_run:
@@ -204,8 +204,12 @@ def _find_mistake(fault: Fault, request: InjectionRequest) -> Refusal | None:
 
 def _require_injected(answer: tuple[Injection, ...] | Refusal) -> tuple[Injection, ...]:
     if isinstance(answer, Refusal):
-        raise Failure(f"{answer.code}: {answer.reason}", _choose_refusal_code(answer))
+        raise _build_refusal_failure(answer)
     return answer
+
+
+def _build_refusal_failure(refusal: Refusal) -> Failure:
+    return Failure(f"{refusal.code}: {refusal.reason}", _choose_refusal_code(refusal))
 
 
 def _choose_refusal_code(refusal: Refusal) -> ExitCode:
