@@ -169,9 +169,15 @@ def inject(
         emit_json([to_data(i) for i in injected] if len(injected) > 1 else to_data(injected[0]))
     else:
         for i in injected:
-            seconds = i.expires_wall - i.began_wall
-            click.echo(f"{i.id}: {i.kind} on {i.component}, reverted by itself after {seconds:.0f} s")
+            click.echo(f"{i.id}: {i.kind} on {i.component}, {_describe_end(i)}")
     return ExitCode.OK
+
+
+def _describe_end(injection: Injection) -> str:
+    """Return when a fault will end, or the result of one that ended with its call, as a restart does."""
+    if not injection.state.live:
+        return f"done: {clean_line(injection.note, 300)}"
+    return f"reverted by itself after {injection.expires_wall - injection.began_wall:.0f} s"
 
 
 def _find_fault(kind: str) -> Fault:

@@ -41,6 +41,13 @@ async def test_injected_and_left_to_the_watchdog(bed: Bed, shell: Shell) -> None
     assert (audit.code, audit.data["intact"]) == (0, True)
 
 
+async def test_a_fault_that_ends_with_its_call_promises_no_revert(shell: Shell) -> None:
+    done = await shell.run("inject", "restart", "tikv1", *shell.cluster_options)
+    assert done.code == 0, done.err
+    assert "restart on tikv1, done: " in done.out
+    assert "reverted by itself" not in done.out
+
+
 async def test_who_interrupts_a_watch_is_told_what_came_of_it(bed: Bed, shell: Shell) -> None:
     """ctrl+c reverts the fault, and the command reports that before it ends."""
     watching = await shell.start("-m", "console", "inject", "pause", "tikv1", "--watch", *shell.cluster_options)
