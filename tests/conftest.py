@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import gc
 import os
+import signal
 import subprocess
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -24,6 +25,7 @@ THOROUGH = tuple(
     line for line in Path(__file__).with_name("thorough.txt").read_text().splitlines() if line and line[0] != "#"
 )
 RECORDS = Path(__file__).parent / "records"
+TIMEOUT_REPEAT_S = 20.0
 _HIDDEN_VARIABLES = (
     "ANTHROPIC_API_KEY",
     "ANTHROPIC_AUTH_TOKEN",
@@ -66,6 +68,15 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker(pytest.mark.longest)
         elif item.nodeid in thorough:
             item.add_marker(pytest.mark.thorough)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_timeout_set_timer() -> Generator[None, object, object]:
+    """Repeat the alarm of a test that is out of time: its cleanup may hang too, or an event loop swallow the first."""
+    result = yield
+    if left_s := signal.getitimer(signal.ITIMER_REAL)[0]:
+        signal.setitimer(signal.ITIMER_REAL, left_s, min(left_s, TIMEOUT_REPEAT_S))
+    return result
 
 
 @dataclass(frozen=True)

@@ -26,16 +26,27 @@ def find_free_port() -> int:
 
 
 @contextlib.contextmanager
-def serve_page(home: Path) -> Iterator[str]:
-    """Run the console for a browser and yield its address with the token."""
-    command = [sys.executable, "-m", "console", "run", "--web", "--sim", "--port", str(find_free_port())]
-    env = {**os.environ, "CHAOS_CONSOLE_HOME": str(home)}
+def run_console(env: dict[str, str], *arguments: str) -> Iterator[subprocess.Popen[str]]:
+    """Run a command beside the block. One that ignores SIGTERM at the end is killed, and fails the test."""
+    command = [sys.executable, "-m", "console", *arguments]
     with subprocess.Popen(command, env=env, stdout=subprocess.PIPE, text=True) as process:
-        assert process.stdout is not None
         try:
-            yield process.stdout.readline().strip()
+            yield process
         finally:
             process.terminate()
+            try:
+                process.wait(90)
+            finally:
+                process.kill()
+
+
+@contextlib.contextmanager
+def serve_page(home: Path) -> Iterator[str]:
+    """Run the console for a browser and yield its address with the token."""
+    env = {**os.environ, "CHAOS_CONSOLE_HOME": str(home)}
+    with run_console(env, "run", "--web", "--sim", "--port", str(find_free_port())) as process:
+        assert process.stdout is not None
+        yield process.stdout.readline().strip()
 
 
 def list_audit_actions(home: Path) -> list[str]:

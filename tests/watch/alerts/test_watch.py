@@ -5,37 +5,30 @@ from __future__ import annotations
 import json
 import os
 import subprocess
-import sys
 import time
 import urllib.request
 from pathlib import Path
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from tests.cli.test_web import find_free_port
+from tests.cli.test_web import find_free_port, run_console
 
 
 def test_a_death_is_written_to_its_route_and_shown_to_prometheus(tmp_path: Path) -> None:
     told, port = tmp_path / "told.jsonl", find_free_port()
     (tmp_path / "c.toml").write_text(f'[[alerts]]\nname = "ops"\nto = "file:{told}"\n')
     env = {**os.environ, "CHAOS_CONSOLE_HOME": str(tmp_path / "home"), "CHAOS_CONSOLE_CONFIG": str(tmp_path / "c.toml")}
-    console = [sys.executable, "-m", "console"]
-    with subprocess.Popen([*console, "sim", "--speed", "2"], env=env, stdout=subprocess.PIPE, text=True) as cluster:
+    with run_console(env, "sim", "--speed", "2") as cluster:
         assert cluster.stdout is not None
         at = dict(cluster.stdout.readline().strip().split("=", 1) for _ in range(10))
         where = ["--docker-host", at["DOCKER_HOST"], "--project", at["PROJECT"]]
-        with subprocess.Popen([*console, "watch", *where, "--port", str(port)], env=env) as watch:
-            try:
-                page = f"http://127.0.0.1:{port}"
-                _wait_until(lambda: _fetch_status(f"{page}/ready") == 200)
-                name = next(n for n in _list_containers(at["DOCKER_HOST"]) if "tikv1" in n)
-                _call_engine(at["DOCKER_HOST"], f"/containers/{name}/kill")
-                _wait_until(lambda: told.exists() and told.stat().st_size > 0)
-                families = {f.name: f for f in text_string_to_metric_families(_fetch_text(f"{page}/metrics"))}
-            finally:
-                watch.terminate()
-                watch.wait(30)
-                cluster.terminate()
+        with run_console(env, "watch", *where, "--port", str(port)):
+            page = f"http://127.0.0.1:{port}"
+            _wait_until(lambda: _fetch_status(f"{page}/ready") == 200)
+            name = next(n for n in _list_containers(at["DOCKER_HOST"]) if "tikv1" in n)
+            _call_engine(at["DOCKER_HOST"], f"/containers/{name}/kill")
+            _wait_until(lambda: told.exists() and told.stat().st_size > 0)
+            families = {f.name: f for f in text_string_to_metric_families(_fetch_text(f"{page}/metrics"))}
     (line,) = told.read_text().splitlines()[:1]
     assert (json.loads(line)["component"], json.loads(line)["phase"]) == ("tikv1", "began")
     well = {s.labels["name"]: s.value for s in families["chaos_console_component_well"].samples}
