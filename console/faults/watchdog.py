@@ -147,7 +147,8 @@ async def run_watchdog(lab: Lab, db: Database, *, stop: asyncio.Event | None = N
         if time.monotonic() - quiet_since > (GIVE_UP_S if state.journal.behind else idle_s):
             break
         with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(stop.wait(), POLL_S)
+            async with asyncio.timeout(POLL_S):
+                await stop.wait()
     with contextlib.suppress(StorageError):
         await release_lease(db, lab.id, WATCHDOG_LEASE, state.holder_name)
     return reverted

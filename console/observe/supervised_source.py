@@ -107,12 +107,13 @@ class Tasks:
         return task is not None and not task.done()
 
     async def stop(self, name: str) -> None:
-        """Cancel a task and wait for its end."""
+        """Cancel a task and wait for its end. Raises the error with which it ended."""
         task = self._tasks.pop(name, None)
         if task is not None:
             task.cancel()
-            with contextlib.suppress(asyncio.CancelledError):
-                await task
+            await asyncio.wait([task])  # unlike `await task`, this tells the caller's cancellation from the task's
+            if not task.cancelled():
+                task.result()
 
     async def close(self, deadline_s: float = 2.0) -> None:
         """Cancel all tasks and wait for their end."""

@@ -98,7 +98,8 @@ class Watch:
                     await asyncio.sleep(CHECK_PERIOD_S)
             finally:
                 with suppress(TimeoutError):
-                    await asyncio.wait_for(self.courier.deliver_due(), FINAL_DELIVERY_S)
+                    async with asyncio.timeout(FINAL_DELIVERY_S):
+                        await self.courier.deliver_due()
                 await self._report_unsent()
 
     async def _report_unsent(self) -> None:
@@ -133,7 +134,8 @@ class Watch:
         the session reports it, and the rows are read with the next check."""
         with suppress(StorageError, TimeoutError):
             if self._audit_alerts is not None:
-                return await asyncio.wait_for(self._audit_alerts.list_due_alerts(), CHECK_PERIOD_S)
+                async with asyncio.timeout(CHECK_PERIOD_S):
+                    return await self._audit_alerts.list_due_alerts()
         return []
 
     def _list_injected(self) -> list[str]:

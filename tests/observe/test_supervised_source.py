@@ -1,0 +1,23 @@
+"""Test the set of tasks that sources and sessions run."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from console.observe.supervised_source import Tasks
+
+
+async def test_a_caller_that_is_cancelled_while_it_stops_a_task_ends() -> None:
+    async def work() -> None:
+        try:
+            await asyncio.Event().wait()
+        finally:
+            caller.cancel()
+
+    tasks = Tasks()
+    tasks.start("work", work())
+    caller = asyncio.create_task(tasks.stop("work"))
+    with pytest.raises(asyncio.CancelledError):
+        await caller
