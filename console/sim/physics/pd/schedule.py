@@ -12,6 +12,7 @@ from console.sim.physics.store.region import Region
 
 from .config import PdConfig
 from .operator import PdOperator
+from .slow_store_hold import SLOW_STORE_SCHEDULER, SlowStoreHold
 from .stores import PdStores, StoreMeta
 
 # docs/facts/tikv.md 1.3: the list of a fresh v8.5.5.
@@ -19,7 +20,7 @@ DEFAULT_SCHEDULERS = (
     "balance-region-scheduler",
     "balance-leader-scheduler",
     "balance-hot-region-scheduler",
-    "evict-slow-store-scheduler",
+    SLOW_STORE_SCHEDULER,
     "evict-stopping-store-scheduler",
 )
 KNOWN_SCHEDULERS = frozenset(
@@ -40,8 +41,6 @@ CHECKER_NAMES = ("replica", "rule", "merge", "split", "learner", "joint-state")
 BUSY_PERIOD_S = 0.25  # between rounds while there are leaders to move
 IDLE_PERIOD_S = 2.0
 EVICTION_BATCH = 3  # docs/facts/tikv.md 1.3: batch of evict-leader-scheduler
-EVICTED_SLOW_SCORE = 100  # docs/facts/tikv.md 2.5: evicted at 100, and only if exactly one store is at 80 or more
-HIGH_SLOW_SCORE = 80
 
 
 class Scheduling:
@@ -63,6 +62,7 @@ class Scheduling:
         self.schedulers: dict[str, float] = dict.fromkeys(DEFAULT_SCHEDULERS, 0.0)  # name -> end of its pause
         self.checkers: dict[str, float] = dict.fromkeys(CHECKER_NAMES, 0.0)
         self.evicted_stores: set[int] = set()
+        self.slow_hold = SlowStoreHold()
         self.operators: dict[int, PdOperator] = {}
         self.finished_operators: deque[PdOperator] = deque(maxlen=200)
         self.event_counts: dict[tuple[str, str], int] = {}  # (type, event) -> pd_schedule_operators_count
@@ -122,6 +122,8 @@ class Scheduling:
         now = self.kernel.now
         if self.config.is_enabled("halt-scheduling", now):
             return 0
+        if self._is_running(SLOW_STORE_SCHEDULER):
+            self.slow_hold.follow_scores(self.stores.metas, now)
         limit = int(self.config.get_number("leader-schedule-limit", now))
         free = limit - sum(op.kind.startswith("leader") for op in self.operators.values())
         if free <= 0:
@@ -137,19 +139,12 @@ class Scheduling:
             yield from (("evict-stopping-store", m.id) for m in self.stores.metas.values() if m.stopping)
         if self._is_running("evict-leader-scheduler"):
             yield from (("evict-leader", s) for s in sorted(self.evicted_stores))
-        if self._is_running("evict-slow-store-scheduler"):
-            yield from (("evict-slow-store", s) for s in self.list_slow_stores())
-
-    def list_slow_stores(self) -> list[int]:
-        """Return the store that evict-slow-store-scheduler takes the leaders of: the only slow one, if it is very
-        slow."""
-        slow = [m for m in self.stores.metas.values() if m.slow_score >= HIGH_SLOW_SCORE]
-        return [slow[0].id] if len(slow) == 1 and slow[0].slow_score >= EVICTED_SLOW_SCORE else []
+        if self._is_running(SLOW_STORE_SCHEDULER) and self.slow_hold.store is not None:
+            yield "evict-slow-store", self.slow_hold.store
 
     def _list_targets(self) -> list[StoreMeta]:
-        return [
-            m for m in self.stores.metas.values() if self.stores.is_available(m) and m.id not in self.evicted_stores
-        ]
+        evicted = {*self.evicted_stores, self.slow_hold.store}
+        return [m for m in self.stores.metas.values() if self.stores.is_available(m) and m.id not in evicted]
 
     def _drain_store(self, desc: str, store: int, limit: int) -> int:
         """Move up to `limit` leaders away from a store."""

@@ -21,6 +21,8 @@ SAMPLE_TIMEOUT_S = 0.1
 # Under a kernel's block I/O throttle a synced write of 4 kB took 66 ms at 100 kB/s and 8 ms at 512 kB/s in the mean
 # (measured, ext4, control groups v1).
 SYNCED_BYTES = 6_000.0
+# The slowest tenth of such writes, in times the mean [inference]: at 64 kB/s a real store's score reached 100.
+THROTTLED_TAIL = 1.5
 BASE_SYNC_S = 0.0012  # an idle SSD's fsync, as raft_engine_sync_log_duration would show [inference]
 
 
@@ -60,8 +62,9 @@ class Disk:
 
     @property
     def timing_out(self) -> bool:
-        """Whether the samples of TiKV's inspector time out."""
-        return self.hung or self.sync_s >= SAMPLE_TIMEOUT_S
+        """Whether more than a tenth of the samples of TiKV's inspector time out."""
+        slowest_tenth_s = BASE_SYNC_S + self.delay_s + THROTTLED_TAIL * SYNCED_BYTES / self.write_rate
+        return self.hung or slowest_tenth_s >= SAMPLE_TIMEOUT_S
 
 
 class SlowScore:

@@ -7,6 +7,7 @@ from typing import Any
 
 from console.sim.physics.pd.config import ConfigError
 from console.sim.physics.pd.schedule import KNOWN_SCHEDULERS
+from console.sim.physics.pd.slow_store_hold import SLOW_STORE_SCHEDULER, SlowStoreHold
 from console.sim.physics.pd.stores import NodeState, StoreState
 from console.sim.physics.store.region import Region
 from console.sim.physics.world import World
@@ -93,7 +94,24 @@ def remove_scheduler(world: World, name: str) -> WireAnswer:
     del schedule.schedulers[name]
     if name == "evict-leader-scheduler":
         schedule.evicted_stores.clear()
+    if name == SLOW_STORE_SCHEDULER:
+        schedule.slow_hold = SlowStoreHold()
     return answer_pretty(None)
+
+
+def set_slow_store_config(world: World, asked: WireRequest) -> WireAnswer:
+    """`POST /scheduler-config/evict-slow-store-scheduler/config`."""
+    changes, settings = parse_body(asked), world.pd.schedule.slow_hold.settings
+    if isinstance(changes, WireAnswer):
+        return changes
+    if SLOW_STORE_SCHEDULER not in world.pd.schedule.schedulers:
+        return answer_pretty("[PD:scheduler:ErrSchedulerNotFound]scheduler not found", 404)
+    known = {name: changes[name] for name in settings if name in changes}
+    for name, value in known.items():
+        if type(value) is not type(settings[name]):
+            return answer_pretty(f"invalid argument for '{name}'", 400)
+    settings.update(known)
+    return answer_pretty("Config updated.")
 
 
 def pause_scheduler(world: World, name: str, asked: WireRequest) -> WireAnswer:

@@ -6,6 +6,7 @@ from typing import Any
 
 from console.sim.physics.kernel.kernel import format_rfc3339_ns
 from console.sim.physics.pd.schedule import CHECKER_NAMES
+from console.sim.physics.pd.slow_store_hold import SLOW_STORE_SCHEDULER
 from console.sim.physics.pd.stores import StoreMeta, StoreState
 from console.sim.wire.http import WireAnswer, answer_not_found, answer_pretty, normalize_number
 
@@ -141,10 +142,9 @@ def answer_diagnostic(q: PdCall) -> WireAnswer:
 def answer_evicted_stores(q: PdCall) -> WireAnswer:
     """`/scheduler-config/<name>/list` of the two schedulers that evict leaders."""
     schedule = q.world.pd.schedule
-    if q.path_parts[0] == "evict-slow-store-scheduler" and q.path_parts[0] in schedule.schedulers:
-        return answer_pretty(
-            {"disabled": False, "recovery-duration": 1800, "evict-stores": schedule.list_slow_stores(), "batch": 3}
-        )
+    if q.path_parts[0] == SLOW_STORE_SCHEDULER and q.path_parts[0] in schedule.schedulers:
+        hold = schedule.slow_hold
+        return answer_pretty({"disabled": False, **hold.settings, "evict-stores": [hold.store] if hold.store else []})
     if q.path_parts[0] != "evict-leader-scheduler" or not schedule.evicted_stores:
         return answer_not_found()
     ranges = {str(s): [{"start-key": "", "end-key": ""}] for s in sorted(schedule.evicted_stores)}

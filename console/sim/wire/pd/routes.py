@@ -68,6 +68,11 @@ _ROUTE_TABLE: tuple[tuple[str, str, PdRoute], ...] = (
     ("DELETE", r"/schedulers/([^/]+)", lambda q: admin.remove_scheduler(q.world, q.path_parts[0])),
     ("GET", r"/schedulers/diagnostic/([^/]+)", at.answer_diagnostic),
     ("GET", r"/scheduler-config/([^/]+)/list", at.answer_evicted_stores),
+    (
+        "POST",
+        r"/scheduler-config/evict-slow-store-scheduler/config",
+        lambda q: admin.set_slow_store_config(q.world, q.wire_request),
+    ),
     ("GET", r"/checker/([^/]+)", at.answer_checker),
     ("POST", r"/checker/([^/]+)", at.set_checker),
     ("GET", r"/operators", lambda q: admin.answer_operators(q.world, q.wire_request)),
