@@ -23,7 +23,7 @@ from .fault_catalogue import FAULTS
 from .guard import Situation
 from .kind import FaultKind, Order, Undo
 from .lab_control import LabControl
-from .pd.slow_store_eviction import WARNING
+from .pd.slow_store_eviction import WARNING, plan_release
 from .platforms import get_platform
 from .replica_shortage import ReplicaShortage
 from .target_selection import RegionHolders, SelectorError, parse_region, select_targets
@@ -159,6 +159,8 @@ class InjectionPlanner:
     async def _plan_injection(self, kind: FaultKind[Any], situation: Situation, target: ContainerFacts) -> Injection:
         order = Order(uuid.uuid4().hex[:8], situation.params, situation.duration_s, situation.containers)
         undo = await kind.plan(self._lab.at_host(target.host), target, order)
+        if kind.slows_store and target.role is Role.STORE:
+            undo = {**undo, **await plan_release(self._lab)}
         wall = time.time()
         return Injection(
             id=order.id,

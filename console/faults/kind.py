@@ -12,6 +12,7 @@ from typing import Any, ClassVar, Generic, TypeVar
 from console.model.cluster import Cluster
 from console.model.fault import Availability, Fault
 from console.model.finite_number import parse_whole
+from console.model.platform_error import PlatformError
 from console.model.store_return import StoreSigns, find_missing_sign
 from console.observe.container_facts import ContainerFacts
 
@@ -21,6 +22,13 @@ from .pd.pd_admin import find_leader
 Undo = dict[str, Any]
 T = TypeVar("T")
 LabT = TypeVar("LabT", bound=Lab)
+
+
+class NotConfirmed(PlatformError):
+    """The platform has accepted a revert, but does not say that the fault has ended."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(f"asked, not confirmed: {reason}")
 
 
 class TargetGone(Exception):

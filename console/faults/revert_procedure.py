@@ -18,9 +18,9 @@ from console.storage import StorageError
 from console.storage.journal import Journal, Overtaken
 from console.storage.leases import read_boot_clock, read_boot_id
 
-from .kind import Check, FaultKind, TargetGone, Undo
+from .kind import Check, FaultKind, NotConfirmed, TargetGone, Undo
 from .lab import Lab
-from .pd.slow_store_eviction import describe_eviction
+from .pd.slow_store_eviction import describe_eviction, release_store
 from .platforms import get_platform
 
 MAX_ATTEMPTS = 3  # for a revert that the engine answers with an error
@@ -33,6 +33,7 @@ REVERTED_ELSEWHERE = "another process has reverted it"
 Progress = Callable[[Revert], None]
 _OUTCOMES = {  # of the events that do not end a revert completely
     InjectionEvent.NOT_RECOVERED: Outcome.PARTIAL,
+    InjectionEvent.NOT_CONFIRMED: Outcome.PARTIAL,
     InjectionEvent.REVERT_FAILED: Outcome.FAILED,
     InjectionEvent.REVERT_POSTPONED: Outcome.FAILED,
 }
@@ -181,6 +182,7 @@ async def _undo_and_verify(
     pace: RevertPace,
 ) -> Revert:
     """Revert a fault that may be in effect. Raises Overtaken if another process has done so meanwhile."""
+    was_undone = recorder.injection.state.undone
     try:
         injection = recorder.injection = await _mark_reverting(recorder.journal, recorder.injection, reason)
     except Overtaken:
@@ -195,12 +197,15 @@ async def _undo_and_verify(
             reason = f"{error}; trying again until the engine answers; this fault {end}"
             return await recorder.record(InjectionEvent.REVERT_POSTPONED, reason)
         if error is not None:
-            return await recorder.record(InjectionEvent.REVERT_FAILED, str(error))
+            event = InjectionEvent.NOT_CONFIRMED if isinstance(error, NotConfirmed) else InjectionEvent.REVERT_FAILED
+            return await recorder.record(event, str(error))
         if on_undone is not None:
             on_undone(injection)
         checks = await _verify_until_stable(lab, kind, undo, pace)
     except TargetGone as gone:
         return await recorder.record(InjectionEvent.TARGET_REMOVED, str(gone))
+    if not was_undone:  # a later eviction is not this fault's
+        checks = [*checks, *await release_store(lab, undo)]
     verified = tuple(c.message for c in checks if c.ok)
     wrong = [c.message for c in checks if not c.ok]
     recorder.remains = await describe_eviction(lab, undo)

@@ -168,6 +168,7 @@ class InjectionEvent(Enum):
     RECOVERED = _ANYONE, None, InjectionState.REVERTED, "all is well again"
     TARGET_REMOVED = _ANYONE, None, InjectionState.GONE, "the container was removed, and the fault with it"
     NOT_RECOVERED = _ANYONE, None, InjectionState.PARTIAL, "the fault is reverted, but the target is not well"
+    NOT_CONFIRMED = _ANYONE, None, InjectionState.PARTIAL, "the platform has accepted the revert, but not confirmed it"
     REVERT_FAILED = _ANYONE, None, InjectionState.FAILED, "the fault could not be reverted"
 
     def __init__(self, by: str, before: InjectionState | None, after: InjectionState, meaning: str) -> None:

@@ -1,4 +1,4 @@
-"""Test that a revert names the eviction that PD goes on with."""
+"""Test that a revert ends the eviction that PD goes on with, or names it."""
 
 from __future__ import annotations
 
@@ -7,9 +7,14 @@ from typing import Any
 
 import pytest
 
+from console.faults.lab import Lab
 from console.faults.pd import pd_admin
-from console.faults.pd.slow_store_eviction import describe_eviction
+from console.faults.pd.slow_store_eviction import CONFIG_PATH, SCHEDULER, describe_eviction
+from console.model.fault import Outcome
 from console.observe.engine import EngineError
+
+from .bed import Bed
+from .fixtures import Hand
 
 ANSWER = json.loads(  # PD v8.5.7, after the disk of store 7 had been slow for 45 s
     '{"disabled": false, "recovery-duration": 1800, "evict-stores": [7], "enable-network-slow-store": false, '
@@ -55,3 +60,50 @@ async def test_no_such_scheduler(monkeypatch: pytest.MonkeyPatch) -> None:
 
     monkeypatch.setattr(pd_admin, "ask", refuse)
     assert await describe_eviction(_Lab(7), TARGET) == ""  # type: ignore[arg-type]
+
+
+async def read_config(lab: Lab) -> Any:
+    return await pd_admin.ask(lab, "GET", f"{CONFIG_PATH}/list")
+
+
+async def set_recovery(lab: Lab, seconds: int) -> Any:
+    await pd_admin.ask(lab, "POST", f"{CONFIG_PATH}/config", {"recovery-duration": seconds})
+    return await read_config(lab)
+
+
+async def cause_eviction(bed: Bed, lab: Lab, hand: Hand) -> str:
+    async def is_evicted() -> bool:
+        return bool((await read_config(lab))["evict-stores"])
+
+    injection = await hand.inject_or_fail("disk-slow", "tikv1", 600, kilobytes=64)
+    await bed.wait_until(is_evicted, "the eviction", 60)
+    return injection.id
+
+
+async def test_the_revert_ends_the_eviction_and_keeps_the_settings(bed: Bed, lab: Lab, hand: Hand) -> None:
+    before = await set_recovery(lab, 900)
+    (result,) = await hand.actor.revert_injections([await cause_eviction(bed, lab, hand)])
+    assert (result.outcome, result.remains) == (Outcome.COMPLETE, "")
+    assert "has released tikv1" in result.verified[-1]
+    assert await read_config(lab) == before
+
+
+async def test_what_others_have_changed_or_caused_is_left_and_named(bed: Bed, lab: Lab, hand: Hand) -> None:
+    injection = await cause_eviction(bed, lab, hand)
+    theirs = await set_recovery(lab, 700)
+    (changed,) = await hand.actor.revert_injections([injection])
+    (older,) = await hand.actor.revert_injections([await cause_eviction(bed, lab, hand)])
+    assert all("keeps all leaders away" in result.remains for result in (changed, older))
+    assert await read_config(lab) == theirs
+
+
+@pytest.mark.parametrize("was_added", [False, True])
+async def test_a_release_that_was_broken_off_is_finished(lab: Lab, hand: Hand, was_added: bool) -> None:
+    before = await set_recovery(lab, 900)
+    injection = await hand.inject_or_fail("cpu", "tikv1")
+    await pd_admin.ask(lab, "DELETE", f"/schedulers/{SCHEDULER}")
+    if was_added:
+        await pd_admin.ask(lab, "POST", "/schedulers", {"name": SCHEDULER})
+    (result,) = await hand.actor.revert_injections([injection.id])
+    assert result.outcome is Outcome.COMPLETE
+    assert await read_config(lab) == before

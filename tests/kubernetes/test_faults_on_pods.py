@@ -63,7 +63,7 @@ async def test_what_does_not_recover_is_said_with_the_reason(
 
     server.call(lambda _: break_recovery("cannot find the container: its daemon is gone"))
     result = await session.operations.revert(injection)
-    assert result.outcome is not Outcome.COMPLETE
+    assert result.outcome is Outcome.PARTIAL
     assert "its daemon is gone" in str(result)
     server.call(lambda _: break_recovery(""))
     assert (await session.operations.revert(injection)).outcome is Outcome.COMPLETE

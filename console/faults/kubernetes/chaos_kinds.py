@@ -270,6 +270,7 @@ class PodCpuStress(ChaosFault):
     """Busy loops in the control group of the container."""
 
     object_kind: ClassVar[str] = "StressChaos"
+    slows_store: ClassVar[bool] = True
     spec: ClassVar[Fault] = FAULTS[FaultWord.CPU_STRESS].done_by("Chaos Mesh stress: busy loops in the container")
 
     def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
@@ -296,6 +297,7 @@ class _DiskFault(ChaosFault):
 class PodDiskSlow(_DiskFault):
     """Every call to the data volume takes longer: the lower the write rate that was asked for, the longer."""
 
+    slows_store: ClassVar[bool] = True
     spec: ClassVar[Fault] = FAULTS[FaultWord.DISK_SLOW].done_by("Chaos Mesh I/O latency on the data volume")
 
     def build_action(self, order: Order) -> dict[str, Any]:

@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from console.boundary.shapes import read_list, read_mapping
+from console.faults.kind import NotConfirmed
 from console.model.platform_error import PlatformError
 from console.observe.kubernetes.kube_pods import KubePods
 from console.observe.own_labels import HELPER_LABEL
@@ -110,11 +111,11 @@ async def wait_until_injected(pods: KubePods, kind: str, name: str) -> None:
 async def recover(pods: KubePods, kind: str, name: str, *, one_shot: bool) -> None:
     """Let Chaos Mesh take the fault back, wait until it says so, and delete the object. Idempotent.
 
-    Raises PlatformError: with Chaos Mesh's own message if it cannot, and with `asked, not confirmed` if it is silent.
+    Raises NotConfirmed, with Chaos Mesh's own message if it has one; PlatformError if the API server refuses.
     """
     if await read(pods, kind, name) is None:
         return
-    path, unconfirmed = get_path(pods, kind, name), "asked, not confirmed"
+    path = get_path(pods, kind, name)
     if not one_shot:  # an action without an end, such as a kill, never recovers
         try:
             # The time makes each request a change: Chaos Mesh waits long after a failure, and tries again at a change.
@@ -124,17 +125,15 @@ async def recover(pods: KubePods, kind: str, name: str, *, one_shot: bool) -> No
             if error.missing:
                 return
             await _delete(pods, path)  # accepted even without a controller, which then recovers at its next start
-            raise PlatformError(f"{unconfirmed}: {error}; is chaos-controller-manager running?") from error
+            raise NotConfirmed(f"{error}; is chaos-controller-manager running?") from error
         chaos = await _wait_for(pods, kind, name, RECOVER_TIMEOUT_S, _is_recovered)
         if chaos is not None and not _is_recovered(chaos):
             why = find_message(chaos, "Recover") or find_message(chaos, "Apply")  # it ends an injection first
             why = why or "no word from chaos-controller-manager; restarting it may help"
-            raise PlatformError(
-                f"{unconfirmed}: {why}; `kubectl -n {pods.namespace} describe {RESOURCE_BY_KIND[kind]} {name}`"
-            )
+            raise NotConfirmed(f"{why}; `kubectl -n {pods.namespace} describe {RESOURCE_BY_KIND[kind]} {name}`")
     await _delete(pods, path)
     if await _wait_for(pods, kind, name, RECOVER_TIMEOUT_S, lambda _: False) is not None:
-        raise PlatformError(f"{unconfirmed}: the object {name} is still being deleted")
+        raise NotConfirmed(f"the object {name} is still being deleted")
 
 
 async def _delete(pods: KubePods, path: str) -> None:

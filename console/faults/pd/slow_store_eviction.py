@@ -1,17 +1,21 @@
 """The eviction that outlasts a fault: PD keeps all leaders away from a store that it found slow.
 
 `evict-slow-store-scheduler` begins when a store's slow score reaches 100. It ends `recovery-duration` (30 minutes by
-default) after the score has fallen to 1, which takes minutes (PD 8.5, pkg/schedule/schedulers/evict_slow_store.go). The
-console does not end it: that means a changed setting of PD for minutes, which nobody would restore after a crash.
+default) after the score has fallen to 1, which takes minutes (PD 8.5, pkg/schedule/schedulers/evict_slow_store.go).
+
+A scheduler that is removed releases its store, so a revert removes it and adds it again. Its settings are in the
+journal before the fault begins: if the process dies between the two requests, the next revert adds the scheduler.
 """
 
 from __future__ import annotations
 
+import asyncio
 import json
 import time
 from datetime import UTC, datetime
+from typing import Any
 
-from console.faults.kind import Undo
+from console.faults.kind import Check, Undo, finish_despite_cancel
 from console.faults.lab import Lab
 from console.model.component import Role
 from console.model.finite_number import parse_whole
@@ -20,8 +24,49 @@ from console.model.platform_error import PlatformError
 from . import pd_admin
 
 SCHEDULER = "evict-slow-store-scheduler"
+CONFIG_PATH = f"/scheduler-config/{SCHEDULER}"
+UNDO_KEY = "slow_store_scheduler"
 DEFAULT_RECOVERY_S = 1800
-WARNING = "PD may keep all leaders away from the store for 30 minutes or more after the end"
+DEFAULT_SETTINGS = {"recovery-duration": DEFAULT_RECOVERY_S, "batch": 3, "enable-network-slow-store": False}
+EVICTED_SCORE = 100
+SCORE_TIMEOUT_S = 18.0  # the score falls after a whole round of 3 s, and PD learns it with the next heartbeat
+POLL_S = 0.5
+WARNING = "PD may keep all leaders away from the store for 30 minutes or more; the revert ends that if it can"
+
+
+async def plan_release(lab: Lab) -> Undo:
+    """Return the scheduler's settings for the journal. Empty if it does not run, or already holds a store: such an
+    eviction is not the fault's."""
+    try:
+        config = await _read_config(lab)
+    except PlatformError:  # the result of the revert then names the eviction
+        return {}
+    return {} if config is None or _list_held_stores(config) else {UNDO_KEY: _get_settings(config)}
+
+
+async def release_store(lab: Lab, undo: Undo) -> list[Check]:
+    """End the eviction that the fault has caused, and leave the scheduler as it was. Idempotent.
+
+    Returns no check if nothing was changed: there is no such eviction, the store is still slow, or somebody has given
+    the scheduler other settings meanwhile.
+    """
+    wanted, service = undo.get(UNDO_KEY), str(undo.get("service"))
+    if not isinstance(wanted, dict):
+        return []
+    try:
+        config = await _read_config(lab)
+    except PlatformError:  # PD may be away by another fault, which is no failure of this revert
+        return [Check(True, f"PD did not tell whether it keeps leaders away from {service}")]
+    try:
+        if config is None or _has_lost_settings(config, wanted):
+            await _restore_scheduler(lab, wanted)
+        elif _get_settings(config) == wanted and await _wait_until_releasable(lab, service, config):
+            await finish_despite_cancel(_renew_scheduler(lab, wanted))
+        else:
+            return []
+    except PlatformError as error:
+        return [Check(False, f"{SCHEDULER} may be missing or changed ({error}); revert again")]
+    return [Check(True, f"{SCHEDULER} has released {service}: leaders return once its slow score is below 80")]
 
 
 async def describe_eviction(lab: Lab, undo: Undo) -> str:
@@ -31,12 +76,12 @@ async def describe_eviction(lab: Lab, undo: Undo) -> str:
         return ""
     try:
         store = await lab.find_store(str(undo["service"]))
-        settings = await pd_admin.ask(lab, "GET", f"/scheduler-config/{SCHEDULER}/list") if store else None
-    except PlatformError:  # also where the scheduler does not run
+        config = await _read_config(lab) if store else None
+    except PlatformError:
         return ""
-    if store is None or not isinstance(settings, dict) or store["id"] not in (settings.get("evict-stores") or ()):
+    if store is None or config is None or store["id"] not in _list_held_stores(config):
         return ""
-    seconds = parse_whole(settings.get("recovery-duration")) or DEFAULT_RECOVERY_S
+    seconds = parse_whole(config.get("recovery-duration")) or DEFAULT_RECOVERY_S
     end = datetime.fromtimestamp(time.time() + seconds, UTC)
     return (
         f"PD found {undo['service']} slow and keeps all leaders away from it until {end:%H:%M}Z or some minutes later. "
@@ -46,4 +91,62 @@ async def describe_eviction(lab: Lab, undo: Undo) -> str:
 
 def _build_command(seconds: int) -> str:
     body = json.dumps({"recovery-duration": seconds})
-    return f"curl -d '{body}' PD/pd/api/v1/scheduler-config/{SCHEDULER}/config"
+    return f"curl -d '{body}' PD/pd/api/v1{CONFIG_PATH}/config"
+
+
+async def _read_config(lab: Lab) -> dict[str, Any] | None:
+    """Return the scheduler's settings and stores; None if it does not run. Raises PlatformError."""
+    try:
+        config = await pd_admin.ask(lab, "GET", f"{CONFIG_PATH}/list")
+    except PlatformError as error:
+        if error.missing:
+            return None
+        raise
+    return config if isinstance(config, dict) else None
+
+
+def _get_settings(config: dict[str, Any]) -> dict[str, int]:
+    return {name: config[name] for name in DEFAULT_SETTINGS if isinstance(config.get(name), int)}
+
+
+def _has_lost_settings(config: dict[str, Any], wanted: dict[str, int]) -> bool:
+    """Return whether the scheduler is as PD creates it, although it had other settings."""
+    settings = _get_settings(config)
+    return settings != wanted and settings.items() <= DEFAULT_SETTINGS.items() and not _list_held_stores(config)
+
+
+def _list_held_stores(config: dict[str, Any]) -> list[Any]:
+    lists = config.get("evict-stores"), config.get("paused-network-slow-stores")
+    return [store for stores in lists if isinstance(stores, list) for store in stores]
+
+
+async def _wait_until_releasable(lab: Lab, service: str, config: dict[str, Any]) -> bool:
+    """Return whether the scheduler holds this store alone, and a new one would not take it again."""
+    held, deadline = _list_held_stores(config), time.monotonic() + SCORE_TIMEOUT_S
+    while held and (store := await lab.find_store(service)) and held == [store["id"]] and time.monotonic() < deadline:
+        if (parse_whole(store["slow_score"]) or 0) < EVICTED_SCORE:
+            return True
+        await asyncio.sleep(POLL_S)
+    return False
+
+
+async def _renew_scheduler(lab: Lab, settings: dict[str, int]) -> None:
+    try:
+        await pd_admin.ask(lab, "DELETE", f"/schedulers/{SCHEDULER}")
+    except PlatformError as error:
+        if not error.missing:  # another process may revert the same fault
+            raise
+    await asyncio.sleep(POLL_S)  # the old scheduler stores its last state after PD has answered
+    await _restore_scheduler(lab, settings)
+
+
+async def _restore_scheduler(lab: Lab, settings: dict[str, int]) -> None:
+    """Add the scheduler unless it runs, give it these settings and read them back. Raises PlatformError."""
+    try:
+        await pd_admin.ask(lab, "POST", "/schedulers", {"name": SCHEDULER})
+    except PlatformError:
+        if await _read_config(lab) is None:
+            raise
+    await pd_admin.ask(lab, "POST", f"{CONFIG_PATH}/config", settings)
+    if _get_settings(await _read_config(lab) or {}) != settings:
+        raise PlatformError(f"PD has not taken the settings {json.dumps(settings)}")
