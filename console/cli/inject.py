@@ -157,7 +157,7 @@ def inject(
         if dry_run:
             return _print_preview(Preview(kind, (), fault.mechanism, fault.signature, "", 0.0, "", mistake), as_json)
         raise _build_refusal_failure(mistake)
-    options = build_options(**given, detached=dry_run or not stay, own=True)
+    options = build_options(**given, detached=dry_run or not stay, own=True, guest=True)
     with nullcontext() if dry_run or options.sim else keep_watchdog_ready(options.home / DATABASE_FILE):
         if stay and not dry_run:
             return run_async(_inject_and_stay(options, request, as_json))
@@ -270,11 +270,24 @@ async def _inject_and_stay(options: Options, request: InjectionRequest, as_json:
         await session.wait_until(is_over, max(i.expires_wall - i.began_wall for i in session.view().injections) + 90)
         await session.wait_until(is_revert_told, REVERT_TOLD_S)  # log and sinks get it too, before the session ends
     except asyncio.CancelledError:
-        _print_reverts(await session.close("the watch was interrupted"))
+        _print_reverts(await _end_watch(session, "the watch was interrupted"))
         raise
-    finally:
-        await session.close("the watch was ended")
+    except BaseException:
+        await _end_watch(session, "the watch was ended")
+        raise
+    await _end_watch(session, "the watch was ended")
     return _print_outcome(session, ids, as_json)
+
+
+async def _end_watch(session: Session, reason: str) -> tuple[Revert, ...]:
+    """Revert the watched injections and close the session. Beside an open console the session does not own them."""
+    called_here = [i.id for i in session.view().active if i.called is not None]
+    left = [] if session.components.owns_injections else called_here
+    try:
+        reverts = await session.operations.revert_injections(left, reason) if left else ()
+    finally:
+        own_reverts = await session.close(reason)
+    return (*reverts, *own_reverts)
 
 
 def _print_reverts(reverts: Sequence[Revert]) -> None:

@@ -173,8 +173,10 @@ async def _open_with_lab(
     keeper = Keeper(actor, db)
     if not options.read_only and not options.detached:
         policy.read_only = await keeper.claim_lease()
+        if policy.read_only and options.guest:
+            policy.read_only, policy.owner = "", DETACHED_OWNER
     # A command that only looks, or injects and leaves, writes no record and no tickets: the open console has both.
-    keeps_history = options.record and not options.detached
+    keeps_history = options.record and not policy.detached
     recording, unrecorded = None, ""
     if keeps_history:
         with contextlib.suppress(StorageError, OSError):  # the session itself reports a folder that cannot be written
@@ -211,7 +213,7 @@ def _start_recording(options: Options, mode: Mode, project: str, clock: Clock) -
     if not options.record:
         return None, ""
     stamp = _format_time(clock.started_wall)
-    header = {"started_at": stamp, "cluster": {"project": project, "mode": mode.value}, "dense": False}
+    header = {"started_at": stamp, "cluster": {"project": project, "mode": mode.value}}
     try:
         return Recording(options.home / RECORD_FOLDER, project, header, megabytes=options.settings.record.megabytes), ""
     except OSError as error:

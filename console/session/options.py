@@ -22,6 +22,7 @@ class Options:
     blind: bool = False
     read_only: bool = False
     detached: bool = False  # injected faults outlive this process, and the watchdog reverts them
+    guest: bool = False  # if another console holds the lab, the session is detached instead of read-only
     own: bool = False  # at its end the session reverts only its own injections
     record: bool = True
     simulate: bool = True  # whether a simulated cluster may be used if there is no other

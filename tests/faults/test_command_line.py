@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import signal
+from pathlib import Path
 
 from console.faults.docker.docker_platform import DockerPlatform
 from console.faults.docker.kinds import KINDS
@@ -11,6 +12,7 @@ from console.session import game_master
 from tests import unhurried
 
 from .bed import Bed
+from .fixtures import Sessions
 from .journal_file import find_watchdog, list_steps, map_states, read_revert_reason
 from .shell import Shell
 
@@ -46,6 +48,21 @@ async def test_a_fault_that_ends_with_its_call_promises_no_revert(shell: Shell) 
     assert done.code == 0, done.err
     assert "restart on tikv1, done: " in done.out
     assert "reverted by itself" not in done.out
+
+
+async def test_a_watch_beside_an_open_console_reverts_its_fault_and_leaves_no_record(
+    bed: Bed, shell: Shell, sessions: Sessions
+) -> None:
+    record = Path((await sessions()).view().record_path)
+    watching = await shell.start("-m", "console", "inject", "pause", "tikv1", "--watch", *shell.cluster_options)
+    async with asyncio.timeout(90):
+        assert await watching.stdout.readline()  # the timeline is printed once the fault is in place
+        assert (await bed.inspect("tikv1"))["State"]["Paused"]
+        watching.terminate()
+        _, said = await watching.communicate()
+    assert "pause on tikv1: COMPLETE" in said.decode()
+    assert not (await bed.inspect("tikv1"))["State"]["Paused"]
+    assert list(record.parent.glob("*.jsonl")) == [record]
 
 
 async def test_who_interrupts_a_watch_is_told_what_came_of_it(bed: Bed, shell: Shell) -> None:
