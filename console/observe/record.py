@@ -22,6 +22,7 @@ from console.model.text import clean_structure
 from .packed_observations import PackedObservations, decode_line
 
 FORMAT_VERSION = 1
+TIME_DIGITS = 3  # after the point
 MAX_TIME_S = 1e8  # three years, longer than any session
 ENCODING_BYTES = 400  # of the beginning, by which UTF-16 is known
 MAX_SKIPPED = 20  # messages kept about skipped lines
@@ -51,6 +52,11 @@ class FlightRecord:
     def sparse(self) -> bool:
         """Return whether repeated answers may be missing, as in every record that is not marked as dense."""
         return not self.header.get("dense", False)
+
+    @property
+    def has_ticks(self) -> bool:
+        """Return whether the record holds every tick of its session, so that a replay must add none."""
+        return self.header.get("ticks") is True
 
     def iterate_source(self, src: str) -> Iterator[Observation]:
         """Return the observations of one source."""
@@ -155,7 +161,7 @@ def _parse_header(path: Path, line: bytes) -> dict[str, Any]:
 
 
 class RecordWriter:
-    """The writer of a session's record: private (0600), limited in size, without answers that repeat within `hold_s`.
+    """The writer of a session's record: private (0600) and limited in size.
 
     At `max_bytes` the writer begins the next numbered part; it keeps the newest `max_parts`.
     """
@@ -167,13 +173,11 @@ class RecordWriter:
         *,
         max_bytes: int = 32_000_000,
         max_parts: int = 4,
-        hold_s: float = 10.0,
     ) -> None:
         self.path = path
         self._header = {"flight_record": FORMAT_VERSION, **clean_structure(header)}
-        self._max_bytes, self._max_parts, self._hold_s = max_bytes, max_parts, hold_s
+        self._max_bytes, self._max_parts = max_bytes, max_parts
         self._part, self._size, self._count = 0, 0, 0
-        self._last: dict[tuple[str, str], tuple[float, bytes]] = {}
         self._stream: IO[bytes] | None = None
         self._open_part()
 
@@ -184,7 +188,6 @@ class RecordWriter:
         self._stream = os.fdopen(descriptor, "wb", buffering=64 * 1024)
         self._size = self._count = 0
         self._write_line(msgspec.json.encode({**self._header, "part": self._part}))
-        self._last.clear()
         old = self._part - self._max_parts
         if old >= 1:
             self.path.with_name(f"{self.path.stem}.{old}.jsonl").unlink(missing_ok=True)
@@ -199,17 +202,10 @@ class RecordWriter:
     def write(self, obs: Observation, *, cleaned: bool = False) -> None:
         """Add one observation, without its secrets. Raises OSError when the disk is full. `cleaned`: the secrets are
         already removed."""
-        key = (obs.src, obs.kind)
         if not cleaned:
             obs = Observation(obs.t, clean_structure(obs.src), clean_structure(obs.kind), clean_structure(obs.data))
-        data = msgspec.json.encode(obs.data, enc_hook=str)
-        if obs.kind not in ("line", "event") and obs.src != "lab":
-            last = self._last.get(key)
-            if last is not None and last[1] == data and obs.t - last[0] < self._hold_s:
-                return
-            self._last[key] = (obs.t, data)
-        head = msgspec.json.encode({"t": round(obs.t, 3), "src": obs.src, "kind": obs.kind})
-        self._write_line(head[:-1] + b',"data":' + data + b"}")
+        line = {"t": round(obs.t, TIME_DIGITS), "src": obs.src, "kind": obs.kind, "data": obs.data}
+        self._write_line(msgspec.json.encode(line, enc_hook=str))
         if self._size >= self._max_bytes or self._count >= caps.RECORD_PART.most_items - 1:
             self.close()
             self._part += 1

@@ -115,13 +115,18 @@ class ReplaySession(ShownSession):
         """Fold and judge the whole record, in short slices of the event loop."""
         for obs in self._record.observations:
             if obs.src != LAB:
-                changed = False
-                for t in _iterate_steps(self._pipeline.cluster.t, obs.t):
-                    changed |= self._pipeline.advance(t)
-                    await self._yield_to_loop()
+                changed = not self._record.has_ticks and await self._advance_to(obs.t)
                 self._add_observation(obs, changed)
             await self._yield_to_loop()
         self._add_frame(self._record.duration)
+
+    async def _advance_to(self, until: float) -> bool:
+        """Add the ticks that the record lacks; return whether an incident changed."""
+        changed = False
+        for t in _iterate_steps(self._pipeline.cluster.t, until):
+            changed |= self._pipeline.advance(t)
+            await self._yield_to_loop()
+        return self._pipeline.advance(until) or changed
 
     async def _yield_to_loop(self) -> None:
         if time.monotonic() > self._slice_end:
@@ -129,7 +134,6 @@ class ReplaySession(ShownSession):
             self._slice_end = time.monotonic() + SLICE_S
 
     def _add_observation(self, obs: Observation, changed: bool) -> None:
-        changed |= self._pipeline.advance(obs.t)
         changed |= self._pipeline.feed(obs)
         self._timeline.observe(obs, self._pipeline.cluster)
         if changed:

@@ -44,8 +44,10 @@ def judge_record(
             break
         if obs.src == LAB or find_vantage(obs) in hidden:
             continue
-        pipeline.advance(obs.t)
+        if not record.has_ticks:
+            pipeline.advance(obs.t)
         pipeline.feed(obs)
         passed(obs.t)
-    pipeline.advance(record.duration if until is None else min(until, record.duration))
+    if not record.has_ticks:
+        pipeline.advance(record.duration if until is None else min(until, record.duration))
     return pipeline

@@ -27,6 +27,7 @@ class Recording:
         make_private_folder(folder)
         stamp = time.strftime("%Y%m%dT%H%M%S", time.gmtime())
         self.path = _find_free_path(folder, f"{stamp}-{_UNSAFE_CHARACTERS.sub('_', name)[:MAX_NAME_LENGTH]}")
+        header = {**header, "dense": True, "ticks": True}
         self._writer: RecordWriter | None = RecordWriter(self.path, header, max_bytes=megabytes * 1_000_000)
         self._lock = lock_record(self.path)  # until its end, no other console removes it
         self._flushed = 0.0

@@ -21,6 +21,7 @@ from console.model.session_events import Noted, SessionEvent
 from console.model.text import clean_line, clean_structure
 from console.model.view import Chapter, ComponentDetails, View
 from console.observe.plan import Sources
+from console.observe.record import TIME_DIGITS
 from console.observe.supervised_source import Tasks
 
 from .changes import ChangeCounter
@@ -77,6 +78,7 @@ class Session:
 
     why_simulated: str = ""  # why a simulated cluster is used although none was requested
     _incidents: IncidentChanges = field(default_factory=IncidentChanges)
+    _fed_t: float = 0.0  # of the last observation
     _view: View | None = None
     _chapter: Chapter | None = None
     _demo: Demo | None = None
@@ -149,8 +151,10 @@ class Session:
     def feed(self, obs: Observation) -> None:
         """Take one observation from a source through record, fold, detection and rules. Its text is made printable and
         loses its secrets here, so that all later code may show, send and store it."""
+        # The session judges the times that its record has, in their order, so that a replay finds the same incidents.
+        self._fed_t = max(self._fed_t, round(obs.t, TIME_DIGITS))
         obs = Observation(
-            obs.t,
+            self._fed_t,
             clean_line(obs.src, MAX_NAME_LENGTH),
             clean_line(obs.kind, MAX_NAME_LENGTH),
             clean_structure(obs.data, caps.MAX_TEXT_LENGTH),

@@ -47,14 +47,6 @@ def test_what_is_written_is_read_back(tmp_path_factory: pytest.TempPathFactory, 
     assert record.header["started_at"] == "2026-01-01T00:00:00Z"
 
 
-def test_an_equal_answer_is_left_out_and_said_again_after_a_while(tmp_path: Path) -> None:
-    writer = RecordWriter(tmp_path / "a.jsonl", {}, hold_s=10)
-    for n in range(25):
-        writer.write(observe(float(n), {"status": 200, "body": ""}, "status", "tikv0"))
-    writer.close()
-    assert [o.t for o in read_record(tmp_path / "a.jsonl").observations] == [0.0, 10.0, 20.0]
-
-
 def test_a_record_is_private(tmp_path: Path) -> None:
     RecordWriter(tmp_path / "d" / "a.jsonl", {}).close()
     assert stat.S_IMODE(os.stat(tmp_path / "d" / "a.jsonl").st_mode) == 0o600

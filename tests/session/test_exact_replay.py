@@ -1,0 +1,44 @@
+"""Test that the record of a session gives exactly the incidents and diagnoses of that session."""
+
+from __future__ import annotations
+
+import asyncio
+import tempfile
+from functools import partial
+from pathlib import Path
+from unittest import mock
+
+from hypothesis import Phase, given, settings
+from hypothesis import strategies as st
+
+from console.demo.tape.staged_session import open_staged_session
+from console.demo.tape.virtual_time import run_in_virtual_time
+from console.model.fault import InjectionRequest
+from console.observe.record import read_record
+from console.reports.judged_record import judge_record
+from console.session.components import Components
+from console.session.flight_recorder import Recording
+
+KINDS = ("kill", "pause", "partition", "isolate-pd", "isolate-peers", "loss", "latency", "cpu", "disk-slow")
+FAULTS = st.tuples(st.sampled_from(KINDS), st.sampled_from(["tikv0", "tikv2", "pd-leader"]), st.floats(1, 25))
+
+
+@settings(max_examples=12, phases=[Phase.generate])
+@given(st.integers(0, 1000), st.booleans(), st.lists(FAULTS, min_size=1, max_size=2))
+def test_a_replay_finds_what_its_session_found(seed: int, blind: bool, faults: list[tuple[str, str, float]]) -> None:
+    async def run_session(recording: Recording) -> object:
+        async with open_staged_session(seed, blind=blind) as session:
+            for kind, target, seconds in [*faults, ("kill", "tikv1", 5.0)]:
+                await asyncio.sleep(15)
+                await session.operations.inject(InjectionRequest(kind, target, allow_quorum_loss=True))
+                await asyncio.sleep(seconds)
+                await session.operations.revert_all("enough", disarm=False)
+        recording.close()
+        return session.judged
+
+    with tempfile.TemporaryDirectory() as folder:
+        recording = Recording(Path(folder), "lab", {}, megabytes=32)
+        with mock.patch("console.demo.tape.staged_session.Components", partial(Components, recording=recording)):
+            judged = run_in_virtual_time(run_session(recording))
+        assert judged
+        assert judge_record(read_record(recording.path), blind=blind).judged == judged
