@@ -50,7 +50,7 @@ class InjectionPlanner:
             refusal = Refusal("BAD_SELECTOR", str(error))
             return Preview(request.kind, (), kind.spec.mechanism, kind.spec.signature, "", 0.0, "", refusal)
         undos: list[Undo] = []
-        slows_store = kind.slows_store and any(t.role is Role.STORE for t in situation.targets)
+        slows_store = kind.slows_store and any(t.role is not Role.PD for t in situation.targets)
         refused = guard.find_refusal(situation)
         if refused is None:
             order = Order("preview", situation.params, situation.duration_s, situation.containers)
@@ -159,7 +159,7 @@ class InjectionPlanner:
     async def _plan_injection(self, kind: FaultKind[Any], situation: Situation, target: ContainerFacts) -> Injection:
         order = Order(uuid.uuid4().hex[:8], situation.params, situation.duration_s, situation.containers)
         undo = await kind.plan(self._lab.at_host(target.host), target, order)
-        if kind.slows_store and target.role is Role.STORE:
+        if kind.slows_store and target.role is not Role.PD:
             undo = {**undo, **await plan_release(self._lab)}
         wall = time.time()
         return Injection(

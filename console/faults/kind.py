@@ -68,7 +68,7 @@ class FaultKind(ABC, Generic[LabT]):
 
     spec: ClassVar[Fault]
     interruptible: ClassVar[bool] = False  # applying takes long and may be cancelled between its steps
-    slows_store: ClassVar[bool] = False  # PD may find the store slow; see `slow_store_eviction.py`
+    slows_store: ClassVar[bool] = False  # PD may find a store slow; see `slow_store_eviction.py`
     outlives_container: ClassVar[bool] = False  # the fault outlives its container, because PD stores it
     ends_by_itself: ClassVar[bool] = False  # soon after its time is up, even if no console can reach the platform
 

@@ -13,7 +13,7 @@ from console.faults.pd.slow_store_eviction import CONFIG_PATH, SCHEDULER, descri
 from console.model.fault import Outcome
 from console.observe.engine import EngineError
 
-from .bed import Bed
+from .bed import Bed, SimBed
 from .fixtures import Hand
 
 ANSWER = json.loads(  # PD v8.5.7, after the disk of store 7 had been slow for 45 s
@@ -27,8 +27,8 @@ class _Lab:
     def __init__(self, store: int) -> None:
         self._store = store
 
-    async def find_store(self, service: str) -> dict[str, Any]:
-        return {"id": self._store, "component": service}
+    async def list_stores(self) -> list[dict[str, Any]]:
+        return [{"id": self._store, "component": "tikv1"}]
 
 
 @pytest.fixture
@@ -107,3 +107,15 @@ async def test_a_release_that_was_broken_off_is_finished(lab: Lab, hand: Hand, w
     (result,) = await hand.actor.revert_injections([injection.id])
     assert result.outcome is Outcome.COMPLETE
     assert await read_config(lab) == before
+
+
+async def test_a_store_that_additional_load_has_slowed_is_released(bed: SimBed, lab: Lab, hand: Hand) -> None:
+    injection, store = await hand.inject_or_fail("hot-keys", "load"), await lab.find_store_id("tikv2")
+
+    def hold(world: Any) -> None:
+        world.pd.schedule.slow_hold.store = store
+
+    bed.server.call(hold)
+    (result,) = await hand.actor.revert_injections([injection.id])
+    assert "has released tikv2" in result.verified[-1]
+    assert not (await read_config(lab))["evict-stores"]

@@ -24,6 +24,8 @@ CLIENT_MEMORY_BYTES = 512 << 20
 class _SecondClient(FaultKind[DockerLab]):
     """The base of kinds that start a copy of the load generator with other properties; the revert removes it."""
 
+    slows_store: ClassVar[bool] = True
+
     def build_properties(self, order: Order) -> list[str]:
         """Return the go-ycsb properties that differ; the last one given wins."""
         raise NotImplementedError

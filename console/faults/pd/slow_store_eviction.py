@@ -31,7 +31,7 @@ DEFAULT_SETTINGS = {"recovery-duration": DEFAULT_RECOVERY_S, "batch": 3, "enable
 EVICTED_SCORE = 100
 SCORE_TIMEOUT_S = 18.0  # the score falls after a whole round of 3 s, and PD learns it with the next heartbeat
 POLL_S = 0.5
-WARNING = "PD may keep all leaders away from the store for 30 minutes or more; the revert ends that if it can"
+WARNING = "PD may keep all leaders away from a slow store for 30 minutes or more; the revert ends that if it can"
 
 
 async def plan_release(lab: Lab) -> Undo:
@@ -50,42 +50,42 @@ async def release_store(lab: Lab, undo: Undo) -> list[Check]:
     Returns no check if nothing was changed: there is no such eviction, the store is still slow, or somebody has given
     the scheduler other settings meanwhile.
     """
-    wanted, service = undo.get(UNDO_KEY), str(undo.get("service"))
+    wanted = undo.get(UNDO_KEY)
     if not isinstance(wanted, dict):
         return []
     try:
         config = await _read_config(lab)
     except PlatformError:  # PD may be away by another fault, which is no failure of this revert
-        return [Check(True, f"PD did not tell whether it keeps leaders away from {service}")]
+        return [Check(True, "PD did not tell whether it keeps leaders away from a slow store")]
     try:
         if config is None or _has_lost_settings(config, wanted):
             await _restore_scheduler(lab, wanted)
-        elif _get_settings(config) == wanted and await _wait_until_releasable(lab, service, config):
-            await finish_despite_cancel(_renew_scheduler(lab, wanted))
-        else:
+            return [Check(True, f"{SCHEDULER} runs again with its settings")]
+        if _get_settings(config) != wanted or not (name := await _wait_for_releasable(lab, undo, config)):
             return []
+        await finish_despite_cancel(_renew_scheduler(lab, wanted))
     except PlatformError as error:
         return [Check(False, f"{SCHEDULER} may be missing or changed ({error}); revert again")]
-    return [Check(True, f"{SCHEDULER} has released {service}: leaders return once its slow score is below 80")]
+    return [Check(True, f"{SCHEDULER} has released {name}: leaders return once its slow score is below 80")]
 
 
 async def describe_eviction(lab: Lab, undo: Undo) -> str:
-    """Return one message if PD keeps all leaders away from the target; an empty string if not, or if PD does not
-    tell."""
-    if undo.get("role") != Role.STORE.value:
+    """Return one message if PD keeps all leaders away from a store that the fault has reached; an empty string if not,
+    or if PD does not tell."""
+    if undo.get("role") != Role.STORE.value and UNDO_KEY not in undo:
         return ""
     try:
-        store = await lab.find_store(str(undo["service"]))
-        config = await _read_config(lab) if store else None
+        config = await _read_config(lab) or {}
+        store = await _find_held_store(lab, undo, config)
     except PlatformError:
         return ""
-    if store is None or config is None or store["id"] not in _list_held_stores(config):
+    if store is None:
         return ""
     seconds = parse_whole(config.get("recovery-duration")) or DEFAULT_RECOVERY_S
     end = datetime.fromtimestamp(time.time() + seconds, UTC)
     return (
-        f"PD found {undo['service']} slow and keeps all leaders away from it until {end:%H:%M}Z or some minutes later. "
-        f"To end it sooner: {_build_command(60)}; afterwards {_build_command(seconds)}"
+        f"PD found {store['component']} slow and keeps all leaders away from it until {end:%H:%M}Z or some minutes "
+        f"later. To end it sooner: {_build_command(60)}; afterwards {_build_command(seconds)}"
     )
 
 
@@ -120,14 +120,21 @@ def _list_held_stores(config: dict[str, Any]) -> list[Any]:
     return [store for stores in lists if isinstance(stores, list) for store in stores]
 
 
-async def _wait_until_releasable(lab: Lab, service: str, config: dict[str, Any]) -> bool:
-    """Return whether the scheduler holds this store alone, and a new one would not take it again."""
-    held, deadline = _list_held_stores(config), time.monotonic() + SCORE_TIMEOUT_S
-    while held and (store := await lab.find_store(service)) and held == [store["id"]] and time.monotonic() < deadline:
+async def _find_held_store(lab: Lab, undo: Undo, config: dict[str, Any]) -> dict[str, Any] | None:
+    """Return PD's row of the target if it is held; after additional load, that of any held store."""
+    held, is_load = _list_held_stores(config), undo.get("role") == Role.LOAD.value
+    rows = await lab.list_stores() if held else []
+    return next((r for r in rows if r["id"] in held and (is_load or r["component"] == undo.get("service"))), None)
+
+
+async def _wait_for_releasable(lab: Lab, undo: Undo, config: dict[str, Any]) -> str:
+    """Return the name of the only held store once a new scheduler would not take it again; else an empty string."""
+    is_alone, deadline = len(_list_held_stores(config)) == 1, time.monotonic() + SCORE_TIMEOUT_S
+    while is_alone and time.monotonic() < deadline and (store := await _find_held_store(lab, undo, config)):
         if (parse_whole(store["slow_score"]) or 0) < EVICTED_SCORE:
-            return True
+            return str(store["component"])
         await asyncio.sleep(POLL_S)
-    return False
+    return ""
 
 
 async def _renew_scheduler(lab: Lab, settings: dict[str, int]) -> None:
