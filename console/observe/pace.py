@@ -9,8 +9,11 @@ time, so they share the limit too.
 from __future__ import annotations
 
 import asyncio
+import math
 import random
-from collections.abc import Awaitable, Callable, Collection, Mapping
+import time
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
+from contextlib import contextmanager
 from enum import Enum, auto
 from typing import Any, NamedTuple
 
@@ -23,6 +26,7 @@ FULL_PACE_PROCESSES = 24  # so many processes at most are each asked as `PERIODS
 SLOW_ANSWER_MS = 50.0  # an answer from the same host or network takes a few milliseconds
 OFFSETS_PER_BEAT, OFFSET_S = 16, 0.008  # start times within a beat, and the seconds between them
 MIN_SLOWDOWN, USUAL_ANSWERS = 3.0, 40  # times the usual time of a process, which is averaged over so many answers
+QUEUED_ANSWER_S = 0.25  # answers that waited for a page of metrics arrive within this time after it
 CALM_AFTER_ANSWERS = 100  # expected answers in a row, from all processes together, after which there is no news
 
 # Answers of each process before the first calm, twelve seconds of them: a slow one is known only beside usual ones.
@@ -87,6 +91,7 @@ class Pace:
         self._usual_ms: dict[str, tuple[float, int]] = {}  # moving average of each process's answers, and their number
         self._places, self._turns = 0, QuestionQueue()
         self._operator_idle = False
+        self._delayed_until: dict[str, float] = {}  # monotonic, by process
 
     async def repeat(
         self, clock: Clock, period_s: Callable[[], float], once: Callable[[], Awaitable[None]], offset_s: float = 0.0
@@ -128,8 +133,22 @@ class Pace:
         else:
             self._expected += 1
 
+    @contextmanager
+    def expect_delay(self, name: str) -> Iterator[None]:
+        """Take slow answers of a process for no news while the console keeps it busy; missing ones still are.
+
+        TiKV's status port has one thread, which needs 100 ms and more for the page of metrics.
+        """
+        self._delayed_until[name] = math.inf
+        try:
+            yield
+        finally:
+            self._delayed_until[name] = time.monotonic() + QUEUED_ANSWER_S
+
     def _is_slow(self, name: str, rtt_ms: float) -> bool:
         """Return whether an answer is slow, and slower than this process usually is: on a busy machine all are slow."""
+        if time.monotonic() < self._delayed_until.get(name, 0.0):
+            return False
         usual, count = self._usual_ms.get(name, (rtt_ms, 0))
         count = min(count + 1, USUAL_ANSWERS)  # a plain average at first, as the first answer of all is a slow one
         self._usual_ms[name] = usual + (rtt_ms - usual) / count, count

@@ -204,7 +204,8 @@ class StoreMetricsSource:
             return
         try:
             async with asyncio.timeout(PAGE_DEADLINE_FACTOR * self._clock.to_real_seconds(DEADLINE_S)):
-                text = await self._tls.connect_by_name(url, lambda name: self._read_page(connections, url, name))
+                with self._pace.expect_delay(self.name):
+                    text = await self._tls.connect_by_name(url, lambda name: self._read_page(connections, url, name))
         except (HttpError, TimeoutError):
             return  # the store's health is reported by its probe, so a missing page needs no message
         except caps.Excess as error:

@@ -130,3 +130,20 @@ async def test_whoever_rests_is_asked_as_soon_as_somebody_does_something() -> No
 
 def test_alone() -> None:
     assert (FIXED_PACE.get_share(), FIXED_PACE.choose_first_delay(PORT)) == (1.0, 0.0)
+
+
+@pytest.mark.parametrize(
+    ("name", "answer", "tempo"),
+    [
+        ("tikv1", {"status": 200, "rtt_ms": 300.0}, Tempo.CALM),
+        ("tikv2", {"status": 200, "rtt_ms": 300.0}, Tempo.FULL),
+        ("tikv1", SILENT_ANSWER, Tempo.FULL),
+    ],
+)
+def test_an_answer_that_waits_for_the_metrics_is_no_news(name: str, answer: dict[str, object], tempo: Tempo) -> None:
+    pace = Pace(lambda: 3)
+    for n in range(3 * LEARNING_ANSWERS):
+        pace.note_answer(f"tikv{n % 3}", HEALTHY_ANSWER)
+    with pace.expect_delay("tikv1"):
+        pace.note_answer(name, answer)
+    assert pace.tempo is tempo
