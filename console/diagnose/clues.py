@@ -92,6 +92,7 @@ class Evidence:
     elapsed: float
     clues: dict[Clue, str] = field(default_factory=dict)
     observable: set[Family] = field(default_factory=set)
+    impossible: set[Clue] = field(default_factory=set)  # on this platform, although their family is observable
 
     def add_clue(self, clue: Clue, sentence: str) -> None:
         """Add a clue. The first sentence for it stays."""
@@ -99,7 +100,7 @@ class Evidence:
 
     def is_missing(self, clue: Clue) -> bool:
         """Return whether a witness that could show this clue is there and does not show it."""
-        return clue not in self.clues and clue.family in self.observable
+        return clue not in self.clues and clue.family in self.observable and clue not in self.impossible
 
 
 def format_evidence(t: float, began: float, who: str, text: str) -> str:

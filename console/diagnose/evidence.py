@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from console.detect.open_incident import SLOWNESS
-from console.model.cluster import Cluster, Container
+from console.model.cluster import Cluster, Container, runs_in_pods
 from console.model.component import Role
 from console.model.incident import Finding, Incident, Vantage
 from console.model.observation import Reach
@@ -235,6 +235,8 @@ def _add_families(evidence: Evidence, cluster: Cluster, blind: bool) -> None:
         evidence.observable.add(Family.DOCKER)
         if not blind:
             evidence.observable.add(Family.ENGINE)
+        if runs_in_pods(cluster):  # a pod that is cut off keeps its address
+            evidence.impossible.add(Clue.ENGINE_NO_NETWORK)
     store, member = cluster.stores.get(evidence.component), cluster.members.get(evidence.component)
     if (store and store.status.at) or (member and member.probes):
         evidence.observable.add(Family.REACH)

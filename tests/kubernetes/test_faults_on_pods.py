@@ -6,8 +6,10 @@ from unittest import mock
 
 import pytest
 
+from console.diagnose.evidence import gather_evidence
 from console.faults import apply
 from console.model.fault import InjectionRequest, Outcome, Refusal
+from console.model.vocabulary import Clue
 from console.runs.experiment import SessionContext
 from console.session.live import Session
 from console.sim.server import SimServer
@@ -114,6 +116,10 @@ async def test_a_pod_that_is_cut_off_is_unreachable(session: Session) -> None:
         return any("tikv1 does not answer through" in f.text for i in session.view().incidents for f in i.findings)
 
     assert await session.wait_until(is_found, PATIENCE_S)
+    view = session.view()
+    assert not gather_evidence(view.incidents[-1], view.cluster, "tikv1", blind=False).is_missing(
+        Clue.ENGINE_NO_NETWORK
+    )
 
 
 async def test_a_pod_that_is_replaced_ends_its_fault(session: Session, server: SimServer, kube: KubeServer) -> None:
