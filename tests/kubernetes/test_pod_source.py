@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 from unittest import mock
 
 from console.model.fault import InjectionRequest, Refusal
+from console.observe.kubernetes import pod_source
 from console.observe.kubernetes.kube_pods import KubePods
 from console.observe.kubernetes.pods import parse_pod
 from console.session.live import Session
@@ -70,3 +72,24 @@ def test_a_pause_image_in_the_place_of_a_store_is_no_store_that_runs() -> None:
     state = {"name": "tikv", "image": "google-containers/pause:latest", "state": {"running": {"startedAt": "now"}}}
     pod = {"spec": {"containers": [{"name": "tikv"}]}, "status": {"containerStatuses": [state]}}
     assert parse_pod(pod, {}).state == "exited"
+
+
+async def test_a_watch_that_falls_silent_is_given_up(session: Session, server: SimServer, kube: KubeServer) -> None:
+    """A connection that was lost without a sign brings neither changes nor its end."""
+    is_silent = asyncio.Event()
+
+    async def stay_silent(*_: object) -> None:
+        is_silent.set()
+        await asyncio.Event().wait()
+
+    with (
+        mock.patch.multiple(pod_source, WATCH_S=0, WATCH_GRACE_S=0.5),
+        mock.patch.object(pod_source.PodSource, "_watch", stay_silent),
+    ):
+        while not is_silent.is_set():
+            server.call(lambda _: kube.lists.end_watches())
+            await asyncio.sleep(0.05)
+        server.call(lambda _: kube.state.drop("pods", "tikv2"))
+        assert await session.wait_until(
+            lambda: any("tikv2 exited" in e.text for e in session.timeline.events), PATIENCE_S
+        )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -15,6 +16,8 @@ from console.faults.kubernetes.preconditions import NEEDED_RIGHTS, PROXY_RIGHTS,
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.observation import KUBE
 from console.observe.kubernetes.kube_pods import KubePods
+from console.observe.kubernetes.pod_source import Outdated, PodSource
+from console.observe.pace import FIXED_PACE
 from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import Options
@@ -97,6 +100,23 @@ async def test_a_fault_is_injected_and_reverted(real: RealApiServer, session: Se
     result = await session.operations.revert(done[0].id)
     assert result.outcome is Outcome.COMPLETE, result
     assert (await real.admin.ask("GET", CUTS))["items"] == []
+
+
+async def test_a_version_from_before_a_restart_is_too_old(real: RealApiServer, session: Session) -> None:
+    pods = session.components.plan.containers
+    _, version = await pods.list_pods()
+    await real.admin.ask("PATCH", f"{PODS}/tikv0", {"metadata": {"labels": {"changed": "yes"}}})
+    real.kill_program("kube-apiserver")
+    await real.start_server()
+    source = PodSource(pods, session.sources.directory, session.components.clock, print, FIXED_PACE)
+
+    async def watch_on() -> None:
+        async with asyncio.timeout(PATIENCE_S):
+            while await source._watch(version) == version:  # 429, until the server has filled its cache
+                continue
+
+    with pytest.raises(Outdated):
+        await watch_on()
 
 
 async def test_the_watch_outlives_the_server(real: RealApiServer, session: Session) -> None:
