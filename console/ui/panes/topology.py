@@ -34,7 +34,7 @@ from .base import Pane, build_empty_state
 
 BAR_WIDTH = 8  # cells
 _NAME_COLUMN = Column("name", "STORE", 5, 100)
-_HOST_COLUMN = Column("host", "HOST", 4, 95)
+_HOST_COLUMN = Column("host", "HOST", 4, 86)
 MAX_HOST_WIDTH = 12
 MAX_TROUBLES = 2  # lines
 _STORE_COLUMNS = (
