@@ -45,7 +45,7 @@ from .verdict import describe_verdict, score_injection
 REVERTING_STATE = InjectionState.REVERTING
 # The text and the reason of a revert that has to be repeated
 _DUE_WORDING = {
-    InjectionState.REVERTING: ("could not be reverted yet; trying again", "an earlier revert did not end"),
+    InjectionState.REVERTING: ("has no verified revert yet; trying again", "an earlier revert did not end"),
     InjectionState.WATCHED: ("took effect after its revert; reverting it again", "the engine was late"),
 }
 NOT_CHECKED = Availability(True, known=False)

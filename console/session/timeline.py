@@ -151,6 +151,7 @@ class Timeline:
             self.add_event(seen, "detected", f"by {name_vantage(vantage, self._cluster)}: {first.text}", "bad")
         if incident.ended is not None and incident.id not in self._ended:
             self._ended.add(incident.id)
-            self.add_event(t, "console", f"{incident.component} has recovered", "good")
+            verb = "have" if "," in incident.component else "has"
+            self.add_event(t, "console", f"{incident.component} {verb} recovered", "good")
         elif incident.ended is None:
             self._ended.discard(incident.id)
