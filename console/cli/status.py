@@ -14,6 +14,7 @@ from console.model.cluster_level import describe_console_delay, list_open, list_
 from console.model.component import Role, natural_sort_key
 from console.model.component_health import ComponentHealth, judge_member, judge_store
 from console.model.exit_codes import ExitCode
+from console.model.observation import name_engine_source
 from console.model.standing_trouble import list_notes
 from console.model.view import Level, View
 
@@ -81,7 +82,7 @@ async def _observe_cluster(options: Any, least_s: float, timeout_s: float, workl
 def _has_heard_of_hosts(session: Session) -> bool:
     """Return whether each of several engines has answered or failed."""
     actor, sources = session.operations.actor, session.view().cluster.sources
-    return actor is None or all(f"docker@{host}" in sources for host in actor.lab.hosts if host)
+    return actor is None or all(name_engine_source(host) in sources for host in actor.lab.hosts if host)
 
 
 def to_data(view: View) -> dict[str, Any]:

@@ -9,6 +9,7 @@ from console.model.cluster import Cluster
 from console.model.cluster_level import is_console_delayed
 from console.model.component import Role
 from console.model.incident import Finding, Vantage
+from console.model.observation import name_engine_source
 from console.model.vocabulary import SYMPTOM_BY_COMPLAINT, Complaint, Symptom
 from console.tikv.names import find_role
 
@@ -59,7 +60,7 @@ class ClientSilenceDetector:
         last = max(load.last_summary, load.last_line or 0.0)
         quiet = cluster.t - last > MAX_QUIET_INTERVALS * usual + 0.5
         ended = load.finished or (container is not None and container.state in ("exited", "created", "dead", "removed"))
-        engine = cluster.sources.get(f"docker@{container.host}") if container else None
+        engine = cluster.sources.get(name_engine_source(container.host)) if container and container.host else None
         if quiet and engine is not None and (engine.last_ok or 0.0) < last + 2 * usual:
             return  # the lines come through this engine, which has not answered since they stopped
         if quiet and not ended and not (source and not source.ok) and not is_console_delayed(cluster):

@@ -30,7 +30,7 @@ from .replica_shortage import ReplicaShortage, find_short_regions
 ASK_TIMEOUT_S = 2.0
 CLEANUP_TIMEOUT_S = 8.0  # time for a cancelled query to remove its helper container
 SHARED_ANSWER_S = 0.5  # callers within this time share one answer of PD
-LISTED_STORES_PER_S = 500  # a long list of stores is shared for longer
+VERIFIED_STORES_PER_S = 500  # a long list of stores is shared for longer
 MEMBERS_CACHE_S = 3.0
 DEFAULT_REPLICAS, REPLICAS_CACHE_S = 3, 60.0
 T = TypeVar("T")
@@ -207,7 +207,7 @@ class Lab(ABC):
     async def list_stores(self) -> list[dict[str, Any]]:
         """Return PD's stores, `{id, addr, state, component, ...}`; `component` is the container reached at the address.
         Empty where no PD member answers."""
-        keep_s = max(SHARED_ANSWER_S, self._store_count / LISTED_STORES_PER_S)
+        keep_s = max(SHARED_ANSWER_S, self._store_count / VERIFIED_STORES_PER_S)
         return await self.ask_once("stores", self._read_stores, keep_s)
 
     async def _read_stores(self) -> list[dict[str, Any]]:

@@ -116,3 +116,8 @@ class HttpAnswer:
         return HttpAnswer(
             Reach.ERROR, status, body, detail=str(body)[:200], rtt_ms=rtt_ms, resent=resent, path_ms=path_ms
         )
+
+
+def name_engine_source(host: str) -> str:
+    """Return the name under which the engine of a host reports its health; the only host of a lab has no name."""
+    return f"{DOCKER}@{host}" if host else DOCKER

@@ -8,7 +8,7 @@ from typing import Any
 
 from console.boundary.shapes import read_list, read_mapping
 from console.model.finite_number import parse_whole
-from console.model.observation import DOCKER, Observation
+from console.model.observation import DOCKER, Observation, name_engine_source
 from console.observe.container_facts import ContainerFacts
 from console.observe.own_labels import HELPER_LABEL
 
@@ -86,7 +86,7 @@ class _EngineWatch:
     ) -> None:
         self._engine, self._project, self._directory, self._source = engine, project, directory, source
         self._clock, self._emit, self._host = clock, emit, engine.where.host
-        name = f"docker@{self._host}" if self._host else "docker"
+        name = name_engine_source(self._host)
         self._health = HealthReporter(name, emit, clock, PERIODS[RepeatedQuestion.CONTAINERS].full)
         self._events = HealthReporter(f"{name} events", emit, clock, PERIODS[RepeatedQuestion.CONTAINERS].full)
         self._counters = HealthReporter(f"{name} stats", emit, clock, PERIODS[RepeatedQuestion.STATISTICS].full)
