@@ -65,7 +65,7 @@ class Watch:
         self._alerts = IncidentAlerts(f"{session.components.project}/{int(time.time())}", self._register)
         self._trouble_alerts = TroubleAlerts(session.components.project, self._register)
         db = session.components.db
-        self._audit_alerts = None if db is None else AuditAlerts(db, lab, session.components.project, self._register)
+        self._audit_alerts = None if db is None else AuditAlerts(db, lab, session.components.project)
 
     async def run(self, host: str, port: int | None) -> None:
         """Run until cancelled. Raises OSError if the port cannot be used, NoSecret."""

@@ -3,9 +3,12 @@
 from console.model.fault import Outcome
 from console.reports.kept_figures import load_period_figures
 from console.runs.escalation import escalate_run
+from console.settings import AlertRoute
 from console.storage import audit
 from console.storage.database import open_database
 from console.watch.alerts.audit_alerts import AuditAlerts
+from console.watch.alerts.courier import Courier
+from console.watch.alerts.outbox import Outbox
 from console.watch.alerts.register import AlertRegister
 from console.watch.forged_requests import ForgedRequests
 from tests.runs.test_escalation import build_run
@@ -22,7 +25,7 @@ async def test_new_findings_of_this_lab_and_attempts_on_production_are_told_once
     rejected.rollback = Outcome.COMPLETE
     async with open_database(tmp_path) as db:
         await audit.append(db, "ann", "refused", PRODUCTION)
-        alerts = AuditAlerts(db, "lab/1", "lab", AlertRegister())
+        alerts = AuditAlerts(db, "lab/1", "lab")
         assert await alerts.list_due_alerts() == []
         await audit.append(db, "bob", "refused", PRODUCTION)
         await audit.append(db, "bob", "refused", {"code": "BLAST_RADIUS"})
@@ -67,3 +70,16 @@ async def test_a_person_with_two_terminals_is_one(tmp_path, monkeypatch):
             monkeypatch.setattr(audit, "read_login", login.copy)
             await audit.append(db, "somebody", "note", {})
         assert (await read_figures(db))["people on this machine"][0] == 2
+
+
+async def test_no_route_waits_for_the_end_of_a_refusal(tmp_path):
+    register, sent = AlertRegister(), []
+    route = AlertRoute(name="team", to=f"file:{tmp_path}/alerts", severity="warning")
+    courier = Courier([route], Outbox(tmp_path), lambda *given: sent.append(given), register)
+    async with open_database(tmp_path) as db:
+        alerts = AuditAlerts(db, "lab/1", "lab")
+        await alerts.list_due_alerts()
+        await audit.append(db, "bob", "refused", PRODUCTION)
+        courier.queue_alert(*await alerts.list_due_alerts())
+    await courier.deliver_due()
+    assert (len(sent), list(register)) == (1, [])

@@ -35,7 +35,7 @@ class Phase(StrEnum):
 @dataclass(frozen=True, slots=True)
 class Alert:
     """One message. `key` is the same in all messages about one incident; `at`: Unix seconds; `source`: the kind of
-    event, by which routes select."""
+    event, by which routes select; `has_end`: False for an event that no later message ends."""
 
     key: str
     phase: Phase
@@ -46,6 +46,7 @@ class Alert:
     text: str
     at: float
     source: str = INCIDENT_SOURCE
+    has_end: bool = True
 
 
 class IncidentAlerts:

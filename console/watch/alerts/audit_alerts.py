@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
-
 from console.model.text import clean_line
 from console.storage import Database, audit
 from console.storage.audit import AuditRow
 from console.storage.audit_rows import parse_data
 
 from .alert import Alert, Phase
-from .register import AlertRegister
 
 PRODUCTION_CODE = "ENV_PRODUCTION"
 MAX_ROWS = 200  # read at once
@@ -19,21 +16,17 @@ MAX_ROWS = 200  # read at once
 class AuditAlerts:
     """Follows the audit log from its present end. Runs count only on `lab`; an attempt on production counts always."""
 
-    def __init__(self, db: Database, lab: str, project: str, register: AlertRegister) -> None:
-        self._register, self._due = register, list[Alert]()
+    def __init__(self, db: Database, lab: str, project: str) -> None:
         self._db, self._lab, self._project = db, lab, project
         self._last_seq: int | None = None
 
     async def list_due_alerts(self) -> list[Alert]:
         """Return the alerts for the rows since the last call. Raises StorageError."""
-        while self._due:  # these are events, so no route waits for their end
-            await asyncio.to_thread(self._register.end_incident, self._due.pop().key)
         if self._last_seq is None:
             self._last_seq = max((row.seq for row in await audit.read_rows(self._db, 1)), default=0)
         rows = await audit.read_rows_after(self._db, self._last_seq, MAX_ROWS)
         self._last_seq = rows[-1].seq if rows else self._last_seq
-        self._due = [alert for row in rows if (alert := self._build_alert(row)) is not None]
-        return list(self._due)
+        return [alert for row in rows if (alert := self._build_alert(row)) is not None]
 
     def _build_alert(self, row: AuditRow) -> Alert | None:
         data = parse_data(row)
@@ -48,4 +41,4 @@ class AuditAlerts:
         else:
             return None
         key, title = f"{self._project}/audit/{row.seq}", f"{self._project}: {title}"
-        return Alert(key, Phase.BEGAN, severity, kind, "", title, text, row.at_wall)
+        return Alert(key, Phase.BEGAN, severity, kind, "", title, text, row.at_wall, has_end=False)

@@ -83,7 +83,7 @@ class Courier:
         if way is None:
             return  # the route of an earlier watch, which was removed from the settings
         with self._lock:
-            if alert.phase is not Phase.OVER and alert.source == INCIDENT_SOURCE:
+            if alert.phase is not Phase.OVER and alert.has_end and alert.source == INCIDENT_SOURCE:
                 self._register.record_delivery(alert.key, name)
             self.tracker.add_route(alert, name)
             way.sent.append(time.time())
