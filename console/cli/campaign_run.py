@@ -12,6 +12,7 @@ from console.model.exit_codes import ExitCode
 from console.model.text import clean_line
 
 from .common import Failure, emit_json, run_async, start_session, wait_until_observed
+from .route_choice import send_to_run_routes
 
 if TYPE_CHECKING:
     from console.model.experiment import Run
@@ -24,13 +25,16 @@ if TYPE_CHECKING:
 
 def carry_out_campaign(options: Options, planned: Campaign | None, campaign_id: str, quiet: bool) -> int:
     """Run a new campaign (`planned`) or the rest of an old one (`campaign_id`), and return its exit code."""
-    from console.reports.campaign_report import choose_exit_code, to_data
+    from console.reports.campaign_report import build_report, choose_exit_code, to_data
 
     record = run_async(_run_campaign(options, planned, campaign_id, quiet))
     if quiet:
         emit_json(to_data(record))
     else:
         print_summary(record)
+    title = f"campaign {record.campaign.state.value}: {record.campaign.title}"
+    for message in send_to_run_routes(options, title, build_report(record)):
+        click.echo(message, err=True)
     return choose_exit_code(record)
 
 

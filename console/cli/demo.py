@@ -25,6 +25,7 @@ from .common import (
     run_async,
     start_session,
 )
+from .route_choice import send_run_report
 from .value_completion import DEMO_SCENARIO, TARGET
 
 if TYPE_CHECKING:
@@ -176,7 +177,7 @@ def _play_on_screen(options: Any, script: Script, way: Any) -> int:
         from console.runs.in_session import install_experiments
 
         session = await start_session(options)
-        install_experiments(session, options.home)
+        install_experiments(session, options.home, lambda ended: send_run_report(ended, options))
         notes = NotesFile(options.home)
 
         def show_line(chapter: Chapter, line: str) -> None:

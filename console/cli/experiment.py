@@ -33,7 +33,7 @@ from .experiment_runs import runs
 from .experiment_runtime import build_runtime_fields, runtime_options, variable_options
 from .offline import query_database
 from .rehearse import rehearse
-from .route_choice import send_run_reports
+from .route_choice import send_run_report
 from .verify import verify
 
 if TYPE_CHECKING:
@@ -144,7 +144,9 @@ def run_named_experiment(
     if limit is not None:
         options.settings.safety.limit = limit
     done = run_async(_execute_runs(options, chosen_experiment, repeat, as_json))
-    send_run_reports(done, options.home)
+    for ended_run in done:
+        for message in send_run_report(ended_run, options):
+            click.echo(message, err=True)
     if as_json:
         from console.experiments.chaoslib_journal import build_journal
 

@@ -1,4 +1,4 @@
-"""Finds an alert route that is named on the command line, and sends a report to it."""
+"""Sends reports to alert routes: one that the command line names, or those that the settings name for runs."""
 
 from __future__ import annotations
 
@@ -9,11 +9,13 @@ from typing import TYPE_CHECKING
 import click
 
 from console.model.exit_codes import ExitCode
+from console.model.text import redact_known_secrets
 
 from .common import Failure, build_not_found_failure, build_options
 
 if TYPE_CHECKING:
     from console.model.experiment import Run
+    from console.session.options import Options
     from console.settings import AlertRoute
 
 
@@ -25,29 +27,48 @@ def find_route(name: str) -> AlertRoute:
     return routes[name]
 
 
-def send_run_reports(done: Sequence[Run], home: Path) -> None:
-    """Send the reports of ended runs to the routes that want them. A failure is said and changes no exit code."""
+def send_run_report(run: Run, options: Options) -> list[str]:
+    """Send the report of a run that passed its mandatory gates to the routes for runs; return a message for each."""
     from console.reports.run_report import build_report
+    from console.runs.handed_on import has_passed_mandatory_gates
 
-    routes = [r.name for r in build_options().settings.alerts if "runs" in r.sources]
-    for run in done if routes else ():
-        title = f"{run.status.value}: {run.experiment.title}"
-        plot = home / "experiments" / run.id / "plot.svg"
-        for name in routes:
-            try:
-                send_report(name, title, build_report(run), [plot] if plot.exists() else [])
-            except Failure as error:
-                click.echo(f"chaos-console: the report of {run.id} was not sent: {error.message}", err=True)
+    if not has_passed_mandatory_gates(run):
+        return [
+            f"the report is not sent to {r.name}: a mandatory gate has not passed" for r in _list_run_routes(options)
+        ]
+    title, plot = f"{run.status.value}: {run.experiment.title}", options.home / "experiments" / run.id / "plot.svg"
+    return send_to_run_routes(options, title, build_report(run), [plot] if plot.exists() else [])
+
+
+def send_to_run_routes(options: Options, title: str, text: str, files: Sequence[Path] = ()) -> list[str]:
+    """Send a report (Markdown) to the routes for runs; return a message for each, also for a failure."""
+    messages = []
+    for route in _list_run_routes(options):
+        error = _deliver_to_route(route, redact_known_secrets(title), redact_known_secrets(text), files)
+        messages.append(
+            f"the report was not sent to {route.name}: {error}" if error else f"the report was sent to {route.name}"
+        )
+    return messages
+
+
+def _list_run_routes(options: Options) -> list[AlertRoute]:
+    return [route for route in options.settings.alerts if "runs" in route.sources]
 
 
 def send_report(name: str, title: str, text: str, files: Sequence[Path] = ()) -> None:
     """Send a report (Markdown) to a route now. Raises Failure."""
+    if error := _deliver_to_route(find_route(name), title, text, files):
+        raise Failure(f"{name}: {error}", ExitCode.UNREACHABLE)
+    click.echo(f"{name} has accepted it", err=True)
+
+
+def _deliver_to_route(route: AlertRoute, title: str, text: str, files: Sequence[Path]) -> Exception | None:
+    """Deliver a report, and return the error if that fails."""
     from console.watch.alerts.delivery import NotDelivered, deliver_report
     from console.watch.alerts.route import BadRoute, resolve_address
 
-    route = find_route(name)
     try:
         deliver_report(resolve_address(route), title, text, files)
     except (NotDelivered, BadRoute) as error:
-        raise Failure(f"{name}: {error}", ExitCode.UNREACHABLE) from error
-    click.echo(f"{name} has accepted it", err=True)
+        return error
+    return None

@@ -14,6 +14,7 @@ from console.model.theme_names import THEME_NAMES
 
 from .common import Failure, Number, build_options, cluster_options
 from .console_screen import require_terminal, show_console
+from .route_choice import send_run_report
 from .screen_settings import check_screen_settings
 
 if TYPE_CHECKING:
@@ -50,7 +51,7 @@ def run(read_only: bool, theme: str | None, no_mouse: bool, fps: float, web: boo
         from console.session.factory import open_session
 
         session = await open_session(options)
-        install_experiments(session, options.home)
+        install_experiments(session, options.home, lambda ended: send_run_report(ended, options))
         await session.start()
         return session
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import asyncio
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
@@ -17,18 +18,20 @@ if TYPE_CHECKING:
     from console.experiments.run_state import RunState
     from console.session.live import Session
 
+ReportSender = Callable[[Run], Sequence[str]]  # blocks, and returns messages for the timeline
 
-def install_experiments(session: Session, home: Path) -> None:
+
+def install_experiments(session: Session, home: Path, send_report: ReportSender | None = None) -> None:
     """Let a session run experiments, unless it has no database. `home`: the data folder."""
     if session.components.db is not None:
-        session.components.experiments = LibraryExperiments(session, home, session.components.db)
+        session.components.experiments = LibraryExperiments(session, home, session.components.db, send_report)
 
 
 class LibraryExperiments:
     """Implements `Experiments`. `run` is the running experiment, or the last one; None before the first."""
 
-    def __init__(self, session: Session, home: Path, db: Database) -> None:
-        self._session, self._home, self._db = session, home, db
+    def __init__(self, session: Session, home: Path, db: Database, send_report: ReportSender | None = None) -> None:
+        self._session, self._home, self._db, self._send_report = session, home, db, send_report
         self.run: ExperimentRun | None = None
 
     def list_experiments(self) -> tuple[ExperimentEntry, ...]:
@@ -82,6 +85,13 @@ class LibraryExperiments:
                 gates=_build_gate_rows(run.gates),
                 report=self._get_report_path(run),
             )
+            if self._send_report is not None:
+                # A task of its own, so that a slow route does not hold up the next experiment.
+                self._session.start_task(f"report {run.id}", self._deliver_report(self._send_report, run))
+
+    async def _deliver_report(self, send_report: ReportSender, run: Run) -> None:
+        for message in await asyncio.to_thread(send_report, run):
+            self._session.report_act(f"experiment {run.experiment.name}: {clean_line(message, 300)}")
 
     def _update_status(self, state: RunState) -> None:
         """Update gauges, criteria and gates from the present state of the run."""

@@ -47,11 +47,12 @@ class ExperimentSession:
         self.notes.append(text)
 
     def start_task(self, name: str, work: Coroutine[Any, Any, object]) -> None:
-        assert name == "experiment"
+        assert name in ("experiment", "report r1")
         self.beside.append(asyncio.create_task(work))
 
     async def wait_until_ended(self) -> None:
-        await asyncio.gather(*self.beside)
+        for task in self.beside:  # a run adds the task of its report
+            await task
 
 
 def create_experiments(stage: ExperimentSession) -> LibraryExperiments:
@@ -184,3 +185,11 @@ def test_a_session_without_a_database_has_none() -> None:
         session = SimpleNamespace(components=SimpleNamespace(db=db, experiments=None))
         install_experiments(cast(Session, session), HOME_FOLDER)
         assert (session.components.experiments is None) is (db is None)
+
+
+async def test_the_report_is_sent_and_the_timeline_says_so(execution: Execution) -> None:
+    stage = ExperimentSession()
+    ours = LibraryExperiments(cast(Session, stage), HOME_FOLDER, cast(Database, None), lambda run: [f"sent {run.id}"])
+    ours.begin(ONE_TARGET)
+    await stage.wait_until_ended()
+    assert stage.notes == [f"experiment {ONE_TARGET}: sent r1"]

@@ -1,0 +1,45 @@
+"""Test which routes get the report of a run."""
+
+import json
+from types import SimpleNamespace
+
+from console.cli.experiment import load_experiment
+from console.cli.route_choice import send_run_report
+from console.model.experiment import GateResult, Run, Status
+from console.model.fault import Outcome
+from console.settings import AlertRoute
+
+
+def send_to_files(folder, *, gate_passed):
+    routes = [
+        AlertRoute(name="broken", to=f"file:{folder}", sources=["runs"]),
+        AlertRoute(name="lead", to=f"file:{folder}/lead", sources=["runs"]),
+        AlertRoute(name="pager", to=f"file:{folder}/pager"),
+    ]
+    gates = (GateResult("Rollback Complete", True, gate_passed, ""),)
+    run = Run(
+        "r1",
+        load_experiment("tier-client"),
+        Status.CONFIRMED,
+        Outcome.COMPLETE,
+        "held",
+        "lab",
+        "LIVE",
+        0,
+        1,
+        gates=gates,
+    )
+    return send_run_report(run, SimpleNamespace(home=folder, settings=SimpleNamespace(alerts=routes)))
+
+
+def test_a_failing_route_does_not_keep_the_report_from_the_next(tmp_path):
+    failure, success = send_to_files(tmp_path, gate_passed=True)
+    assert failure.startswith("the report was not sent to broken: ")
+    assert success == "the report was sent to lead"
+    assert json.loads((tmp_path / "lead").read_text())["title"] == "HYPOTHESIS_CONFIRMED: Each tier: client"
+    assert not (tmp_path / "pager").exists()
+
+
+def test_a_report_with_a_failed_gate_stays_here(tmp_path):
+    assert "a mandatory gate has not passed" in send_to_files(tmp_path, gate_passed=False)[1]
+    assert not (tmp_path / "lead").exists()
