@@ -255,14 +255,23 @@ async def _find_run(run_id: str) -> Any:
 @click.option("--previous", metavar="RUN", help="Attach the outcome of an earlier run.")
 def print_brief(name: str, previous: str | None) -> int:
     """Print an experiment as a brief for another engineer."""
-    from console.experiments.brief import build_brief
+    from console.boundary.file_bytes import has_file
+    from console.experiments.brief import KnownState, build_brief
     from console.runs.known_state import UnknownRun, load_known_state
+    from console.settings import get_state_dir
+    from console.storage.database import DATABASE_FILE
 
     chosen_experiment = load_experiment(name)
+    known, names_runs = KnownState(), previous or chosen_experiment.context.get("previous_runs")
     try:
-        known = run_async(query_database(lambda db: load_known_state(db, chosen_experiment, previous)))
+        if names_runs or has_file(get_state_dir() / DATABASE_FILE):
+            known = run_async(query_database(lambda db: load_known_state(db, chosen_experiment, previous)))
     except UnknownRun as error:
         raise Failure(str(error), ExitCode.USAGE) from error
+    except Failure as failure:
+        if previous:
+            raise
+        click.echo(f"note: the brief lacks baseline, tickets and earlier runs: {failure.message}", err=True)
     click.echo(build_brief(chosen_experiment, known), nl=False)
     return ExitCode.OK
 

@@ -1,0 +1,20 @@
+"""Test that a brief needs no database."""
+
+import contextlib
+import sqlite3
+
+from console.cli.main import run
+
+
+def test_a_brief_creates_no_database_and_does_without_an_unusable_one(tmp_path, monkeypatch, capsys):
+    monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
+    assert run(["experiment", "brief", "tier-client"]) == 0
+    brief = capsys.readouterr().out
+    assert not (tmp_path / "console.db").exists()
+    with contextlib.closing(sqlite3.connect(tmp_path / "console.db")) as connection:
+        connection.execute("PRAGMA user_version=999")
+    assert run(["experiment", "brief", "tier-client"]) == 0
+    printed = capsys.readouterr()
+    assert printed.out == brief
+    assert "the brief lacks baseline" in printed.err
+    assert run(["experiment", "brief", "tier-client", "--previous", "r1"]) == 6
