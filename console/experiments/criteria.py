@@ -6,6 +6,7 @@ import re
 import statistics
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 
 from console.model.experiment import CriterionVerdict, MeasuredLoad, Sample
 from console.model.run_effects import RunEffects
@@ -15,6 +16,7 @@ _CRITERION_PATTERN = re.compile(
 )
 _LEVEL_ORDER = ("GREEN", "YELLOW", "ORANGE", "RED")
 _NO_EFFECTS = RunEffects()
+MAX_MOVE_BREAK_S = 10.0  # the period of a store's heartbeat: PD may learn of the next change this much later
 
 
 class CriterionError(ValueError):
@@ -89,7 +91,27 @@ def _build_last_reader(field: str) -> Callable[[RunMeasures], float | None]:
 def _find_longest_move(m: RunMeasures) -> float | None:
     """Return the longest move that began with the fault or later; balancing goes on after the revert."""
     later = [s for s in m.samples if s.phase != "baseline" and s.moving_s is not None]
-    return max((min(s.moving_s or 0.0, s.t - later[0].t) for s in later), default=None)
+    by_operators = [min(s.moving_s or 0.0, s.t - later[0].t) for s in later]
+    return max([*by_operators, *_list_placement_changes(m.samples)], default=None)
+
+
+def _list_placement_changes(samples: Sequence[Sample]) -> list[float]:
+    """Return how long each series of changes to the stores' counts took, in seconds.
+
+    A leader moves between two polls of PD's operators, so only the counts show it. A series that follows the injection
+    or the revert without a break is counted from there.
+    """
+    durations, began, last = list[float](), 0.0, float("-inf")
+    for before, sample in pairwise(s for s in samples if s.placement is not None):
+        has_changed = sample.placement != before.placement
+        if sample.phase == "baseline" or (sample.phase == before.phase and not has_changed):
+            continue
+        if before.t - last > MAX_MOVE_BREAK_S:
+            began = before.t
+        last = sample.t
+        if has_changed:
+            durations.append(last - began)
+    return durations
 
 
 def _find_worst_level(m: RunMeasures) -> str | None:

@@ -28,7 +28,13 @@ def take_sample(cluster: Cluster, t: float, phase: str, incidents: Sequence[Inci
         rebalance_percent=measures.measure_cluster("rebalance", cluster),
         moving_s=measures.measure_cluster("moving", cluster),
         cpu_percent=measures.measure_cluster("cpu", cluster),
+        placement=_hash_placement(cluster),
     )
+
+
+def _hash_placement(cluster: Cluster) -> int | None:
+    counts = frozenset((s.pd.id, s.pd.leaders or 0, s.pd.regions or 0) for s in cluster.stores.values() if s.pd)
+    return hash(counts) if counts else None
 
 
 def list_deviations(samples: Sequence[Sample], limits: SteadyStateLimits) -> list[str]:

@@ -216,6 +216,7 @@ class Sample:
     rebalance_percent: float | None = None
     moving_s: float | None = None
     cpu_percent: float | None = None
+    placement: int | None = None  # a checksum of the numbers of leaders and replicas of each store
 
 
 @dataclass(frozen=True, slots=True)

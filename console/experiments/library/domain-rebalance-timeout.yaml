@@ -1,6 +1,6 @@
-title: "Rebalancing with scheduling stopped"
+title: "Rebalancing ends within a minute"
 description: >-
-  The solver of placement is stopped: nothing moves, nothing should need to; afterwards peers are as even as before.
+  PD has to move every leader off a store. The run is aborted if PD is still moving them after two minutes.
 tags: [tikv, domain, scheduling]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -21,12 +21,12 @@ steady-state-hypothesis:
       provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
 method:
   - type: action
-    name: scheduling-stopped-it
+    name: evict-the-leaders
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
       func: inject
-      arguments: {kind: scheduling-stopped, target: pd-leader, duration: 30}
+      arguments: {kind: eviction, target: store-with-most-leaders, duration: 130}
 rollbacks:
   - type: action
     name: put-everything-back
@@ -37,18 +37,19 @@ extensions:
     version: 1
     experiment_type: Schedule
     scope: recovery-time
-    target_component: pd-leader
+    target_component: store-with-most-leaders
     hypothesis: >-
-      When scheduling is stopped, the system should serve as before, since placement needs no change in
-      steady state.
+      When a store has to give up its leaders, the system should place them anew within 60 seconds.
     environment: test
     blast_radius: {max_targets: 1}
-    duration: 30
+    duration: 130
+    abort_if:
+      - "moving > 120 s"
     rollback_plan:
       - revert the injection and verify it
       - wait for steady state
     success_criteria:
-      - "throughput >= 90%"
-      - "coverage >= 100%"
-      - "errors <= 0.1%"
-      - "rebalance <= 60%"
+      - "moving > 0 s"
+      - "moving <= 60 s"
+      - "coverage_late >= 90%"
+      - "errors <= 5%"

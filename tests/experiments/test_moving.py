@@ -1,0 +1,16 @@
+"""Test how the time of a rebalancing is read from the samples of a run."""
+
+import pytest
+
+from console.experiments.criteria import RunMeasures, _find_longest_move
+from console.model.experiment import Sample
+
+
+@pytest.mark.parametrize(
+    ("changes", "seconds"),
+    [((), 0), ((3, 5), 0), ((13,), 3), ((13, 20, 28), 18), ((13, 50), 3), ((50, 56), 7), ((12, 85), 5)],
+)
+def test_moves_count_even_if_no_operator_was_seen(changes, seconds):
+    phases = ["baseline"] * 11 + ["fault"] * 70 + ["recovery"] * 10
+    samples = [Sample(t, phase, moving_s=0.0, placement=sum(t >= c for c in changes)) for t, phase in enumerate(phases)]
+    assert _find_longest_move(RunMeasures(samples, None, None, 0, 0)) == seconds
