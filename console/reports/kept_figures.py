@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from console.model.listed_rows import Kpi
 from console.model.ticket import Ticket, TicketEntry
 from console.storage import Database, client_minutes, drill_attempts, runs, tickets, watched_time
+from console.storage.answer_times import AnswerTime, list_answer_times
 from console.storage.audit_counts import AuditCount, list_counts
 from console.storage.audit_logins import LoginHour, list_login_hours
 from console.storage.client_minutes import ClientMinute
@@ -18,7 +19,7 @@ from console.storage.watched_time import WatchedTime
 
 from .kpi import UnplannedOutage, calculate_kpis, list_outages
 from .people_figures import count_people
-from .service_figures import measure_service, select_quiet_minutes
+from .service_figures import measure_answers, measure_service, select_quiet_minutes
 from .use_figures import count_use
 
 DEMO_TYPE = "demo"
@@ -41,6 +42,7 @@ class PeriodFigures:
     attempts: Sequence[Attempt] = ()
     minutes: Sequence[ClientMinute] = ()
     counts: Sequence[AuditCount] = ()
+    answers: Sequence[AnswerTime] = ()
 
     @property
     def outages(self) -> list[UnplannedOutage]:
@@ -62,6 +64,7 @@ class PeriodFigures:
             seen = [w for w in self.watched if w.began_wall < ended and w.until_wall > began]
             figures = calculate_kpis(began, ended, done, self.histories, seen, self.faults)
             figures += measure_service(began, ended, self.minutes)
+            figures += measure_answers(began, ended, self.answers)
             figures += count_people(began, ended, self.logins, self.attempts)
             figures += count_use(began, ended, self.counts)
             of_parts.append({k.name: k.value for k in figures})
@@ -80,11 +83,15 @@ async def load_period_figures(db: Database, since: float, until: float, mode: st
     kpis = calculate_kpis(since, until, done, histories, watched, faults)
     minutes = select_quiet_minutes(await client_minutes.list_minutes(db, since, until, mode), faults)
     kpis += measure_service(since, until, minutes)
+    answers = select_quiet_minutes(await list_answer_times(db, since, until, mode), faults)
+    kpis += measure_answers(since, until, answers)
     kpis += count_people(since, until, logins, attempts)
     counts = await list_counts(db, since, until)
     kpis += count_use(since, until, counts)
     demos = len(listed_runs) - len(done)
-    return PeriodFigures(since, until, done, histories, watched, kpis, faults, demos, logins, attempts, minutes, counts)
+    return PeriodFigures(
+        since, until, done, histories, watched, kpis, faults, demos, logins, attempts, minutes, counts, answers
+    )
 
 
 def format_kpi_table(rows: Sequence[Kpi]) -> str:

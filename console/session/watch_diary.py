@@ -15,6 +15,7 @@ from console.model.cluster_level import is_unobservable
 from console.model.component import natural_sort_key
 from console.model.sizes import parse_size
 from console.storage import StorageError, store_space
+from console.storage.answer_times import PD_SERVICE, AnswerTime, record_answer_time
 from console.storage.client_minutes import MINUTE_S, ClientMinute, record_minute
 from console.storage.watched_time import WatchedTime, record_watched_time
 
@@ -56,6 +57,9 @@ class WatchDiary:
             await store_space.record_sizes(self._components.database, self._lab, now, _read_sizes(cluster))
             if minute := _sum_up_minute(cluster, self._lab, now):
                 await record_minute(self._components.database, mode, minute)
+            if (slowest_ms := _find_slowest_pd_answer(cluster)) is not None:
+                answer = AnswerTime(now, self._lab, PD_SERVICE, slowest_ms)
+                await record_answer_time(self._components.database, mode, answer)
         except StorageError as error:
             LOG.warning("that this cluster is watched could not be written: %s", error)
 
@@ -69,6 +73,12 @@ def _sum_up_minute(cluster: Cluster, lab: str, now: float) -> ClientMinute | Non
         return None
     mean_us = sum(us * count for us, count in timed) / max(1, sum(count for _, count in timed))
     return ClientMinute(lab, int(now // MINUTE_S), mean_us / 1000, done, failed)
+
+
+def _find_slowest_pd_answer(cluster: Cluster) -> float | None:
+    """Return the slowest of the members' latest answers in milliseconds; silence counts against uptime instead."""
+    probes = (probe for member in cluster.members.values() for probe in member.probes.values())
+    return max((p.rtt_ms for p in probes if p.rtt_ms is not None and not p.misses), default=None)
 
 
 def _read_sizes(cluster: Cluster) -> dict[str, tuple[float, float]]:

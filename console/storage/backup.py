@@ -35,6 +35,7 @@ EXPORTED_TABLES = (
     "advice",
     "store_space",
     "client_minutes",
+    "answer_times",
     "drill_attempts",
     "trials",
 )

@@ -267,4 +267,14 @@ MIGRATION_STEPS: tuple[str, ...] = (
         PRIMARY KEY (lab, minute)
     ) STRICT;
     """,
+    """
+    CREATE TABLE answer_times (
+        at_wall REAL NOT NULL,
+        lab TEXT NOT NULL,
+        mode TEXT NOT NULL,
+        service TEXT NOT NULL,
+        answer_ms REAL NOT NULL
+    ) STRICT;
+    CREATE INDEX answer_times_by_time ON answer_times (at_wall);
+    """,
 )

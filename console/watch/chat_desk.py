@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
+import uuid
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -12,6 +13,7 @@ from console.session.live import Session
 from console.session.offline_revert import list_injections, revert_labs
 from console.settings import Settings
 from console.storage import StorageError
+from console.storage.answer_times import CHAT_SERVICE, AnswerTime, record_answer_time
 from console.storage.audit import AuditTrail
 from console.storage.database import open_database
 from console.watch.chat.advisor import ChatAdvisorApi
@@ -66,4 +68,23 @@ def build_desk(session: Session, settings: Settings, home: Path, advisor: ChatAd
         except StorageError as error:  # a revert must not depend on the log
             LOG.error("the audit log could not be written: %s", error)
 
-    return ChatDesk(session, KillSwitch(), read_figures, record_request, settings.discord.invitation_url, advisor)
+    async def store_answer_time(seconds: float) -> None:
+        if (db := session.components.db) is not None:
+            answer = AnswerTime(time.time(), "", CHAT_SERVICE, seconds * 1000)
+            try:
+                await record_answer_time(db, session.components.mode.value, answer)
+            except StorageError as error:
+                LOG.warning("the time of an answer could not be written: %s", error)
+
+    def start_storing(seconds: float) -> None:
+        session.start_task(f"answer time {uuid.uuid4()}", store_answer_time(seconds))  # one task runs for each name
+
+    return ChatDesk(
+        session,
+        KillSwitch(),
+        read_figures,
+        record_request,
+        settings.discord.invitation_url,
+        advisor,
+        record_answer_time=start_storing,
+    )

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from console.model.listed_rows import KpiResult
-from console.reports.service_figures import measure_service, select_quiet_minutes
+from console.reports.service_figures import measure_answers, measure_service, select_quiet_minutes
+from console.storage.answer_times import AnswerTime
 from console.storage.client_minutes import ClientMinute
 from console.storage.fault_times import FaultTime
 
@@ -36,3 +37,10 @@ def test_minutes_with_an_injected_fault_do_not_count() -> None:
     left = select_quiet_minutes(minutes, [fault])
     assert {m.minute for m in minutes if m not in left} == {3, 4, 5}  # the cluster shows it for half a minute more
     assert len(left) == 117
+
+
+def test_an_injected_fault_excuses_a_slow_pd_but_no_slow_chat() -> None:
+    fault = FaultTime("i1", "latency", "lab", frozenset({"pd1"}), 200.0, 290.0)
+    answers = [AnswerTime(10, "lab", "PD", 3), AnswerTime(250, "lab", "PD", 900), AnswerTime(250, "", "chat", 2500)]
+    figures = measure_answers(0.0, HOUR_S, select_quiet_minutes(answers, [fault]))
+    assert [(k.value, k.result) for k in figures] == [(3, KpiResult.PASS), (2500, KpiResult.FAIL)]

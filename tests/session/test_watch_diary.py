@@ -12,6 +12,7 @@ from console.model.view import Mode
 from console.session.components import Components
 from console.session.watch_diary import WatchDiary
 from console.storage import Database
+from console.storage.answer_times import list_answer_times
 from console.storage.client_minutes import ClientMinute, list_minutes
 from console.storage.watched_time import list_watched_times
 from tests.ui.parts import build_cluster
@@ -48,5 +49,6 @@ async def test_the_last_minute_of_the_clients_is_summed_up(tmp_path: Path) -> No
     )
     await WatchDiary(cast(Components, parts), "lab").write_entry()
     assert await list_minutes(db, 0.0, 9999.0, "LIVE") == [ClientMinute("lab", 100, 3.0, 400, 5)]
+    assert [(a.lab, a.service) for a in await list_answer_times(db, 0.0, 9999.0, "LIVE")] == [("lab", "PD")]
     assert not await list_minutes(db, 0.0, 9999.0, "SIMULATED")
     await db.close()

@@ -37,7 +37,7 @@ class ChatActions(Protocol):
 class ChatDesk:
     """The context of a command. `read_figures`: returns last week's figures as a table; `record_request`: logs a
     request and whether it was allowed; `revert_codes`: by user, the code that confirms a revert and its end (monotonic
-    seconds)."""
+    seconds); `record_answer_time`: is given the seconds that an answer took, and does not block."""
 
     session: SessionApi
     actions: ChatActions
@@ -46,6 +46,7 @@ class ChatDesk:
     invitation: str = ""
     advisor: ChatAdvisorApi | None = None
     revert_codes: dict[str, tuple[str, float]] = field(default_factory=dict)
+    record_answer_time: Callable[[float], None] = lambda _: None
 
     async def audit(self, request: ChatRequest, *, allowed: bool) -> None:
         """Write a request to the audit log."""

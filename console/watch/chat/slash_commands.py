@@ -104,6 +104,12 @@ class SlashCommands:
         self.usage_counts[command.name] += 1
         if self._is_too_frequent(request.who):
             return f"That was more than {MAX_PER_MINUTE} commands in a minute; wait a little."
+        began = time.monotonic()
+        answer = await self._answer_command(command, request)
+        self.desk.record_answer_time(time.monotonic() - began)
+        return answer
+
+    async def _answer_command(self, command: SlashCommand, request: ChatRequest) -> str:
         if command.for_operators:
             await self.desk.audit(request, allowed=request.operator)
             if not request.operator:

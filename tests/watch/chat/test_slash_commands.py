@@ -151,3 +151,11 @@ async def test_help_is_the_list() -> None:
     bench = Bench()
     answer = await bench.commands.run_command(build_request("help"))
     assert [line.split()[0] for line in answer.splitlines()] == list(bench.commands.all)
+
+
+async def test_only_commands_that_exist_are_timed() -> None:
+    commands, times = Bench().commands, list[float]()
+    commands.desk = replace(commands.desk, record_answer_time=times.append)
+    for name in ("status", "nonsense", "stats"):
+        await commands.run_command(build_request(name))
+    assert len(times) == 2
