@@ -34,6 +34,7 @@ class Difference(msgspec.Struct, forbid_unknown_fields=True):
     claims: list[str]
     test: str
     result: str
+    proposal: str = ""
 
 
 class Decision(msgspec.Struct, forbid_unknown_fields=True):
@@ -86,7 +87,7 @@ def build_differences(found: Sequence[Contradiction]) -> list[Difference]:
     return [
         Difference(
             clean_line(c.about, 200), [f"{s.source}: {clean_line(s.says, 500)}" for s in (c.first, c.second)],
-            clean_line(c.test, 300), clean_line(c.result, 500),
+            clean_line(c.test, 300), clean_line(c.result, 500), clean_line(c.proposal, 500),
         )
         for c in found
     ]  # fmt: skip

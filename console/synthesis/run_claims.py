@@ -43,10 +43,16 @@ def _check_hypothesis(run: StoredRun, facts: Mapping[str, Any]) -> Iterator[Cont
     for criterion in failed:
         asked, actual = str(criterion.get("criterion")), str(criterion.get("actual"))
         report = Claim("report", f"{asked} did not hold", f"{run.folder}/report.md")
-        yield Contradiction("the hypothesis", operator, report, f"measure it: {asked}", f"it was {actual}")
+        proposal = f"follow the report's recommendations and run it again, or accept {actual} in the criterion"
+        yield Contradiction(
+            "the hypothesis", operator, report, f"measure it: {asked}", f"it was {actual}", proposal=proposal
+        )
     if not failed:
         report = Claim("report", run.why, f"{run.folder}/report.md")
-        yield Contradiction("the hypothesis", operator, report, "measure the steady state again", run.why)
+        proposal = "find the weakest fault that the cluster bears, and limit the hypothesis to it"
+        yield Contradiction(
+            "the hypothesis", operator, report, "measure the steady state again", run.why, proposal=proposal
+        )
 
 
 def _read_title(run: StoredRun) -> str:
@@ -69,6 +75,7 @@ def _check_control_plane(facts: Mapping[str, Any]) -> Iterator[Contradiction]:
         Claim(witness, f"{target} fails", f"detected after {float(after):.1f} s"),
         f"ask {target} itself, at its own port",
         f"it did not answer as before; {witness} saw that after {float(after):.1f} s",
+        proposal=f"do not rely on PD for this failure: alert on the findings of {witness}",
     )
 
 
@@ -86,6 +93,7 @@ def _check_diagnosis(run: StoredRun, facts: Mapping[str, Any]) -> Iterator[Contr
         ),
         "open the journal of injections",
         verdict,
+        proposal="trust the journal, and check this diagnosis before acting on it in a real incident",
     )
 
 
@@ -98,4 +106,5 @@ def _check_radius(run: StoredRun, facts: Mapping[str, Any]) -> Iterator[Contradi
             Claim("report", f"{', '.join(beyond)} deviated too", f"{run.folder}/report.md"),
             "compare each component with its own baseline",
             f"{len(beyond)} beyond the intended",
+            proposal=f"plan for {', '.join(beyond)} to be affected too, or remove the dependency on the target",
         )

@@ -157,7 +157,8 @@ def _format_contradiction(c: Contradiction) -> list[str]:
         for s in (c.first, c.second)
     ]
     return [f"- **{_escape_text(c.about)}** ({c.found_by})", *sides, f"  - decides: {_escape_text(c.test)}",
-            *([f"  - result: {_escape_text(c.result)}"] if c.result else []), ""]  # fmt: skip
+            *([f"  - result: {_escape_text(c.result)}"] if c.result else []),
+            *([f"  - proposed: {_escape_text(c.proposal)}"] if c.proposal else []), ""]  # fmt: skip
 
 
 async def seal_files(db: Database, who: str, files: SessionFiles, found: Sequence[Contradiction]) -> None:

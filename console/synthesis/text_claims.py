@@ -14,6 +14,7 @@ from itertools import combinations
 from console.model.text import clean_line
 
 from .claim import Claim, Contradiction
+from .resolution import propose_resolution
 from .word_forms import list_figures, list_unit_words, list_words
 
 MAX_STATEMENTS = 2000
@@ -109,7 +110,8 @@ def find_contradictions(statements: Iterable[Statement]) -> list[Contradiction]:
         for rule, test in _find_suspicions(a, b, shared, likeness):
             about = _find_subject(a.text, shared)
             claims = a.statement.claim, b.statement.claim
-            found.append((likeness, Contradiction(about, *claims, test, found_by=f"rule of thumb: {rule}")))
+            found_by, proposal = f"rule of thumb: {rule}", propose_resolution(*claims, _find_different_figures(a, b))
+            found.append((likeness, Contradiction(about, *claims, test, found_by=found_by, proposal=proposal)))
             break
     return [c for _, c in sorted(found, key=lambda f: -f[0])[:MAX_FOUND]]
 
@@ -123,7 +125,7 @@ def settle_contradiction(contradiction: Contradiction, decisions: Sequence[str])
     subject = list_content_words(contradiction.first.says) & list_content_words(contradiction.second.says)
     for decision in reversed(decisions):
         if 2 * len(subject & list_content_words(decision)) > len(subject):
-            return replace(contradiction, result=f"decided: {decision}")
+            return replace(contradiction, result=f"decided: {decision}", proposal="")
     return contradiction
 
 

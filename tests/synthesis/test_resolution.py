@@ -1,0 +1,23 @@
+"""Test the resolutions that the rules propose."""
+
+import pytest
+
+from console.synthesis.text_claims import find_contradictions, settle_contradiction, split_statements
+
+
+@pytest.mark.parametrize(
+    ("ann", "bo", "proposal"),
+    [
+        ("The failover takes 5 s.", "We measured that the failover takes 40 s.", "of Bo (notes:2), because it cites"),
+        ("The failover takes 5 s.", "The failover probably takes 40 s.", "of Ann (notes:1), because the other"),
+        ("The failover takes 5 s.", "The failover takes 40 s.", "the worse of 5 s and 40 s"),
+        ("The failover must take 5 s.", "The failover takes 40 s.", "of Ann (notes:1) as the goal"),
+        ("We should enable the failover.", "We should disable the failover.", "both are wishes"),
+        ("The failover is tested.", "The failover is not tested.", "neither is better supported"),
+    ],
+)
+def test_a_proposal_follows_the_wording_and_yields_to_a_decision(ann, bo, proposal):
+    (found,) = find_contradictions(split_statements({"notes": f"Ann: {ann}\nBo: {bo}"}))
+    assert proposal in found.proposal
+    assert not found.result
+    assert not settle_contradiction(found, [ann]).proposal
