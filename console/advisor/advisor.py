@@ -15,6 +15,7 @@ from console.model.advice import Advice, AttachedFile
 from console.model.diagnosis import DiagnosisStatus
 from console.model.text import clean_line, find_nearest
 from console.prompts.advice_mode import DEFAULT_MODE, AdviceMode, load_modes
+from console.prompts.chat_questions import DOCUMENT_QUESTION, translate_question
 from console.settings import Settings
 from console.storage.advice import Turn
 
@@ -58,6 +59,7 @@ class Advisor:
         question does, and otherwise the answer joins the lab's own conversation. `material` is the subject if the
         question names no file.
         """
+        mode, question = translate_question(mode, question)
         try:
             advice_mode = _find_mode(mode)
             request = self._build_request(question, advice_mode, material)
@@ -105,6 +107,8 @@ class Advisor:
         earlier: Sequence[Turn],
     ) -> AsyncGenerator[Advice, None]:
         """Return the answer of a model or a recording; otherwise that of the rules, with the reason."""
+        if request.question.text == DOCUMENT_QUESTION:
+            return _yield_only(replace(by_rules, note=""))
         if self._remote:
             return _yield_only(by_rules)
         if self._settings.recorded:

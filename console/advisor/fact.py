@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 
 from console.model.advice import AttachedFile, Proposal
 from console.model.session_api import ReportsApi, SearchApi, TicketsApi
@@ -30,7 +31,8 @@ class FactSources:
     `get_view` returns the present view, or None without a cluster; `no_cluster` is the reason. `has_secret`: a fault
     was injected that nobody may know yet. `in_drill`: the operator has to find the fault alone. `db` is the database,
     if any, and `lab` the name of the lab in it. `read_details` reads one component; None if no engine can be asked.
-    `invitation`: the address where the bot is added to a chat.
+    `invitation`: the address where the bot is added to a chat. `document_folder`: where `/docs` saves its file;
+    None if it saves none.
     """
 
     get_view: Callable[[], View | None]
@@ -44,6 +46,7 @@ class FactSources:
     lab: str = ""
     read_details: Callable[[str], Awaitable[ComponentDetails]] | None = None
     invitation: str = ""
+    document_folder: Path | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,11 +6,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from console.model.view import View
+from console.prompts.chat_questions import DOCUMENT_QUESTION
 
 from . import manual_index, manual_lookup
 from .example_index import Match, load_index
 from .fact import AdviceRequest, Fact
-from .topics import QUESTION_TOPICS, Topic
+from .topics import DOCUMENT_TOPIC, QUESTION_TOPICS, Topic
 from .wording import Question
 
 MIN_SCORE = 1.0  # of the nearest examples; below it a question counts as not understood
@@ -37,6 +38,8 @@ def choose_topic(question: Question, view: View | None = None, ticket: str = "")
 
     `view`: the present state, which makes some topics likelier; `ticket`: the ticket whose conversation it continues.
     """
+    if question.text == DOCUMENT_QUESTION:
+        return Choice(DOCUMENT_TOPIC)
     if question.tickets:
         return Choice(QUESTION_TOPICS["history"])
     if manual_lookup.is_definition_question(question.text):

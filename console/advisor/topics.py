@@ -87,6 +87,7 @@ def _find_nothing(request: AdviceRequest) -> list[Fact]:  # noqa: ARG001 - whate
     return []
 
 
+DOCUMENT_TOPIC = Topic("document", system_facts.write_document, needs_cluster=True)
 # The names are those in the files of examples.
 QUESTION_TOPICS = {
     t.name: t

@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from console.session.options import Options
 
 LOAD_TIMEOUT_S = 4.0  # a rate needs two lines of the client
+_SHELL_COMMANDS = {"/stats": "kpi", "/search": "search", "/ack": "tickets ack", "/revert": "revert"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,20 +76,24 @@ def ask(
       chaos-console ask --mode review change.diff
       git diff | chaos-console ask --mode review -
       chaos-console ask --ticket T3 and how often did that happen
+      chaos-console ask /docs
     """
+    from console.prompts.chat_questions import translate_question
+
     if list_modes:
         return _print_modes(as_json)
     if words[:1] == ("eval",) and set(words[1:]) <= {"quick", "scripted"}:
         from .ask_eval import evaluate_advisor
 
         return evaluate_advisor(quick="quick" in words, scripted="scripted" in words, as_json=as_json)
+    if words and words[0] in _SHELL_COMMANDS and not mode:
+        raise Failure(f"{words[0]} is no question; use `chaos-console {_SHELL_COMMANDS[words[0]]}`", ExitCode.USAGE)
+    mode, question = translate_question(mode, " ".join(words))
     options = build_options(**given, read_only=True, record=False)
     if recorded is not None:
         options.settings.advisor.recorded = recorded
     answer = run_async(
-        _stream_answer(
-            options, AskRequest(" ".join(words), mode, ticket), (lambda _: None) if as_json else _write_piece
-        )
+        _stream_answer(options, AskRequest(question, mode, ticket), (lambda _: None) if as_json else _write_piece)
     )
     if answer.status is DiagnosisStatus.FAILED:
         raise Failure(answer.error, ExitCode.NOT_RUN if answer.text else ExitCode.USAGE)

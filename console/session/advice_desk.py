@@ -9,7 +9,7 @@ from console.advisor.advisor import Advisor
 from console.advisor.conversation import Conversations
 from console.advisor.fact import FactSources
 from console.model.view import View
-from console.settings import Settings
+from console.settings import Settings, get_state_dir
 from console.storage import Database
 
 if TYPE_CHECKING:
@@ -52,6 +52,7 @@ def build_advisor(
         lab=lab,
         read_details=visible_session.inspect_component,
         invitation=components.settings.discord.invitation_url,
+        document_folder=None if remote or exam else get_state_dir(),
     )
     audit = components.actor.record_action if components.actor is not None else None
     conversations = Conversations(None if remote else components.db, lab)

@@ -18,13 +18,6 @@ from console.ui.overlays.inject import list_targets
 from .keys import Key, list_command_keys
 
 MAX_SUGGESTIONS = 8
-_CHAT_COMMANDS = {
-    "status": "ask how does the cluster stand",
-    "stats": "kpi",
-    "docs": "ask describe the system",
-    "optimize": "ask @optimise",
-    "invite": "ask how is the bot invited to a chat",
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,8 +71,8 @@ def parse_command(text: str, view: View) -> Command | Problem:
         return Problem("no command was entered")
     verb, rest = words[0], words[1:]
     key = _find_command_key(verb)
-    if key is None and (translated := _translate_chat_command(verb, has_text=bool(rest))):
-        return parse_command(" ".join((translated, *rest)), view)
+    if key is None and (translated := _translate_chat_command(verb, " ".join(rest))):
+        return parse_command(translated, view)
     if key is None:
         return Problem(f"no command {verb}{_suggest_correction(verb, [k.verb for k in list_command_keys()])}")
     after = text.strip()[len(verb) :].strip()
@@ -102,19 +95,18 @@ def parse_command(text: str, view: View) -> Command | Problem:
     return Command(verb, after)
 
 
-def _translate_chat_command(word: str, *, has_text: bool) -> str:
-    """Translate a command of Discord or Slack (console/watch/chat), with or without its slash, or return an empty text.
-    The advisor's modes are commands in the chats, so they work here too. `has_text`: a text follows the command."""
+def _translate_chat_command(word: str, text: str) -> str:
+    """Return the line for a command of Discord or Slack, with or without its slash, or an empty text."""
+    from console.prompts.chat_questions import translate_command
+
     name = word.removeprefix("/")
-    if name == "docs" and has_text:
-        return "ask explain"
-    if name in _CHAT_COMMANDS:
-        return _CHAT_COMMANDS[name]
-    if name.startswith("resolve_"):
-        return f"ask @tension {name.removeprefix('resolve_')}"
-    if f"@{name}" in (mode for mode, _ in _list_advisor_modes()):
-        return f"ask @{name}"
-    return name if word != name and _find_command_key(name) is not None else ""
+    verb = "kpi" if name == "stats" else name
+    if _find_command_key(verb) is not None:
+        return f"{verb} {text}"
+    if (translated := translate_command(name, text)) is None:
+        return ""
+    mode, question = translated
+    return f"ask @{mode} {question}" if mode else f"ask {question}"
 
 
 def _parse_question(text: str) -> Command | Problem:

@@ -9,12 +9,10 @@ from console.advisor.tension_facts import load_tensions
 from console.model.advice import Advice
 from console.model.view import View
 from console.prompts.advice_mode import DEFAULT_MODE, load_modes
+from console.prompts.chat_questions import RESOLVE_PREFIX, TENSION_MODE
 from console.session.live import Session
 
 ASK_COMMAND = "ask"
-
-
-RESOLVE_PREFIX, TENSION_MODE = "resolve_", "tension"
 
 
 def list_topics() -> Mapping[str, str]:

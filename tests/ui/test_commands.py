@@ -110,7 +110,7 @@ def test_tab_types_what_all_suggestions_share() -> None:
     [
         ("/status", Command("ask", "how does the cluster stand")),
         ("stats", Command("kpi")),
-        ("docs", Command("ask", "describe the system")),
+        ("docs", Command("ask", "/docs")),
         ("docs pause", Command("ask", "explain pause")),
         ("/invite", Command("ask", "how is the bot invited to a chat")),
         ("/capacity", Command("ask", "@capacity")),
