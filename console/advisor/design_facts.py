@@ -2,39 +2,88 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+import re
 from collections.abc import Sequence
+from dataclasses import replace
+from functools import cache
+from pathlib import Path
 
 from . import manual_index, manual_lookup
 from .fact import AdviceRequest, Fact
 
 ARCHITECTURE_PAGE = "docs/architecture.md"
 DESIGN_PAGES = ("docs/extending.md", ARCHITECTURE_PAGE)
-MIN_MODULE_COVERAGE = 0.5  # share of a question that a module's name and docstring must contain
-MAX_MODULES = 4
+MAX_ROOMS, MAX_MODULES = 2, 4  # modules of each room
+PACKAGE_FOLDER = Path(__file__).resolve().parent.parent
+_ROOM_ROW = re.compile(r"`console/(\w+)(?:/|\.py)`: ")
+_ROOM_IMPORT = re.compile(r"^\s*(?:from|import) console\.(\w+)", re.MULTILINE)
 # Words of a task that name no module.
-TASK_WORDS = frozenset(
-    ("add", "another", "build", "change", "create", "extend", "make", "new", "put", "support", "write")
-)
+TASK_WORDS = frozenset((
+    "add", "another", "build", "change", "create", "extend", "make", "new", "put", "support", "write", "instead", "use",
+    "replace", "system", "console", "code", "built", "structured", "architecture", "overview", "work", "works",
+))  # fmt: skip
 
 
 def describe_design(request: AdviceRequest) -> list[Fact]:
-    """Return the section of the manual about the subject of a question, and its modules by room."""
-    words = [w for w in request.question.words if w not in TASK_WORDS]
-    return [*_quote_section(words), *_describe_modules(words)]
+    """Return the manual's section about the subject of a question, and its rooms; otherwise a map of all rooms."""
+    words = _list_subject_words(request)
+    found = [*_quote_section(words), *(_describe_room(room, words) for room in _find_rooms(words))]
+    head = "No room is named by these words. " if words else ""
+    rows = "\n".join(f"- {row.text}" for row in _load_rooms().values())
+    return found or [Fact(f"{head}Each room imports only from those below it:\n\n{rows}", ARCHITECTURE_PAGE)]
 
 
-def _describe_modules(words: Sequence[str]) -> list[Fact]:
-    by_room = defaultdict[str, list[str]](list)
-    for module in manual_index.find_sections(words, code=True, limit=MAX_MODULES):
-        if manual_index.measure_coverage(module, words) >= MIN_MODULE_COVERAGE:
-            room = "/".join(module.where.split("/")[:2])
-            by_room[room].append(f"- `{module.where}`: {module.text.splitlines()[0]}")
-    rows = {s.text.partition(": ")[0]: s.text for s in manual_index.list_sections(ARCHITECTURE_PAGE)}
-    return [
-        Fact("\n".join([rows.get(f"`{room}/`", f"`{room}`"), "", *lines]), ARCHITECTURE_PAGE)
-        for room, lines in by_room.items()
+def describe_dependencies(request: AdviceRequest) -> list[Fact]:
+    """Return what the rooms of a question import, and which rooms a change to them may break, from the source."""
+    rooms, imports = _find_rooms(_list_subject_words(request)), _read_imports()
+    lines = [
+        f"- `{room}` uses {', '.join(sorted(imports[room])) or 'no room'}. A change to its interface reaches "
+        f"{', '.join(other for other, used in imports.items() if room in used) or 'no other room'}."
+        for room in rooms
     ]
+    return [Fact("\n".join(lines), "the imports of the code")] if lines else []
+
+
+def _list_subject_words(request: AdviceRequest) -> list[str]:
+    return [w for w in request.question.words if w not in TASK_WORDS]
+
+
+def _load_rooms() -> dict[str, manual_index.Section]:
+    """Return each room's row in the table of rooms, without the name of the page."""
+    rows = manual_index.list_sections(ARCHITECTURE_PAGE)
+    return {found[1]: replace(row, where="") for row in rows if (found := _ROOM_ROW.match(row.text))}
+
+
+def _find_rooms(words: Sequence[str]) -> list[str]:
+    """Return the rooms whose purpose and best module cover most of the words."""
+    scores = {
+        room: manual_index.measure_coverage(row, words)
+        + sum(manual_index.measure_coverage(module, words) for module in _find_modules(room, words)[:1])
+        for room, row in _load_rooms().items()
+    }
+    best = sorted(scores, key=lambda room: -scores[room])[:MAX_ROOMS]
+    return [room for room in best if scores[room] > manual_index.MIN_RELATIVE_SCORE * scores[best[0]]]
+
+
+def _find_modules(room: str, words: Sequence[str]) -> list[manual_index.Section]:
+    modules = (m for m in manual_index.list_sections(f"console/{room}/", code=True) if "__init__" not in m.where)
+    coverages = {module: manual_index.measure_coverage(module, words) for module in modules}
+    return sorted((m for m in coverages if coverages[m]), key=lambda m: -coverages[m])[:MAX_MODULES]
+
+
+def _describe_room(room: str, words: Sequence[str]) -> Fact:
+    lines = [f"- `{module.where}`: {module.text.splitlines()[0]}" for module in _find_modules(room, words)]
+    return Fact("\n".join([_load_rooms()[room].text, "", *lines]).strip(), ARCHITECTURE_PAGE)
+
+
+@cache
+def _read_imports() -> dict[str, set[str]]:
+    """Return the rooms that each room imports."""
+    imports = {}
+    for room in _load_rooms():
+        files = [*PACKAGE_FOLDER.glob(f"{room}/**/*.py"), *PACKAGE_FOLDER.glob(f"{room}.py")]
+        imports[room] = {name for f in files for name in _ROOM_IMPORT.findall(f.read_text(encoding="utf-8"))} - {room}
+    return imports
 
 
 def _quote_section(words: Sequence[str]) -> list[Fact]:

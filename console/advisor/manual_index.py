@@ -71,10 +71,10 @@ def measure_coverage(section: Section, words: Sequence[str]) -> float:
 
 
 @cache
-def list_sections(page: str) -> tuple[Section, ...]:
-    """Return all parts of a page, in its order."""
-    sql = "SELECT place, title, text FROM manual WHERE place LIKE ? AND code = 0"
-    return tuple(Section(*row) for row in _build_index().execute(sql, (f"{page}%",)))
+def list_sections(page: str, *, code: bool = False) -> tuple[Section, ...]:
+    """Return all parts of a page, in its order. `code`: the modules of a folder instead."""
+    sql = "SELECT place, title, text FROM manual WHERE place LIKE ? AND code = ?"
+    return tuple(Section(*row) for row in _build_index().execute(sql, (f"{page}%", code)))
 
 
 @cache

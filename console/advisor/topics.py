@@ -140,6 +140,7 @@ _OFFLINE_SECTIONS: dict[str, FactGatherer] = {
     "code": search_modules,
     "compare": kept_facts.compare_runs,
     "compose": file_facts.check_compose_file,
+    "dependencies": design_facts.describe_dependencies,
     "design": design_facts.describe_design,
     "fault": manual_facts.describe_faults,
     "file": file_facts.check_file,

@@ -165,3 +165,16 @@ async def test_who_is_not_here_has_no_file_read_and_no_model_paid(
     assert answer.author == RULES_AUTHOR
     refused = await wait_for_answer(remote.ask(str(secret), "review"))
     assert refused.error == "review reads a local file, which works only on the console's own machine"
+
+
+@pytest.mark.parametrize(
+    ("question", "expected"),
+    [
+        ("support postgres instead of sqlite", "`storage` uses "),
+        ("add a new fault kind", "**A fault kind**"),
+        ("how is the system structured", "Each room imports only"),
+        ("bake bread", "No room is named"),
+    ],
+)
+async def test_the_place_of_a_change_is_found_without_a_model(question: str, expected: str) -> None:
+    assert expected in (await ask_advisor(None, question, "architecture")).text
