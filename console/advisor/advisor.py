@@ -126,9 +126,9 @@ def is_cluster_needed(question: str, mode: str) -> bool:
     """Return whether the rules need the cluster for a question. A model is told the cluster's state in any case."""
     advice_mode = load_modes().get(mode or DEFAULT_MODE)
     if advice_mode is not None and advice_mode.section:
-        return any(SECTION_TOPICS[name].needs_cluster for part in advice_mode.section for name in part.facts)
+        return any(SECTION_TOPICS[name].reads_cluster for part in advice_mode.section for name in part.facts)
     chosen = choose_topic(parse_question(question, None))
-    return chosen is not None and chosen.topic.needs_cluster
+    return chosen is not None and chosen.topic.reads_cluster
 
 
 async def _yield_only(answer: Advice) -> AsyncGenerator[Advice, None]:
@@ -157,7 +157,8 @@ def _read_file(name: str) -> AttachedFile:
 def _carry_over_subject(request: AdviceRequest, earlier: Sequence[Turn]) -> AdviceRequest:
     """Add the previous question to one that only continues it, such as `and since when?`."""
     question = request.question
-    goes_on = question.has_match(r"^\s*(and|but|so|then|why|what about|how about)\b") and len(question.words) <= 3
+    goes_on = question.has_match(r"^\s*(and|but|so|then|what about|how about)\b") and len(question.words) <= 3
+    goes_on |= question.has_match(r"^\s*why\b") and not question.words  # `why is it slow` has its own subject
     if not earlier or not goes_on or question.components or question.faults:
         return request
     return replace(request, question=parse_question(f"{earlier[-1].question} {question.text}", request.picture))

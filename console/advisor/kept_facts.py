@@ -118,11 +118,12 @@ def _measure_duration(ticket: Ticket) -> float:
 
 
 def _format_ticket(ticket: Ticket) -> str:
-    over = "open" if ticket.over_wall is None else f"ended after {_measure_duration(ticket):.0f} s"
+    over = "no end seen yet" if ticket.over_wall is None else f"ended after {_measure_duration(ticket):.0f} s"
     times = f"{ticket.count} times, last " if ticket.count > 1 else "once, "
     return (
         f"**{ticket.id}** {ticket.component}: {ticket.diagnosis.get('fault') or ticket.symptom}, "
         f"{times}{format_utc(ticket.began_wall)[:16]} UTC, {over}, {ticket.state.value}"
+        f"{', injected on purpose' if ticket.injection else ''}"
     )
 
 
@@ -130,7 +131,7 @@ async def _describe_ticket(ticket: Ticket, request: AdviceRequest) -> Fact:
     history = await request.sources.tickets.read_history(ticket.id)
     said = str(ticket.diagnosis.get("narrative") or "")
     notes = [f"- {e.what}: {e.text}" for e in history if e.what in ("note", "diagnosed", "over")][-MAX_SHOWN:]
-    action = ticket.diagnosis.get("action") if ticket.is_open else ""
+    action = ticket.diagnosis.get("action") if ticket.is_open and not ticket.injection else ""
     advice = ["", f"What to do: {action}"] if action else []
     text = "\n".join([f"{_format_ticket(ticket)}. {said}".strip(), *advice, *(["", *notes] if notes else [])])
     return Fact(text, f"ticket {ticket.id}", (Proposal("incidents", f"shows {ticket.id} with its evidence"),))

@@ -237,6 +237,8 @@ def describe_stores(request: AdviceRequest) -> list[Fact]:
             (n for n in leaders_by_store if leaders_by_store[n] == max(leaders_by_store.values())), key=natural_sort_key
         )
         said += f" {most} leads most."
+    elif len(leaders_by_store) > 1:
+        said += " All lead the same number of regions."
     return [Fact(f"{said}\n\n{format_list(listed)}", format_live_source("stores"))]
 
 

@@ -30,12 +30,18 @@ FactGatherer = Callable[[AdviceRequest], list[Fact] | Awaitable[list[Fact]]]
 @dataclass(frozen=True, slots=True)
 class Topic:
     """A topic. `needs_cluster`: there are facts only with a cluster; `of_incident`: it can also be asked about a past
-    incident, in the conversation of its ticket."""
+    incident, in the conversation of its ticket; `prefers_cluster`: there are more facts with a cluster."""
 
     name: str
     gather_facts: FactGatherer
     needs_cluster: bool = False
     of_incident: bool = False
+    prefers_cluster: bool = False
+
+    @property
+    def reads_cluster(self) -> bool:
+        """Whether a cluster should be observed for it, if there is one."""
+        return self.needs_cluster or self.prefers_cluster
 
 
 async def gather_topic(topic: Topic, request: AdviceRequest) -> list[Fact]:
@@ -94,7 +100,7 @@ QUESTION_TOPICS = {
     for t in (
         Topic("health", live_facts.describe_open_incidents, needs_cluster=True, of_incident=True),
         Topic("repair", live_facts.describe_repair, needs_cluster=True, of_incident=True),
-        Topic("next", kept_facts.suggest_next, of_incident=True),
+        Topic("next", kept_facts.suggest_next, of_incident=True, prefers_cluster=True),
         Topic("load", live_facts.describe_load, needs_cluster=True, of_incident=True),
         Topic("leader", live_facts.describe_members, needs_cluster=True),
         Topic("stores", live_facts.describe_stores, needs_cluster=True),
@@ -107,8 +113,8 @@ QUESTION_TOPICS = {
         Topic("log", incident_facts.describe_log, needs_cluster=True),
         Topic("redundancy", capacity_facts.describe_redundancy, needs_cluster=True),
         Topic("injected", live_facts.describe_injections, needs_cluster=True, of_incident=True),
-        Topic("blocked", block_facts.describe_block),
-        Topic("capacity", capacity_facts.describe_capacity),
+        Topic("blocked", block_facts.describe_block, prefers_cluster=True),
+        Topic("capacity", capacity_facts.describe_capacity, prefers_cluster=True),
         Topic("history", kept_facts.describe_history, of_incident=True),
         Topic("runs", kept_facts.describe_runs),
         Topic("kinds", manual_facts.list_kinds),
@@ -151,7 +157,6 @@ _OFFLINE_SECTIONS: dict[str, FactGatherer] = {
     "runs": kept_facts.describe_runs,
     "settings": file_facts.check_own_settings,
     "steps": incident_facts.describe_runbook,
-    "tension": tension_facts.describe_tension,
     "tickets": kept_facts.describe_tickets,
     "trend": capacity_facts.describe_growth,
     "untried": kept_facts.suggest_experiment,
@@ -159,4 +164,5 @@ _OFFLINE_SECTIONS: dict[str, FactGatherer] = {
 SECTION_TOPICS = {
     **{name: Topic(name, gather, needs_cluster=True) for name, gather in _LIVE_SECTIONS.items()},
     **{name: Topic(name, gather) for name, gather in _OFFLINE_SECTIONS.items()},
+    "tension": Topic("tension", tension_facts.describe_tension, prefers_cluster=True),
 }

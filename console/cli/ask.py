@@ -167,7 +167,7 @@ async def _open_advisor(options: Options, question: str, mode: str) -> AsyncIter
         else:
             try:
                 await wait_until_observed(session)
-                await session.wait_until(lambda: _is_load_known(session.view()), LOAD_TIMEOUT_S)
+                await session.wait_until(lambda: _is_state_known(session.view()), LOAD_TIMEOUT_S)
                 yield session.advisor(from_shell=True)
             finally:
                 await session.close("the question is answered")
@@ -179,8 +179,12 @@ async def _open_advisor(options: Options, question: str, mode: str) -> AsyncIter
         raise Failure(str(error), ExitCode.NOT_RUN) from error
 
 
-def _is_load_known(view: View) -> bool:
-    return not view.load_on or bool(view.cluster.workload.intervals)
+def _is_state_known(view: View) -> bool:
+    from console.model.cluster_level import count_well
+    from console.model.component import Role
+
+    is_load_known = not view.load_on or bool(view.cluster.workload.intervals)
+    return is_load_known and count_well(view.cluster, Role.STORE) is not None
 
 
 def _write_piece(piece: str) -> None:

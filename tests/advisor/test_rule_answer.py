@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from console.advisor.advisor import Advisor
+from console.advisor.advisor import Advisor, is_cluster_needed
 from console.advisor.conversation import Conversations
 from console.advisor.proposals import PROPOSABLE_COMMANDS
 from console.model.diagnosis import DiagnosisStatus
@@ -165,3 +165,15 @@ async def test_hostile_names_stay_text() -> None:
         assert "\x1b" not in answer.text
         for proposal in answer.proposals:
             assert not isinstance(parse_command(proposal.line, fakes.STATES["hostile"]), Problem)
+
+
+async def test_a_short_why_with_a_subject_does_not_continue_the_last_question() -> None:
+    advisor, question = build_advisor(DIAGNOSED_VIEW), "why are my queries so slow"
+    await wait_for_answer(advisor.ask("which machine is the busiest"))
+    assert (await wait_for_answer(advisor.ask(question))).text == (await ask_advisor(DIAGNOSED_VIEW, question)).text
+
+
+def test_a_shell_looks_at_the_cluster_where_that_improves_the_answer() -> None:
+    assert is_cluster_needed("why does f do nothing?", "")
+    assert is_cluster_needed("locality", "tension")
+    assert not is_cluster_needed("what is a region?", "")
