@@ -11,6 +11,7 @@ from console.experiments.validation import check_experiment
 from console.model.component import natural_sort_key
 from console.model.data_folder import refuse_link
 from console.model.experiment import Experiment
+from console.model.system_parts import build_faults_title
 from console.model.text import escape_markdown_cell, format_utc, redact_known_secrets
 from console.model.view import View
 
@@ -43,7 +44,7 @@ def _build_document(view: View) -> str:
         _format_section("PD members", ("member", "role"), members),
         _format_section("Stores", ("store", "id", "address", "version", "capacity", "replicas", "leaders"), stores),
         _format_section("Services", ("container", "role", "image", "host", "addresses"), services),
-        _format_section("Faults that work here", ("kind", "fault"), faults),
+        _format_section(build_faults_title(view), ("kind", "fault"), faults),
         _format_section("Experiments", ("name", "hypothesis"), experiments),
     )
     return "\n\n".join(parts) + "\n"

@@ -111,7 +111,9 @@ def _summarize_seconds(values: Sequence[float | None]) -> str:
 
 async def _count_available_kinds(request: AdviceRequest) -> str:
     view = request.picture
-    return NOT_MEASURED if view is None else str(sum(e.availability.ok for e in view.faults))
+    if view is None or not all(e.availability.known for e in view.faults):
+        return f"{NOT_MEASURED}; `chaos-console faults` checks them"
+    return str(sum(e.availability.ok for e in view.faults))
 
 
 async def _count_used_kinds(request: AdviceRequest) -> str:

@@ -16,5 +16,11 @@ def describe_parts(view: View) -> str:
         lines.append(f"{name}, store {pd.id} at {pd.address}, {pd.version or 'version unknown'}" if pd else name)
     lines.append(f"Regions: {'unknown' if cluster.regions.total is None else cluster.regions.total}")
     kinds = ", ".join(sorted(e.fault.kind for e in view.faults if e.availability.ok))
-    lines.append(f"Faults that work here: {kinds or 'none is known'}")
+    lines.append(f"{build_faults_title(view)}: {kinds or 'none is known'}")
     return "\n".join([f"{view.project} ({view.mode.value})", "", *(f"- {line}" for line in lines)])
+
+
+def build_faults_title(view: View) -> str:
+    """Return the title of the list of faults. A read-only session does not check which of them work."""
+    is_checked = all(e.availability.known for e in view.faults)
+    return "Faults that work here" if is_checked else "Faults (`chaos-console faults` checks which work here)"
