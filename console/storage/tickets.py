@@ -132,7 +132,8 @@ async def link_ticket(db: Database, who: str, ticket: str, *, injection: str = "
     """Link a ticket to the injection or the run that it has to do with. Raises StorageError."""
 
     def write_link(connection: Connection) -> None:
-        if injection:
+        old = _find_row(connection, ticket)
+        if injection and (old is None or old["injection"] != injection):  # a console and `revert` may both link it
             _add_entry(connection, ticket, who, INJECTED_ENTRY, injection)
         connection.execute(
             "UPDATE tickets SET injection = CASE WHEN ? = '' THEN injection ELSE ? END,"
