@@ -35,4 +35,5 @@ def search(words: tuple[str, ...], as_json: bool) -> int:
         print_table(rows, ("in", "name", "at (utc)", "title", "text"))
     else:
         click.echo("nothing found")
+        click.echo("the components' logs are searched only in the open console: ctrl+f", err=True)
     return ExitCode.OK if found else ExitCode.CHECK_FAILED

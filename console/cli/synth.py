@@ -177,7 +177,7 @@ async def _execute_step(db: Database, step: str, files: SessionFiles, topic: str
             files, _list_sealed_inputs(material) if material is not None else steps.list_notarized_inputs(files)
         )
         written += [files.sums, steps.write_summary(files, record, found, sums)]
-        await steps.seal_files(db, describe_operator(), files, found)
+        await steps.seal_files(db, describe_operator(), files, record, found)
     return _build_result(files, written, found, notes)
 
 

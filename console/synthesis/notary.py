@@ -36,11 +36,11 @@ def build_sums(files: Iterable[Path], folder: Path) -> str:
     return "".join(f"{row}\n" for row in sorted(rows, key=lambda r: r[66:]))
 
 
-async def seal_session(db: Database, who: str, session: str, written: Path, summary: Path, **counts: int) -> None:
-    """Write the checksums of the session's sums and summary into the audit log, with `counts` for the key figures.
-    Raises StorageError, OSError."""
+async def seal_session(db: Database, who: str, session: str, written: Path, summary: Path, **facts: int | str) -> None:
+    """Write the checksums of the session's sums and summary into the audit log, with `facts` for the key figures
+    and the search. Raises StorageError, OSError."""
     data = {
-        **counts,
+        **facts,
         "session": session,
         "sums": hash_file(written),
         "summary": hash_file(summary),

@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 
 from console.boundary import caps, file_bytes, text_file, yaml_text
-from console.model.text import clean_line, escape_markdown_cell, format_utc
+from console.model.text import clean_line, escape_markdown_cell, format_utc, redact_secrets
 from console.storage import Database
 from console.storage.audit_counts import CONTRADICTIONS_FOUND, CONTRADICTIONS_SETTLED
 from console.storage.runs import StoredRun
@@ -20,6 +20,8 @@ from . import cognitive_map, notary, run_claims, text_claims
 from .claim import Contradiction
 from .decision_record import NONE_STATED, Decision, build_differences, find_decisions, read_run_decision, to_yaml
 from .session_files import SessionFiles
+
+MAX_ABSTRACT_LENGTH = 1000  # characters
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,10 +163,14 @@ def _format_contradiction(c: Contradiction) -> list[str]:
             *([f"  - proposed: {_escape_text(c.proposal)}"] if c.proposal else []), ""]  # fmt: skip
 
 
-async def seal_files(db: Database, who: str, files: SessionFiles, found: Sequence[Contradiction]) -> None:
-    """Seal the files in the audit log. Raises StorageError, OSError."""
+async def seal_files(
+    db: Database, who: str, files: SessionFiles, record: Decision, found: Sequence[Contradiction]
+) -> None:
+    """Seal the files in the audit log, with an abstract for the search. Raises StorageError, OSError."""
     counts = {CONTRADICTIONS_FOUND: len(found), CONTRADICTIONS_SETTLED: sum(bool(c.result) for c in found)}
-    await notary.seal_session(db, who, files.session, files.sums, files.summary, **counts)
+    parts = (record.topic, *record.decision, *(c.about for c in found), *record.open_questions)
+    abstract = redact_secrets("; ".join(parts))[:MAX_ABSTRACT_LENGTH]
+    await notary.seal_session(db, who, files.session, files.sums, files.summary, abstract=abstract, **counts)
 
 
 def choose_session_name(topic: str) -> str:

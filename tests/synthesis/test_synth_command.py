@@ -45,6 +45,7 @@ def test_from_notes_to_a_seal_that_one_byte_breaks(out: Path) -> None:
     record = msgspec.convert(yaml.safe_load((out / "dao_record_s1.yaml").read_text()), Decision)
     assert (record.topic, record.status, record.decision) == (TOPIC, "decided", ["we measure it."])
     assert record.participants == ["Ann", "Bo"]
+    assert "notarised" in run_console("search", "we measure it", CHAOS_CONSOLE_HOME=str(out.parent / "home")).stdout
     assert "already exists" in run_synth(out, *given, code=3)
     assert "unchanged since it was sealed" in run_synth(out, "verify", "--session", "s1")
     subprocess.run(["sha256sum", "--check", "--quiet", "notary_s1/SHA256SUMS"], cwd=out, check=True)
