@@ -15,7 +15,7 @@ from console.model.text import clean_line
 
 from .claim import Claim, Contradiction
 from .resolution import propose_resolution
-from .word_forms import list_figures, list_unit_words, list_words
+from .word_forms import NUMBER_NAMES, list_figures, list_unit_words, list_words
 
 MAX_STATEMENTS = 2000
 MAX_LINE_LENGTH, MAX_SENTENCE_LENGTH = 50_000, 1000  # characters; a paragraph may be one line
@@ -42,6 +42,14 @@ _STOP_WORDS = frozenset(
 _OPEN_PATTERN = re.compile(
     r"^(?:still |to be )?(?:open|questions?|todo|to do|tbd|unclear|unknown)(?: questions?)?\s*:\s*", re.IGNORECASE
 )
+_ABSENCE_PATTERN = re.compile(
+    r"(?i)(?:we have no|there (?:is|are) no|we do(?: not|n't) have(?: any| an?)?) ([a-z -]{3,40}?)"
+    r"(?: at all| yet)?[.!]?"
+)
+_NEED_PATTERN = re.compile(r"(?i)\b(?:needs?|requires?|enough|suffices?|sufficient)\b")
+_NEED_WORDS = frozenset(list_words("need require enough suffice sufficient least"))
+_NUMBER_WORDS = frozenset(list_words(" ".join(NUMBER_NAMES)))
+_PLAN_WORDS = frozenset({"should", "must", "will", "would", "could", "needed", "missing", "planned", "important"})
 _NUMBERED_THINGS = "store|region|zone|node|host|server|member|replica|version|phase|step|room|team|ticket|run"
 _NAME_PATTERN = re.compile(rf"\b([a-z]+(?=\d)|(?:{_NUMBERED_THINGS})(?= \d)) ?(\d{{1,6}})\b")
 _TIME_WORDS = frozenset({"before", "after", "during", "yesterday", "today", "tomorrow", "last", "next", "now"})
@@ -100,7 +108,7 @@ def split_statements(texts: Mapping[str, str]) -> list[Statement]:
 
 def find_contradictions(statements: Iterable[Statement]) -> list[Contradiction]:
     """Return pairs that may not both be true, the most similar first."""
-    readings = [r for r in map(_read_statement, statements) if len(r.content_words) >= MIN_SHARED_WORDS]
+    readings = [r for r in map(_read_statement, statements) if len(r.content_words) >= MIN_SHARED_WORDS or r.absent]
     found: list[tuple[float, Contradiction]] = []
     for a, b in combinations(readings, 2):
         shared = a.content_words & b.content_words
@@ -133,7 +141,8 @@ def settle_contradiction(contradiction: Contradiction, decisions: Sequence[str])
 class _Reading:
     """One statement as the rules compare it, read once and not for each pair.
 
-    `words`: base forms; `content_words`: those without common words and negations; `written_words`: as written.
+    `words`: base forms; `content_words`: those without common words and negations; `written_words`: as written;
+    `absent`: the words for the thing of which it says that there is none.
     """
 
     statement: Statement
@@ -142,6 +151,7 @@ class _Reading:
     written_words: frozenset[str]
     number_by_kind: Mapping[str, str]
     figures: Sequence[tuple[float, str, str]]
+    absent: Sequence[str]
 
     @property
     def text(self) -> str:
@@ -152,7 +162,8 @@ def _read_statement(statement: Statement) -> _Reading:
     text = statement.text
     words, written = frozenset(list_words(text)), frozenset(_WORD_PATTERN.findall(text.lower()))
     numbers = dict(_NAME_PATTERN.findall(text.lower()))
-    return _Reading(statement, words, words - _FILLER_WORDS, written, numbers, tuple(list_figures(text)))
+    absent = list_words(found[1]) if (found := _ABSENCE_PATTERN.fullmatch(text)) else []
+    return _Reading(statement, words, words - _FILLER_WORDS, written, numbers, tuple(list_figures(text)), absent)
 
 
 def _find_subject(text: str, shared: frozenset[str]) -> str:
@@ -162,6 +173,10 @@ def _find_subject(text: str, shared: frozenset[str]) -> str:
 
 def _find_suspicions(a: _Reading, b: _Reading, shared: frozenset[str], likeness: float) -> Iterator[tuple[str, str]]:
     """Find each rule that the pair breaks, and how to find out which statement is true."""
+    if _denies_subject(a, b) or _denies_subject(b, a):
+        yield "present and absent", "look whether it exists"
+    if min(len(a.content_words), len(b.content_words)) < MIN_SHARED_WORDS:
+        return
     # The shorter sentence may say one thing, and the longer one the same with a reason.
     overlap = len(shared) / max(1, min(len(a.content_words), len(b.content_words)))
     for group in _EXCLUSIVE_WORDS:
@@ -172,7 +187,7 @@ def _find_suspicions(a: _Reading, b: _Reading, shared: frozenset[str], likeness:
                 pair = (a.text, min(one)), (b.text, min(other))
                 forms = " or ".join(_find_written_form(text, stem) for text, stem in pair)
                 yield "opposite words", f"find a case that shows {forms}"
-    if likeness < MIN_LIKENESS and overlap < MIN_OVERLAP:
+    if likeness < MIN_LIKENESS and overlap < MIN_OVERLAP and not _is_same_need(a, b):
         return
     if _is_about_another(a, b):
         return
@@ -180,6 +195,21 @@ def _find_suspicions(a: _Reading, b: _Reading, shared: frozenset[str], likeness:
         yield "different figures", f"measure it: {differing[0]} or {differing[1]}"
     if bool(_NEGATIONS & a.written_words) != bool(_NEGATIONS & b.written_words):
         yield "with and without a not", "look for a case that contradicts the negative statement"
+
+
+def _denies_subject(denial: _Reading, other: _Reading) -> bool:
+    """Return whether one sentence says that there is no such thing as the other one reports on."""
+    if not denial.absent or other.statement.is_open or other.written_words & (_NEGATIONS | _PLAN_WORDS):
+        return False
+    return [w for w in list_words(other.text) if w not in _FILLER_WORDS][: len(denial.absent)] == denial.absent
+
+
+def _is_same_need(a: _Reading, b: _Reading) -> bool:
+    """Return whether both say how many of the same thing are needed: `three are enough`, `we need five`."""
+    if not (a.figures and b.figures) or _NEGATIONS & (a.written_words | b.written_words):
+        return False
+    is_same_thing = a.content_words ^ b.content_words <= _NEED_WORDS | _NUMBER_WORDS
+    return is_same_thing and all(_NEED_PATTERN.search(r.text) for r in (a, b))
 
 
 def _find_written_form(text: str, base: str) -> str:

@@ -16,9 +16,9 @@ _BASE_BY_FORM = {
     }.items()
     for form in forms.split()
 }  # fmt: skip
-_NUMBER_NAMES = ("one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten", "eleven", "twelve")
-_NUMBER_WORDS = {word: str(value) for value, word in enumerate(_NUMBER_NAMES, 1)}
-_NUMBER_PATTERN = re.compile(rf"\b({'|'.join(_NUMBER_NAMES)})\b", re.IGNORECASE)
+NUMBER_NAMES = ("one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten", "eleven", "twelve")
+_NUMBER_WORDS = {word: str(value) for value, word in enumerate(NUMBER_NAMES, 1)}
+_NUMBER_PATTERN = re.compile(rf"\b({'|'.join(NUMBER_NAMES)})\b", re.IGNORECASE)
 _WORD_ENDINGS = (("ies", 5, "y"), ("sses", 6, "ss"), ("ing", 6, ""), ("ed", 5, ""), ("es", 5, ""), ("s", 4, ""))
 # Each unit as a factor of the first one of its kind.
 _UNIT_FACTORS = {

@@ -50,8 +50,14 @@ PLAIN_CONTRADICTIONS = [
     ("The PD leader moves automatically.", "Somebody moves the PD leader manually."),
     ("TLS is required between stores.", "TLS between stores is optional."),
     ("The budget allows two new servers.", "The budget allows no new servers."),
+    ("Backups run every night.", "We have no backups at all."),
+    ("Three stores are enough.", "We need at least five stores."),
 ]
 NO_CONTRADICTIONS = [
+    ("We have no backups.", "Backups should run every night."),
+    ("We have no backups.", "We need backups."),
+    ("Three stores are not enough.", "We need five stores."),
+    ("Three stores are enough for staging.", "Production needs five stores."),
     ("tikv0 has 5 GB free.", "tikv1 has 80 GB free."),
     ("Store 1 leads 4 regions.", "Store 2 leads 8 regions."),
     ("Throughput was 3000 ops/s before the fault.", "Throughput was 1200 ops/s during the fault."),
