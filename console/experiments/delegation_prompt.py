@@ -51,8 +51,8 @@ _PLAIN_WORDS = (
     (r"detection time|(?:\w+ )?detected", "detection"),
     (r"rebalancing(?: time)?", "moving"),
     (r"(?:cpu )?utili[sz]ation", "cpu"),
-    (r"(?:stays |is )?(?:below|under|less than)", "<"),
-    (r"(?:is )?(?:above|exceeds|more than)", ">"),
+    (r"(?:stays |is |takes |drops |falls )?(?:below|under|less than)", "<"),
+    (r"(?:is |takes |lasts |rises )?(?:above|exceeds|more than|longer than)", ">"),
     (r"within|at most", "<="),
     (r"at least", ">="),
 )
@@ -196,8 +196,11 @@ def _find_kind(prompt: PromptFields) -> str | None:
 def _find_target(prompt: PromptFields) -> str:
     """Return a selector or a component, from its field or else from the section about the fault."""
     text = prompt.find_text("target|(target )?component", keep=True) or prompt.find_text(_INJECTION_FIELD)
-    named = [r for r in TARGET_KINDS_BY_SELECTOR if _find_word(r, text.lower()) >= 0]
     component = _COMPONENT_PATTERN.search(text)
+    spoken = text.lower().replace(" the ", " ")  # `the store with the most leaders`
+    named = [r for r in TARGET_KINDS_BY_SELECTOR if _find_word(r, spoken) >= 0]
+    if not named and not component:
+        named = [r for r in TARGET_KINDS_BY_SELECTOR if _find_word(r.replace("-", " "), spoken) >= 0]
     return max(named, key=len) if named else component[0].lower().replace("-", "") if component else ""
 
 

@@ -153,3 +153,13 @@ def test_every_part_is_taken_over_or_named(text: str) -> None:
 def test_a_duration_without_a_number_is_not_taken_from_elsewhere() -> None:
     draft = draft_experiment(LABELLED.replace("5 minutes", "until it is well"))
     assert any(gap.startswith("duration") for gap in draft.gaps)
+
+
+def test_a_target_and_a_condition_may_be_plain_words() -> None:
+    draft = draft_experiment(
+        "# A loss\n## Failure Injection\nKill the store with the most leaders.\n"
+        "## Safety\nAbort if: rebalancing takes more than 2 minutes; throughput drops below 50%"
+    )
+    (own,) = draft.data["extensions"]
+    assert own["target_component"] == "store-with-most-leaders"
+    assert own["abort_if"] == ["moving > 120 s", "throughput < 50%"]
