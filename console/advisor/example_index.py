@@ -15,6 +15,7 @@ from typing import Any
 
 from console.boundary import caps, toml_text
 
+from .feature_counts import FeatureCounts
 from .manual_index import find_manual_root
 from .wording import IDLE_WORDS
 
@@ -68,6 +69,8 @@ class ExampleIndex:
         self._vocabulary = self._subject_words | outside
         features = [self._list_features(e.text) for e in examples]
         self._weights = _weigh_features(features, [e.answer for e in examples])
+        self._answer_counts = FeatureCounts(features, [e.answer for e in examples])
+        self._detail_counts = FeatureCounts(features, [(e.topic, e.detail) for e in examples])
         self._unknown_weight = max(self._weights.values(), default=1.0)
         self._found_in = defaultdict[str, list[tuple[int, float]]](list)
         for number, named in enumerate(features):
@@ -77,21 +80,27 @@ class ExampleIndex:
     def rank_topics(self, text: str, without: int = -1) -> list[Match]:
         """Return the topics that share anything with the question, the most similar first. `without`: the number of an
         example that is left out."""
-        similarities = defaultdict[int, float](float)
-        for feature, share in self._normalize(self._list_features(text)).items():
+        similarities, features = defaultdict[int, float](float), self._list_features(text)
+        for feature, share in self._normalize(features).items():
             for number, other in self._found_in.get(feature, ()):
                 similarities[number] += share * other
         similarities.pop(without, None)
         by_answer = defaultdict[tuple[str, str], list[tuple[float, int]]](list)
         for number, similarity in similarities.items():
             by_answer[self.examples[number].answer].append((similarity, number))
-        matches = []
-        for (topic, _), found in by_answer.items():
-            found.sort(reverse=True)
-            details = tuple(dict.fromkeys(self.examples[number].detail for _, number in found))
-            score = NEAREST_WEIGHT * found[0][0] + sum(s for s, _ in found[1:MAX_NEIGHBOURS])
-            matches.append(Match(topic, details, score))
-        return sorted(matches, key=lambda m: -m.score)
+        scores = {answer: _sum_nearest([s for s, _ in found]) for answer, found in by_answer.items()}
+        return [
+            Match(answer[0], self._rank_details(by_answer[answer], features, without), score)
+            for answer, score in self._answer_counts.reweigh_scores(scores, features, without)
+        ]
+
+    def _rank_details(self, found: Sequence[tuple[float, int]], features: set[str], without: int) -> tuple[str, ...]:
+        """Return the details of a topic's examples, given as (similarity, number), the best first."""
+        by_detail = defaultdict[tuple[str, str], list[float]](list)
+        for similarity, number in found:
+            by_detail[self.examples[number].topic, self.examples[number].detail].append(similarity)
+        scores = {label: _sum_nearest(similarities) for label, similarities in by_detail.items()}
+        return tuple(detail for (_, detail), _ in self._detail_counts.reweigh_scores(scores, features, without))
 
     def find_strange_words(self, text: str) -> tuple[list[str], float]:
         """Return the words of a question that no example about the console has, and their share, 0 to 1. Words that
@@ -125,6 +134,11 @@ class ExampleIndex:
         weights = {f: self._weights.get(f, 0.0 if f.startswith("=") else self._unknown_weight) for f in features}
         length = sqrt(sum(w * w for w in weights.values())) or 1.0
         return {f: w / length for f, w in weights.items()}
+
+
+def _sum_nearest(similarities: Iterable[float]) -> float:
+    nearest, *others = sorted(similarities, reverse=True)[:MAX_NEIGHBOURS]
+    return NEAREST_WEIGHT * nearest + sum(others)
 
 
 def split_words(text: str) -> list[str]:
