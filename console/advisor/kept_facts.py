@@ -24,6 +24,7 @@ from .fact import AdviceRequest, Fact
 from .live_facts import describe_repair
 from .period import parse_period
 
+_COMPONENT_NAME = re.compile(r"(?:[\w-]+-)?(?:tikv|pd)-?\d+")
 MAX_SHOWN = 5
 MAX_FOUND = 3  # records that contain the words of a question
 NOTHING_RECORDED = "nothing is on record. Only what happens while a console or `chaos-console watch` runs is recorded"
@@ -37,7 +38,7 @@ async def describe_history(request: AdviceRequest) -> list[Fact]:
     tickets, all_runs = await request.sources.tickets.list_tickets(), await request.sources.reports.list_runs()
     if isinstance(tickets, str):
         return [Fact(f"No ticket can be read: {tickets}.", "tickets")]
-    named = set(request.question.components)
+    named = _list_named_components(request)
     seen = [t for t in tickets if (t.over_wall or time.time()) >= period.since
             and (not named or named & set(t.component.split(",")))]  # fmt: skip
     done = [] if named or isinstance(all_runs, str) else [r for r in all_runs if r.began_wall >= period.since]
@@ -54,9 +55,14 @@ async def describe_history(request: AdviceRequest) -> list[Fact]:
     return [Fact("\n".join([text, "", *lines]).strip(), "tickets, runs and injections", proposals)]
 
 
+def _list_named_components(request: AdviceRequest) -> set[str]:
+    """Return the components that a question names, also those that are not in view now."""
+    return {*request.question.components, *filter(_COMPONENT_NAME.fullmatch, request.question.words)}
+
+
 async def _list_injected(request: AdviceRequest, since: float) -> list[str]:
     """Return the faults that were injected since then, newest first; none if they are to be found out."""
-    db, named = request.sources.db, request.question.components
+    db, named = request.sources.db, _list_named_components(request)
     if db is None or request.sources.has_secret or request.sources.in_drill:
         return []
     try:
@@ -85,7 +91,7 @@ async def describe_tickets(request: AdviceRequest) -> list[Fact]:
         missing_ids = [n for n in named if n not in {t.id for t in found}]
         missing = [Fact(f"There is no ticket {', '.join(missing_ids)}.", "tickets")] if missing_ids else []
         return [*[await _describe_ticket(t, request) for t in found], *missing]
-    wanted = {*request.question.components, *request.question.faults}
+    wanted = {*_list_named_components(request), *request.question.faults}
     about = [t for t in all_tickets if wanted & {*t.component.split(","), str(t.diagnosis.get("fault"))}]
     if wanted and not about:
         return [Fact(f"There is no ticket about {', '.join(sorted(wanted))}.", "tickets")]

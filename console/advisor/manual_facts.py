@@ -66,7 +66,7 @@ def _find_client_effect(kind: str, request: AdviceRequest) -> str:
 
 def propose_injection(spec: Fault, request: AdviceRequest) -> tuple[Proposal, ...]:
     """Propose to inject the kind, but not in a drill or in a read-only session."""
-    if (request.picture is not None and request.picture.read_only) or request.sources.in_drill:
+    if request.picture is None or request.picture.read_only or request.sources.in_drill:
         return ()
     fitting = [c for c in request.question.components if _can_inject(spec, c, request)]
     target = fitting[0] if fitting else next((_DEFAULT_TARGETS[t] for t in spec.targets), "random")

@@ -118,7 +118,7 @@ QUESTION_TOPICS = {
         Topic("history", kept_facts.describe_history, of_incident=True),
         Topic("runs", kept_facts.describe_runs),
         Topic("kinds", manual_facts.list_kinds),
-        Topic("faults", manual_facts.suggest_faults),
+        Topic("faults", manual_facts.suggest_faults, prefers_cluster=True),
         Topic("term", explain_terms),
         Topic("keys", explain_keys),
         Topic("code", search_modules),

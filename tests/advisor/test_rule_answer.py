@@ -14,8 +14,10 @@ from console.model.diagnosis import DiagnosisStatus
 from console.model.fault import InjectionState
 from console.model.listed_rows import FoundIn, SearchResult
 from console.model.view import Level, View
+from console.session.advice_desk import build_offline_advisor
 from console.session.search_desk import SearchDesk
 from console.settings import Settings
+from console.storage.database import open_database
 from console.ui.commands import Problem, parse_command
 from console.ui.keys import list_command_keys
 from tests.ui import fakes
@@ -177,3 +179,9 @@ def test_a_shell_looks_at_the_cluster_where_that_improves_the_answer() -> None:
     assert is_cluster_needed("why does f do nothing?", "")
     assert is_cluster_needed("locality", "tension")
     assert not is_cluster_needed("what is a region?", "")
+
+
+async def test_the_past_of_a_component_is_found_without_a_cluster(tmp_path) -> None:
+    async with open_database(tmp_path) as db:
+        advisor = build_offline_advisor(db, Settings(), "")
+        assert (await wait_for_answer(advisor.ask("has tikv1 failed before"))).text == "There is no ticket about tikv1."
