@@ -55,10 +55,10 @@ def _load_rooms() -> dict[str, manual_index.Section]:
 
 
 def _find_rooms(words: Sequence[str]) -> list[str]:
-    """Return the rooms whose purpose and best module cover most of the words."""
+    """Return the rooms whose purpose and best modules cover most of the words."""
     scores = {
         room: manual_index.measure_coverage(row, words)
-        + sum(manual_index.measure_coverage(module, words) for module in _find_modules(room, words)[:1])
+        + sum(manual_index.measure_coverage(module, words) for module in _find_modules(room, words)) / MAX_MODULES
         for room, row in _load_rooms().items()
     }
     best = sorted(scores, key=lambda room: -scores[room])[:MAX_ROOMS]
