@@ -76,7 +76,10 @@ class GuidedDemo:
         return code
 
     def summarize_end(self, code: int) -> DemoEnd:
-        """Return how the demo ended, to be stored with its run."""
+        """Return how the demo ended, to be stored with its run. To quit at the final report is no failure."""
+        is_at_report = [c.does for c in self._script.chapter[self._stage.number :]] == [ChapterAct.REPORT]
+        if code == ExitCode.INTERRUPTED and is_at_report and all(r.outcome is Outcome.COMPLETE for r in self.reverts):
+            code = ExitCode.OK
         return DemoEnd(code, self.deviations, self.reverts, self.skipped, self._options.detect_s, self.fault_s)
 
     async def _watch_kill_switch(self) -> None:

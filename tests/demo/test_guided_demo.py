@@ -336,3 +336,16 @@ async def test_a_target_of_ones_own_is_not_told_as_the_script_has_it() -> None:
     )
     await demo.run()
     assert "Next: kill on pd0." in stage.captions
+
+
+@pytest.mark.parametrize(("last", "code"), [(len(CHAPTERS) - 1, 130), (len(CHAPTERS), 0)])
+async def test_to_quit_at_the_report_is_stored_as_a_whole_demo(last: int, code: int) -> None:
+    def quit_console(number: int) -> None:
+        if number == last:
+            raise asyncio.CancelledError
+
+    session = cast(Session, DemoSession(on_wait=quit_console))
+    demo = GuidedDemo(session, load_scripts()["store-kill"], PlayOptions(lambda *_: None, auto=False))
+    with pytest.raises(asyncio.CancelledError):
+        await demo.run()
+    assert demo.summarize_end(130).code == code
