@@ -64,6 +64,6 @@ async def _score_question(
     stream = Advisor(sources, settings, Conversations(None, "")).ask(known.asks, known.mode, known.ticket, file)
     answer = [a async for a in stream][-1]
     view = sources.get_view()
-    request = AdviceRequest(parse_question(known.asks, view), sources, view, file)
+    request = AdviceRequest(parse_question(known.asks, view), sources, view, file, ticket=known.ticket)
     facts = number_facts(await rule_answer.gather_facts(load_modes()[known.mode or DEFAULT_MODE], request))
     return score_answer(world, known, moment, answer, "\n".join((facts.text, *facts.sources.values())))
