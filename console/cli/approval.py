@@ -23,9 +23,7 @@ def ask_for_approval(experiment: Experiment) -> Experiment:
         return replace(experiment, approved_by=f"{named}, in the file; nobody was asked")
     from console.storage.login import read_login
 
-    click.echo(
-        f"{clean_line(experiment.title, 200)}: it changes data. The file names {named} as who allows it.", err=True
-    )
+    click.echo(f"{clean_line(experiment.title, 200)}: it changes data. Approved in the file by: {named}.", err=True)
     if not click.confirm("Do you approve this run?", err=True):
         record_refusal(experiment.title, "not approved at the terminal")
         raise Failure("not approved, so nothing was run", ExitCode.REFUSED)
