@@ -9,7 +9,15 @@ from console.model.vocabulary import Symptom
 from console.tikv.names import guess_role
 
 from .certainty import is_certain
-from .matching_rules import REOPEN_S, SAME_CAUSE_WINDOW_S, RoleOf, find_incident, find_rolling_restart, is_recent
+from .matching_rules import (
+    REOPEN_S,
+    SAME_CAUSE_WINDOW_S,
+    RoleOf,
+    find_incident,
+    find_rolling_restart,
+    is_orderly_exit,
+    is_recent,
+)
 from .open_incident import OUTRIGHT_FAILURES, OpenIncident
 
 CORROBORATION_S = 25.0  # how long a weak finding waits for a second one, or for an incident that explains it
@@ -122,12 +130,16 @@ class Fusion:
         return find_incident(newest_first, finding, self._role)
 
     def _merge_early_reports(self, rolling: OpenIncident, finding: Finding) -> None:
-        """Join the incident that a closed port opened a moment before the engine reported this exit."""
-        for young in [i for i in self._incidents if i is not rolling and i.opened >= finding.onset - EXIT_REPORT_S]:
-            if young.components == (finding.component,):
-                self._incidents.remove(young)
-                for early in young.findings:
-                    rolling.add_finding(early)
+        """Take over what a closed port has shown a moment before the engine reported this exit."""
+        since = finding.onset - EXIT_REPORT_S
+        for other in [i for i in self._incidents if i is not rolling and i.components == (finding.component,)]:
+            early = [f for f in other.findings if other.opened >= since or f.onset >= since]
+            if len(early) == len(other.findings):
+                self._incidents.remove(other)
+            elif early:
+                other.remove_findings(early)
+            for report in early:
+                rolling.add_finding(report)
 
     def _split_at_exit(self, finding: Finding) -> bool:
         """End the incident of a component whose process was affected for a while and has now exited: the exit is
@@ -195,13 +207,16 @@ class Fusion:
         """Count the symptoms that clients still have after a new event to that event."""
         for noticed in [f for f in incident.findings if f.active and f.component is None]:
             incident.add_finding(replace(noticed, cleared=max(incident.over or noticed.onset, noticed.onset)))
-            self._waiting.append(replace(noticed, onset=finding.onset, seen=finding.seen))
+            self._waiting.append(replace(noticed, onset=finding.onset, seen=finding.seen, times=1, again=None))
 
 
 def _outlived_cause(incident: OpenIncident, finding: Finding) -> bool:
     """Return whether the finding's process ran on in this incident for longer than an exit takes to be reported."""
     if incident.components != (finding.component,) or finding.onset - incident.began <= MIN_SUFFERING_S:
         return False
+    crash = next((f for f in incident.findings if f.symptom is Symptom.EXITED and not is_orderly_exit(f)), None)
+    if crash is not None and crash.cleared is not None and is_orderly_exit(finding):
+        return finding.onset - crash.cleared >= REOPEN_S  # it had come back, and is now stopped on purpose
     was_running = any(
         f.symptom in _SYMPTOMS_OF_RUNNING and f.seen <= finding.onset - SAME_CAUSE_WINDOW_S for f in incident.findings
     )

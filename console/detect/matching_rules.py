@@ -104,12 +104,12 @@ PLACED_RULES: tuple[MatchingRule, ...] = (match_same_component, match_new_pd_lea
 def find_rolling_restart(incidents: Sequence[OpenIncident], finding: Finding, role: RoleOf) -> OpenIncident | None:
     """Return the incident whose next step is this orderly exit: all its exits were orderly, of the same role, and each
     component had come back not long before."""
-    if finding.symptom is not Symptom.EXITED or finding.component is None or not _is_orderly_exit(finding):
+    if finding.symptom is not Symptom.EXITED or finding.component is None or not is_orderly_exit(finding):
         return None
     for incident in incidents:
         exits = [f for f in incident.findings if f.symptom is Symptom.EXITED and f.component != finding.component]
         if exits and all(
-            _is_orderly_exit(f)
+            is_orderly_exit(f)
             and f.component is not None
             and role(f.component) is role(finding.component)
             and f.cleared is not None
@@ -125,7 +125,8 @@ def is_recent(incident: OpenIncident, finding: Finding, within_s: float = REOPEN
     return incident.over is None or finding.onset - incident.over < within_s
 
 
-def _is_orderly_exit(finding: Finding) -> bool:
+def is_orderly_exit(finding: Finding) -> bool:
+    """Return whether the process ended because it was asked to."""
     return finding.attrs.get("exit_code") in ORDERLY_EXIT_CODES
 
 

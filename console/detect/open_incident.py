@@ -14,9 +14,9 @@ QUIET_S = 3.0  # an incident has ended when no finding was active for this long
 # After its component has recovered, findings without a component may keep an incident open for this long.
 AFTERMATH_S = 40.0
 DIRECT_WITNESSES = (Vantage.DOCKER, Vantage.PROBE)
-# Clients that stand still, and what PD was told to do: these last as long as they are reported.
+# Clients that stand still, additional load, and what PD was told to do: these last as long as they are reported.
 _SYMPTOMS_WITH_EXACT_END = frozenset(
-    (Symptom.STALLED, Symptom.EVICTED, Symptom.SCHEDULING_STOPPED, Symptom.STORE_LIMITED)
+    (Symptom.STALLED, Symptom.FOREIGN_LOAD, Symptom.EVICTED, Symptom.SCHEDULING_STOPPED, Symptom.STORE_LIMITED)
 )
 _FAST_WITNESSES = (*DIRECT_WITNESSES, Vantage.WORKLOAD)
 # A component with one of these serves nobody. When it clears, the process itself is back.
@@ -134,7 +134,7 @@ class OpenIncident:
         last_cleared = max((f.cleared for f in cleared if f.cleared is not None), default=None)
         if last_cleared is None or t - last_cleared < QUIET_S:
             return None
-        if any(f.symptom is Symptom.STALLED or f.component is not None for f in active):
+        if any(f.symptom in (Symptom.STALLED, Symptom.FOREIGN_LOAD) or f.component is not None for f in active):
             return None
         has_component = any(f.component is not None for f in self.findings)
         if active and (not has_component or t - last_cleared < AFTERMATH_S):

@@ -48,6 +48,10 @@ class StoreLoads:
         if learn:  # a load that stays becomes the usual one
             past.append(value)
 
+    def forget_past(self) -> None:
+        """Learn the usual load of every store anew."""
+        self._past.clear()
+
     def is_busier(self, name: str) -> bool:
         """Return whether a store has clearly more load than usual."""
         return self.growth[name] >= MIN_GROWTH and self._has_increased[name]
@@ -71,11 +75,16 @@ class BusyDetector:
         self._cores = StoreLoads("CPU", MIN_INCREASE_CORES)
         self._requests = StoreLoads("requests", MIN_INCREASE_REQUESTS, RECENT_SAMPLES)
         self._vantage = Vantage.PROBE
+        self._had_leaderless = False
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Compare the newest sample of every store with its past."""
         news = False
         suffering = any(ledger.has_finding(Vantage.WORKLOAD, s, None) for s in (Symptom.FALLEN, Symptom.STALLED))
+        has_leaderless = any(symptom is Symptom.LEADERS_LEFT for _, symptom, _ in ledger.active)
+        if has_leaderless and not self._had_leaderless:  # the requests follow the leaders to other stores
+            self._requests.forget_past()
+        self._had_leaderless = has_leaderless
         for name, store in cluster.stores.items():
             sample = _read_cores(name, store, cluster)
             if sample is None or sample[0] <= self._at.get(name, -1.0):

@@ -6,7 +6,7 @@ import re
 
 from console.cluster.workload import compare_throughput
 from console.model.cluster import Cluster
-from console.model.cluster_level import CLIENT_SYMPTOMS
+from console.model.cluster_level import CLIENT_SYMPTOMS, is_host_busy
 from console.model.diagnosis import Hypothesis
 from console.model.incident import Incident
 from console.model.vocabulary import FaultWord, Symptom
@@ -18,14 +18,23 @@ from .workload_clues import HEALTHY_THROUGHPUT
 UNKNOWN_FAULT = FaultWord.UNKNOWN
 MIN_RIVAL_CONFIDENCE = 0.05  # a less likely rival is not mentioned
 MIN_CERTAIN_CONFIDENCE = 0.6  # below this the first sentence says that the diagnosis is uncertain
+MIN_EXPLAINED_CONFIDENCE = 0.5
+_WAITS_FOR_CPU = (Symptom.CPU_WAITS, Symptom.COMMIT_WAITS, Symptom.CLIENT_SLOW, Symptom.FALLEN)
 _EVIDENCE_PATTERN = re.compile(r"^(\w+) [+-][\d.]+ s: (.*)$", re.S)
 _LOAD_FAULTS = (FaultWord.OVERLOAD, FaultWord.HOT_KEYS)
 
 
-def find_severity(best: Hypothesis, incident: Incident, advice: FaultAdvice) -> str:
+def find_severity(best: Hypothesis, incident: Incident, advice: FaultAdvice, cluster: Cluster) -> str:
     """Return the fault's severity; info for a brief symptom, for load that harms nobody, and for an overloaded host."""
     harmless = best.fault in _LOAD_FAULTS and not any(f.symptom in CLIENT_SYMPTOMS for f in incident.findings)
-    return "info" if not incident.sure or harmless or _is_host_problem(incident) else advice.severity
+    is_of_host = _is_host_problem(incident) or (is_host_busy(cluster) and _is_vague_slowness(best, incident))
+    return "info" if not incident.sure or harmless or is_of_host else advice.severity
+
+
+def _is_vague_slowness(best: Hypothesis, incident: Incident) -> bool:
+    """Return whether work only takes longer and no fault explains it well, as on a host that is short of CPU time."""
+    is_unexplained = best.fault == UNKNOWN_FAULT or best.confidence < MIN_EXPLAINED_CONFIDENCE
+    return is_unexplained and all(f.symptom in _WAITS_FOR_CPU for f in incident.findings if f.alone)
 
 
 def _is_host_problem(incident: Incident) -> bool:

@@ -215,7 +215,7 @@ def _build_diagnosis(hypotheses: tuple[Hypothesis, ...], incident: Incident, clu
         hypotheses=hypotheses,
         action=choose_action(best, incident, advice).format(**words),
         commands=advice.format_commands(**words, is_pod=runs_in_pods(cluster)),
-        severity=find_severity(best, incident, advice),
+        severity=find_severity(best, incident, advice, cluster),
         risks=advice.risks,
         affected=incident.components,
         onset=incident.began,
