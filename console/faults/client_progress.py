@@ -49,3 +49,12 @@ def calculate_rate(summaries: list[Summary], since_s: float = 0.0) -> float | No
     if len(counted) < 2 or counted[-1][0] <= counted[0][0]:
         return None
     return (counted[-1][1] - counted[0][1]) / (counted[-1][0] - counted[0][0])
+
+
+def calculate_usual_rate(summaries: list[Summary]) -> float:
+    """Return the rate to which the client should return after a fault: its present one, or the average of its run if it
+    is stuck or catching up."""
+    if not summaries or summaries[-1][0] <= 0:
+        return 0.0
+    rate, average = calculate_rate(summaries) or 0.0, summaries[-1][1] / summaries[-1][0]
+    return average if rate < MAX_STUCK_SHARE * average else min(rate, average)

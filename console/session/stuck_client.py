@@ -16,6 +16,7 @@ from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.component_health import judge_components
 from console.model.session_events import FaultRemoved, Injected, Noted, SessionEvent
+from console.model.vocabulary import Complaint
 
 if TYPE_CHECKING:
     from .components import Components
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
 
 CHECK_PERIOD_S = 5.0
 JUDGED_S = 20.0  # a client works well until the leaders return to the store that it cannot reach
+MIN_UNCONNECTED_S = 10.0  # after the revert, if the client itself says that it has no connection
 WATCHED_S = 120.0  # after the revert
 
 
@@ -51,7 +53,7 @@ class StuckClientCare:
             is_measuring = experiments is not None and experiments.run is not None and experiments.run.running
             if self._began is None or self._ended is None or actor is None or actor.live or is_measuring:
                 continue
-            if clock.now() - self._ended < MIN_STUCK_S:
+            if clock.now() - self._ended < (MIN_UNCONNECTED_S if lacks_connection(pipeline.cluster) else MIN_STUCK_S):
                 continue
             if is_client_stuck(pipeline.cluster, self._began, self._ended):
                 text = (
@@ -63,6 +65,12 @@ class StuckClientCare:
             elif clock.now() - self._ended < WATCHED_S:
                 continue
             self._began = self._ended = None
+
+
+def lacks_connection(cluster: Cluster) -> bool:
+    """Return whether the client has lately said that it has no usable connection to a component."""
+    complaints = cluster.workload.complaints.items()
+    return any(kind is Complaint.NO_CONNECTION and cluster.t - c.at < CHECK_PERIOD_S for (_, kind), c in complaints)
 
 
 def is_client_stuck(cluster: Cluster, began: float, ended: float) -> bool:

@@ -1,6 +1,6 @@
 """Test the client's throughput between two summaries of its log."""
 
-from console.faults.client_progress import calculate_rate
+from console.faults.client_progress import calculate_rate, calculate_usual_rate
 
 
 def test_the_rate_is_that_of_the_time_asked_for() -> None:
@@ -9,3 +9,8 @@ def test_the_rate_is_that_of_the_time_asked_for() -> None:
     assert calculate_rate(summaries, 20) == 45
     assert calculate_rate(summaries, 30) == 90
     assert calculate_rate(summaries, 40) is None, "one summary says nothing yet"
+
+
+def test_a_client_that_is_stuck_or_catching_up_should_return_to_its_average() -> None:
+    assert [calculate_usual_rate([(99.0, 10_000 - now), (100.0, 10_000)]) for now in (0, 70, 300)] == [100, 70, 100]
+    assert calculate_usual_rate([]) == 0

@@ -10,7 +10,7 @@ from console.faults.client_progress import (
     MAX_STUCK_SHARE,
     MIN_STUCK_S,
     calculate_rate,
-    limit_to_average,
+    calculate_usual_rate,
     read_summaries,
 )
 from console.faults.fault_catalogue import FAULTS
@@ -49,8 +49,7 @@ class RollingRestart(Restart):
 
     async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
         row = await lab.find_store(target.service) or {}
-        summaries = await read_summaries(lab)
-        rate = limit_to_average(calculate_rate(summaries) or 0.0, summaries[-1]) if summaries else 0.0
+        rate = calculate_usual_rate(await read_summaries(lab))
         return {**await super().plan(lab, target, order), "leaders": row.get("leaders") or 0, "client_rate": rate}
 
     async def check_effect(self, lab: DockerLab, undo: Undo) -> str:
