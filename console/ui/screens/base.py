@@ -180,6 +180,8 @@ class ConsoleScreen(Screen[None], inherit_bindings=False):
             self._focus_before = self.focused
         overlay.set_reactive(type(overlay).view, self.view)
         await self.mount(overlay)
+        self._refresh_layout()  # a list without a size has no rows, and a key may come before the next frame
+        overlay.sheet.rebuild()
         self.set_focus(overlay.focus_target)
         if before is not None:  # removed only after the change of focus, which would otherwise go to a pane in between
             await before.remove()
