@@ -81,10 +81,14 @@ PERIODS: dict[RepeatedQuestion, Periods] = {
 
 
 class Pace:
-    """The pace that a group of processes shares. `number`: returns how many they are at the moment."""
+    """The pace that a group of processes shares. `number`: returns how many they are at the moment.
 
-    def __init__(self, number: Callable[[], int]) -> None:
-        self._number = number
+    `is_crowded`: returns whether the cluster is so large that each list of its stores delays other answers; only a
+    missing answer is news then.
+    """
+
+    def __init__(self, number: Callable[[], int], is_crowded: Callable[[], bool] = lambda: False) -> None:
+        self._number, self._is_crowded = number, is_crowded
         self._unhealthy: set[str] = set()
         self._answers = 0
         self._expected = 0  # answers in a row that were as good or as bad as before
@@ -147,7 +151,7 @@ class Pace:
 
     def _is_slow(self, name: str, rtt_ms: float) -> bool:
         """Return whether an answer is slow, and slower than this process usually is: on a busy machine all are slow."""
-        if time.monotonic() < self._delayed_until.get(name, 0.0):
+        if self._is_crowded() or time.monotonic() < self._delayed_until.get(name, 0.0):
             return False
         usual, count = self._usual_ms.get(name, (rtt_ms, 0))
         count = min(count + 1, USUAL_ANSWERS)  # a plain average at first, as the first answer of all is a slow one

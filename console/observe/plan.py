@@ -98,7 +98,10 @@ class Sources:
     ) -> None:
         self.directory = ComponentAddresses(plan.pd, plan.tls)
         self.pd = PdClient(self.directory.list_members, tls=plan.tls)
-        self._pace = Pace(lambda: STORES_PER_BEAT if self.asks_in_round else len(self.directory.status_urls))
+        self._pace = Pace(
+            lambda: STORES_PER_BEAT if self.asks_in_round else len(self.directory.status_urls),
+            lambda: self.asks_in_round,
+        )
         self._gathered = ObservationBuffer(emit, lambda: self._pace.tempo is Tempo.IDLE)
         self._plan, self._clock, self._emit, self._leader = plan, clock, self._gathered.add, leader
         self._status_addresses, self._suspects = status_addresses, suspects

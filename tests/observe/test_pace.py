@@ -147,3 +147,12 @@ def test_an_answer_that_waits_for_the_metrics_is_no_news(name: str, answer: dict
     with pace.expect_delay("tikv1"):
         pace.note_answer(name, answer)
     assert pace.tempo is tempo
+
+
+def test_in_a_crowd_only_a_missing_answer_is_news() -> None:
+    pace = Pace(lambda: 3, lambda: True)
+    for answer in [*[HEALTHY_ANSWER] * 3 * LEARNING_ANSWERS, {"status": 200, "rtt_ms": 300.0}]:
+        pace.note_answer("pd0", answer)
+    assert pace.tempo is Tempo.CALM
+    pace.note_answer("pd0", SILENT_ANSWER)
+    assert pace.tempo is Tempo.FULL
