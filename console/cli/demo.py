@@ -81,7 +81,7 @@ def demo(scenario: str, listing: bool, notes: bool, auto: bool, plain: bool, tar
         raise Failure("without a terminal the demo needs --auto, or --record FILE.cast", ExitCode.USAGE)
     if not on_screen and given["sim"]:
         return _play_simulated(script, target, timeout, **given)
-    options = build_options(**given, simulate=True)
+    options = build_options(**given, simulate=True, own=not on_screen)
     options.settings.safety.limit = max(options.settings.safety.limit, script.blast_radius)
 
     if os.environ.get("ANTHROPIC_API_KEY") and options.settings.diagnose.auto == "rules":

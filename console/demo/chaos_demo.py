@@ -75,7 +75,7 @@ class ChaosDemo:
             return _check_run(played.code, await store_simulated_demo(played, script, get_state_dir()))
         settings = load_settings()
         settings.safety.limit = max(settings.safety.limit, self._script.blast_radius)
-        options = Options(project=self._project, simulate=False, settings=settings)
+        options = Options(project=self._project, simulate=False, own=True, settings=settings)
         session = await open_session(options)
         await session.start()
         try:
