@@ -24,6 +24,7 @@ UNSERVED_PERIOD_S = 60.0
 DEADLINE_S = 4.0  # a store on a busy host needs as long, and writes the page even if nobody waits for it
 PAGE_DEADLINE_FACTOR = 2  # deadlines that a slowly arriving page may take
 MAX_PEERS = 64
+SCRAPE_DELAY_S = 0.15  # after the common beat, whose probes would otherwise wait for the page
 
 # series -> (label and its required value, or None; the console's name); values of the same name are added up
 _PLAIN_SERIES: dict[str, tuple[tuple[str, str] | None, str]] = {
@@ -199,6 +200,7 @@ class StoreMetricsSource:
         return self._pace.get_period(RepeatedQuestion.STORE_METRICS, share=self._pace.get_share())
 
     async def _observe_once(self, connections: HttpConnections) -> None:
+        await self._clock.sleep(SCRAPE_DELAY_S)
         url = self._url()
         if url is None:
             return
