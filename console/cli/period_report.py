@@ -46,7 +46,8 @@ def report(ctx: click.Context, since: str | None, until: str | None) -> int:
     end = min(time.time(), last + DAY_S)
     live = run_async(query_database(lambda db: load_period_figures(db, first, end, "LIVE")))
     counted = [r for r in runs if r.type != DEMO_TYPE]
-    click.echo(build_period_report(counted, first, last, live.outages, demos=len(runs) - len(counted)), nl=False)
+    demos = len(runs) - len(counted)
+    click.echo(build_period_report(counted, first, last, live.outages, demos=demos, known_until=end), nl=False)
     return ExitCode.OK
 
 

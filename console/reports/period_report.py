@@ -23,9 +23,12 @@ def build_period_report(
     outages: Sequence[UnplannedOutage] = (),
     earlier: Sequence[UnplannedOutage] | None = None,
     demos: int = 0,
+    known_until: float | None = None,
 ) -> str:
     """Return the report; it can also cover a period without any run. `outages`: the real incidents, which no injection
-    caused; `earlier`: those of the period before; `demos`: how many were played, which count nowhere else."""
+    caused; `earlier`: those of the period before; `demos`: how many were played, which count nowhere else;
+    `known_until`: the end that open outages are given, if it is not `until`."""
+    open_from = until if known_until is None else known_until
     confirmed = [r for r in runs if r.status == "HYPOTHESIS_CONFIRMED"]
     findings = [f for r in runs for f in _list_findings(r)]
     lines = [
@@ -42,12 +45,12 @@ def build_period_report(
         + ("" if earlier is None else f" The period before: {summarize_outages(earlier)}."),
         *([f"{pluralize(demos, 'demo')} played, not counted anywhere."] if demos else []),
         "",
-        *([*describe_response(outages, until), ""] if outages else []),
+        *([*describe_response(outages, open_from), ""] if outages else []),
         *_build_summary(runs),
         "",
         "## Incidents",
         "",
-        *(list_incidents(outages, until) or ["none"]),
+        *(list_incidents(outages, open_from) or ["none"]),
         "",
         "## Critical Findings",
         "",

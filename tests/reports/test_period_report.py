@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from datetime import datetime
 from pathlib import Path
 
@@ -10,6 +11,8 @@ import pytest
 from console.cli.main import run as command
 from console.reports.kpi import UnplannedOutage
 from console.reports.period_report import build_period_report
+from console.storage import tickets
+from console.storage.database import open_database
 from console.storage.runs import StoredRun
 
 
@@ -79,3 +82,20 @@ def test_the_response_of_people() -> None:
     assert "- Acknowledged: 1 of 2, after 45 s" in text
     assert "- Ended: 1 of 2, after 10 min (median; at most 10 min)" in text
     assert "clock): 1" in text
+
+
+def test_an_incident_that_ended_on_the_last_day_is_not_open(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    async def store_incidents() -> None:
+        async with open_database(tmp_path / "state") as db:
+            for store in ("tikv1", "tikv2"):
+                sighting = tickets.Sighting(
+                    "lab", "lab", "LIVE", store, "exited", "critical", 90_000, 90_000, [], {}, ""
+                )
+                await tickets.record_sighting(db, "ann", sighting)
+            await tickets.record_end(db, "ann", "T1", 90_043, "over")
+
+    asyncio.run(store_incidents())
+    assert command(["report", "--from", "1970-01-01", "--to", "1970-01-02"]) == 0
+    text = capsys.readouterr().out
+    assert "43 s, ticket T1" in text
+    assert "still open, ticket T2" in text
