@@ -9,7 +9,7 @@ from console.model.cluster import Cluster
 from console.model.cluster_level import CLIENT_SYMPTOMS, is_host_busy
 from console.model.diagnosis import Hypothesis
 from console.model.incident import Incident
-from console.model.vocabulary import FaultWord, Symptom
+from console.model.vocabulary import LOAD_FAULTS, FaultWord, Symptom
 
 from .evidence import UNKNOWN_COMPONENT
 from .signatures import ADVICE_BY_FAULT, FaultAdvice
@@ -21,12 +21,11 @@ MIN_CERTAIN_CONFIDENCE = 0.6  # below this the first sentence says that the diag
 MIN_EXPLAINED_CONFIDENCE = 0.5
 _WAITS_FOR_CPU = (Symptom.CPU_WAITS, Symptom.COMMIT_WAITS, Symptom.CLIENT_SLOW, Symptom.FALLEN)
 _EVIDENCE_PATTERN = re.compile(r"^(\w+) [+-][\d.]+ s: (.*)$", re.S)
-_LOAD_FAULTS = (FaultWord.OVERLOAD, FaultWord.HOT_KEYS)
 
 
 def find_severity(best: Hypothesis, incident: Incident, advice: FaultAdvice, cluster: Cluster) -> str:
     """Return the fault's severity; info for a brief symptom, for load that harms nobody, and for an overloaded host."""
-    harmless = best.fault in _LOAD_FAULTS and not any(f.symptom in CLIENT_SYMPTOMS for f in incident.findings)
+    harmless = best.fault in LOAD_FAULTS and not any(f.symptom in CLIENT_SYMPTOMS for f in incident.findings)
     is_of_host = _is_host_problem(incident) or (is_host_busy(cluster) and _is_vague_slowness(best, incident))
     return "info" if not incident.sure or harmless or is_of_host else advice.severity
 

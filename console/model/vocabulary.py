@@ -378,6 +378,9 @@ def is_usually_invisible(injected: str) -> bool:
     return injected in SAME_AS and SAME_AS[injected].unseen
 
 
+LOAD_FAULTS = (FaultWord.OVERLOAD, FaultWord.HOT_KEYS)  # their target is the client, and any store may show them
+
+
 def list_valid_components(injected: str, component: str) -> set[str]:
     """Return the components that a diagnosis may name for a fault injected into `component` (joined by commas)."""
     return {*component.split(","), *(("pd",) if injected in PD_WIDE_FAULTS else ())}

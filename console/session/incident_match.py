@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 from console.diagnose.pipeline import JudgedIncident
 from console.model.fault import Injection
 from console.model.incident import Finding, Incident
-from console.model.vocabulary import list_valid_components
+from console.model.vocabulary import LOAD_FAULTS, list_valid_components
 
 CLOCK_TOLERANCE_S = 1.0  # the time of an engine event may lie a little before the console's own call
 ONSET_TOLERANCE_S = (
@@ -40,7 +40,7 @@ def match_incident(zero: float, components: Collection[str] | None, incidents: S
 
 def find_judged_incident(injection: Injection, zero: float, judged: Sequence[JudgedIncident]) -> JudgedIncident | None:
     """Return the incident of an injection made at `zero`, with its diagnosis."""
-    components = list_valid_components(injection.kind, injection.component)
+    components = None if injection.kind in LOAD_FAULTS else list_valid_components(injection.kind, injection.component)
     matched = match_incident(zero, components, [j.incident for j in judged])
     return next((j for j in judged if j.incident is matched), None)
 

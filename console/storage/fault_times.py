@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from console.model.ticket import WHOLE_CLUSTER
+from console.model.vocabulary import LOAD_FAULTS
 
 from .database import Database
 
@@ -30,7 +31,8 @@ class FaultTime:
         """Return whether an incident that began then, on these components, is an effect of this injection."""
         named = set(component.split(","))
         is_within = self.began_wall - MAX_CLOCK_ERROR_S <= began_wall <= self.ended_wall + MAX_AFTERMATH_S
-        return self.is_of_lab(lab) and is_within and (WHOLE_CLUSTER in named or bool(named & self.components))
+        is_reached = WHOLE_CLUSTER in named or self.kind in LOAD_FAULTS or bool(named & self.components)
+        return self.is_of_lab(lab) and is_within and is_reached
 
     def is_of_lab(self, lab: str) -> bool:
         """Return whether a ticket's lab is this injection's: those of simulated clusters only have the project's name

@@ -19,3 +19,12 @@ async def test_only_the_ticket_of_a_reverted_fault_is_marked_and_only_once(tmp_p
         assert {t.id: t.injection for t in await tickets.list_tickets(db)} == {"T1": "kill on tikv1 (i1)", "T2": ""}
         await tickets.link_ticket(db, "bob", "T1", injection="kill on tikv1 (i1)")
         assert [e.what for e in await tickets.list_entries(db, "T1")] == ["opened", "injected"]
+
+
+def test_injected_load_explains_the_ticket_of_any_store():
+    load, pause = (
+        FaultTime("i1", kind, "lab", frozenset({"ycsb"}), 100, 200) for kind in ("hot-keys", "client-paused")
+    )
+    assert load.explains("lab", "tikv1", 110)
+    assert not load.explains("lab", "tikv1", 300)
+    assert not pause.explains("lab", "tikv1", 110)
