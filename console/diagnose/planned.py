@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from itertools import pairwise
 
+from console.detect.matching_rules import is_orderly_exit
 from console.model.cluster import Cluster
 from console.model.component import natural_sort_key
 from console.model.diagnosis import Hypothesis
@@ -11,8 +12,6 @@ from console.model.incident import Incident
 from console.model.vocabulary import FaultWord, Symptom, list_look_alikes
 
 from .clues import format_evidence
-
-ORDERLY_EXIT_CODES = ("0", "143")
 
 
 def find_planned_operation(incident: Incident, cluster: Cluster) -> tuple[Hypothesis, ...]:
@@ -40,7 +39,7 @@ def _find_recreation(incident: Incident, cluster: Cluster) -> tuple[Hypothesis, 
 def _find_rolling_restart(incident: Incident) -> tuple[Hypothesis, ...]:
     """Recognise a rolling restart: components stop in order, and each is back before the next one stops."""
     exits = sorted((f for f in incident.findings if f.symptom is Symptom.EXITED and f.component), key=lambda f: f.onset)
-    if len(exits) < 2 or any(f.attrs.get("exit_code") not in ORDERLY_EXIT_CODES or f.times > 1 for f in exits):
+    if len(exits) < 2 or any(not is_orderly_exit(f) or f.times > 1 for f in exits):
         return ()
     for before, after in pairwise(exits):
         if before.cleared is None or before.cleared > after.onset:
