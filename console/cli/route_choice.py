@@ -32,10 +32,10 @@ def send_run_report(run: Run, options: Options) -> list[str]:
     from console.reports.run_report import build_report
     from console.runs.handed_on import has_passed_mandatory_gates
 
+    if not (routes := _list_run_routes(options)):
+        return []
     if not has_passed_mandatory_gates(run):
-        return [
-            f"the report is not sent to {r.name}: a mandatory gate has not passed" for r in _list_run_routes(options)
-        ]
+        return [f"the report is not sent to {r.name}: a mandatory gate has not passed" for r in routes]
     title, plot = f"{run.status.value}: {run.experiment.title}", options.home / "experiments" / run.id / "plot.svg"
     return send_to_run_routes(options, title, build_report(run), [plot] if plot.exists() else [])
 
