@@ -22,6 +22,7 @@ MAX_HEARTBEAT_AGE_S = 90.0  # one is due every 10 s; some clusters are set to on
 MAX_EVENT_DELAY_S = 1.0  # the engine may report a start this late
 MAX_ANSWER_TRAVEL_S = 0.3  # an answer that arrives so soon after a death was on its way before it
 MAX_SCRAPE_SILENCE_S = 9.0  # measured at a load of 15 to 20 for each core: mostly 1 to 4 s, once 8 s
+FIRST_SCRAPE_S = 15.0  # until then in a session, a store without metrics may still be writing its first page
 _TLS_ERRORS = ("SpeaksTls", "BadTls")  # the process is there, and does not talk to the console
 
 
@@ -150,9 +151,13 @@ def may_wait_for_scrape(name: str, cluster: Cluster) -> bool:
     meanwhile, so a connection attempt that is lost has another cause.
     """
     store = cluster.stores.get(name)
-    if store is None or store.metrics is None or "append_n" not in store.metrics.values:
+    if store is None or not cluster.observer.is_host_busy:
         return False
-    return cluster.observer.is_host_busy and Reach.UNREACHABLE not in (store.direct.reach, store.status.reach)
+    if Reach.UNREACHABLE in (store.direct.reach, store.status.reach):
+        return False
+    if store.metrics is None:  # a store that has never answered may have been frozen before the session
+        return cluster.t < FIRST_SCRAPE_S and store.status.last_ok is not None
+    return "append_n" in store.metrics.values
 
 
 def _judge_store_port(cluster: Cluster, store: Store) -> tuple[Condition, str] | None:

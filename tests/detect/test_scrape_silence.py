@@ -74,3 +74,18 @@ def test_a_latency_ends_with_the_first_fast_answers_although_a_busy_host_makes_o
             detection.feed(obs)
     (incident,) = detection.incidents
     assert incident.ended == pytest.approx(95, abs=1)
+
+
+@pytest.mark.parametrize(
+    ("silent", "is_lost"),
+    [(range(1, 5), False), (range(5), True), (range(1, 14), True), (range(30, 34), True)],
+    ids=["first scrape", "never answered", "too long", "no metrics at all"],
+)
+def test_a_store_that_has_answered_may_wait_for_its_first_scrape(silent: range, is_lost: bool) -> None:
+    detection, stream = Detection(), Stream()
+    for t in range(silent.stop):
+        stream.broken["tikv1", "status"] = SILENT_ANSWER if t in silent else OK_ANSWER
+        detection.feed(Observation(t, "console", "host", {"pressure": 95.0}))
+        for obs in stream.run(t, t + 1):
+            detection.feed(obs)
+    assert judge_store(detection.cluster, "tikv1").failing is bool(detection.incidents) is is_lost
