@@ -60,6 +60,16 @@ async def test_an_engine_that_lists_what_is_no_container(said: bytes) -> None:
         await engine.close()
 
 
+@pytest.mark.parametrize(("container", "named"), [("chaos-console_tikv0_1",) * 2, ("ab" * 32, "abababababab")])
+async def test_an_error_keeps_the_name_of_a_container_whole(container: str, named: str) -> None:
+    async with serve_bytes(b"HTTP/1.1 500 Failed\r\nContent-Length: 0\r\n\r\n") as where:
+        engine = Engine(EngineEndpoint(f"tcp://{where}", "a test"))
+        engine._api_version = "1.41"
+        with pytest.raises(EngineError, match=f"^start {named}: "):
+            await engine.start(container)
+        await engine.close()
+
+
 async def test_an_answer_of_the_engine_that_trickles_in_is_given_up_by_its_thread_too() -> None:
     async with serve_bytes(ENDLESS_JSON, b" ", 0.01) as where:
         engine = Engine(EngineEndpoint(f"tcp://{where}", "a test"), deadline_s=0.3)

@@ -21,7 +21,7 @@ from .answer_caps import build_response_hook, collect_output, split_lines
 from .api_version import choose_version
 from .daemon_threads import iterate_in_thread, run_in_thread
 from .endpoint import EngineEndpoint
-from .errors import EngineError, describe_engine_error
+from .errors import EngineError, describe_engine_error, shorten_id
 from .local_statistics import NO_SAMPLE_STATUSES, LocalStatistics
 
 if TYPE_CHECKING:
@@ -172,7 +172,7 @@ class Engine:
     async def inspect(self, container: str, *, urgent: bool = False) -> dict[str, Any]:
         """Return the answer to `GET /containers/{id}/json`. Raises EngineError (`missing`) for an unknown container."""
         return await self._call(
-            f"inspect {container[:12]}", lambda api: dict(api.inspect_container(container)), urgent=urgent
+            f"inspect {shorten_id(container)}", lambda api: dict(api.inspect_container(container)), urgent=urgent
         )
 
     @property
@@ -191,12 +191,12 @@ class Engine:
         if self._statistics is not None and self.samples_at_once and not self._closed:
             found = {c: await self._statistics.read_sample(self._api_version, c, within) for c in containers}
             return {c: sample for c, sample in found.items() if sample is not None}
-        return await self._call(f"stats {' '.join(c[:12] for c in containers)}"[:80], work, deadline_s=within)
+        return await self._call(f"stats {' '.join(map(shorten_id, containers))}"[:80], work, deadline_s=within)
 
     async def read_log_tail(self, container: str, lines: int = 200) -> str:
         """Return the last lines of a container's output, both streams, with undecodable bytes replaced."""
         raw = await self._call(
-            f"logs {container[:12]}",
+            f"logs {shorten_id(container)}",
             lambda api: bytes(api.logs(container, stdout=True, stderr=True, tail=lines, stream=False)),
         )
         return raw.decode("utf-8", "replace")
@@ -222,7 +222,7 @@ class Engine:
             pieces = api.logs(container, stdout=True, stderr=True, stream=True, follow=True, tail=tail)
             yield from (line.decode("utf-8", "replace") for line in split_lines(pieces))
 
-        async for line in self._stream(f"logs {container[:12]}", produce):
+        async for line in self._stream(f"logs {shorten_id(container)}", produce):
             yield line
 
     async def _stream(self, what: str, produce: Callable[[docker.APIClient], Iterator[T]]) -> AsyncIterator[T]:
@@ -248,12 +248,12 @@ class Engine:
 
     async def kill(self, container: str, signal: str = "SIGKILL") -> None:
         """Send a signal to the container's first process."""
-        await self._call(f"kill {container[:12]}", lambda api: api.kill(container, signal), urgent=True)
+        await self._call(f"kill {shorten_id(container)}", lambda api: api.kill(container, signal), urgent=True)
 
     async def stop(self, container: str, grace_s: int) -> None:
         """Stop a container with SIGTERM, then with SIGKILL after `grace_s` seconds."""
         await self._call(
-            f"stop {container[:12]}",
+            f"stop {shorten_id(container)}",
             lambda api: api.stop(container, timeout=grace_s),
             deadline_s=grace_s + self.deadline_s,
             urgent=True,
@@ -261,12 +261,12 @@ class Engine:
 
     async def start(self, container: str) -> None:
         """Start a container; starting a running one does nothing."""
-        await self._call(f"start {container[:12]}", lambda api: api.start(container), deadline_s=15, urgent=True)
+        await self._call(f"start {shorten_id(container)}", lambda api: api.start(container), deadline_s=15, urgent=True)
 
     async def restart(self, container: str, grace_s: int) -> None:
         """Stop a container with a grace period, then start it."""
         await self._call(
-            f"restart {container[:12]}",
+            f"restart {shorten_id(container)}",
             lambda api: api.restart(container, timeout=grace_s),
             deadline_s=grace_s + 15,
             urgent=True,
@@ -280,7 +280,7 @@ class Engine:
         """
         for tries_left in reversed(range(FREEZE_TRIES)):
             try:
-                await self._call(f"pause {container[:12]}", lambda api: api.pause(container), urgent=True)
+                await self._call(f"pause {shorten_id(container)}", lambda api: api.pause(container), urgent=True)
                 return
             except EngineError as error:
                 if "unable to freeze" not in str(error) or not tries_left:
@@ -288,12 +288,12 @@ class Engine:
 
     async def unpause(self, container: str) -> None:
         """Resume a frozen container."""
-        await self._call(f"unpause {container[:12]}", lambda api: api.unpause(container), urgent=True)
+        await self._call(f"unpause {shorten_id(container)}", lambda api: api.unpause(container), urgent=True)
 
     async def disconnect(self, network: str, container: str) -> None:
         """Disconnect a container from a network."""
         await self._call(
-            f"disconnect {container[:12]}",
+            f"disconnect {shorten_id(container)}",
             lambda api: api.disconnect_container_from_network(container, network, force=True),
             urgent=True,
         )
@@ -301,7 +301,7 @@ class Engine:
     async def connect(self, network: str, container: str, **how: Any) -> None:
         """Connect a container to a network; `how`: aliases, links, ipv4_address, ipv6_address, driver_opt."""
         await self._call(
-            f"connect {container[:12]}",
+            f"connect {shorten_id(container)}",
             lambda api: api.connect_container_to_network(container, network, **how),
             urgent=True,
         )
@@ -313,7 +313,7 @@ class Engine:
             answer = api._post_json(api._url("/containers/{0}/update", container), data=limits)
             api._result(answer, True)
 
-        await self._call(f"update {container[:12]}", work, urgent=True)
+        await self._call(f"update {shorten_id(container)}", work, urgent=True)
 
     async def create(self, name: str, image: str, command: list[str], body: dict[str, Any]) -> str:
         """Create a container and return its id. `body` adds fields of the engine's API to image and command."""

@@ -2,11 +2,20 @@
 
 from __future__ import annotations
 
+import re
+
 from console.model.platform_error import PlatformError
+
+_FULL_ID = re.compile(r"[0-9a-f]{64}")
 
 
 class EngineError(PlatformError):
     """The Docker engine refused, failed or did not answer."""
+
+
+def shorten_id(container: str) -> str:
+    """Return how an error names a container: by its whole name, or by its id as short as `docker ps` shows it."""
+    return container[:12] if _FULL_ID.fullmatch(container) else container
 
 
 def describe_engine_error(error: BaseException) -> str:

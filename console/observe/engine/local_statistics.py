@@ -13,7 +13,7 @@ from console.boundary import caps, http_body, json_text
 from console.tikv.http_connections import HttpConnections, HttpError
 from console.tikv.tls import NO_TLS
 
-from .errors import EngineError
+from .errors import EngineError, shorten_id
 
 NO_SAMPLE_STATUSES = (404, 409)  # the container is gone, or does not run
 
@@ -27,7 +27,7 @@ class LocalStatistics:
     async def read_sample(self, version: str, container: str, deadline_s: float) -> dict[str, Any] | None:
         """Return the statistics of a container, or None if it is gone or does not run. Raises EngineError."""
         url = f"http://engine/v{version}/containers/{quote(container, safe='')}/stats?stream=false&one-shot=true"
-        what = f"stats {container[:12]}"
+        what = f"stats {shorten_id(container)}"
         try:
             async with (
                 asyncio.timeout(deadline_s),
