@@ -102,9 +102,10 @@ class LabControl:
         if self.journal.behind:
             with contextlib.suppress(StorageError):
                 await self.journal.write_pending()
+        # Both are read first: the guard must not find the console armed between the two answers.
+        damages = await list_unacknowledged_damages(self.db)
         arming = await read_arming(self.db, self.lab.id)
         self.disarmed = f"{arming.reason} (by {arming.who})" if arming.disarmed else ""
-        damages = await list_unacknowledged_damages(self.db)
         is_new = self.lab.id.startswith(EMBEDDED_PREFIX)  # an embedded cluster is new, so nothing is left in it
         if damages and not is_new:
             self.disarmed = f"{damages[-1]}; look at the cluster, then arm"

@@ -158,3 +158,21 @@ async def test_not_back_while_a_call_may_land(
         patch.setattr(type(KINDS["pause"]), "verify", fail_verification)
         result = await revert_procedure.revert_one(lab, hand.actor.journal, late, pace=bed.pace)
     assert (result.outcome, map_states(hand.database)[done.id]) == (Outcome.PARTIAL, "reverting")
+
+
+async def test_a_damaged_journal_keeps_the_console_disarmed_during_a_refresh(
+    hand: Hand, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The guard may read the state whenever a refresh waits for the database."""
+    actor, seen = hand.actor, []
+    await actor.db.execute("INSERT INTO damages VALUES (0, '', 'file is not a database', '')")
+    await actor.refresh()
+    fetch_rows = actor.db.fetch_rows
+
+    async def look_and_fetch(*arguments: Any) -> Any:
+        seen.append("damaged" in actor.disarmed)
+        return await fetch_rows(*arguments)
+
+    monkeypatch.setattr(actor.db, "fetch_rows", look_and_fetch)
+    await actor.refresh()
+    assert set(seen) == {True}
