@@ -342,7 +342,7 @@ class Engine:
     async def _remove(self, container: str) -> None:
         try:
             await self._call(
-                f"remove {container[:24]}",
+                f"remove {shorten_id(container)}",
                 lambda api: api.remove_container(container, force=True, v=False),
                 urgent=True,
             )
@@ -363,7 +363,7 @@ class Engine:
                 stream._response.close()
             return _wait_for_exit_code(api, made), output.decode("utf-8", "replace")
 
-        return await self._call(f"exec in {container[:24]}", work, urgent=True, deadline_s=EXECUTE_TIMEOUT_S)
+        return await self._call(f"exec in {shorten_id(container)}", work, urgent=True, deadline_s=EXECUTE_TIMEOUT_S)
 
     async def build(self, folder: str, tag: str, say: Callable[[str], None]) -> None:
         """Build an image on the engine from a folder on this machine. `say` is called from another thread."""

@@ -23,7 +23,7 @@ from console.tikv.names import extract_service_name, guess_role
 
 from .client import Engine
 from .endpoint import EngineEndpoint, format_addresses
-from .errors import EngineError
+from .errors import EngineError, shorten_id
 from .facts import parse_container
 from .labels import NUMBER_LABEL, ONE_OFF_LABEL, PROJECT_LABEL, SERVICE_LABEL
 
@@ -108,7 +108,7 @@ class ComposeProject:
         if len(self.engines) == 1:
             return next(iter(self.engines.values()))
         if container not in self._names:
-            raise EngineError(f"no engine has listed the container {container[:24]}")
+            raise EngineError(f"no engine has listed the container {shorten_id(container)}")
         return self.engines[self._names[container][0]]
 
     def parse_description(self, inspected: Mapping[str, Any]) -> ContainerFacts:
