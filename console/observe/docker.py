@@ -23,7 +23,8 @@ from .supervised_source import Emit, HealthReporter, repeat_every, supervise
 
 INSPECT_PERIOD_S = 30.0  # event notices cover every change, so in between only the list of containers is read
 MAX_PARALLEL_CALLS = 8  # the engine answers no more calls in parallel; a deadline begins when the call is sent
-SAMPLES_PER_CALL = 16  # containers whose statistics one call reads, one after the other
+MAX_PARALLEL_SAMPLES = MAX_PARALLEL_CALLS - 1  # each may take a second, for which no list of containers is to wait
+SAMPLES_PER_CALL = 16  # containers that one call reads one after the other, from an engine that samples at once
 UNOBSERVABLE = "unobservable"  # the state of a container whose engine does not answer
 
 
@@ -92,6 +93,7 @@ class _EngineWatch:
         self._counters = HealthReporter(f"{name} stats", emit, clock, PERIODS[RepeatedQuestion.STATISTICS].full)
         self._pace, self._probes = Pace(lambda: len(directory.containers)), probes
         self._gate = asyncio.Semaphore(MAX_PARALLEL_CALLS)
+        self._sample_gate = asyncio.Semaphore(MAX_PARALLEL_SAMPLES)
         self._look = asyncio.Event()
         self._answered = asyncio.Event()  # set while the engine answers
         self._hears_events = False  # whether the engine's events are received
@@ -200,7 +202,7 @@ class _EngineWatch:
         self._counters.report_ok()
 
     async def _read_samples(self, containers: Sequence[ContainerFacts]) -> None:
-        async with self._gate:
+        async with self._sample_gate:
             samples = await self._engine.read_stats([c.id for c in containers])
         for container in containers:
             if (sample := samples.get(container.id)) is not None:

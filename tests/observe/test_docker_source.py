@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from typing import Any
 
 import pytest
@@ -113,3 +113,31 @@ async def test_now_and_then_all_are_looked_at(
     async with WatchedSource(engine, bed.project) as watching:
         await watching.wait_for_lists(3)
         assert engine.inspected >= 2 * len(SERVICES)
+
+
+class CollectingEngine(Engine):
+    """An engine that keeps the largest number of containers that one call has asked for."""
+
+    largest_call = calls = 0
+
+    async def read_stats(self, containers: Sequence[str]) -> dict[str, dict[str, Any]]:
+        self.largest_call, self.calls = max(self.largest_call, len(containers)), self.calls + 1
+        return await super().read_stats(containers)
+
+
+@pytest.mark.parametrize(("version", "in_one_call"), [("20.10", 1), ("24.0", 1), ("25.0", len(SERVICES))])
+async def test_statistics_are_read_in_turn_only_where_none_waits_for_a_collector(
+    version: str, in_one_call: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Seven samples in turn take Docker 20.10 seven seconds, and all would be dated by the last."""
+    monkeypatch.setitem(PERIODS, RepeatedQuestion.CONTAINERS, Periods(0.1, 0.1, 0.1, 0.1))
+    monkeypatch.setitem(PERIODS, RepeatedQuestion.STATISTICS, Periods(0.1, 0.1, 0.1, 0.1))
+    bed = SimBed(engine=version)
+    engine = CollectingEngine(find_endpoint(bed.docker_host))
+    try:
+        async with WatchedSource(engine, bed.project) as watching:
+            await watching.wait_until(lambda: engine.calls > 2 * len(SERVICES))
+        assert engine.largest_call == in_one_call
+    finally:
+        await engine.close()
+        bed.close()

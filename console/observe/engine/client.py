@@ -31,6 +31,7 @@ T = TypeVar("T")
 LOG = logging.getLogger(__name__)
 _READ_CALLS = ("inspect ", "network ")
 PLACEHOLDER_VERSION = "1.24"  # the oldest version that the SDK accepts; it is never sent
+ONE_SHOT_API, PROMPT_STATS_API = "1.41", "1.44"
 BUILD_TIMEOUT_S = 900.0
 EXECUTE_TIMEOUT_S, EXIT_CODE_TIMEOUT_S = 10.0, 2.0
 FREEZE_TRIES = 3
@@ -177,8 +178,9 @@ class Engine:
 
     @property
     def samples_at_once(self) -> bool:
-        """Return whether the engine can take a sample without waiting for a second."""
-        return _has_one_shot_stats(self._api_version)
+        """Whether a sample is taken when it is asked for. Before Docker 25, requests wait for the next round of a
+        collector, which serves all waiting ones once a second (moby pull request 46448)."""
+        return _is_api_at_least(self._api_version, PROMPT_STATS_API)
 
     async def read_stats(self, containers: Sequence[str]) -> dict[str, dict[str, Any]]:
         """Return a sample of each container by id, read one after the other, without stopped ones."""
@@ -188,7 +190,7 @@ class Engine:
             return {c: sample for c, sample in samples if sample is not None}
 
         within = self.deadline_s + len(containers)  # a slow engine needs most of a second for each
-        if self._statistics is not None and self.samples_at_once and not self._closed:
+        if self._statistics is not None and _is_api_at_least(self._api_version, ONE_SHOT_API) and not self._closed:
             found = {c: await self._statistics.read_sample(self._api_version, c, within) for c in containers}
             return {c: sample for c, sample in found.items() if sample is not None}
         return await self._call(f"stats {' '.join(map(shorten_id, containers))}"[:80], work, deadline_s=within)
@@ -391,10 +393,10 @@ class Engine:
         return await self._call(f"network {name}", lambda api: dict(api.inspect_network(name)), urgent=True)
 
 
-def _has_one_shot_stats(version: str) -> bool:
+def _is_api_at_least(version: str, least: str) -> bool:
     from .sdk import version_gte
 
-    return bool(version_gte(version or PLACEHOLDER_VERSION, "1.41"))
+    return bool(version_gte(version or PLACEHOLDER_VERSION, least))
 
 
 def _read_sample(api: docker.APIClient, container: str) -> dict[str, Any] | None:
@@ -402,7 +404,7 @@ def _read_sample(api: docker.APIClient, container: str) -> dict[str, Any] | None
     from .sdk import docker
 
     try:
-        return dict(api.stats(container, stream=False, one_shot=_has_one_shot_stats(api._version) or None))
+        return dict(api.stats(container, stream=False, one_shot=_is_api_at_least(api._version, ONE_SHOT_API) or None))
     except docker.errors.APIError as error:
         if error.status_code in NO_SAMPLE_STATUSES:
             return None
