@@ -43,6 +43,7 @@ MAX_CPU_WAIT_MS = 115.0  # a throttled process answers in the next CPU period of
 MIN_LOSS_TAIL = 2.4
 MIN_SHAPE_ANSWERS = 10
 MAX_LATE_GAP_S = 1.5
+MAX_DATING_ANSWERS = 160  # answers, 40 s of them, among which the beginning of an episode is looked for
 MAX_OBSERVER_DELAY_S = 10.0
 RECENT_TICKS = 4  # of the console's event loop, one second
 
@@ -130,6 +131,8 @@ class _Target:
     )  # whether each recent answer was late
     episode: LateEpisode = field(default_factory=LateEpisode)
     ended: LateEpisode = field(default_factory=LateEpisode)  # the previous one
+    # (time, ms) of every answer: a delay of the console or the host cannot make one faster.
+    answers: deque[tuple[float, float]] = field(default_factory=lambda: deque(maxlen=MAX_DATING_ANSWERS))
 
     @property
     def share(self) -> float:
@@ -140,6 +143,18 @@ class _Target:
         """End the present episode of late answers, and the alarm with it."""
         self.test.clear_alarm()
         self.ended, self.episode = self.episode, LateEpisode()
+
+    def find_onset(self) -> float | None:
+        """Return when the present episode began: after the last fast answer.
+
+        That may be long before the first answer that counted as late, because none counts while the console or most
+        other targets are late too.
+        """
+        if (began := self.episode.began) is None:
+            return None
+        delayed_ms = max(self.limit, median(ms for _, ms in self.episode.late) / MIN_SLOWDOWN)
+        ends = (t for (_, ms), (t, _) in pairwise(self.answers) if ms < delayed_ms and t <= began)
+        return max(ends, default=began)
 
     def learn_answer(self, value: float) -> None:
         """Update the usual time and the limit for late answers with an ordinary answer."""
@@ -175,6 +190,8 @@ class RoundTripDetector:
             if probe.at <= target.at:
                 continue
             target.at = probe.at
+            if probe.reach is Reach.OK and probe.rtt_ms is not None:
+                target.answers.append((probe.at, probe.rtt_ms))
             if probe.reach is Reach.SILENT and may_wait_for_scrape(name, cluster):
                 continue
             was_risen = target.floor.risen
@@ -271,7 +288,7 @@ class RoundTripDetector:
         middle, shape = median(values), target.episode.shape
         text = f"{name} answers late: {middle:.0f} ms (median of the late ones), {max(values):.0f} ms at worst"
         text += f", usually {target.usual:.1f} ms"
-        onset = target.episode.began
+        onset = target.find_onset()
         attrs = {"shape": shape} if shape else {}
         finding = Finding(
             Vantage.PROBE, Symptom.SLOW, name, t if onset is None else onset, t, text, value=middle, attrs=attrs

@@ -156,6 +156,19 @@ def test_the_same_delay_of_every_answer_is_latency_on_a_busy_host_too(seed: int)
 
 
 @pytest.mark.parametrize("seed", range(3))
+def test_a_latency_that_begins_while_the_console_is_delayed_is_dated_by_the_last_fast_answer(seed: int) -> None:
+    detection, stream, chance = Detection(), Stream(), Random(seed)
+    feed_all(detection, delay_store(stream, chance, 0, 60, 0))
+    for obs in delay_store(stream, chance, 60, 75, 100):
+        detection.feed(obs)
+        if obs.kind == "tick":
+            detection.feed(Observation(obs.t, "console", "tick", {"lag_ms": 900.0}))
+    (found,) = feed_all(detection, delay_store(stream, chance, 75, 90, 100))
+    assert found.opened > 75
+    assert found.began == pytest.approx(60, abs=1)
+
+
+@pytest.mark.parametrize("seed", range(3))
 def test_answers_that_are_late_by_different_times_are_not_enough_for_an_incident(seed: int) -> None:
     detection, stream, chance = Detection(), Stream(), Random(seed)
     feed_all(detection, delay_store(stream, chance, 0, 60, 0))
