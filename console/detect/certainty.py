@@ -44,7 +44,7 @@ def _find_min_duration_s(finding: Finding) -> float:
         return math.inf
     if finding.symptom in (Symptom.CPU_WAITS, Symptom.COMMIT_WAITS):
         return MIN_WAITS_S
-    return MIN_CLIENT_SLOW_ON_BUSY_HOST_S if BUSY_HOST in finding.attrs else MIN_SINGLE_VANTAGE_S
+    return MIN_CLIENT_SLOW_ON_BUSY_HOST_S if finding.attrs.get(BUSY_HOST) else MIN_SINGLE_VANTAGE_S
 
 
 def is_certain(findings: Iterable[Finding], t: float) -> bool:

@@ -8,10 +8,11 @@ from statistics import median
 from typing import ClassVar
 
 from console.model.cluster import Cluster, Interval, Workload
-from console.model.cluster_level import is_console_delayed
+from console.model.cluster_level import is_console_delayed, is_host_busy
 from console.model.incident import Finding, Vantage
 from console.model.vocabulary import Symptom
 
+from .certainty import BUSY_HOST
 from .cusum import ChangeTest, Tuning
 from .standing_findings import Ledger
 
@@ -21,6 +22,7 @@ MIN_RESUMED_SHARE = 0.3
 # cause were 10.1 in the first 144 and 12.6 in the rest. (With 12.5 a fall by 73 % was detected in 5 s, by 90 % in 3 s.)
 THROUGHPUT_TUNING = Tuning(sign=-1, threshold=15.0)
 MAX_FALLEN_SHARE = 0.6  # a smaller fall is not worth an alarm, however certain it is
+MIN_SHARE_ON_BUSY_HOST = 0.3  # other processes of a busy host take so much from the clients for some seconds
 NEW_NORMAL_S = 600.0
 # A client with a target works faster after an outage, until it has caught up. Its usual rate then looks like a fall,
 # but nothing else is wrong, and after this time it counts as what the client asks for.
@@ -45,11 +47,13 @@ class ThroughputDetector:
         self._early: list[Interval] = []
         self._is_stuck = False  # since the session began, so that there is no usual throughput to compare with
         self._justifies_incident = True
+        self._is_host_busy = False
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Judge the intervals that are new."""
         load = cluster.workload
         self._justifies_incident = not load.by_stores  # to the stores, a client that ends is like one that is stuck
+        self._is_host_busy = is_host_busy(cluster)
         if load.counters.restarts != self._run:
             self._run, self._test, self._row, self._early = (
                 load.counters.restarts,
@@ -162,9 +166,11 @@ class ThroughputDetector:
         low = list(takewhile(lambda i: i.ops < usual * MAX_FALLEN_SHARE, reversed(self._row)))
         first = low[-1] if low else self._row[-1]
         onset, alone = _estimate_onset(first, usual), self._justifies_incident
-        ledger.raise_finding(
-            Finding(Vantage.WORKLOAD, Symptom.FALLEN, None, onset, now.t, text, alone=alone, value=mean / usual)
-        )
+        may_be_host = self._is_host_busy and mean / usual > MIN_SHARE_ON_BUSY_HOST
+        key, attrs = (Vantage.WORKLOAD, Symptom.FALLEN, None), {BUSY_HOST: "yes" if may_be_host else ""}
+        ledger.raise_finding(Finding(*key, onset, now.t, text, alone=alone, value=mean / usual, attrs=attrs))
+        if not may_be_host:  # it has become deeper, or has outlasted the load of the host
+            ledger.describe_finding(*key, text, attrs)
 
 
 def _calculate_average(load: Workload) -> float:

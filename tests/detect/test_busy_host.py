@@ -15,7 +15,7 @@ from console.model.observation import Observation
 from console.model.view import Level
 from console.model.vocabulary import Shape, Symptom
 
-from .builders import MEMBERS, OK_ANSWER, REFUSED_ANSWER, SILENT_ANSWER, STORES, Stream, build_event
+from .builders import MEMBERS, OK_ANSWER, REFUSED_ANSWER, SILENT_ANSWER, STORES, USUAL_OPS, Stream, build_event
 
 CLOSED_ANSWER = {"error": "RemoteProtocolError", "msg": "idle connection closed", "rtt_ms": 0.4}
 
@@ -215,4 +215,20 @@ def test_slower_clients_have_to_last_on_a_busy_host(
     detection.feed(Observation(40.0, "console", "host", {"pressure": pressure}))
     stream.mean_us = 200_000
     (incident,) = feed_all(detection, stream.run(40, 40 + seconds))
+    assert incident.sure is sure
+
+
+@pytest.mark.parametrize(
+    ("pressure", "shares", "sure"),
+    [(5, (0.45,), True), (90, (0.45,), False), (90, (0.1,), True), (90, (0.45, 0.1), True)],
+)
+def test_a_busy_host_may_halve_the_throughput_for_a_while(
+    well: tuple[Detection, Stream], pressure: float, shares: tuple[float, ...], sure: bool
+) -> None:
+    detection, stream = well
+    detection.feed(Observation(40.0, "console", "host", {"pressure": pressure}))
+    for step, share in enumerate((*shares, 1.0)):
+        stream.ops = int(share * USUAL_OPS)
+        feed_all(detection, stream.run(40 + 20 * step, 60 + 20 * step))
+    (incident,) = detection.incidents
     assert incident.sure is sure
