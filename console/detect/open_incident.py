@@ -124,6 +124,9 @@ class OpenIncident:
         period of its witness. An exit that was asked for began with the request."""
         # A busy host causes weak findings at any time, so one from long before the first strong one dates nothing.
         earliest = min((f.onset for f in self.findings if f.alone), default=-math.inf) - PERIOD_S
+        # Nor do clients that were slow longer before a component was affected than its symptoms can be late.
+        placed = [f.onset - ONSETS[f.symptom].max_delay_s for f in self.findings if f.alone and f.component is not None]
+        earliest = max(earliest, min(placed, default=earliest))
         dating = [f for f in self.findings if f.onset >= earliest]
         first = min(f.onset for f in dating)
         exact = min((f.onset for f in dating if ONSETS[f.symptom].is_exact), default=first)

@@ -32,6 +32,12 @@ def test_a_later_incident_is_not_detected_by_what_clients_felt_of_the_one_before
     assert later.find_detection_times() == {"probe": 70, "workload": 70}
 
 
+def test_clients_that_were_slow_long_before_do_not_date_an_act() -> None:
+    fall = replace(build(Symptom.FALLEN, None, 30, 90), seen=62)
+    (incident,) = fuse(build(Symptom.STORE_LIMITED, "tikv2", 60, 90), fall)
+    assert incident.began == 60
+
+
 def test_additional_load_outlasts_the_wait_of_a_store() -> None:
     (incident,) = fuse(build(Symptom.CPU_WAITS, "tikv0", 10, 16), build(Symptom.FOREIGN_LOAD, None, 12, 200))
     assert incident.ended == 200
