@@ -6,6 +6,7 @@ from typing import ClassVar
 
 from console.model.cluster import Cluster, PdStore
 from console.model.cluster_level import is_console_delayed, is_host_busy
+from console.model.component_health import MAX_BUSY_HEARTBEAT_AGE_S
 from console.model.incident import Finding, Vantage
 from console.model.standing_trouble import is_tombstone
 from console.model.vocabulary import Symptom
@@ -16,7 +17,6 @@ from .standing_findings import Ledger
 HEARTBEAT_PERIOD_S = 10.0  # docs/facts/tikv.md 2.2
 LATE_HEARTBEAT_S = 12.5  # the period, the transport and the slack of a busy machine
 CONCLUSIVE_HEARTBEAT_AGE_S = 14.0
-CONCLUSIVE_AGE_ON_BUSY_HOST_S = 18.0  # stores that shared a busy host sent a heartbeat up to 4.5 s late
 GONE_STATES = ("Disconnected", "Down")
 MIN_KNOWN_SHARE = 0.9  # of the leaders known before
 LEAVING_S = 20.0  # if no leader has left for this long, the remaining ones stay
@@ -66,7 +66,7 @@ class PdStoreDetector:
             # The store may have failed at any time between its last heartbeat and the missed one.
             text = f"PD has had no heartbeat of {name} for {age:.1f} s (one is due every 10 s)"
             onset = pd.beat_at + HEARTBEAT_PERIOD_S / 2
-            alone = age > (CONCLUSIVE_AGE_ON_BUSY_HOST_S if is_host_busy(cluster) else CONCLUSIVE_HEARTBEAT_AGE_S)
+            alone = age > (MAX_BUSY_HEARTBEAT_AGE_S if is_host_busy(cluster) else CONCLUSIVE_HEARTBEAT_AGE_S)
             ledger.raise_finding(
                 Finding(Vantage.PD, Symptom.HEARTBEAT_LATE, name, onset, cluster.t, text, alone=alone, value=age)
             )

@@ -7,7 +7,7 @@ from typing import ClassVar
 
 from console.model.cluster import Cluster, Probe, runs_in_pods
 from console.model.cluster_level import is_console_delayed, is_host_busy
-from console.model.component_health import MAX_SCRAPE_SILENCE_S, answers_directly, may_wait_for_scrape
+from console.model.component_health import answers_directly, is_waiting_for_scrape, may_wait_for_scrape
 from console.model.incident import Finding, Vantage
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom
@@ -72,14 +72,14 @@ def is_lateness_expected(name: str, cluster: Cluster) -> bool:
 
 def is_scrape_silence(name: str, probe: Probe, cluster: Cluster, ledger: Ledger) -> bool:
     """Return whether a scrape explains a silence of this length; beside another cause, only a short one."""
-    if probe.down_since is None or not may_wait_for_scrape(name, cluster):
+    if probe.down_since is None or not is_waiting_for_scrape(name, probe, cluster):
         return False
     is_suspect = any(
         f.component == name and f.alone and f.symptom in _CAUSES_OF_SILENCE for f in ledger.active.values()
     )
     links = ledger.active.get((Vantage.PROBE, Symptom.PEERS_LOST, name))
     is_suspect |= links is not None and links.onset > probe.down_since  # its peers miss it since it fell silent
-    return probe.at - probe.down_since < (MAX_NEEDED_SILENCE_S if is_suspect else MAX_SCRAPE_SILENCE_S)
+    return not is_suspect or probe.at - probe.down_since < MAX_NEEDED_SILENCE_S
 
 
 def _is_engine_down(own: Probe | None, probe: Probe, cluster: Cluster) -> bool:

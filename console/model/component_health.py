@@ -22,6 +22,9 @@ MAX_HEARTBEAT_AGE_S = 90.0  # one is due every 10 s; some clusters are set to on
 MAX_EVENT_DELAY_S = 1.0  # the engine may report a start this late
 MAX_ANSWER_TRAVEL_S = 0.3  # an answer that arrives so soon after a death was on its way before it
 MAX_SCRAPE_SILENCE_S = 9.0  # measured at a load of 15 to 20 for each core: mostly 1 to 4 s, once 8 s
+MAX_WORKING_SILENCE_S = 60.0  # of a store that is seen to work meanwhile; measured at a load of 25 for each core: 29 s
+MAX_BUSY_HEARTBEAT_AGE_S = 18.0  # stores that shared a busy host sent a heartbeat up to 4.5 s late
+MIN_WORKING_CPU_PCT = 1.0  # a frozen process uses none
 FIRST_SCRAPE_S = 15.0  # until then in a session, a store without metrics may still be writing its first page
 _TLS_ERRORS = ("SpeaksTls", "BadTls")  # the process is there, and does not talk to the console
 
@@ -160,10 +163,27 @@ def may_wait_for_scrape(name: str, cluster: Cluster) -> bool:
     return "append_n" in store.metrics.values
 
 
+def is_waiting_for_scrape(name: str, probe: Probe, cluster: Cluster) -> bool:
+    """Return whether the page of metrics explains a store's silence of this length."""
+    if probe.down_since is None or not may_wait_for_scrape(name, cluster):
+        return False
+    is_working = _has_worked_since(name, probe.down_since, cluster)
+    return probe.at - probe.down_since < (MAX_WORKING_SILENCE_S if is_working else MAX_SCRAPE_SILENCE_S)
+
+
+def _has_worked_since(name: str, t: float, cluster: Cluster) -> bool:
+    """Return whether PD still hears a store, or the engine still sees it use CPU time, well after `t`."""
+    pd, container = cluster.stores[name].pd, cluster.containers.get(name)
+    stats = container.stats if container is not None else None
+    if stats is not None and stats.cpu_pct is not None and stats.at > t + MAX_SCRAPE_SILENCE_S / 2:
+        return stats.cpu_pct >= MIN_WORKING_CPU_PCT
+    beat_at = pd.beat_at if pd is not None else None
+    return beat_at is not None and beat_at > max(t + MAX_EVENT_DELAY_S, cluster.t - MAX_BUSY_HEARTBEAT_AGE_S)
+
+
 def _judge_store_port(cluster: Cluster, store: Store) -> tuple[Condition, str] | None:
     probe = _choose_probe(store.status, store.direct)
-    is_short = probe.down_since is not None and probe.at - probe.down_since < MAX_SCRAPE_SILENCE_S
-    if probe.reach is Reach.SILENT and is_short and may_wait_for_scrape(store.name, cluster):
+    if probe.reach is Reach.SILENT and is_waiting_for_scrape(store.name, probe, cluster):
         return Condition.WELL, "its port answers late"
     return _judge_port(probe)
 

@@ -17,10 +17,17 @@ LOST_ATTEMPT = {"error": "ConnectTimeout", "msg": "", "rtt_ms": 500.0}
 
 
 def observe_minute(
-    is_silent: Callable[[int], bool], *, pressure: float = 95.0, is_cut: bool = False, usual_ms: float = 1.0
+    is_silent: Callable[[int], bool],
+    *,
+    pressure: float = 95.0,
+    is_cut: bool = False,
+    usual_ms: float = 1.0,
+    is_heard: bool = False,
+    cpu_share: float | None = None,
 ) -> Detection:
-    """Observe a minute, in some seconds of which tikv1 does not answer."""
-    detection, stream = Detection(), Stream()
+    """Observe a minute, in some seconds of which tikv1 does not answer. `is_heard`: PD gets its heartbeats meanwhile.
+    `cpu_share`: of a core, which the engine sees it use meanwhile."""
+    detection, stream, cpu_ns = Detection(), Stream(), 0
     for t in range(60):
         missed = t >= 20 and is_silent(t)
         answer = stream.broken["tikv1", "status"] = SILENT_ANSWER if missed else {**OK_ANSWER, "rtt_ms": usual_ms}
@@ -28,6 +35,12 @@ def observe_minute(
         detection.feed(Observation(t, "tikv1", "direct", LOST_ATTEMPT if missed and is_cut else answer))
         if not missed:
             detection.feed(Observation(t, "tikv1", "metrics", {"append_n": 70.0 * t}))
+            stream.stopped_beats.clear()
+        elif not is_heard:
+            stream.stopped_beats.setdefault("tikv1", t)
+        if cpu_share is not None and t % 2:
+            cpu_ns += int(2e9 * (cpu_share if missed else 0.3))
+            detection.feed(Observation(t, "docker", "stats/lab-tikv1-1", {"cpu_total_ns": cpu_ns}))
         for obs in stream.run(t, t + 1):
             detection.feed(obs)
     return detection
@@ -47,6 +60,19 @@ def test_the_same_silence_is_one_on_an_idle_host() -> None:
 
 def test_a_silence_that_lasts_is_one_on_a_busy_host() -> None:
     assert Symptom.SILENT in list_symptoms(observe_minute(lambda t: t > 45))
+
+
+@pytest.mark.parametrize(
+    ("is_heard", "cpu_share", "is_lost"),
+    [(True, None, False), (False, 0.3, False), (False, 0.0, True), (False, None, True)],
+    ids=["PD hears it", "it computes", "frozen", "no sign of life"],
+)
+def test_a_store_that_works_may_take_long_for_its_metrics(
+    is_heard: bool, cpu_share: float | None, is_lost: bool
+) -> None:
+    detection = observe_minute(lambda t: t > 45, is_heard=is_heard, cpu_share=cpu_share)
+    assert (Symptom.SILENT in list_symptoms(detection)) is is_lost
+    assert judge_store(detection.cluster, "tikv1").failing is is_lost
 
 
 @pytest.mark.parametrize("usual_ms", [1.0, 300.0])
@@ -83,6 +109,7 @@ def test_a_latency_ends_with_the_first_fast_answers_although_a_busy_host_makes_o
 )
 def test_a_store_that_has_answered_may_wait_for_its_first_scrape(silent: range, is_lost: bool) -> None:
     detection, stream = Detection(), Stream()
+    stream.stopped_beats["tikv1"] = silent.start
     for t in range(silent.stop):
         stream.broken["tikv1", "status"] = SILENT_ANSWER if t in silent else OK_ANSWER
         detection.feed(Observation(t, "console", "host", {"pressure": 95.0}))
