@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import ClassVar, Generic, TypeVar
 
 from console.model.cluster import Cluster, PdStore, Store
-from console.model.cluster_level import is_console_delayed
+from console.model.cluster_level import is_console_delayed, is_host_busy
 from console.model.incident import Finding, Vantage
 from console.model.vocabulary import Symptom
 
@@ -69,12 +69,19 @@ class SlowScoreDetector:
                 is_slow = is_rising or score >= MAX_SCORE
             if score >= MIN_SCORE and is_slow and (is_rising or ledger.has_finding(*_key(name))):
                 text = f"{name} reports a slow score of {score} (1 is healthy, 100 the worst)"
-                # A score that is high already rises with every hiccup of a busy host.
-                alone = cluster.stores[name].metrics is None or pd.at - self._healthy_at[name] <= RECENT_RISE_S
-                onset = pd.at - HEARTBEAT_S
+                onset, alone = pd.at - HEARTBEAT_S, self._justifies_incident(name, pd, cluster)
                 ledger.raise_finding(Finding(*_key(name), onset, pd.at, text, alone=alone, value=float(score)))
             else:
                 ledger.clear_finding(*_key(name), pd.at)
+
+    def _justifies_incident(self, name: str, pd: PdStore, cluster: Cluster) -> bool:
+        """Return whether a rise needs no second witness. A busy host raises a score that is high already with every
+        hiccup, and any score of a store that has no CPU time left even for its page of metrics."""
+        metrics = cluster.stores[name].metrics
+        if metrics is None:
+            return True
+        is_starved = is_host_busy(cluster) and cluster.t - metrics.at > FRESH_SCRAPE_S
+        return not is_starved and pd.at - self._healthy_at[name] <= RECENT_RISE_S
 
 
 class NetworkScoreDetector:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from console.cluster.fold import fold_all
 from console.detect.slow_score import NetworkScoreDetector, SlowScoreDetector
 from console.detect.standing_findings import Ledger
-from console.model.cluster import Cluster, Member, PdStore, Probe, Store, StoreMetrics
+from console.model.cluster import Cluster, Member, Observer, PdStore, Probe, Store, StoreMetrics
 from console.model.incident import Finding, Vantage
 from console.model.observation import Observation, Reach
 from console.model.vocabulary import Symptom
@@ -60,6 +61,15 @@ def test_scores_that_rise_together_come_from_the_host() -> None:
 def test_a_score_that_was_high_already_needs_a_second_witness(before: int, alone: bool) -> None:
     clusters = [report_scores(10.0 * n, 1, before, 1, appends=0) for n in range(5)]
     finding = judge_scores(*clusters, report_scores(50, 1, 97, 1, appends=0))
+    assert finding is not None
+    assert finding.alone is alone
+
+
+@pytest.mark.parametrize(("pressure", "alone"), [(5.0, True), (95.0, False)])
+def test_the_score_of_a_store_without_time_for_its_metrics_needs_a_second_witness(pressure: float, alone: bool) -> None:
+    scraped_long_ago = replace(report_scores(20, 1, 85, 1, appends=70), t=40.0, observer=Observer(pressure=pressure))
+    scraped_long_ago.members["pd0"].probes["stores"] = Probe(reach=Reach.OK, at=40.0, last_ok=40.0)
+    finding = judge_scores(report_scores(10, 1, 1, 1, appends=70), scraped_long_ago)
     assert finding is not None
     assert finding.alone is alone
 
