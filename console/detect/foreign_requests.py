@@ -20,7 +20,8 @@ from .standing_findings import Ledger
 from .store_baseline import FRESH_SCRAPE_S, MAX_PAST_SCRAPES, MIN_PAST_SCRAPES
 from .throughput import find_newer_intervals
 
-# Times the requests that the client explains. TiKV publishes its counters in bursts, so a small excess has to last.
+# Times the requests that the client explains. TiKV publishes its counters in bursts, so a small excess has to last,
+# unless the engine's counters show it too.
 MIN_GROWTH, MIN_CLEAR_GROWTH, MIN_EXCESS_S = 1.5, 2.5, 9.0
 MAX_ENDED_GROWTH = 1.3
 MIN_INCREASE = 20.0  # requests a second
@@ -119,7 +120,8 @@ class ForeignRequestsDetector:
     def _judge_excess(self, now: _Round, growth: float, ledger: Ledger) -> None:
         excess = self._excess = self._excess or _Excess(now)
         excess.votes[self._find_hot_store(now)] += 1
-        if growth < MIN_CLEAR_GROWTH and now.ended - excess.first.ended < MIN_EXCESS_S:
+        is_clear = growth >= MIN_CLEAR_GROWTH or ledger.has_finding(Vantage.DOCKER, Symptom.FOREIGN_LOAD, None)
+        if not is_clear and now.ended - excess.first.ended < MIN_EXCESS_S:
             return
         hot = excess.votes.most_common(1)[0][0] if 2 * excess.votes[""] < excess.votes.total() else ""
         text = f"the stores serve {growth:.1f} times the requests of the client: others load {hot or 'them'}"

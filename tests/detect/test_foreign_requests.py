@@ -15,12 +15,16 @@ Scrape = tuple[int, tuple[int, ...]]  # operations a second of the client, and r
 USUAL: Scrape = 150, (145, 75, 0)
 
 
-def find_load(*scrapes: Scrape, usual: Scrape = USUAL, outage: range = range(0)) -> str | None:
+def find_load(
+    *scrapes: Scrape, usual: Scrape = USUAL, outage: range = range(0), is_confirmed: bool = False
+) -> str | None:
     """Return the hot store after a quiet minute and these scrapes: "" for a general load, None for none.
 
-    `outage`: the numbers of the scrapes during which tikv1 is paused.
+    `outage`: the numbers of the scrapes during which tikv1 is paused. `is_confirmed`: the engine shows the load too.
     """
     detector, ledger = ForeignRequestsDetector(), Ledger()
+    if is_confirmed:
+        ledger.raise_finding(Finding(Vantage.DOCKER, Symptom.FOREIGN_LOAD, None, 60, 60, "more bytes"))
     intervals: list[Interval] = []
     for number, (ops, requests) in enumerate((*(usual,) * 12, *scrapes), 1):
         t = 5.0 * number
@@ -32,7 +36,7 @@ def find_load(*scrapes: Scrape, usual: Scrape = USUAL, outage: range = range(0))
             ledger.clear_finding(Vantage.DOCKER, Symptom.PAUSED, "tikv1", t)
         load = Workload(intervals=tuple(intervals))
         detector.update_findings(Cluster(t=t, stores={s.name: s for s in stores}, workload=load), ledger)
-    return next((f.attrs["hot_store"] for f in ledger.active.values()), None)
+    return next((f.attrs["hot_store"] for f in ledger.active.values() if f.attrs), None)
 
 
 @pytest.mark.parametrize(
@@ -75,3 +79,7 @@ def test_a_load_does_not_take_the_beginning_of_an_older_slowness(onset: float, b
     fusion.update_incidents(35, [Finding(Vantage.WORKLOAD, Symptom.FALLEN, None, 30, 35, "throughput fell")])
     fusion.update_incidents(onset, [Finding(Vantage.PROBE, Symptom.FOREIGN_LOAD, None, onset, onset, "other clients")])
     assert [i.began for i in fusion.incidents] == beginnings
+
+
+def test_a_small_excess_need_not_last_if_the_engine_shows_it_too() -> None:
+    assert find_load((150, (290, 75, 0)), is_confirmed=True) == "tikv0"
