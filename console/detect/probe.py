@@ -49,6 +49,8 @@ class ProbeDetector:
                     ledger.clear_finding(Vantage.PROBE, other, name, probe.at)
             if symptom and not ledger.has_finding(Vantage.PROBE, symptom, name):
                 onset = probe.down_since if probe.down_since is not None else cluster.t
+                if symptom in (Symptom.REFUSED, Symptom.CLOSED):  # a silence before it may have had another cause
+                    onset = max(onset, probe.at - DIRECT_PROBE_GRACE_S)
                 ledger.raise_finding(
                     Finding(
                         Vantage.PROBE,
