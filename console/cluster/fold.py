@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 
 from msgspec.structs import replace
 
-from console.model.cluster import Cluster, SourceHealth, Store
+from console.model.cluster import BUSY_MEMORY_S, BUSY_PRESSURE, Cluster, SourceHealth, Store
 from console.model.component import Role
 from console.model.finite_number import read_finite
 from console.model.observation import CONSOLE, DOCKER, KUBE, LAB, YCSB, HttpAnswer, Observation
@@ -56,7 +56,9 @@ def _fold_tick(cluster: Cluster, obs: Observation) -> Cluster:
 def _fold_host(cluster: Cluster, obs: Observation) -> Cluster:
     data = obs.data if isinstance(obs.data, Mapping) else {}
     pressure, load = read_finite(data.get("pressure")), read_finite(data.get("load"))
-    return replace(cluster, observer=replace(cluster.observer, pressure=pressure, load=load))
+    until = obs.t + BUSY_MEMORY_S if (pressure or 0.0) >= BUSY_PRESSURE else cluster.observer.busy_until
+    observer = replace(cluster.observer, pressure=pressure, load=load, pressure_at=obs.t, busy_until=until)
+    return replace(cluster, observer=observer)
 
 
 def _fold_source(cluster: Cluster, obs: Observation) -> Cluster:

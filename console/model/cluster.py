@@ -19,6 +19,8 @@ EMPTY_MAPPING: Mapping[Any, Any] = MappingProxyType({})
 
 
 BUSY_PRESSURE = 50.0  # percent of the time
+# The pressure falls while a fault stops the clients, and rises only seconds after they have returned all at once.
+BUSY_MEMORY_S = 60.0
 MISSES_UNTIL_LOST = 2
 
 
@@ -279,11 +281,13 @@ class Observer(Struct, frozen=True):
     late_ms: float = 0.0  # the lag by which the console was judged starved
     pressure: float | None = None  # percent of time in which a process waited for a CPU of this machine
     load: float | None = None  # running and waiting processes per core
+    pressure_at: float = 0.0
+    busy_until: float = -1.0
 
     @property
     def is_host_busy(self) -> bool:
-        """Whether processes of this machine wait for a CPU most of the time."""
-        return (self.pressure or 0.0) >= BUSY_PRESSURE
+        """Whether processes of this machine wait for a CPU most of the time, or did so within the last minute."""
+        return (self.pressure or 0.0) >= BUSY_PRESSURE or self.pressure_at < self.busy_until
 
 
 class Cluster(Struct, frozen=True):

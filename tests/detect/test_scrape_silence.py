@@ -11,7 +11,7 @@ from console.model.component_health import judge_store
 from console.model.observation import Observation
 from console.model.vocabulary import Symptom
 
-from .builders import OK_ANSWER, SILENT_ANSWER, Stream
+from .builders import OK_ANSWER, REFUSED_ANSWER, SILENT_ANSWER, Stream
 
 LOST_ATTEMPT = {"error": "ConnectTimeout", "msg": "", "rtt_ms": 500.0}
 
@@ -116,3 +116,20 @@ def test_a_store_that_has_answered_may_wait_for_its_first_scrape(silent: range, 
         for obs in stream.run(t, t + 1):
             detection.feed(obs)
     assert judge_store(detection.cluster, "tikv1").failing is bool(detection.incidents) is is_lost
+
+
+def test_a_death_during_a_scrape_is_not_dated_by_the_scrape() -> None:
+    detection, stream = observe_minute(lambda t: t > 52, is_heard=True), Stream()
+    stream.broken["tikv1", "status"] = REFUSED_ANSWER
+    for obs in stream.observe_at(60.25):
+        detection.feed(obs)
+    (incident,) = detection.incidents
+    assert incident.began == pytest.approx(60, abs=2)
+
+
+@pytest.mark.parametrize(("calm_s", "is_busy"), [(40, True), (70, False)])
+def test_a_host_counts_as_busy_for_a_minute_more(calm_s: int, is_busy: bool) -> None:
+    detection = Detection()
+    for t in range(0, 10 + calm_s, 2):
+        detection.feed(Observation(t, "console", "host", {"pressure": 95.0 if t < 10 else 30.0}))
+    assert detection.cluster.observer.is_host_busy is is_busy
