@@ -22,7 +22,7 @@ from .throughput import find_newer_intervals
 
 # Times the requests that the client explains. TiKV publishes its counters in bursts, so a small excess has to last,
 # unless the engine's counters show it too.
-MIN_GROWTH, MIN_CLEAR_GROWTH, MIN_EXCESS_S = 1.5, 2.5, 9.0
+MIN_GROWTH, MIN_CLEAR_GROWTH, MIN_EXCESS_ROUNDS = 1.5, 2.5, 3
 MAX_ENDED_GROWTH = 1.3
 MIN_INCREASE = 20.0  # requests a second
 COUNTER_DELAY_S = 3.0  # a scrape may count requests from so long before the previous one
@@ -121,7 +121,7 @@ class ForeignRequestsDetector:
         excess = self._excess = self._excess or _Excess(now)
         excess.votes[self._find_hot_store(now)] += 1
         is_clear = growth >= MIN_CLEAR_GROWTH or ledger.has_finding(Vantage.DOCKER, Symptom.FOREIGN_LOAD, None)
-        if not is_clear and now.ended - excess.first.ended < MIN_EXCESS_S:
+        if not is_clear and excess.votes.total() < MIN_EXCESS_ROUNDS:
             return
         hot = excess.votes.most_common(1)[0][0] if 2 * excess.votes[""] < excess.votes.total() else ""
         text = f"the stores serve {growth:.1f} times the requests of the client: others load {hot or 'them'}"
