@@ -6,6 +6,7 @@ Neither depends on the speed of the process or the load of its host (docs/facts/
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from statistics import median
 from typing import ClassVar
@@ -24,11 +25,10 @@ MIN_CONSECUTIVE = 3  # answers in a row over a longer path
 MIN_GROWTH, MIN_INCREASE_MS = 5.0, 1.5
 # Added latency is the same each time (measured at 50 ms: 46 to 54, except for one in twenty); a queue is sometimes full
 # and sometimes not (under a cap: eight in nineteen differ).
-MIN_LENGTHS, QUEUE_DEVIATION, MIN_DEVIATING = (
-    8,
-    0.25,
-    3,
-)  # number of lengths, relative deviation from their median, and number that deviate
+MIN_LENGTHS, MIN_DEVIATING = 8, 3
+QUEUE_DEVIATION = 0.25  # from the median of the lengths
+# A full queue lets few answers through. Fewer lengths are enough if the longest is so many times the shortest.
+MIN_WIDE_LENGTHS, MIN_WIDE_RATIO = 3, 3.0
 
 
 @dataclass
@@ -93,10 +93,15 @@ class PathDetector:
             text = f"every packet to {name} and back takes {ms:.1f} ms, usually {usual:.1f} ms"
             ledger.raise_finding(Finding(Vantage.PROBE, Symptom.FAR, name, path.longer[0], path.at, text, value=ms))
             path.longer = path.longer[:MIN_CONSECUTIVE]
-        middle = median(path.lengths)
-        if (
-            len(path.lengths) >= MIN_LENGTHS
-            and sum(abs(x - middle) > QUEUE_DEVIATION * middle for x in path.lengths) >= MIN_DEVIATING
-        ):
+        if _is_queue(path.lengths):
             text = f"packets to {name} and back wait in a queue: {min(path.lengths):.0f} to {max(path.lengths):.0f} ms"
             ledger.describe_finding(Vantage.PROBE, Symptom.FAR, name, text, {"queue": "yes"})
+
+
+def _is_queue(lengths: Sequence[float]) -> bool:
+    """Return whether the lengths of a path differ too much for a constant delay."""
+    if len(lengths) >= MIN_WIDE_LENGTHS and max(lengths) > MIN_WIDE_RATIO * min(lengths):
+        return True
+    middle = median(lengths)
+    deviating = sum(abs(x - middle) > QUEUE_DEVIATION * middle for x in lengths)
+    return len(lengths) >= MIN_LENGTHS and deviating >= MIN_DEVIATING

@@ -41,6 +41,8 @@ def gather_evidence(incident: Incident, cluster: Cluster, component: str, *, bli
     add_workload_clues(evidence, incident, cluster, end)
     if Clue.PATH_FAR in evidence.clues:  # the kernel's count of the path outranks what answers took on a busy host
         evidence.clues.pop(Clue.RTT_LOSSY, None)
+    if Clue.PATH_QUEUE in evidence.clues:  # a queue that stays full delays all answers alike
+        evidence.clues.pop(Clue.RTT_SHIFTED, None)
     return evidence
 
 
