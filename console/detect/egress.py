@@ -23,8 +23,8 @@ _WATCHED_ROLES = (Role.PD, Role.STORE)
 FLAT_SAMPLES, FLAT_TOLERANCE = 5, 0.08  # samples in a row, and their maximum spread
 # On a busy machine the moments of sampling vary, so that a cap shows a spread of 17 % (measured).
 CLEAR_SAMPLES, CLEAR_TOLERANCE, CLEAR_SHARE = 4, 0.2, 0.15
-# Docker 20.10 takes a second for each container, so a sample covers eight. Two are enough for a process whose answers
-# stay away although it sends: a frozen or cut one sends next to nothing.
+# A sample may cover 8 s: in older records, or of many containers before Docker 25. Two are then enough for a process
+# whose answers stay away although it sends: a frozen or cut one sends next to nothing.
 LONG_SAMPLES, MIN_LONG_SAMPLE_S = 2, 5.0
 # Under a constant latency, which the round trips show, a rate is even now and then; under a cap it is from the start.
 MAX_DELAY_S = 4.0  # from the first long round trip to the first even sample
