@@ -25,10 +25,10 @@ MIN_CONSECUTIVE = 3  # answers in a row over a longer path
 MIN_GROWTH, MIN_INCREASE_MS = 5.0, 1.5
 # Added latency is the same each time (measured at 50 ms: 46 to 54, except for one in twenty); a queue is sometimes full
 # and sometimes not (under a cap: eight in nineteen differ).
-MIN_LENGTHS, MIN_DEVIATING = 8, 3
+MIN_LENGTHS, MIN_DEVIATING, MIN_DEVIATING_SHARE = 8, 2, 1 / 3
 QUEUE_DEVIATION = 0.25  # from the median of the lengths
 # A full queue lets few answers through. Fewer lengths are enough if the longest is so many times the shortest.
-MIN_WIDE_LENGTHS, MIN_WIDE_RATIO = 3, 3.0
+MIN_WIDE_RATIO = 3.0
 
 
 @dataclass
@@ -100,8 +100,9 @@ class PathDetector:
 
 def _is_queue(lengths: Sequence[float]) -> bool:
     """Return whether the lengths of a path differ too much for a constant delay."""
-    if len(lengths) >= MIN_WIDE_LENGTHS and max(lengths) > MIN_WIDE_RATIO * min(lengths):
-        return True
+    is_wide = max(lengths) > MIN_WIDE_RATIO * min(lengths)
     middle = median(lengths)
     deviating = sum(abs(x - middle) > QUEUE_DEVIATION * middle for x in lengths)
-    return len(lengths) >= MIN_LENGTHS and deviating >= MIN_DEVIATING
+    return (is_wide or len(lengths) >= MIN_LENGTHS) and deviating >= max(
+        MIN_DEVIATING, MIN_DEVIATING_SHARE * len(lengths)
+    )

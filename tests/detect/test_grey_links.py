@@ -128,13 +128,14 @@ def test_one_burst_of_throttling_is_nobodys_trouble(well: tuple[Detection, Strea
 
 DELAYED_PATH_MS = (53.3, 51.9, 50.9, 47.3, 49.3, 48.8, 48.7, 46.7, 46.0, 53.3, 48.4, 46.6, 50.9, 66.1)
 QUEUED_PATH_MS = (50.3, 48.3, 39.9, 54.1, 51.6, 42.1, 153.3, 87.2, 81.6, 69.6, 44.9, 45.5, 162.9, 79.3)
-FULL_QUEUE_MS = (*(19.7,) * 6, 146.3, *(137.7,) * 4, *(155.7,) * 3)
+FULL_QUEUE_MS = (*(19.7,) * 6, 146.3, *(137.7,) * 4, 155.7, 155.7, 86.2)
+ENDING_DELAY_MS = (*DELAYED_PATH_MS[:11], 69.0, 67.0, 6.0)
 
 
 @pytest.mark.parametrize(
     ("lengths", "queue"),
-    [(DELAYED_PATH_MS, False), (QUEUED_PATH_MS, True), (FULL_QUEUE_MS, True)],
-    ids=["latency", "a cap", "a low cap"],
+    [(DELAYED_PATH_MS, False), (QUEUED_PATH_MS, True), (FULL_QUEUE_MS, True), (ENDING_DELAY_MS, False)],
+    ids=["latency", "a cap", "a low cap", "a latency ends"],
 )
 def test_a_queue_is_told_from_a_long_way_by_its_lengths(
     well: tuple[Detection, Stream], lengths: tuple[float, ...], queue: bool
