@@ -37,6 +37,7 @@ PAST_SAMPLES = 60  # samples that define the usual rate
 @dataclass
 class _SentRates:
     at: float = -1.0
+    leads_pd: bool = False
     now: deque[tuple[float, float]] = field(default_factory=lambda: deque(maxlen=FLAT_SAMPLES))  # (t, bytes a second)
     usual: deque[float] = field(default_factory=lambda: deque(maxlen=PAST_SAMPLES))
 
@@ -56,6 +57,8 @@ class EgressDetector:
             if c.role not in _WATCHED_ROLES or stats is None or stats.tx_rate is None:
                 continue
             sent = self._sent.setdefault(c.service, _SentRates())
+            if sent.leads_pd != (cluster.leader == c.service):  # a follower sends much less than a leader, and evenly
+                sent = self._sent[c.service] = _SentRates(sent.at, not sent.leads_pd)
             if stats.at > sent.at:
                 sent.at = stats.at
                 self._judge_rate(c.service, sent, stats.tx_rate, ledger)

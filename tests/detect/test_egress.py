@@ -77,3 +77,13 @@ def test_two_samples_of_a_slow_engine_show_the_cap_of_a_silent_store(
         container = Container("lab-tikv2-1", "tikv2", Role.STORE, stats=ContainerStats(at=8.0 * number, tx_rate=rate))
         detector.update_findings(Cluster(t=8.0 * number, containers={"tikv2": container}), ledger)
     assert ledger.has_finding(Vantage.DOCKER, Symptom.CAPPED, "tikv2") is capped
+
+
+@pytest.mark.parametrize(("leader", "capped"), [("pd0", True), ("pd1", False)])
+def test_a_member_that_no_longer_leads_sends_less_without_a_cap(leader: str, capped: bool) -> None:
+    detector, ledger = EgressDetector(), Ledger()
+    for t, rate in enumerate((*USUAL_RATES, *(28e3,) * 8)):
+        container = Container("lab-pd0-1", "pd0", Role.PD, stats=ContainerStats(at=float(t), tx_rate=rate))
+        cluster = Cluster(t=float(t), containers={"pd0": container}, leader=leader if rate == 28e3 else "pd0")
+        detector.update_findings(cluster, ledger)
+    assert ledger.has_finding(Vantage.DOCKER, Symptom.CAPPED, "pd0") is capped
