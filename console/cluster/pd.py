@@ -24,6 +24,7 @@ _HEARTBEAT_TOLERANCE_NS = 1_000_000_000
 _LEADER_ENDPOINTS = ("stores", "members")  # answered by the leader, even if another member was asked
 # docs/facts/tikv.md 0.8: PD knows stores only by their heartbeats, which arrive every ten seconds, and a new leader
 # begins with data that was stored minutes ago. Two periods, because the first heartbeat may go to the old leader.
+STALE_LEADER_S = 2.0  # for so long after a change, an answer may still name the old leader (measured: 0.4 s)
 OLD_HEARTBEATS_S = 25.0
 CLOCK_TOLERANCE_S = 2.0  # two clocks cannot be compared more exactly by polling
 CLOCK_JUMP_S = 12.5  # at its start the estimate of PD's clock is wrong by one heartbeat period at most
@@ -236,6 +237,8 @@ def _read_size(row: Mapping[str, Any], name: str) -> str | None:
 def _set_leader(cluster: Cluster, t: float, name: str | None) -> Cluster:
     """Set the PD leader named by a good answer; None or `{}` during an election changes nothing."""
     if not name or name == cluster.leader:
+        return cluster
+    if name == cluster.previous_leader and t - cluster.leader_since < STALE_LEADER_S:
         return cluster
     changed = t if cluster.leader is not None else cluster.leader_changed
     return replace(
