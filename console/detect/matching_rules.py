@@ -14,6 +14,7 @@ from .symptom_onset import ONSETS
 REOPEN_S = 8.0  # an incident that ended so recently can be opened again
 SAME_CAUSE_WINDOW_S = 1.5  # two components that fail so close together, in the same way, have one cause
 LEADER_ELECTION_S = 20.0  # PD may report its new leader so long after the incident has ended
+MAX_TRANSFER_S = 180.0  # PD's leadership that comes back later is another transfer
 ROLLING_PAUSE_S = 180.0  # from the return of one component to the stop of the next, in one rolling restart
 LEADER_RETURN_S = 60.0  # PD gives a store its leaders back within this time
 ORDERLY_EXIT_CODES = ("0", "143")
@@ -99,6 +100,18 @@ def match_new_pd_leader(incidents: Sequence[OpenIncident], finding: Finding, rol
     return None
 
 
+def match_pd_leader_return(incidents: Sequence[OpenIncident], finding: Finding, _role: RoleOf) -> OpenIncident | None:
+    """PD's leadership that goes back to the member that had handed it over ends that transfer."""
+    if finding.symptom is not Symptom.LEADER_MOVED:
+        return None
+    way_back = finding.attrs.get("to"), finding.component
+    for incident in incidents:
+        moves = [f for f in incident.findings if f.symptom is Symptom.LEADER_MOVED and f.alone]
+        if [(f.component, f.attrs.get("to")) for f in moves] == [way_back]:
+            return incident if is_recent(incident, finding, MAX_TRANSFER_S) else None
+    return None
+
+
 def match_unexplained_or_simultaneous(
     incidents: Sequence[OpenIncident], finding: Finding, role: RoleOf
 ) -> OpenIncident | None:
@@ -119,6 +132,7 @@ PLACED_RULES: tuple[MatchingRule, ...] = (
     match_same_component,
     match_broken_connection,
     match_new_pd_leader,
+    match_pd_leader_return,
     match_unexplained_or_simultaneous,
 )
 

@@ -53,3 +53,23 @@ def test_a_change_after_a_failure_has_that_cause() -> None:
         stream.broken.clear()
         start = int(run_terms(stream, pipeline, f"{next_leader}", 14, start))
     assert FaultWord.UNSTABLE_LEADER not in {j.diagnosis.fault for j in pipeline.judged}
+
+
+@pytest.mark.parametrize(("away_s", "transfers"), [(40, 1), (200, 2)])
+def test_the_way_back_belongs_to_a_transfer(away_s: int, transfers: int) -> None:
+    stream, pipeline = Stream(), DiagnosisPipeline()
+    end = run_terms(stream, pipeline, "1", away_s, int(run_terms(stream, pipeline, "0", 20)))
+    run_terms(stream, pipeline, "0", 20, int(end))
+    assert [j.diagnosis.fault for j in pipeline.judged] == [FaultWord.LEADER_TRANSFER] * transfers
+    assert pipeline.judged[0].diagnosis.component == "pd0"
+
+
+def test_a_late_answer_that_names_the_old_leader_is_no_change() -> None:
+    stream, pipeline = Stream(), DiagnosisPipeline()
+    run_terms(stream, pipeline, "0", 20)
+    stream.broken["pd0", "members"] = {"status": 200, "body": {"leader": "pd0", "n": 3}}
+    run_terms(stream, pipeline, "1", 2, 40)
+    stream.broken.clear()
+    run_terms(stream, pipeline, "1", 20, 42)
+    assert pipeline.cluster.leader_since == 40
+    assert [j.diagnosis.fault for j in pipeline.judged] == [FaultWord.LEADER_TRANSFER]
