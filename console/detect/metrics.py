@@ -13,12 +13,16 @@ from console.model.cluster_level import is_host_busy
 from console.model.incident import Finding, Vantage
 from console.model.vocabulary import Symptom
 
+from .open_incident import OUTRIGHT_FAILURES
 from .standing_findings import Ledger
 from .store_baseline import FRESH_SCRAPE_S, StoreBaseline, calculate_mean_ms, raise_store_finding
 
 MIN_SLOWDOWN, MIN_SLOWDOWN_ON_BUSY_HOST = 3.0, 10.0  # times the usual wait
 # A mean of a few writes is no measurement, unless it is extreme: a store with a hung disk completes hardly any.
 MIN_COUNTED, MIN_SLOWDOWN_OF_FEW = 2.0, 20.0
+# A store that was away catches up and gets its leaders back, and counts the commits that have waited for that.
+CATCH_UP_S = 45.0
+_ABSENCES = OUTRIGHT_FAILURES | {Symptom.PEERS_LOST}
 MIN_HOST_S = 10.0  # all stores wait for so long before their host is named
 # symptom -> (sum, count, minimum increase in ms, message)
 WAIT_MEASURES: dict[Symptom, tuple[str, str, float, str]] = {
@@ -52,10 +56,12 @@ class MetricsDetector:
         self._baselines: dict[str, StoreBaseline] = {}
         self._slowdowns: dict[tuple[Symptom, str], tuple[float, float]] = {}  # time, and waits as a multiple of usual
         self._host_slow_since: float | None = None
+        self._absent_at: dict[str | None, float] = {}
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Judge every store with a new scrape."""
         has_news = False
+        self._absent_at.update((name, cluster.t) for _, symptom, name in ledger.active if symptom in _ABSENCES)
         for name, store in cluster.stores.items():
             metrics, baseline = store.metrics, self._baselines.setdefault(name, StoreBaseline())
             if metrics is None or metrics.at <= baseline.at:
@@ -85,7 +91,10 @@ class MetricsDetector:
             needed = min_slowdown if m.rates[count] >= MIN_COUNTED else max(min_slowdown, MIN_SLOWDOWN_OF_FEW)
             if usual is not None and is_slow and now > needed * usual * self._find_common_slowdown(symptom, name):
                 text = f"{name} says: {template.format(now=now, usual=usual)}"
-                raise_store_finding(ledger, symptom, name, m.at, text, now)
+                is_catching_up = (
+                    symptom is Symptom.COMMIT_WAITS and m.at - self._absent_at.get(name, -CATCH_UP_S) < CATCH_UP_S
+                )
+                raise_store_finding(ledger, symptom, name, m.at, text, now, alone=not is_catching_up)
                 continue
             ledger.clear_finding(Vantage.PROBE, symptom, name, m.at)
             if not is_slow:

@@ -40,6 +40,8 @@ def calculate_mean_ms(rates: Mapping[str, float], total: str, count: str) -> flo
     return rates.get(total, 0.0) / n * 1000 if n > 0 else None
 
 
-def raise_store_finding(ledger: Ledger, symptom: Symptom, name: str, t: float, text: str, value: float) -> None:
+def raise_store_finding(
+    ledger: Ledger, symptom: Symptom, name: str, t: float, text: str, value: float, *, alone: bool = True
+) -> None:
     """Raise a finding of a scrape at `t`: it covers the time since the one before, so its middle dates the onset."""
-    ledger.raise_finding(Finding(Vantage.PROBE, symptom, name, t - 2.5, t, text, value=value))
+    ledger.raise_finding(Finding(Vantage.PROBE, symptom, name, t - 2.5, t, text, alone=alone, value=value))

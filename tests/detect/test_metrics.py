@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+import pytest
+
 from console.detect.metrics import MetricsDetector
 from console.detect.standing_findings import Ledger
 from console.model.cluster import Cluster, Observer, Store, StoreMetrics
-from console.model.incident import Vantage
+from console.model.incident import Finding, Vantage
 from console.model.vocabulary import Symptom
 
 STORE_NAMES = ("tikv0", "tikv1", "tikv2")
@@ -72,3 +74,16 @@ def test_slow_commits_end_when_the_store_leads_nothing_any_more() -> None:
     slowed = [*(scrape_commits(30.0 + 5 * n, 50, 30) for n in range(4)), scrape_commits(50, 50, 2500)]
     assert list_findings(*slowed) == {(Symptom.COMMIT_WAITS, "tikv1")}
     assert not list_findings(*slowed, scrape_commits(55, 0, 0))
+
+
+@pytest.mark.parametrize(("back_at", "alone"), [(60, False), (10, True)])
+def test_slow_commits_of_a_store_that_catches_up_justify_no_incident(back_at: int, alone: bool) -> None:
+    detector, ledger = MetricsDetector(), Ledger()
+    ledger.raise_finding(Finding(Vantage.DOCKER, Symptom.PAUSED, "tikv1", 0, 0, "paused"))
+    for t in range(0, 85, 5):
+        if t == back_at:
+            ledger.clear_finding(Vantage.DOCKER, Symptom.PAUSED, "tikv1", t)
+        rates = {"commit_n": 30.0, "commit_s": 90.0 if t == 80 else 1.0}
+        store = Store("tikv1", metrics=StoreMetrics(t, {}, rates))
+        detector.update_findings(Cluster(t=t, stores={"tikv1": store}), ledger)
+    assert ledger.active[Vantage.PROBE, Symptom.COMMIT_WAITS, "tikv1"].alone is alone
