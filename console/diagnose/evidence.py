@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from console.detect.open_incident import SLOWNESS
-from console.model.cluster import Cluster, Container, runs_in_pods
+from console.model.cluster import Cluster, Container, Store, runs_in_pods
 from console.model.component import Role
+from console.model.component_health import is_waiting_for_scrape
 from console.model.incident import Finding, Incident, Vantage
 from console.model.observation import Reach
 from console.model.vocabulary import Clue, Family, Shape, Symptom
@@ -320,12 +321,19 @@ MIN_FRESH_S = 16.0  # a heartbeat that is missing shows after this time at the l
 MIN_STAYED_S = 25.0
 
 
+def _is_answering(store: Store, cluster: Cluster) -> bool:
+    """Return whether a status port answers, apart from a single time-out or the wait for its page of metrics."""
+    if store.status.reach is not Reach.SILENT:
+        return store.status.reach is Reach.OK
+    return not store.status.lost or is_waiting_for_scrape(store.name, store.status, cluster)
+
+
 def _add_store_state(evidence: Evidence, cluster: Cluster) -> None:
     store = cluster.stores.get(evidence.component)
     if store is None:
         return
     is_out_of_reach = any(clue.family is Family.REACH for clue in evidence.clues)
-    if not is_out_of_reach and store.status.reach is Reach.OK and evidence.elapsed >= MIN_ANSWERING_S:
+    if not is_out_of_reach and _is_answering(store, cluster) and evidence.elapsed >= MIN_ANSWERING_S:
         evidence.add_clue(Clue.REACH_FINE, "its status port answered throughout")
     pd = store.pd
     if pd is None:

@@ -7,9 +7,11 @@ from collections.abc import Callable
 import pytest
 
 from console.detect import Detection
+from console.diagnose.evidence import gather_evidence
 from console.model.component_health import judge_store
+from console.model.incident import Finding, Incident, Vantage
 from console.model.observation import Observation
-from console.model.vocabulary import Symptom
+from console.model.vocabulary import Clue, Symptom
 
 from .builders import OK_ANSWER, REFUSED_ANSWER, SILENT_ANSWER, Stream
 
@@ -133,3 +135,10 @@ def test_a_host_counts_as_busy_for_a_minute_more(calm_s: int, is_busy: bool) -> 
     for t in range(0, 10 + calm_s, 2):
         detection.feed(Observation(t, "console", "host", {"pressure": 95.0 if t < 10 else 30.0}))
     assert detection.cluster.observer.is_host_busy is is_busy
+
+
+def test_the_diagnosis_does_not_depend_on_a_scrape_in_its_moment() -> None:
+    detection = observe_minute(lambda t: t >= 57)
+    late = Finding(Vantage.PD, Symptom.HEARTBEAT_LATE, "tikv1", 20, 35, "PD has had no heartbeat of tikv1")
+    incident = Incident("i1", 20, 35, (late,), ("tikv1",))
+    assert Clue.REACH_FINE in gather_evidence(incident, detection.cluster, "tikv1", blind=False).clues
