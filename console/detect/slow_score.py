@@ -12,6 +12,7 @@ from typing import ClassVar, Generic, TypeVar
 
 from console.model.cluster import Cluster, PdStore, Store
 from console.model.cluster_level import is_console_delayed, is_host_busy
+from console.model.component_health import FIRST_SCRAPE_S
 from console.model.incident import Finding, Vantage
 from console.model.vocabulary import Symptom
 
@@ -79,8 +80,8 @@ class SlowScoreDetector:
         hiccup, and any score of a store that has no CPU time left even for its page of metrics."""
         metrics = cluster.stores[name].metrics
         if metrics is None:
-            return True
-        is_starved = is_host_busy(cluster) and cluster.t - metrics.at > FRESH_SCRAPE_S
+            return not (is_host_busy(cluster) and cluster.t < FIRST_SCRAPE_S)
+        is_starved = is_host_busy(cluster) and (not metrics.rates or cluster.t - metrics.at > FRESH_SCRAPE_S)
         return not is_starved and pd.at - self._healthy_at[name] <= RECENT_RISE_S
 
 

@@ -74,6 +74,15 @@ def test_the_score_of_a_store_without_time_for_its_metrics_needs_a_second_witnes
     assert finding.alone is alone
 
 
+@pytest.mark.parametrize(("pressure", "alone"), [(5.0, True), (95.0, False)])
+def test_a_score_that_rises_before_the_first_scrape_waits_for_it(pressure: float, alone: bool) -> None:
+    finding = judge_scores(
+        report_scores(0, 1, 1, 1), replace(report_scores(10, 1, 8, 1), observer=Observer(pressure=pressure))
+    )
+    assert finding is not None
+    assert finding.alone is alone
+
+
 def report_link_scores(t: float, scores: dict[int, dict[int, int]], *more: Observation) -> Cluster:
     """Return the cluster after PD's answer with the scores that each store gives its links."""
     stores = [
