@@ -134,10 +134,12 @@ def _is_short_silence(finding: Finding, end: float) -> bool:
 
 def _find_longest_busy(incident: Incident, end: float) -> Finding | None:
     """Return the longest finding of busy stores: while a load begins or ends, its distribution says nothing. Nor
-    does it where one store serves everything."""
+    does it where one store serves everything, or where the stores' counters show that the load goes to all."""
     if any(f.attrs.get("only_store") for f in incident.findings):
         return None
     busy = [f for f in incident.findings if f.symptom in _BUSY and f.seen - incident.began <= MAX_BUSY_DELAY_S]
+    if any(f.attrs.get("hot_store") == "" for f in incident.findings):
+        busy = [f for f in busy if f.symptom is not Symptom.ONE_BUSY]
     return max(busy, key=lambda f: (f.cleared if f.cleared is not None else end) - f.seen, default=None)
 
 

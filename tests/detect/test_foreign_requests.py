@@ -7,9 +7,10 @@ import pytest
 from console.detect.foreign_requests import ForeignRequestsDetector
 from console.detect.fusion import Fusion
 from console.detect.standing_findings import Ledger
+from console.diagnose.evidence import gather_evidence
 from console.model.cluster import Cluster, Interval, Store, StoreMetrics, Workload
-from console.model.incident import Finding, Vantage
-from console.model.vocabulary import Symptom
+from console.model.incident import Finding, Incident, Vantage
+from console.model.vocabulary import Clue, Symptom
 
 Scrape = tuple[int, tuple[int, ...]]  # operations a second of the client, and requests a second of each store
 USUAL: Scrape = 150, (145, 75, 0)
@@ -83,3 +84,11 @@ def test_a_load_does_not_take_the_beginning_of_an_older_slowness(onset: float, b
 
 def test_a_small_excess_need_not_last_if_the_engine_shows_it_too() -> None:
     assert find_load((150, (290, 75, 0)), is_confirmed=True) == "tikv0"
+
+
+@pytest.mark.parametrize(("hot_store", "counts"), [("", False), ("tikv0", True)])
+def test_the_cpu_of_one_store_does_not_outrank_the_counters(hot_store: str, counts: bool) -> None:
+    load = Finding(Vantage.PROBE, Symptom.FOREIGN_LOAD, None, 10, 12, "more requests", attrs={"hot_store": hot_store})
+    cpu = Finding(Vantage.PROBE, Symptom.ONE_BUSY, None, 20, 22, "more CPU", alone=False, attrs={"store": "tikv0"})
+    evidence = gather_evidence(Incident("i1", 10, 12, (load, cpu)), Cluster(t=30), "ycsb", blind=False)
+    assert (Clue.BUSY_ONE_BUSY in evidence.clues) is counts
