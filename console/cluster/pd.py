@@ -24,8 +24,8 @@ _HEARTBEAT_TOLERANCE_NS = 1_000_000_000
 _LEADER_ENDPOINTS = ("stores", "members")  # answered by the leader, even if another member was asked
 # docs/facts/tikv.md 0.8: PD knows stores only by their heartbeats, which arrive every ten seconds, and a new leader
 # begins with data that was stored minutes ago. Two periods, because the first heartbeat may go to the old leader.
-STALE_LEADER_S = 2.0  # for so long after a change, an answer may still name the old leader (measured: 0.4 s)
 OLD_HEARTBEATS_S = 25.0
+STALE_LEADER_S = 2.0  # for so long after a change, an answer may still name the old leader (measured: 0.4 s)
 CLOCK_TOLERANCE_S = 2.0  # two clocks cannot be compared more exactly by polling
 CLOCK_JUMP_S = 12.5  # at its start the estimate of PD's clock is wrong by one heartbeat period at most
 _LEADER_FAILURES = (Reach.SILENT, Reach.UNREACHABLE, Reach.ERROR)  # refused and reset concern the asked member instead

@@ -15,8 +15,8 @@ from console.model.vocabulary import Shape, Symptom
 MIN_SINGLE_VANTAGE_S = 3.5  # minimum duration for a single vantage point
 MIN_CONFIRMED_S = 0.7  # minimum duration for each of two that agree
 MIN_WAITS_S = 8.0  # more than one scrape: any other process of the host can make a store wait for so long
-MIN_CLIENT_SLOW_ON_BUSY_HOST_S = 60.0
-BUSY_HOST = "busy_host"  # the attribute of slow clients on a host that is short of CPU time
+MIN_ON_BUSY_HOST_S = 60.0  # for a finding with the attribute below
+BUSY_HOST = "busy_host"  # not empty where a host that is short of CPU time may explain what the clients feel
 # Conclusive symptoms: acts of the engine or of PD, and counts of a kernel.
 _CONCLUSIVE_SYMPTOMS = frozenset(
     (
@@ -44,7 +44,7 @@ def _find_min_duration_s(finding: Finding) -> float:
         return math.inf
     if finding.symptom in (Symptom.CPU_WAITS, Symptom.COMMIT_WAITS):
         return MIN_WAITS_S
-    return MIN_CLIENT_SLOW_ON_BUSY_HOST_S if finding.attrs.get(BUSY_HOST) else MIN_SINGLE_VANTAGE_S
+    return MIN_ON_BUSY_HOST_S if finding.attrs.get(BUSY_HOST) else MIN_SINGLE_VANTAGE_S
 
 
 def is_certain(findings: Iterable[Finding], t: float) -> bool:
