@@ -144,15 +144,15 @@ class _Target:
         self.test.clear_alarm()
         self.ended, self.episode = self.episode, LateEpisode()
 
-    def find_onset(self) -> float | None:
-        """Return when the present episode began: after the last fast answer.
+    def find_onset(self, late_ms: float) -> float | None:
+        """Return when the present episode began: after the last fast answer. `late_ms`: the median of its late ones.
 
         That may be long before the first answer that counted as late, because none counts while the console or most
         other targets are late too.
         """
         if (began := self.episode.began) is None:
             return None
-        delayed_ms = max(self.limit, median(ms for _, ms in self.episode.late) / MIN_SLOWDOWN)
+        delayed_ms = max(self.limit, late_ms / MIN_SLOWDOWN)
         ends = (t for (_, ms), (t, _) in pairwise(self.answers) if ms < delayed_ms and t <= began)
         return max(ends, default=began)
 
@@ -288,7 +288,7 @@ class RoundTripDetector:
         middle, shape = median(values), target.episode.shape
         text = f"{name} answers late: {middle:.0f} ms (median of the late ones), {max(values):.0f} ms at worst"
         text += f", usually {target.usual:.1f} ms"
-        onset = target.find_onset()
+        onset = target.find_onset(middle)
         attrs = {"shape": shape} if shape else {}
         finding = Finding(
             Vantage.PROBE, Symptom.SLOW, name, t if onset is None else onset, t, text, value=middle, attrs=attrs
