@@ -140,14 +140,19 @@ def delay_store(
         yield from stream.observe_at(quarter / 4)
 
 
+def starve_console(observations: Iterable[Observation]) -> Iterator[Observation]:
+    """Let the console itself get no CPU time, so that late answers say nothing."""
+    for obs in observations:
+        yield obs
+        if obs.kind == "tick":
+            yield Observation(obs.t, "console", "tick", {"lag_ms": 900.0})
+
+
 @pytest.mark.parametrize("seed", range(3))
 def test_the_same_delay_of_every_answer_is_latency_on_a_busy_host_too(seed: int) -> None:
     detection, stream, chance = Detection(), Stream(), Random(seed)
     feed_all(detection, delay_store(stream, chance, 0, 60, 0))
-    for obs in delay_store(stream, chance, 60, 75, 0):
-        detection.feed(obs)
-        if obs.kind == "tick":  # the console itself gets no CPU time, so these answers say nothing
-            detection.feed(Observation(obs.t, "console", "tick", {"lag_ms": 900.0}))
+    feed_all(detection, starve_console(delay_store(stream, chance, 60, 75, 0)))
     assert detection.incidents == ()
     (found,) = feed_all(detection, delay_store(stream, chance, 75, 90, 100))
     assert found.components == ("tikv1",)
@@ -159,10 +164,7 @@ def test_the_same_delay_of_every_answer_is_latency_on_a_busy_host_too(seed: int)
 def test_a_latency_that_begins_while_the_console_is_delayed_is_dated_by_the_last_fast_answer(seed: int) -> None:
     detection, stream, chance = Detection(), Stream(), Random(seed)
     feed_all(detection, delay_store(stream, chance, 0, 60, 0))
-    for obs in delay_store(stream, chance, 60, 75, 100):
-        detection.feed(obs)
-        if obs.kind == "tick":
-            detection.feed(Observation(obs.t, "console", "tick", {"lag_ms": 900.0}))
+    feed_all(detection, starve_console(delay_store(stream, chance, 60, 75, 100)))
     (found,) = feed_all(detection, delay_store(stream, chance, 75, 90, 100))
     assert found.opened > 75
     assert found.began == pytest.approx(60, abs=1)
