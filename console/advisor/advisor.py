@@ -9,8 +9,8 @@ from pathlib import Path
 
 from console.boundary import caps, text_file
 from console.boundary.file_bytes import has_file
-from console.diagnose.anthropic import has_api_key
-from console.diagnose.tool_budget import Looker
+from console.diagnose.llm.model_client import has_api_key
+from console.diagnose.llm.prompt import Looker
 from console.model.advice import Advice, AttachedFile
 from console.model.diagnosis import DiagnosisStatus
 from console.model.text import clean_line, find_nearest

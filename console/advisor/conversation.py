@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import time
 
-from console.diagnose.anthropic import PRICE_BY_MODEL, estimate_cost
+from console.diagnose.llm.model_client import PRICE_BY_MODEL, estimate_cost
 from console.model.advice import Advice
 from console.storage import Database, StorageError
 from console.storage.advice import Turn, add_advice, list_turns, read_cost_today

@@ -6,12 +6,12 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from dataclasses import replace
 
-from console.diagnose.answer import check_complete
-from console.diagnose.anthropic import AnthropicDiagnostician, build_model_settings, estimate_cost
-from console.diagnose.bundle import CHARS_PER_TOKEN, measure_size
-from console.diagnose.message import Message
-from console.diagnose.stream import Chunk, DiagnosisFailed, ModelLook, NarrativeText, Thinking, TokenUsage
-from console.diagnose.tool_budget import Looker
+from console.diagnose.llm.answer import check_complete
+from console.diagnose.llm.bundle import CHARS_PER_TOKEN, measure_size
+from console.diagnose.llm.message import Message
+from console.diagnose.llm.model_client import ModelClient, build_model_settings, estimate_cost
+from console.diagnose.llm.prompt import Looker
+from console.diagnose.llm.stream import Chunk, DiagnosisFailed, ModelLook, NarrativeText, Thinking, TokenUsage
 from console.model.advice import Advice
 from console.model.diagnosis import DiagnosisStatus
 from console.model.text import clean_line
@@ -59,7 +59,7 @@ class ModelAuthor:
             measure_size(str(request_body)) / CHARS_PER_TOKEN
         )  # an estimate until the API counts, for a cancelled answer
         yield answer
-        client, tool_output = AnthropicDiagnostician(self._settings), ""
+        client, tool_output = ModelClient(self._settings), ""
         try:
             async with aclosing(
                 client.stream_conversation(request_body, fence, self._run_tool if looks else None)

@@ -7,9 +7,8 @@ from dataclasses import dataclass
 from secrets import token_hex
 from typing import Any
 
-from console.diagnose.bundle import measure_size
-from console.diagnose.prompt import fence_text
-from console.diagnose.tool_budget import MODEL_TOOLS
+from console.diagnose.llm.bundle import measure_size
+from console.diagnose.llm.prompt import MODEL_TOOLS, fence_text
 from console.model.text import clean_block, clean_line
 from console.prompts.advice_mode import AdviceMode, AnswerSection
 from console.storage.advice import Turn

@@ -153,7 +153,7 @@ async def _open_advisor(options: Options, question: str, mode: str) -> AsyncIter
     Raises Failure.
     """
     from console.advisor.advisor import is_cluster_needed
-    from console.diagnose.anthropic import has_api_key
+    from console.diagnose.llm.model_client import has_api_key
     from console.session.advice_desk import build_offline_advisor
     from console.settings import get_state_dir
     from console.storage import StorageError

@@ -117,7 +117,7 @@ def _print_progress(done: int, total: int, flown: FlightResult) -> None:
 
 
 def _require_key() -> None:
-    from console.diagnose.anthropic import has_api_key
+    from console.diagnose.llm.model_client import has_api_key
 
     if not has_api_key():
         raise Failure("the model cannot be asked: ANTHROPIC_API_KEY is not set", ExitCode.UNREACHABLE)
@@ -126,7 +126,7 @@ def _require_key() -> None:
 def _add_model_diagnoses(result: dict[str, Any], flown: list[FlightResult]) -> None:
     from dataclasses import asdict
 
-    from console.diagnose.anthropic import ModelSettings
+    from console.diagnose.llm.model_client import ModelSettings
     from console.evaluate import model_diagnosis
     from console.evaluate.score import score_flight, summarize_flights
 

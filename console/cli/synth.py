@@ -253,7 +253,7 @@ def _ask_local_model(material: SynthesisInput, folder: str | None) -> TextFindin
 
 
 async def _ask_anthropic(material: SynthesisInput) -> TextFindings:
-    from console.diagnose.stream import DiagnosisFailed
+    from console.diagnose.llm.stream import DiagnosisFailed
     from console.settings import load_settings
     from console.synthesis import model_reader
 

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from random import Random
 
-from console.diagnose.bundle import Bundle, build_bundle
+from console.diagnose.llm.bundle import Bundle, build_bundle
 from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident
 from console.model.observation import Observation
 from console.sim.physics.engine.containers import SimContainer

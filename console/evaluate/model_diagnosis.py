@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
-from console.diagnose.anthropic import AnthropicDiagnostician, ModelSettings
-from console.diagnose.stream import DiagnosisAnswer, DiagnosisFailed, TokenUsage
+from console.diagnose.llm.model_client import ModelClient, ModelSettings
+from console.diagnose.llm.stream import DiagnosisAnswer, DiagnosisFailed, TokenUsage
 from console.model.vocabulary import FaultWord
 
 from .flight import FlightResult, ModeResult
@@ -32,7 +32,7 @@ async def diagnose_flights(
     A failed request counts as an unknown fault.
     """
     usage, out = ModelUsage(), []
-    diagnostician = AnthropicDiagnostician(settings)
+    diagnostician = ModelClient(settings)
     try:
         for flight in flights:
             out.append(await _diagnose_flight(diagnostician, flight, usage, report))
@@ -42,7 +42,7 @@ async def diagnose_flights(
 
 
 async def _diagnose_flight(
-    diagnostician: AnthropicDiagnostician, flight: FlightResult, usage: ModelUsage, report: Callable[[str], None]
+    diagnostician: ModelClient, flight: FlightResult, usage: ModelUsage, report: Callable[[str], None]
 ) -> FlightResult:
     view = flight.views["data-plane"]
     if flight.bundle is None or not view.incidents:

@@ -13,7 +13,7 @@ from console.settings import Settings, get_state_dir
 from console.storage import Database
 
 if TYPE_CHECKING:
-    from console.diagnose.tool_budget import Looker
+    from console.diagnose.llm.prompt import Looker
     from console.model.session_api import SessionApi
 
     from .components import Components

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -11,23 +12,23 @@ from pathlib import Path
 import msgspec
 
 from console.boundary import caps, file_bytes, json_text
-from console.diagnose.bundle import Bundle
-from console.diagnose.pipeline import JudgedIncident
-from console.diagnose.stream import (
+from console.diagnose.llm.bundle import Bundle
+from console.diagnose.llm.stream import (
     Chunk,
     DiagnosisAnswer,
     DiagnosisFailed,
     ModelLook,
     NarrativeText,
     TokenUsage,
-    stream_rules_answer,
 )
+from console.diagnose.pipeline import JudgedIncident
 from console.model.data_folder import make_private_folder, refuse_link
-from console.model.diagnosis import DiagnosisRun, DiagnosisStatus
+from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.text import clean_line
 
 RULES_AUTHOR = "rules"
 MAX_EARLIER = 10
+WORDS_PER_S = 30.0
 CLOSE_S = 2.0  # a connection that takes longer to close is abandoned
 PROMPTS_FOLDER = "prompts"  # in the data folder, with a folder for each flight record
 LOG = logging.getLogger(__name__)
@@ -152,6 +153,15 @@ class Diagnoser:
     def _end_run(self, status: DiagnosisStatus, error: str) -> None:
         if self._run is not None and self._run.status is DiagnosisStatus.STREAMING:
             self._set_run(replace(self._run, status=status, error=error, finished=self._clock()))
+
+
+async def stream_rules_answer(diagnosis: Diagnosis, words_per_s: float = WORDS_PER_S) -> AsyncIterator[Chunk]:
+    """Yield the rules' answer at reading speed, like the model's. `words_per_s` 0: at once."""
+    for word in re.findall(r"\S+\s*", diagnosis.narrative):
+        yield NarrativeText(word)
+        if words_per_s:
+            await asyncio.sleep(1 / words_per_s)
+    yield DiagnosisAnswer(diagnosis)
 
 
 def save_looks(folder: Path, incident: str, looks: Sequence[ModelLook]) -> Path:

@@ -7,12 +7,12 @@ import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
-from console.diagnose.anthropic import AnthropicDiagnostician, build_model_settings, has_api_key
-from console.diagnose.bundle import build_bundle
 from console.diagnose.contradiction import compare_diagnoses
+from console.diagnose.llm.bundle import build_bundle
+from console.diagnose.llm.model_client import ModelClient, build_model_settings, has_api_key
+from console.diagnose.llm.prompt import Looker
+from console.diagnose.llm.stream import Chunk, ModelLook
 from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident, rank_incident
-from console.diagnose.stream import Chunk, ModelLook
-from console.diagnose.tool_budget import Looker
 from console.model.correlation import use_correlation_id
 from console.model.diagnosis import Contest
 from console.model.text import clean_line
@@ -48,7 +48,7 @@ class DiagnosisPolicy:
         self._look = look if settings.looks else None
         self._auto, self._pipeline, self._diagnoser = settings.auto, pipeline, diagnoser
         self._details, self._prompts = details, prompts
-        self._model = AnthropicDiagnostician(build_model_settings(settings))
+        self._model = ModelClient(build_model_settings(settings))
         self._answered: set[str] = set()
 
     def follow_incidents(self, now: float) -> list[JudgedIncident]:

@@ -6,7 +6,7 @@ import json
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
-from console.diagnose.tool_budget import MAX_LOG_LINES, PD_PATHS
+from console.diagnose.llm.prompt import MAX_LOG_LINES, PD_PATHS
 from console.model.text import clean_line
 from console.model.view import ComponentDetails
 from console.observe.addresses import ComponentAddresses

@@ -11,9 +11,9 @@ from secrets import token_hex
 
 import msgspec
 
-from console.diagnose.anthropic import AnthropicDiagnostician, build_model_settings, has_api_key
-from console.diagnose.prompt import fence_text
-from console.diagnose.stream import DiagnosisFailed
+from console.diagnose.llm.model_client import ModelClient, build_model_settings, has_api_key
+from console.diagnose.llm.prompt import fence_text
+from console.diagnose.llm.stream import DiagnosisFailed
 from console.model.text import clean_line, redact_secrets
 from console.settings import DiagnoseSettings
 
@@ -61,7 +61,7 @@ async def find_contradictions(
     reason."""
     if not has_api_key() or len(statements) < 2:
         return None
-    model = AnthropicDiagnostician(build_model_settings(settings))
+    model = ModelClient(build_model_settings(settings))
     try:
         answer = await model.answer(
             SYSTEM_PROMPT, fence_text(token_hex(8), _number_statements(statements)), _build_schema()

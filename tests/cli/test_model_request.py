@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from console.cli.main import run
-from console.diagnose.anthropic import build_model_settings
+from console.diagnose.llm.model_client import build_model_settings
 from console.session.diagnoser import PROMPTS_FOLDER, save_looks, save_prompt
 from console.settings import DiagnoseSettings, get_state_dir
 

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from console.diagnose.stream import Chunk, DiagnosisAnswer, ModelLook, TokenUsage
-from console.diagnose.tool_budget import PD_PATHS
+from console.diagnose.llm.prompt import PD_PATHS
+from console.diagnose.llm.stream import Chunk, DiagnosisAnswer, ModelLook, TokenUsage
 from console.model.view import ComponentDetails
 from console.observe.addresses import ComponentAddresses
 from console.observe.container_facts import ContainerFacts
@@ -19,7 +19,7 @@ from console.session.model_tools import ModelTools
 from console.sim.wire.anthropic.server import ModelEndpoint
 from console.tikv.pd_client import PdClient
 
-from .test_anthropic import build_kill_bundle, create_diagnostician, endpoint  # noqa: F401  (a fixture)
+from .test_model_client import build_kill_bundle, create_diagnostician, endpoint  # noqa: F401  (a fixture)
 
 
 async def collect_with_looks(server: ModelEndpoint, limit: int) -> tuple[list[Chunk], list[tuple[str, dict[str, Any]]]]:

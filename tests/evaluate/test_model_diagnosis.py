@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from console.cli.main import run
-from console.diagnose.anthropic import ModelSettings
+from console.diagnose.llm.model_client import ModelSettings
 from console.evaluate import model_diagnosis
 from console.evaluate.eval_case import build_case, build_control
 from console.evaluate.flight import run_flight

@@ -10,7 +10,7 @@ from typing import Any
 
 from hypothesis import strategies as st
 
-from console.diagnose.bundle import build_bundle
+from console.diagnose.llm.bundle import build_bundle
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.model.cluster_level import judge_level
 from console.model.measures import ALL_MEASURES

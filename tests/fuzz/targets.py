@@ -20,9 +20,9 @@ from hypothesis import strategies as st
 
 from console.boundary import caps, json_text
 from console.boundary.signed_request import Forbidden
-from console.diagnose.answer import parse_answer
-from console.diagnose.message import Message
-from console.diagnose.stream import DiagnosisFailed
+from console.diagnose.llm.answer import parse_answer
+from console.diagnose.llm.message import Message
+from console.diagnose.llm.stream import DiagnosisFailed
 from console.experiments import campaign_file, library, parser, validation
 from console.experiments.other_tools.converter import convert_documents
 from console.experiments.other_tools.recognition import describe_content

@@ -9,7 +9,7 @@ from typing import cast
 
 import pytest
 
-from console.diagnose.bundle import build_bundle
+from console.diagnose.llm.bundle import build_bundle
 from console.model.cluster import Cluster
 from console.model.repository_event import RepositoryEvent
 from console.model.session_events import Noted, SessionEvent

@@ -12,7 +12,7 @@ from typing import Any, cast
 
 import pytest
 
-from console.diagnose.bundle import build_bundle
+from console.diagnose.llm.bundle import build_bundle
 from console.diagnose.pipeline import JudgedIncident
 from console.model.cluster import Cluster
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus

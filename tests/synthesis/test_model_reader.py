@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from aiohttp import web
 
-from console.diagnose.stream import DiagnosisFailed
+from console.diagnose.llm.stream import DiagnosisFailed
 from console.settings import DiagnoseSettings
 from console.sim.wire.anthropic.server import ModelBehaviour, ModelEndpoint
 from console.synthesis.model_reader import find_contradictions

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from console.diagnose.anthropic import AnthropicDiagnostician, ModelSettings
-from console.diagnose.bundle import TOKEN_BUDGET, Bundle, build_bundle
+from console.diagnose.llm.bundle import TOKEN_BUDGET, Bundle, build_bundle
+from console.diagnose.llm.model_client import ModelClient, ModelSettings
+from console.diagnose.llm.stream import Chunk, DiagnosisAnswer, DiagnosisFailed, NarrativeText, Thinking, TokenUsage
 from console.diagnose.pipeline import DiagnosisPipeline
-from console.diagnose.stream import Chunk, DiagnosisAnswer, DiagnosisFailed, NarrativeText, Thinking, TokenUsage
 from console.model.diagnosis import DiagnosisStatus
 from console.model.observation import Observation
 from console.session.diagnoser import Diagnoser, save_prompt
@@ -54,18 +54,18 @@ async def endpoint(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[ModelEndpoi
         yield served
 
 
-def create_diagnostician(endpoint: ModelEndpoint, **more: float) -> AnthropicDiagnostician:
-    return AnthropicDiagnostician(ModelSettings(base_url=endpoint.url, **more))  # type: ignore[attr-defined,arg-type]
+def create_diagnostician(endpoint: ModelEndpoint, **more: float) -> ModelClient:
+    return ModelClient(ModelSettings(base_url=endpoint.url, **more))  # type: ignore[attr-defined,arg-type]
 
 
-async def collect_chunks(diagnostician: AnthropicDiagnostician, given: Bundle | None = None) -> list[Chunk]:
+async def collect_chunks(diagnostician: ModelClient, given: Bundle | None = None) -> list[Chunk]:
     try:
         return [chunk async for chunk in diagnostician.stream_diagnosis(given or build_kill_bundle())]
     finally:
         await diagnostician.close()
 
 
-async def collect_failure(diagnostician: AnthropicDiagnostician) -> tuple[str, str]:
+async def collect_failure(diagnostician: ModelClient) -> tuple[str, str]:
     """Return the text that was streamed before the failure, and the failure's one line."""
     kept: list[str] = []
 
@@ -148,7 +148,7 @@ async def test_nobody_there() -> None:
 
     os.environ["ANTHROPIC_API_KEY"] = API_KEY
     try:
-        _, line = await collect_failure(AnthropicDiagnostician(ModelSettings(base_url="http://127.0.0.1:1")))
+        _, line = await collect_failure(ModelClient(ModelSettings(base_url="http://127.0.0.1:1")))
     finally:
         del os.environ["ANTHROPIC_API_KEY"]
     assert "cannot be reached" in line
@@ -156,7 +156,7 @@ async def test_nobody_there() -> None:
 
 async def test_no_key(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))
-    _, line = await collect_failure(AnthropicDiagnostician(ModelSettings(base_url="http://127.0.0.1:1")))
+    _, line = await collect_failure(ModelClient(ModelSettings(base_url="http://127.0.0.1:1")))
     assert "ANTHROPIC_API_KEY" in line
 
 
@@ -209,7 +209,7 @@ def test_the_bundle_is_deterministic_and_within_its_budget() -> None:
 
 
 def test_the_answer_is_held_against_the_evidence() -> None:
-    from console.diagnose.answer import parse_answer
+    from console.diagnose.llm.answer import parse_answer
 
     given = build_kill_bundle()
     hypothesis = {"fault": "kill", "component": "tikv1", "probability": 0.9, "test": "t"}
@@ -245,7 +245,7 @@ def test_the_answer_is_held_against_the_evidence() -> None:
 def test_the_request_is_kept_private_and_without_the_key(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ANTHROPIC_API_KEY", API_KEY)
     given = build_kill_bundle()
-    path = save_prompt(tmp_path / "p", "i1", AnthropicDiagnostician(ModelSettings()).build_request(given), given)
+    path = save_prompt(tmp_path / "p", "i1", ModelClient(ModelSettings()).build_request(given), given)
     assert API_KEY not in path.read_text()
     assert path.stat().st_mode & 0o077 == 0
 
@@ -255,5 +255,5 @@ def test_the_sdk_still_takes_what_is_sent() -> None:
     from anthropic.resources.messages import AsyncMessages
 
     names = set(inspect.signature(AsyncMessages.stream).parameters)
-    assert set(AnthropicDiagnostician(ModelSettings()).build_request(build_kill_bundle())) <= names
+    assert set(ModelClient(ModelSettings()).build_request(build_kill_bundle())) <= names
     assert "extra_headers" in names

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
+from console.diagnose.signatures import ADVICE_BY_FAULT
 from console.model.diagnosis import SEVERITIES, Diagnosis, Hypothesis
 from console.model.fault import DIAGNOSIS_WORDS
 from console.model.text import clean_block, clean_line
@@ -11,7 +12,6 @@ from console.model.vocabulary import FaultWord
 
 from .bundle import Bundle
 from .message import Message
-from .signatures import ADVICE_BY_FAULT
 from .stream import DiagnosisAnswer, DiagnosisFailed
 
 MAX_TOKENS = 4000

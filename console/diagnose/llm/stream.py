@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
-import re
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from console.model.diagnosis import Diagnosis
@@ -57,13 +55,3 @@ class DiagnosisFailed(Exception):
 
 
 Chunk = NarrativeText | Thinking | TokenUsage | ModelLook | DiagnosisAnswer
-WORDS_PER_S = 30.0
-
-
-async def stream_rules_answer(diagnosis: Diagnosis, words_per_s: float = WORDS_PER_S) -> AsyncIterator[Chunk]:
-    """Yield the rules' answer at reading speed, like the model's. `words_per_s` 0: at once."""
-    for word in re.findall(r"\S+\s*", diagnosis.narrative):
-        yield NarrativeText(word)
-        if words_per_s:
-            await asyncio.sleep(1 / words_per_s)
-    yield DiagnosisAnswer(diagnosis)

@@ -19,9 +19,8 @@ from console.settings import DiagnoseSettings
 from .answer import MAX_TOKENS, check_complete, format_error, read_answer
 from .bundle import Bundle
 from .message import Message
-from .prompt import SYSTEM_PROMPT, build_answer_schema, build_user_text, fence_text
+from .prompt import MODEL_TOOLS, SYSTEM_PROMPT, Looker, build_answer_schema, build_user_text, fence_text
 from .stream import Chunk, DiagnosisFailed, ModelLook, TokenUsage
-from .tool_budget import MODEL_TOOLS, Looker
 
 if TYPE_CHECKING:
     import anthropic
@@ -74,7 +73,7 @@ def estimate_cost(model: str, tokens_in: int, tokens_out: int) -> float | None:
     return None if price is None else (tokens_in * price[0] + tokens_out * price[1]) / 1e6
 
 
-class AnthropicDiagnostician:
+class ModelClient:
     """The client of one process; it keeps the connection pool."""
 
     def __init__(self, settings: ModelSettings) -> None:

@@ -1,7 +1,8 @@
-"""The model's instructions, and the JSON schema of its answer."""
+"""The model's instructions, the JSON schema of its answer, and the three read-only tools that it may call."""
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
 from console.model.diagnosis import SEVERITIES
@@ -77,3 +78,37 @@ def build_answer_schema() -> dict[str, Any]:
         "risks": _describe_text_list("what could go wrong with the action"),
     }
     return {"type": "object", "additionalProperties": False, "required": list(fields), "properties": fields}
+
+
+Looker = Callable[[str, Mapping[str, Any]], Awaitable[str]]
+
+PD_PATHS = (
+    "stores", "members", "health", "schedulers", "operators", "config/replicate", "regions/check/miss-peer",
+    "regions/check/down-peer", "regions/check/pending-peer", "regions/check/offline-peer", "hotspot/regions/write",
+)  # fmt: skip
+MAX_LOG_LINES = 20
+
+
+def _describe_tool(name: str, description: str, **properties: Mapping[str, Any]) -> dict[str, Any]:
+    schema = {"type": "object", "additionalProperties": False, "required": list(properties), "properties": properties}
+    return {"name": name, "description": description, "input_schema": schema}
+
+
+MODEL_TOOLS: tuple[dict[str, Any], ...] = (
+    _describe_tool(
+        "pd_query",
+        "GET one path of PD's API at the first member that answers. Read-only.",
+        path={"type": "string", "enum": list(PD_PATHS)},
+    ),
+    _describe_tool(
+        "log_tail",
+        f"The last lines of one component's log, at most {MAX_LOG_LINES}.",
+        component={"type": "string"},
+        lines={"type": "integer"},
+    ),
+    _describe_tool(
+        "region_check",
+        "Peers, leader, pending and down peers of one region as PD knows them.",
+        region={"type": "integer"},
+    ),
+)
