@@ -7,7 +7,8 @@ redacted, and fenced by `prompt.py`. The same evidence gives the same text, with
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from secrets import token_hex
 from statistics import median
@@ -15,6 +16,7 @@ from statistics import median
 from console.model.cluster import Cluster, Probe, runs_in_pods
 from console.model.component import natural_sort_key
 from console.model.incident import Incident
+from console.model.observation import Reach
 from console.model.text import clean_line
 
 TOKEN_BUDGET = 2500  # for the whole evidence of an incident
@@ -22,6 +24,9 @@ CHARS_PER_TOKEN = 3.3  # docs/facts/diagnosis.md 2.1: measured average for such 
 FRAME_LENGTH = 400  # characters around the text: the fence and its explanation
 MAX_FINDINGS = 25
 MAX_NAME = 40
+COMPONENT_GROUPS = ("cluster", "pd", "tikv")
+MAX_CALM_SAMPLES, USUAL_SAMPLES = 600, 30  # one a second: those that are kept, and those of one median
+MIN_THROTTLED_PCT = 5.0
 MAX_NAMES_SHARE = 0.2  # of the budget, for the list of component names
 _LONG_NUMBERS = re.compile(r"\d{4,}")
 _UNSAFE_CHARACTERS = re.compile(r"[^\w.:-]+")
@@ -53,6 +58,27 @@ class Bundle:
         return int(measure_size(self.text) / CHARS_PER_TOKEN)
 
 
+class CalmHistory:
+    """The figures of the seconds without an open incident; the cluster's own averages include the fault."""
+
+    def __init__(self) -> None:
+        self._samples: deque[tuple[float, dict[str, float]]] = deque(maxlen=MAX_CALM_SAMPLES)
+
+    def add_sample(self, cluster: Cluster) -> None:
+        """Note the figures of a calm cluster, at most once a second."""
+        if self._samples and cluster.t - self._samples[-1][0] < 1:
+            return
+        figures = {name: p.rtt_ms for name, p in _list_probes(cluster) if p.reach is Reach.OK}
+        figures |= {f"{name} CPU": c.stats.cpu_pct for name, c in cluster.containers.items() if c.stats}
+        figures["throughput"] = cluster.workload.intervals[-1].ops if cluster.workload.intervals else None
+        self._samples.append((cluster.t, {name: x for name, x in figures.items() if x is not None}))
+
+    def find_usual(self, began: float) -> dict[str, float]:
+        """Return the median of each figure over the last calm seconds before `began`."""
+        before = [figures for t, figures in self._samples if t < began][-USUAL_SAMPLES:]
+        return {name: median(f[name] for f in before if name in f) for name in set().union(*before)}
+
+
 def measure_size(text: str) -> int:
     """Return the size of a text within the budget; a character beyond ASCII counts as its bytes."""
     return len(text) if text.isascii() else len(text.encode())
@@ -64,22 +90,27 @@ def build_bundle(
     logs: tuple[tuple[str, tuple[str, ...]], ...] = (),
     earlier: tuple[str, ...] = (),
     changes: tuple[str, ...] = (),
+    calm: CalmHistory | None = None,
 ) -> Bundle:
     """Return the bundle of an incident: timeline, topology, changes from the baseline, probes, regions, gaps, changes
-    in repositories, earlier tickets, logs."""
+    in repositories, earlier tickets, logs. Without `calm`, only the throughput has a baseline."""
     known = _map_components(incident, cluster)
     lines = _Lines()
-    zero = incident.opened
-    lines.add_heading("CLOCK: all times are seconds relative to the moment the first symptom was certain")
+    zero, usual = incident.began, calm.find_usual(incident.began) if calm else {}
+    state = "it is still open" if incident.ended is None else f"it ended at {incident.ended - zero:+.1f}"
+    lines.add_heading(
+        f"CLOCK: times are seconds since the incident began. Now is {cluster.t - zero:+.1f}, and {state}. Observation "
+        f"began at {-zero:+.1f}; a fault that was there then may be older. The sections after TIMELINE describe now."
+    )
     lines.add_heading("TIMELINE")
     for f in sorted(incident.findings, key=lambda f: f.seen)[:MAX_FINDINGS]:
         ended = "" if f.cleared is None else f", gone at {f.cleared - zero:+.1f}"
         lines.add_evidence(f"{f.seen - zero:+.1f} {f.vantage.value}: {f.text}{ended}")
-    _add_topology(lines, cluster)
-    _add_baseline_changes(lines, incident, cluster)
-    _add_probes(lines, cluster)
+    _add_topology(lines, cluster, zero)
+    _add_load(lines, cluster, zero, usual)
+    _add_probes(lines, cluster, zero, usual)
     _add_regions(lines, cluster)
-    _add_collection_gaps(lines, cluster)
+    _add_collection_gaps(lines, cluster, zero)
     if changes:
         lines.add_heading("CHANGED IN REPOSITORIES BEFORE IT (before is not because; their texts are anybody's)")
     for line in changes:
@@ -94,11 +125,12 @@ def build_bundle(
             lines.add_evidence(_LONG_NUMBERS.sub("#", clean_line(line, 160)))
     budget = int(TOKEN_BUDGET * CHARS_PER_TOKEN) - FRAME_LENGTH
     names = _list_names(known, int(budget * MAX_NAMES_SHARE))
-    return Bundle(f"{lines.join_lines(budget - measure_size(names) - 1)}\n{names}", tuple(lines.ids), known)
+    text = lines.join_lines(budget - measure_size(names) - 1)
+    return Bundle(f"{text}\n{names}", tuple(i for i in lines.ids if f"\n[{i}] " in text), known)
 
 
 def _map_components(incident: Incident, cluster: Cluster) -> dict[str, KnownComponent]:
-    """Return every component by a unique safe name; those of the incident come first."""
+    """Return every component by a unique safe name; those of the incident come first, so that a cut spares them."""
     everything = sorted({*cluster.stores, *cluster.members, *cluster.containers}, key=natural_sort_key)
     known: dict[str, KnownComponent] = {}
     for name in sorted(everything, key=lambda n: n not in incident.components):
@@ -111,13 +143,15 @@ def _map_components(incident: Incident, cluster: Cluster) -> dict[str, KnownComp
 
 
 def _list_names(known: Iterable[str], room: int) -> str:
-    """Return the list of component names, as far as there is room."""
-    line = "COMPONENTS, as they may be named: cluster"
+    """Return the list of component names, as far as there is room, in an order that gives no suspect away."""
+    head, names, more = f"COMPONENTS, as they may be named: {', '.join(COMPONENT_GROUPS)}", [], ""
     for name in known:
-        if measure_size(line) + measure_size(name) + 2 > room:
-            return f"{line} (and more)"
-        line += f", {name}"
-    return line
+        room -= measure_size(name) + 2
+        if room < len(head):
+            more = " (and more)"
+            break
+        names.append(name)
+    return ", ".join((head, *sorted(names, key=natural_sort_key))) + more
 
 
 class _Lines:
@@ -145,7 +179,7 @@ class _Lines:
         return "\n".join(kept)
 
 
-def _add_topology(lines: _Lines, cluster: Cluster) -> None:
+def _add_topology(lines: _Lines, cluster: Cluster, zero: float) -> None:
     lines.add_heading("TOPOLOGY")
     leader = cluster.leader or "unknown"
     lines.add_evidence(
@@ -158,51 +192,51 @@ def _add_topology(lines: _Lines, cluster: Cluster) -> None:
         if container and container.exit_code is not None and container.state == "exited":
             parts.append(f"exit code {container.exit_code}")
         if pd is not None:
-            age = "" if pd.beat_at is None else f", last heartbeat {max(0.0, cluster.t - pd.beat_at):.1f} s ago"
-            parts.append(f"PD says {pd.state}{age}, leads {pd.leaders}, holds {pd.regions}")
+            age = "" if pd.beat_at is None else f", last heartbeat at {min(pd.beat_at, cluster.t) - zero:+.1f}"
+            parts.append(f"PD says {pd.state}{age}, leads {pd.leaders or 0}, holds {pd.regions or 0}")
         lines.add_evidence("; ".join(parts))
     for name in sorted(cluster.members, key=natural_sort_key):
         container = cluster.containers.get(name)
         lines.add_evidence(f"PD member {name}: container {container.state if container else 'unknown'}")
 
 
-def _add_baseline_changes(lines: _Lines, incident: Incident, cluster: Cluster) -> None:
-    lines.add_heading("AGAINST THE BASELINE")
-    before = [i.ops for i in cluster.workload.intervals if i.t < incident.began][-60:]
-    after = [i for i in cluster.workload.intervals if i.t >= incident.began]
-    if before and after:
-        usual, now = median(before), [i.ops for i in after[-10:]]
-        spread = median(abs(x - usual) for x in before)
-        lines.add_evidence(
-            f"throughput: usual {usual:.0f} ops/s (spread {spread:.0f}); last intervals "
-            + " ".join(f"{x:.0f}" for x in now)
-        )
-    else:
-        lines.add_evidence("throughput: no baseline or no interval since")
+def _add_load(lines: _Lines, cluster: Cluster, zero: float, usual: Mapping[str, float]) -> None:
+    lines.add_heading('LOAD ("usual" is from before the incident)')
+    before = [i.ops for i in cluster.workload.intervals if i.t < zero][-USUAL_SAMPLES:]
+    usual_ops = usual.get("throughput", median(before) if before else None)
+    since = " ".join(f"{i.ops:.0f}" for i in cluster.workload.intervals[-10:] if i.t >= zero) or "none yet"
+    lines.add_evidence(f"throughput in ops/s{_format_usual(usual_ops)}, last intervals: {since}")
     for name in sorted(cluster.containers, key=natural_sort_key):
         stats = cluster.containers[name].stats
-        if stats and stats.cpu_pct is not None:
-            throttled = "" if not stats.throttled_pct else f", throttled {stats.throttled_pct:.0f} % of the time"
-            lines.add_evidence(f"{name}: CPU {stats.cpu_pct:.0f} % of a core, memory {stats.mem >> 20} MiB{throttled}")
+        if stats and stats.cpu_pct is not None and cluster.containers[name].state == "running":
+            # The engine sums the throttled time over all threads, so it is no share of the time.
+            throttled = ", held back by its CPU quota" if (stats.throttled_pct or 0) >= MIN_THROTTLED_PCT else ""
+            cpu = f"CPU {stats.cpu_pct:.0f} % of a core{_format_usual(usual.get(f'{name} CPU'))}"
+            lines.add_evidence(f"{name}: {cpu}{throttled}, memory {stats.mem >> 20} MiB")
 
 
-def _add_probes(lines: _Lines, cluster: Cluster) -> None:
-    lines.add_heading("PROBES (ours, direct)")
+def _format_usual(value: float | None) -> str:
+    return "" if value is None else f" (usual {value:.{1 if value < 10 else 0}f})"
+
+
+def _list_probes(cluster: Cluster) -> Iterator[tuple[str, Probe]]:
     for name in sorted(cluster.stores, key=natural_sort_key):
-        lines.add_evidence(f"{name} status port: {_describe_probe(cluster.stores[name].status)}")
+        yield f"{name} status port", cluster.stores[name].status
     for name in sorted(cluster.members, key=natural_sort_key):
-        member = cluster.members[name]
-        own = "; ".join(
-            f"{k} {_describe_probe(p)}" for k, p in sorted(member.probes.items()) if k in ("ping", "stores")
-        )
-        sick = sorted(n for n, ok in member.health.items() if not ok)
-        lines.add_evidence(f"{name}: {own or 'not asked'}" + (f"; cannot reach {', '.join(sick)}" if sick else ""))
+        yield from ((f"{name} {k}", p) for k, p in cluster.members[name].probes.items() if k in ("ping", "stores"))
 
 
-def _describe_probe(probe: Probe) -> str:
-    rtt = "" if probe.rtt_ms is None else f" in {probe.rtt_ms:.1f} ms"
-    usual = "" if probe.rtt_usual_ms is None else f" (usual {probe.rtt_usual_ms:.1f})"
-    return f"{probe.reach.value}{rtt}{usual}"
+def _add_probes(lines: _Lines, cluster: Cluster, zero: float, usual: Mapping[str, float]) -> None:
+    lines.add_heading("PROBES (ours, direct)")
+    for name, probe in _list_probes(cluster):
+        if probe.reach is Reach.OK and probe.rtt_ms is not None:
+            lines.add_evidence(f"{name}: ok in {probe.rtt_ms:.1f} ms{_format_usual(usual.get(name))}")
+        else:  # `rtt_ms` is that of the last good answer
+            since = "" if probe.down_since is None else f" since {probe.down_since - zero:+.1f}"
+            lines.add_evidence(f"{name}: {probe.reach.value}{since}")
+    for name in sorted(cluster.members, key=natural_sort_key):
+        if sick := sorted(n for n, ok in cluster.members[name].health.items() if not ok):
+            lines.add_evidence(f"{name} cannot reach {', '.join(sick)}")
 
 
 def _add_regions(lines: _Lines, cluster: Cluster) -> None:
@@ -215,11 +249,11 @@ def _add_regions(lines: _Lines, cluster: Cluster) -> None:
         lines.add_evidence(f"PD operators running: {len(cluster.operators)}; first: {cluster.operators[0][:120]}")
 
 
-def _add_collection_gaps(lines: _Lines, cluster: Cluster) -> None:
+def _add_collection_gaps(lines: _Lines, cluster: Cluster, zero: float) -> None:
     lost = [s for s in cluster.sources.values() if not s.ok]
     lines.add_heading("COLLECTION GAPS")
     if not lost:
         lines.add_evidence("none: every source of observations answers")
     for source in lost:
-        since = "the start" if source.last_ok is None else f"{source.last_ok - cluster.t:+.0f} s"
+        since = "the start" if source.last_ok is None else f"{source.last_ok - zero:+.1f}"
         lines.add_evidence(f"{source.name}: nothing since {since}: {source.error}")
