@@ -18,6 +18,8 @@ MAX_RECORD_MB = 90  # so that a written part can be read again (`caps.RECORD_PAR
 # The units of the fields that hold a quantity; a text may name another one.
 UNIT_BY_FIELD = {
     ("observe", "poll"): "s",
+    ("diagnose", "timeout"): "s",
+    ("diagnose", "silence"): "s",
     ("record", "days"): "days",
     ("record", "total_megabytes"): "MB",
     ("record", "megabytes"): "MB",
@@ -51,13 +53,17 @@ class SafetySettings(msgspec.Struct, forbid_unknown_fields=True):
 class DiagnoseSettings(msgspec.Struct, forbid_unknown_fields=True):
     """`auto`: diagnoses new incidents automatically: by rules, by the model, or not (off). `looks`: maximum number of
     tool calls with which the model may read PD, a log or a region, 0 to 8; each costs one more request; `headers`: sent
-    with every request, for example to a gateway; a secret value is written as `env:NAME`."""
+    with every request, for example to a gateway; a secret value is written as `env:NAME`. `api`: the protocol at
+    `base_url`; `timeout`: seconds for a whole answer; `silence`: seconds without new text. Both default by `api`."""
 
     model: str = "claude-haiku-5-5"
     base_url: str | None = None
     auto: str = "rules"
     looks: int = 0
     headers: dict[str, str] = {}
+    api: Literal["auto", "anthropic", "openai"] = "auto"
+    timeout: float | None = None
+    silence: float | None = None
 
 
 class AdvisorSettings(msgspec.Struct, forbid_unknown_fields=True):
@@ -282,6 +288,10 @@ def check_settings(settings: Settings, where: str) -> None:
         (1 <= settings.safety.limit <= MAX_LIMIT, f"safety.limit must be 1 to {MAX_LIMIT}"),
         (settings.diagnose.auto in ("rules", "model", "off"), "diagnose.auto must be rules, model or off"),
         (0 <= settings.diagnose.looks <= 8, "diagnose.looks must be 0 to 8"),
+        (
+            all(s is None or 1 <= s <= 3600 for s in (settings.diagnose.timeout, settings.diagnose.silence)),
+            "diagnose.timeout and diagnose.silence must be 1 to 3600 seconds",
+        ),
         (0 <= settings.advisor.budget <= 1000, "advisor.budget must be 0 to 1000 USD a day"),
         (settings.record.keep is None or 1 <= settings.record.keep <= 10_000, "record.keep must be 1 to 10000"),
         (0 < settings.record.days <= 3650, "record.days must be above 0, and 3650 at most"),

@@ -45,6 +45,8 @@ def test_a_number_may_have_a_unit() -> None:
         ("[safety]\nlimit = 0\n", "safety.limit"),
         ("[github]\nreview = true\n", "github.review needs github.repository"),
         ("[diagnose]\nauto = 'always'\n", "diagnose.auto"),
+        ("[diagnose]\ntimeout = '2h'\n", "diagnose.timeout and diagnose.silence must be 1 to 3600"),
+        ("[diagnose]\napi = 'ollama'\n", "there are: auto, anthropic, openai"),
         ("poll = = 1\n", "not TOML"),
         ("\xff\xfea", "marked as UTF-16"),
         ("# caf\xe9\n", "old code page"),

@@ -9,7 +9,6 @@ from pathlib import Path
 
 from console.boundary import caps, text_file
 from console.boundary.file_bytes import has_file
-from console.diagnose.llm.model_client import has_api_key
 from console.diagnose.llm.prompt import Looker
 from console.model.advice import Advice, AttachedFile
 from console.model.diagnosis import DiagnosisStatus
@@ -118,9 +117,9 @@ class Advisor:
             return _yield_only(by_rules)
         if self._settings.recorded:
             return recorded.play_recording(Path(self._settings.recorded), by_rules)
-        if not has_api_key():
+        if not self._model.settings.is_available:
             return _yield_only(by_rules)
-        if await self._conversations.get_spent_usd() >= self._settings.budget:
+        if not self._model.settings.is_free and await self._conversations.get_spent_usd() >= self._settings.budget:
             return _yield_only(
                 replace(by_rules, note=f"answered by rules: today's budget of {self._settings.budget:g} USD is spent")
             )

@@ -32,7 +32,7 @@ class Conversations:
 
     async def save_answer(self, advice: Advice) -> None:
         """Store an answer. An error is only logged."""
-        usd = calculate_price(advice.author, advice.tokens_in, advice.tokens_out)
+        usd = 0.0 if advice.cost_usd == 0 else calculate_price(advice.author, advice.tokens_in, advice.tokens_out)
         self._turns.append(_build_turn(advice, usd))
         if self._db is None:
             return

@@ -6,7 +6,6 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from dataclasses import replace
 
-from console.diagnose.llm.answer import check_complete
 from console.diagnose.llm.bundle import CHARS_PER_TOKEN, measure_size
 from console.diagnose.llm.message import Message
 from console.diagnose.llm.model_client import ModelClient, build_model_settings, estimate_cost
@@ -36,7 +35,7 @@ class ModelAuthor:
         run_tool: Looker | None = None,
         audit: Callable[..., Awaitable[None]] | None = None,
     ) -> None:
-        self._settings, self._run_tool, self._audit = build_model_settings(settings), run_tool, audit
+        self.settings, self._run_tool, self._audit = build_model_settings(settings), run_tool, audit
 
     async def write_answer(
         self,
@@ -48,7 +47,7 @@ class ModelAuthor:
     ) -> AsyncGenerator[Advice, None]:
         """Yield the growing answer. If the model fails before it has written anything, the answer of the rules."""
         facts = number_facts(facts_by_section)
-        model, looks = self._settings.model, self._settings.looks if self._run_tool is not None else 0
+        model, looks = self.settings.model, self.settings.looks if self._run_tool is not None else 0
         request_body, fence = build_request_body(model, mode, request, facts, earlier, looks)
         if self._audit is not None:
             await self._audit("model", advice=mode.name, question=by_rules.question, model=model)
@@ -59,14 +58,13 @@ class ModelAuthor:
             measure_size(str(request_body)) / CHARS_PER_TOKEN
         )  # an estimate until the API counts, for a cancelled answer
         yield answer
-        client, tool_output = ModelClient(self._settings), ""
+        client, tool_output = ModelClient(self.settings), ""
         try:
             async with aclosing(
                 client.stream_conversation(request_body, fence, self._run_tool if looks else None)
             ) as said:
                 async for chunk in said:
                     if isinstance(chunk, Message):
-                        check_complete(chunk)
                         break
                     tool_output += chunk.said if isinstance(chunk, ModelLook) else ""
                     answer = self._add_chunk(answer, chunk, size)
@@ -91,7 +89,8 @@ class ModelAuthor:
         return answer
 
     def _add_cost(self, answer: Advice) -> Advice:
-        return replace(answer, cost_usd=estimate_cost(self._settings.model, answer.tokens_in, answer.tokens_out))
+        cost = estimate_cost(self.settings.model, answer.tokens_in, answer.tokens_out)
+        return replace(answer, cost_usd=0.0 if self.settings.is_free else cost)
 
 
 def _build_failed_answer(by_rules: Advice, answer: Advice, why: str) -> Advice:

@@ -48,7 +48,9 @@ async def _score_world(
 ) -> list[ScoredAnswer]:
     if scripted is not None:
         async with serve_model(scripted) as url:
-            scripted_settings = replace(settings, diagnose=replace(settings.diagnose, base_url=url, looks=0))
+            scripted_settings = replace(
+                settings, diagnose=replace(settings.diagnose, base_url=url, api="anthropic", looks=0)
+            )
             return await _score_world(world, moment, scripted_settings, None)
     with tempfile.TemporaryDirectory() as folder:
         async with open_database(Path(folder)) as db:

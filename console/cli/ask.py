@@ -67,7 +67,7 @@ def ask(
     """Ask about the cluster, a ticket, a fault or the manual.
 
     Rules answer from the cluster's state, the database and the manual, and name their sources; with ANTHROPIC_API_KEY
-    a model answers from the same facts. Commands that would help are listed and never run.
+    or a local server, a model answers from the same facts. Commands that would help are listed and never run.
 
     \b
     Examples:
@@ -153,14 +153,15 @@ async def _open_advisor(options: Options, question: str, mode: str) -> AsyncIter
     Raises Failure.
     """
     from console.advisor.advisor import is_cluster_needed
-    from console.diagnose.llm.model_client import has_api_key
+    from console.diagnose.llm.model_client import build_model_settings
     from console.session.advice_desk import build_offline_advisor
     from console.settings import get_state_dir
     from console.storage import StorageError
     from console.storage.database import open_database as database
 
     reason, cluster_named = "", options.sim is not None or options.project or options.pd or options.docker_host
-    if cluster_named or has_api_key() or is_cluster_needed(question, mode):
+    has_model = build_model_settings(options.settings.diagnose).is_available
+    if cluster_named or has_model or is_cluster_needed(question, mode):
         try:
             session = await start_session(options)
         except Failure as failure:

@@ -84,8 +84,11 @@ def demo(scenario: str, listing: bool, notes: bool, auto: bool, plain: bool, tar
     options = build_options(**given, simulate=True, own=not on_screen)
     options.settings.safety.limit = max(options.settings.safety.limit, script.blast_radius)
 
-    if os.environ.get("ANTHROPIC_API_KEY") and options.settings.diagnose.auto == "rules":
-        options.settings.diagnose.auto = "model"  # a demo shows the model's diagnosis if a key is set
+    from console.diagnose.llm.model_client import build_model_settings
+
+    model = build_model_settings(options.settings.diagnose)
+    if model.has_key and not model.is_local and options.settings.diagnose.auto == "rules":
+        options.settings.diagnose.auto = "model"  # a demo shows Claude's diagnosis; a local model may need minutes
 
     def build_play_options(say: Callable[[Chapter, str], None]) -> PlayOptions:
         from console.demo.stage import PlayOptions

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from console.storage import Database
 
 from console.model.exit_codes import ExitCode
+from console.model.text import clean_line
 
 from .common import build_kube_address, emit_json, run_async
 
@@ -222,6 +223,14 @@ async def _check_journal(db: Database) -> list[DoctorCheck]:
 
 
 def _check_model() -> DoctorCheck:
-    has_key = bool(os.environ.get("ANTHROPIC_API_KEY") or os.environ.get("ANTHROPIC_AUTH_TOKEN"))
-    message = "a key is in the environment" if has_key else "rules diagnose incidents: ANTHROPIC_API_KEY is not set"
-    return DoctorCheck("model", None, message)
+    from console.diagnose.llm.model_client import NO_MODEL_REASON, build_model_settings
+    from console.settings import SettingsError, load_settings
+
+    try:
+        model = build_model_settings(load_settings().diagnose)
+    except SettingsError:
+        return DoctorCheck("model", None, "unknown until the settings can be read")
+    if not model.is_available:
+        return DoctorCheck("model", None, f"rules diagnose incidents: {NO_MODEL_REASON}")
+    key = "it is sent no key of Anthropic" if model.is_local else "a key is in the environment"
+    return DoctorCheck("model", None, clean_line(f"{model.model} at {model.base_url}; {key}"))

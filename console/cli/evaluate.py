@@ -11,9 +11,10 @@ import click
 
 from console.model.exit_codes import ExitCode
 
-from .common import Failure, Number, emit_json, run_async
+from .common import Failure, Number, build_options, emit_json, run_async
 
 if TYPE_CHECKING:
+    from console.diagnose.llm.model_client import ModelSettings
     from console.evaluate.eval_case import EvalCase
     from console.evaluate.flight import FlightResult
     from console.evaluate.record_score import RecordScore
@@ -62,8 +63,7 @@ def evaluate(
 
     if records:
         return _score_records(records, blind, as_json)
-    if diagnostician == "anthropic":
-        _require_key()
+    model = _require_model() if diagnostician == "anthropic" else None
     count = seeds or (QUICK_SEEDS if quick else FULL_SEEDS)
     chosen = list(range(seed, seed + count))
     cases = _build_cases(ids, chosen, quick=quick, steady=steady, style=style or "session")
@@ -74,8 +74,8 @@ def evaluate(
     except harness.FlightFailed as broken:
         raise Failure(str(broken), ExitCode.CHECK_FAILED) from broken
     result = harness.build_result(flown, modes, chosen)
-    if diagnostician == "anthropic":
-        _add_model_diagnoses(result, flown)
+    if model is not None:
+        _add_model_diagnoses(result, flown, model)
     page = eval_report.render_markdown(result, time.perf_counter() - began)
     if out is not None:
         _write_report(out, result, page)
@@ -116,22 +116,24 @@ def _print_progress(done: int, total: int, flown: FlightResult) -> None:
         click.echo(f"  {done} of {total} flights; last {flown.case.title}", err=True)
 
 
-def _require_key() -> None:
-    from console.diagnose.llm.model_client import has_api_key
+def _require_model() -> ModelSettings:
+    from console.diagnose.llm.model_client import NO_MODEL_REASON, build_model_settings
 
-    if not has_api_key():
-        raise Failure("the model cannot be asked: ANTHROPIC_API_KEY is not set", ExitCode.UNREACHABLE)
+    model = build_model_settings(build_options().settings.diagnose)
+    if not model.is_available:
+        raise Failure(f"the model cannot be asked: {NO_MODEL_REASON}", ExitCode.UNREACHABLE)
+    return model
 
 
-def _add_model_diagnoses(result: dict[str, Any], flown: list[FlightResult]) -> None:
+def _add_model_diagnoses(result: dict[str, Any], flown: list[FlightResult], model: ModelSettings) -> None:
     from dataclasses import asdict
 
-    from console.diagnose.llm.model_client import ModelSettings
     from console.evaluate import model_diagnosis
     from console.evaluate.score import score_flight, summarize_flights
+    from console.faults.fault_catalogue import FAULTS
 
     explained, usage = run_async(
-        model_diagnosis.diagnose_flights(flown, ModelSettings(), lambda line: click.echo(line, err=True))
+        model_diagnosis.diagnose_flights(flown, model, FAULTS, lambda line: click.echo(line, err=True))
     )
     rows = [score_flight(f, model_diagnosis.MODEL_MODE) for f in explained]
     result["modes"][model_diagnosis.MODEL_MODE] = summarize_flights(rows)

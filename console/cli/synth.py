@@ -237,7 +237,7 @@ def _read_texts(material: SynthesisInput, given: dict[str, Any]) -> TextFindings
         return None, []
     if _is_local(given):
         return _ask_local_model(material, given["model_folder"])
-    return run_async(_ask_anthropic(material))
+    return run_async(_ask_language_model(material))
 
 
 def _ask_local_model(material: SynthesisInput, folder: str | None) -> TextFindings:
@@ -252,17 +252,20 @@ def _ask_local_model(material: SynthesisInput, folder: str | None) -> TextFindin
     return local_reader.find_contradictions(material.statements, models)
 
 
-async def _ask_anthropic(material: SynthesisInput) -> TextFindings:
+async def _ask_language_model(material: SynthesisInput) -> TextFindings:
+    from console.diagnose.llm.model_client import build_model_settings
     from console.diagnose.llm.stream import DiagnosisFailed
     from console.settings import load_settings
     from console.synthesis import model_reader
 
-    settings = load_settings().diagnose
+    settings = build_model_settings(load_settings().diagnose)
     try:
         found = await model_reader.find_contradictions(material.statements, settings)
     except DiagnosisFailed as error:
         return None, [f"texts read by rules of thumb: the model could not be asked: {error}"]
-    return found, [RULES_NOTE if found is None else f"texts read by {settings.model}"]
+    if found is None:
+        return None, [] if settings.is_available else [RULES_NOTE]
+    return found, [f"texts read by {settings.model}"]
 
 
 def _list_sealed_inputs(material: SynthesisInput) -> list[Path]:

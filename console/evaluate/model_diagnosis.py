@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from console.diagnose.llm.model_client import ModelClient, ModelSettings
 from console.diagnose.llm.stream import DiagnosisAnswer, DiagnosisFailed, TokenUsage
+from console.model.fault import Fault
 from console.model.vocabulary import FaultWord
 
 from .flight import FlightResult, ModeResult
@@ -25,24 +26,28 @@ class ModelUsage:
 
 
 async def diagnose_flights(
-    flights: Sequence[FlightResult], settings: ModelSettings, report: Callable[[str], None]
+    flights: Sequence[FlightResult], settings: ModelSettings, faults: Mapping[str, Fault], report: Callable[[str], None]
 ) -> tuple[list[FlightResult], ModelUsage]:
     """Return each flight with an incident, and the model's ranking instead of that of the rules.
 
-    A failed request counts as an unknown fault.
+    `faults`: the catalogue. A failed request counts as an unknown fault.
     """
     usage, out = ModelUsage(), []
     diagnostician = ModelClient(settings)
     try:
         for flight in flights:
-            out.append(await _diagnose_flight(diagnostician, flight, usage, report))
+            out.append(await _diagnose_flight(diagnostician, faults, flight, usage, report))
     finally:
         await diagnostician.close()
     return out, usage
 
 
 async def _diagnose_flight(
-    diagnostician: ModelClient, flight: FlightResult, usage: ModelUsage, report: Callable[[str], None]
+    diagnostician: ModelClient,
+    faults: Mapping[str, Fault],
+    flight: FlightResult,
+    usage: ModelUsage,
+    report: Callable[[str], None],
 ) -> FlightResult:
     view = flight.views["data-plane"]
     if flight.bundle is None or not view.incidents:
@@ -50,7 +55,7 @@ async def _diagnose_flight(
     usage.requests += 1
     ranked: tuple[tuple[str, str, float], ...] = ((FaultWord.UNKNOWN, "", 0.0),)
     try:
-        async for chunk in diagnostician.stream_diagnosis(flight.bundle):
+        async for chunk in diagnostician.stream_diagnosis(flight.bundle, faults):
             if isinstance(chunk, TokenUsage):
                 usage.tokens_in, usage.tokens_out = (
                     usage.tokens_in + chunk.tokens_in,

@@ -31,6 +31,7 @@ MAX_EARLIER = 10
 WORDS_PER_S = 30.0
 CLOSE_S = 2.0  # a connection that takes longer to close is abandoned
 PROMPTS_FOLDER = "prompts"  # in the data folder, with a folder for each flight record
+UNRECORDED_FOLDER = "unrecorded"  # within it, for all sessions without a record, such as a command in a shell
 LOG = logging.getLogger(__name__)
 
 

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
+import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
 from console.diagnose.contradiction import compare_diagnoses
-from console.diagnose.llm.bundle import build_bundle
-from console.diagnose.llm.model_client import ModelClient, build_model_settings, has_api_key
+from console.diagnose.llm.bundle import CalmHistory, build_bundle
+from console.diagnose.llm.model_client import NO_MODEL_REASON, ModelClient, build_model_settings
 from console.diagnose.llm.prompt import Looker
 from console.diagnose.llm.stream import Chunk, ModelLook
 from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident, rank_incident
+from console.faults.fault_catalogue import FAULTS
 from console.model.correlation import use_correlation_id
 from console.model.diagnosis import Contest
 from console.model.text import clean_line
@@ -25,10 +26,11 @@ SETTLE_S = 0.6  # evidence of the first moment is collected before an answer beg
 LOG_TAIL_LINES = 6
 MAX_RECENT_INCIDENTS = 12  # incidents that are considered
 MAX_LOG_TAILS = 3  # components whose log goes into the bundle
+LOG = logging.getLogger(__name__)
 
 
 class DiagnosisPolicy:
-    """`details`: reads log tails; `prompts`: the folder for the requests to the model, None to keep none; `look`:
+    """`details`: reads log tails; `prompts`: the folder for the requests to the model; `look`:
     answers the model's own looks, if the settings allow them; `earlier`: describes earlier tickets like an incident;
     `audit`: called with every call of the model; `changes`: lists repository changes before an incident."""
 
@@ -38,18 +40,25 @@ class DiagnosisPolicy:
         pipeline: DiagnosisPipeline,
         diagnoser: Diagnoser,
         details: Callable[[str], Awaitable[ComponentDetails]],
-        prompts: Path | None,
+        prompts: Path,
         look: Looker | None = None,
         earlier: Callable[[JudgedIncident], Awaitable[tuple[str, ...]]] | None = None,
         audit: Callable[..., Awaitable[None]] | None = None,
         changes: Callable[[JudgedIncident], Awaitable[tuple[str, ...]]] | None = None,
     ) -> None:
         self._earlier, self._audit, self._changes = earlier, audit, changes
-        self._look = look if settings.looks else None
         self._auto, self._pipeline, self._diagnoser = settings.auto, pipeline, diagnoser
         self._details, self._prompts = details, prompts
         self._model = ModelClient(build_model_settings(settings))
+        self._look = look if self._model.settings.looks else None
+        self._note = (
+            "diagnose.looks does not apply to a local model"
+            if settings.looks and not self._model.settings.looks
+            else ""
+        )
         self._answered: set[str] = set()
+        self._calm = CalmHistory()
+        self.max_answer_s = self._model.settings.whole_s
 
     def follow_incidents(self, now: float) -> list[JudgedIncident]:
         """Answer the worst of the incidents, and another one once that has ended or is less severe; update the rules'
@@ -58,15 +67,17 @@ class DiagnosisPolicy:
         for judged in recent:
             if judged.incident.id in self._answered:
                 self._diagnoser.revise_answer(judged)
-        if self._auto == "off" or self._is_model_answering():
-            return []
+        if self._model.settings.is_available and all(j.incident.ended is not None for j in recent):
+            self._calm.add_sample(self._pipeline.cluster)
         settled = [j for j in recent if now - j.incident.opened >= SETTLE_S]
         new = [j for j in settled if j.incident.id not in self._answered]
+        if self._auto == "off" or (self._is_model_answering() and not any(map(self._is_more_urgent, new))):
+            return []
         self._answered |= {j.incident.id for j in new}
         worst = max(settled, key=rank_incident, default=None)
         if worst is not None and (worst in new or self._is_more_urgent(worst)):
             first = worst in new
-            if first and self._auto == "model" and has_api_key():
+            if first and self._auto == "model" and self._model.settings.is_available:
                 self._ask_model(worst)
             else:
                 self._diagnoser.answer_by_rules(worst)
@@ -82,12 +93,12 @@ class DiagnosisPolicy:
         )
 
     def _is_model_answering(self) -> bool:
-        """Return whether a model's answer is being written: another incident waits for its end."""
+        """Return whether a model's answer is being written: only a new and more urgent incident interrupts it."""
         run = self._diagnoser.run
         return self._diagnoser.streaming and run is not None and run.author != RULES_AUTHOR
 
     def diagnose_now(self, incident: str = "") -> str:
-        """Diagnose one incident, by default the newest open one, else the newest. The model answers if there is a key,
+        """Diagnose one incident, by default the newest open one, else the newest. The model answers if there is one,
         else the rules, and the answer says so. Returns one line of reply."""
         if not self._pipeline.judged:
             return "nothing to diagnose: no incident has been detected"
@@ -99,11 +110,11 @@ class DiagnosisPolicy:
             open_incidents = [j for j in self._pipeline.judged if j.incident.ended is None]
             judged = (open_incidents or list(self._pipeline.judged))[-1]
         self._answered.add(judged.incident.id)
-        if has_api_key():
+        if self._model.settings.is_available:
             self._ask_model(judged)
             return f"asking {self._model.settings.model} about {judged.incident.component}"
-        self._diagnoser.answer_by_rules(judged, "the rules answer: there is no ANTHROPIC_API_KEY")
-        return f"the rules answer about {judged.incident.component} (no ANTHROPIC_API_KEY)"
+        self._diagnoser.answer_by_rules(judged, f"the rules answer: {NO_MODEL_REASON}")
+        return f"the rules answer about {judged.incident.component} (no model is set)"
 
     def find_contest(self) -> tuple[str, Contest] | None:
         """Return the contradiction about the incident that is shown, else the newest, with the incident's id: rules
@@ -121,29 +132,31 @@ class DiagnosisPolicy:
     def _ask_model(self, judged: JudgedIncident) -> None:
         with use_correlation_id():
             self._diagnoser.answer_by_model(
-                judged.incident.id, self._model.settings.model, self._stream_model_answer(judged)
+                judged.incident.id, self._model.settings.model, self._stream_model_answer(judged), self._note
             )
 
     async def _stream_model_answer(self, judged: JudgedIncident) -> AsyncIterator[Chunk]:
         before = await self._earlier(judged) if self._earlier is not None else ()
         changes = await self._changes(judged) if self._changes is not None else ()
-        bundle = build_bundle(
-            judged.incident, self._pipeline.cluster, await self._read_log_tails(judged), before, changes
-        )
-        if self._prompts is not None:
-            with contextlib.suppress(OSError):
-                request = self._model.build_request(bundle)
-                await asyncio.to_thread(save_prompt, self._prompts, judged.incident.id, request, bundle)
+        logs = await self._read_log_tails(judged)
+        bundle = build_bundle(judged.incident, self._pipeline.cluster, logs, before, changes, self._calm)
+        request = self._model.to_wire_format(self._model.build_request(bundle, FAULTS))
+        await self._save(save_prompt, judged.incident.id, request, bundle)
         if self._audit is not None:
             model = self._model.settings.model
             await self._audit("model", incident=judged.incident.id, model=model, tokens=bundle.tokens)
         looks: list[ModelLook] = []
-        async for chunk in self._model.stream_diagnosis(bundle, self._look):
+        async for chunk in self._model.stream_diagnosis(bundle, FAULTS, self._look):
             looks += [chunk] if isinstance(chunk, ModelLook) else []
             yield chunk
-        if looks and self._prompts is not None:
-            with contextlib.suppress(OSError):
-                await asyncio.to_thread(save_looks, self._prompts, judged.incident.id, looks)
+        if looks:
+            await self._save(save_looks, judged.incident.id, looks)
+
+    async def _save(self, save: Callable[..., Path], *parts: object) -> None:
+        try:
+            await asyncio.to_thread(save, self._prompts, *parts)
+        except OSError as error:
+            LOG.warning("the request to the model was not saved: %s", error)
 
     async def _read_log_tails(self, judged: JudgedIncident) -> tuple[tuple[str, tuple[str, ...]], ...]:
         tails = []

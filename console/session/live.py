@@ -326,7 +326,7 @@ class Session:
         self.tell(Noted(self.now(), "operator", text, "act"))
 
     def diagnose(self, incident: str = "") -> str:
-        """Start a diagnosis: by the model if there is a key, else by the rules, and the answer says so."""
+        """Start a diagnosis: by the model if there is one, else by the rules, and the answer says so."""
         if self._opinion_hidden:
             return "the diagnosis comes after the guess (:answer KIND COMPONENT)"
         return self.policy.diagnose_now(incident)

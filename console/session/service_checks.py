@@ -20,6 +20,7 @@ from console.boundary import caps, file_bytes, json_text
 from console.boundary.secret_reference import NoSecret, resolve_secret
 from console.boundary.shapes import read_mapping
 from console.boundary.web_api import ApiError, call_api
+from console.diagnose.llm.model_client import build_model_settings
 from console.model.data_folder import refuse_link
 from console.model.listed_rows import ServiceState, ServiceStatus
 from console.model.text import clean_line
@@ -58,8 +59,7 @@ class ServiceChecks:
         routes = self._resolve_routes()
         discord = s.discord.application or any(r.startswith(("discord:", "https://discord.com/")) for r in routes)
         slack = s.slack.secret or any(r.startswith(("slack:", "https://hooks.slack.com/")) for r in routes)
-        key = environ.get("ANTHROPIC_API_KEY") or environ.get("ANTHROPIC_AUTH_TOKEN")
-        base = s.diagnose.base_url or environ.get("ANTHROPIC_BASE_URL") or "https://api.anthropic.com"
+        model = build_model_settings(s.diagnose, environ)
         vault = environ.get("VAULT_ADDR", "")
         return [
             self._build_local_service("Prometheus", s.services.prometheus, 9090, "/-/ready"),
@@ -76,7 +76,9 @@ class ServiceChecks:
                 "e-mail", next((_find_mail_server(r) for r in routes if r.startswith(("mailto:", "mailtos:"))), "")
             ),
             _CheckedService("GitHub", f"{s.github.api}/" if s.github.repository or s.github.secret else ""),
-            _CheckedService("Anthropic", base if key else ""),
+            _CheckedService(
+                "local model" if model.is_local else "Anthropic", model.base_url if model.is_available else ""
+            ),
         ]
 
     def _build_local_service(self, name: str, configured: str, port: int, path: str) -> _CheckedService:

@@ -7,6 +7,7 @@ from console.model.observation import Observation
 from console.model.session_events import DiagnosisDone, Noted
 from console.observe.plan import Sources
 from console.observe.supervised_source import Tasks
+from console.settings import get_state_dir
 
 from .changes import ChangeCounter
 from .components import Components
@@ -14,7 +15,7 @@ from .container_details import ComponentInspector
 from .contests import DecidingTests
 from .desks import Desks
 from .detection_timer import DetectionTiming
-from .diagnoser import PROMPTS_FOLDER, Diagnoser
+from .diagnoser import PROMPTS_FOLDER, UNRECORDED_FOLDER, Diagnoser
 from .diagnosis_policy import DiagnosisPolicy
 from .live import Session
 from .model_tools import ModelTools
@@ -83,7 +84,7 @@ def build_session(components: Components) -> Session:
         pipeline,
         diagnoser,
         inspector.inspect_component,
-        prompts=record.path.parent.parent / PROMPTS_FOLDER / record.path.stem if record is not None else None,
+        prompts=get_state_dir() / PROMPTS_FOLDER / (record.path.stem if record is not None else UNRECORDED_FOLDER),
         look=tools.run_tool,
         earlier=ticket_keeper.describe_earlier_tickets,
         audit=actor.record_action if actor is not None else None,

@@ -11,11 +11,10 @@ from secrets import token_hex
 
 import msgspec
 
-from console.diagnose.llm.model_client import ModelClient, build_model_settings, has_api_key
+from console.diagnose.llm.model_client import ModelClient, ModelSettings
 from console.diagnose.llm.prompt import fence_text
 from console.diagnose.llm.stream import DiagnosisFailed
 from console.model.text import clean_line, redact_secrets
-from console.settings import DiagnoseSettings
 
 from .claim import Contradiction
 from .statement import Statement
@@ -54,14 +53,12 @@ def _build_schema() -> dict[str, object]:
     }
 
 
-async def find_contradictions(
-    statements: Sequence[Statement], settings: DiagnoseSettings
-) -> list[Contradiction] | None:
-    """Return the model's contradictions; None if there is no key for it. Raises DiagnosisFailed with a one-line
+async def find_contradictions(statements: Sequence[Statement], settings: ModelSettings) -> list[Contradiction] | None:
+    """Return the model's contradictions; None if there is no model. Raises DiagnosisFailed with a one-line
     reason."""
-    if not has_api_key() or len(statements) < 2:
+    if not settings.is_available or len(statements) < 2:
         return None
-    model = ModelClient(build_model_settings(settings))
+    model = ModelClient(settings)
     try:
         answer = await model.answer(
             SYSTEM_PROMPT, fence_text(token_hex(8), _number_statements(statements)), _build_schema()

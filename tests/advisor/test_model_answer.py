@@ -29,7 +29,9 @@ class Model:
 
     def __init__(self, endpoint: ModelEndpoint, url: str) -> None:
         self.endpoint = endpoint
-        self.settings = Settings(diagnose=DiagnoseSettings(base_url=url, headers={"x-team": "env:TEAM"}))
+        self.settings = Settings(
+            diagnose=DiagnoseSettings(base_url=url, api="anthropic", headers={"x-team": "env:TEAM"})
+        )
 
     def set_text(self, text: str) -> None:
         self.endpoint.behaviour.write_text = lambda _: text
@@ -48,6 +50,13 @@ async def model(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Model]:
     monkeypatch.setenv("TEAM", "lab-seven")
     async with serve_model(ModelBehaviour(pace_s=0, stall_s=60)) as (endpoint, url):
         yield Model(endpoint, url)
+
+
+async def test_a_local_model_answers_without_key_and_budget() -> None:
+    async with serve_model(ModelBehaviour(pace_s=0, write_text=lambda _: "tikv1 was killed [S1].")) as (_, url):
+        settings = Settings(diagnose=DiagnoseSettings(base_url=url, model="small"), advisor=Budget(budget=0))
+        answer = await wait_for_answer(build_advisor(DIAGNOSED_VIEW, settings).ask("what is wrong?"))
+    assert (answer.author, answer.text, answer.cost_usd) == ("small", "tikv1 was killed [S1].", 0)
 
 
 async def test_it_answers_from_numbered_facts(model: Model) -> None:

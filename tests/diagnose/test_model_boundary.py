@@ -18,8 +18,9 @@ from console.diagnose.llm.answer import parse_answer
 from console.diagnose.llm.bundle import CHARS_PER_TOKEN, TOKEN_BUDGET, Bundle, build_bundle, measure_size
 from console.diagnose.llm.message import Message, Narrative
 from console.diagnose.llm.model_client import ModelClient, ModelSettings
-from console.diagnose.llm.prompt import SYSTEM_PROMPT, build_user_text
+from console.diagnose.llm.prompt import build_system_prompt, build_user_text
 from console.diagnose.llm.stream import DiagnosisAnswer, DiagnosisFailed
+from console.faults.fault_catalogue import FAULTS
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Container, Store
 from console.model.component import Role
@@ -61,7 +62,7 @@ def test_the_fence_is_drawn_anew() -> None:
     a, b = build_kill_bundle(), build_kill_bundle()
     assert a == b
     assert a.fence != b.fence
-    assert a.fence not in SYSTEM_PROMPT
+    assert a.fence not in build_system_prompt(FAULTS)
 
 
 @pytest.mark.parametrize("name", filter(None, HOSTILE_NAMES))
@@ -149,6 +150,8 @@ fields = st.sampled_from(
         "partial_json",
         "stop_reason",
         "name",
+        "choices",
+        "content",
     )
 )
 events = st.dictionaries(fields, anything | st.dictionaries(fields, anything, max_size=3), max_size=5)
@@ -161,6 +164,9 @@ def test_events_of_any_types_are_taken_or_are_one_line(said: list[dict[str, Any]
     with contextlib.suppress(DiagnosisFailed):
         for event, kind in zip(said, kinds, strict=False):
             message.add_event(json.dumps({**event, "type": kind}))
+    with contextlib.suppress(DiagnosisFailed):
+        for event in said:
+            message.add_chat_event(json.dumps({"choices": [event], **event}))
     assert json.dumps([block.build_request_block() for block in message.blocks.values()])
 
 
@@ -217,14 +223,15 @@ async def serving(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Callable[[Ha
 
 
 @pytest.mark.parametrize(
-    ("write", "status"), [(send_endless_text, 200), (send_endless_line, 200), (send_endless_line, 500)]
+    ("write", "status", "is_local"),
+    [(send_endless_text, 200, False), *((send_endless_line, s, local) for s in (200, 500) for local in (False, True))],
 )
 async def test_what_has_no_end_is_cut(
-    serving: Callable[[Handler, int], Awaitable[str]], write: Handler, status: int
+    serving: Callable[[Handler, int], Awaitable[str]], write: Handler, status: int, is_local: bool
 ) -> None:
-    model = ModelClient(ModelSettings(base_url=await serving(write, status)))
+    model = ModelClient(ModelSettings(base_url=await serving(write, status), is_local=is_local))
     with pytest.raises(DiagnosisFailed) as failed:
-        async for _ in model.stream_diagnosis(KILL_BUNDLE):
+        async for _ in model.stream_diagnosis(KILL_BUNDLE, FAULTS):
             pass
     await model.close()
     assert re.search(

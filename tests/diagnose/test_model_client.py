@@ -14,6 +14,7 @@ from console.diagnose.llm.bundle import TOKEN_BUDGET, Bundle, build_bundle
 from console.diagnose.llm.model_client import ModelClient, ModelSettings
 from console.diagnose.llm.stream import Chunk, DiagnosisAnswer, DiagnosisFailed, NarrativeText, Thinking, TokenUsage
 from console.diagnose.pipeline import DiagnosisPipeline
+from console.faults.fault_catalogue import FAULTS
 from console.model.diagnosis import DiagnosisStatus
 from console.model.observation import Observation
 from console.session.diagnoser import Diagnoser, save_prompt
@@ -60,7 +61,7 @@ def create_diagnostician(endpoint: ModelEndpoint, **more: float) -> ModelClient:
 
 async def collect_chunks(diagnostician: ModelClient, given: Bundle | None = None) -> list[Chunk]:
     try:
-        return [chunk async for chunk in diagnostician.stream_diagnosis(given or build_kill_bundle())]
+        return [chunk async for chunk in diagnostician.stream_diagnosis(given or build_kill_bundle(), FAULTS)]
     finally:
         await diagnostician.close()
 
@@ -70,7 +71,7 @@ async def collect_failure(diagnostician: ModelClient) -> tuple[str, str]:
     kept: list[str] = []
 
     async def listen() -> None:
-        async for chunk in diagnostician.stream_diagnosis(build_kill_bundle()):
+        async for chunk in diagnostician.stream_diagnosis(build_kill_bundle(), FAULTS):
             kept.append(chunk.text if isinstance(chunk, NarrativeText) else "")
 
     with pytest.raises(DiagnosisFailed) as failed:
@@ -132,7 +133,7 @@ async def test_each_failure_has_its_own_line_and_keeps_what_came(
 
 
 @pytest.mark.parametrize(
-    ("scenario", "said"), [("stall", "no data for"), ("hang", "did not answer"), ("pings", "not finished")]
+    ("scenario", "said"), [("stall", "no data for"), ("hang", "no data for"), ("pings", "not finished")]
 )
 async def test_silence_has_an_end(endpoint: ModelEndpoint, scenario: str, said: str) -> None:
     endpoint.queue_scenarios([scenario])
@@ -143,28 +144,19 @@ async def test_silence_has_an_end(endpoint: ModelEndpoint, scenario: str, said: 
     assert said in line
 
 
-async def test_nobody_there() -> None:
-    import os
-
-    os.environ["ANTHROPIC_API_KEY"] = API_KEY
-    try:
-        _, line = await collect_failure(ModelClient(ModelSettings(base_url="http://127.0.0.1:1")))
-    finally:
-        del os.environ["ANTHROPIC_API_KEY"]
-    assert "cannot be reached" in line
-
-
-async def test_no_key(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setenv("HOME", str(tmp_path))
-    _, line = await collect_failure(ModelClient(ModelSettings(base_url="http://127.0.0.1:1")))
-    assert "ANTHROPIC_API_KEY" in line
+@pytest.mark.parametrize("is_local", [False, True])
+@pytest.mark.parametrize("url", ["http://127.0.0.1:1", "127.0.0.1:1", "http://127.0.0.1:port"])
+async def test_nobody_there(monkeypatch: pytest.MonkeyPatch, url: str, is_local: bool) -> None:
+    monkeypatch.setenv("ANTHROPIC_API_KEY", API_KEY)
+    _, line = await collect_failure(ModelClient(ModelSettings(base_url=url, is_local=is_local)))
+    assert f"cannot be reached at {url}" in line
 
 
 async def test_cancelling_hangs_up_and_keeps_the_text(endpoint: ModelEndpoint) -> None:
     endpoint.behaviour.pace_s = 0.05
     diagnoser = Diagnoser(lambda: 1.0, lambda: None)
     model = create_diagnostician(endpoint)
-    diagnoser.answer_by_model("i1", "model", model.stream_diagnosis(build_kill_bundle()))
+    diagnoser.answer_by_model("i1", "model", model.stream_diagnosis(build_kill_bundle(), FAULTS))
     async with asyncio.timeout(20):
         while not (diagnoser.run and diagnoser.run.text):  # noqa: ASYNC110 - the run has no event of its own
             await asyncio.sleep(0.02)
@@ -245,7 +237,7 @@ def test_the_answer_is_held_against_the_evidence() -> None:
 def test_the_request_is_kept_private_and_without_the_key(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ANTHROPIC_API_KEY", API_KEY)
     given = build_kill_bundle()
-    path = save_prompt(tmp_path / "p", "i1", ModelClient(ModelSettings()).build_request(given), given)
+    path = save_prompt(tmp_path / "p", "i1", ModelClient(ModelSettings()).build_request(given, FAULTS), given)
     assert API_KEY not in path.read_text()
     assert path.stat().st_mode & 0o077 == 0
 
@@ -255,5 +247,5 @@ def test_the_sdk_still_takes_what_is_sent() -> None:
     from anthropic.resources.messages import AsyncMessages
 
     names = set(inspect.signature(AsyncMessages.stream).parameters)
-    assert set(ModelClient(ModelSettings()).build_request(build_kill_bundle())) <= names
+    assert set(ModelClient(ModelSettings()).build_request(build_kill_bundle(), FAULTS)) <= names
     assert "extra_headers" in names

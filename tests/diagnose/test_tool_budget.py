@@ -11,6 +11,7 @@ import pytest
 
 from console.diagnose.llm.prompt import PD_PATHS
 from console.diagnose.llm.stream import Chunk, DiagnosisAnswer, ModelLook, TokenUsage
+from console.faults.fault_catalogue import FAULTS
 from console.model.view import ComponentDetails
 from console.observe.addresses import ComponentAddresses
 from console.observe.container_facts import ContainerFacts
@@ -31,7 +32,7 @@ async def collect_with_looks(server: ModelEndpoint, limit: int) -> tuple[list[Ch
 
     diagnostician = create_diagnostician(server, looks=limit)
     try:
-        return [c async for c in diagnostician.stream_diagnosis(build_kill_bundle(), look)], asked
+        return [c async for c in diagnostician.stream_diagnosis(build_kill_bundle(), FAULTS, look)], asked
     finally:
         await diagnostician.close()
 

@@ -13,6 +13,7 @@ from console.evaluate import model_diagnosis
 from console.evaluate.eval_case import build_case, build_control
 from console.evaluate.flight import run_flight
 from console.evaluate.score import score_flight
+from console.faults.fault_catalogue import FAULTS
 from console.scenarios import load_scenarios
 from console.sim.server import SimServer
 
@@ -36,7 +37,7 @@ async def test_a_flight_is_explained_by_the_model(monkeypatch: pytest.MonkeyPatc
     )
     with SimServer(warmup=1.0) as server:
         settings = ModelSettings(base_url=server.addresses.anthropic)
-        explained, bill = await model_diagnosis.diagnose_flights([crash, quiet], settings, lambda line: None)
+        explained, bill = await model_diagnosis.diagnose_flights([crash, quiet], settings, FAULTS, lambda line: None)
     assert (bill.requests, bill.failures) == (1, 0)
     assert bill.tokens_in > 0
     told = score_flight(explained[0], model_diagnosis.MODEL_MODE)
@@ -49,7 +50,7 @@ async def test_a_model_that_cannot_be_reached_counts_as_unknown(monkeypatch: pyt
     crash = run_flight(build_case(load_scenarios()["store-crash"], "full", "target", 21))
     said: list[str] = []
     settings = ModelSettings(base_url="http://127.0.0.1:9", whole_s=5.0)
-    explained, bill = await model_diagnosis.diagnose_flights([crash], settings, said.append)
+    explained, bill = await model_diagnosis.diagnose_flights([crash], settings, FAULTS, said.append)
     assert bill.failures == 1
     assert len(said) == 1
     assert score_flight(explained[0], model_diagnosis.MODEL_MODE).said == "unknown"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -48,7 +49,7 @@ async def inspect_nothing(component: str) -> ComponentDetails:
 
 
 def create_policy(watch: FakePipeline, diagnoser: Diagnoser) -> DiagnosisPolicy:
-    made: Any = DiagnosisPolicy(DiagnoseSettings(), watch, diagnoser, inspect_nothing, None)  # type: ignore[arg-type] # stand-ins
+    made: Any = DiagnosisPolicy(DiagnoseSettings(), watch, diagnoser, inspect_nothing, Path())  # type: ignore[arg-type] # stand-ins
     return made  # type: ignore[no-any-return] # it is one
 
 
@@ -76,11 +77,22 @@ def test_the_one_that_is_meant_else_the_newest_that_lasts(asked: str, answered: 
 def test_a_model_that_writes_is_not_interrupted_by_another_incident() -> None:
     writing = DiagnosisRun("i1", "a-model", DiagnosisStatus.STREAMING, 1.0)
     diagnoser = Diagnoser(writing)
-    asking = create_policy(FakePipeline(build_judged_incident("i2", "tikv2")), diagnoser)
+    watch = FakePipeline(build_judged_incident("i1", "tikv1"))
+    asking = create_policy(watch, diagnoser)
+    asking.diagnose_now("i1")
+    diagnoser.asked.clear()
+    watch.judged += (build_judged_incident("i2", "tikv2", severity="critical"),)
     assert asking.follow_incidents(10.0) == []
     assert diagnoser.asked == []
     diagnoser.run = DiagnosisRun("i1", "a-model", DiagnosisStatus.DONE, 1.0)
     assert [j.incident.id for j in asking.follow_incidents(11.0)] == ["i2"]
+    assert diagnoser.asked == ["i2"]
+
+
+def test_a_slow_model_on_an_ended_incident_does_not_hold_up_a_new_one() -> None:
+    diagnoser = Diagnoser(DiagnosisRun("i1", "a-model", DiagnosisStatus.STREAMING, 1.0))
+    watch = FakePipeline(build_judged_incident("i1", "tikv1", over=5.0), build_judged_incident("i2", "tikv2"))
+    create_policy(watch, diagnoser).follow_incidents(10.0)
     assert diagnoser.asked == ["i2"]
 
 

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from aiohttp import web
 
+from console.diagnose.llm.model_client import build_model_settings
 from console.diagnose.llm.stream import DiagnosisFailed
 from console.settings import DiagnoseSettings
 from console.sim.wire.anthropic.server import ModelBehaviour, ModelEndpoint
@@ -49,7 +50,7 @@ async def test_only_statements_that_are_there_come_back(reader: FakeReader) -> N
     reader.answer = {
         "contradictions": [build_pair(1, 2), build_pair(1, 1), build_pair(0, 2), build_pair(1, 99), build_pair(-1, 2)]
     }
-    (found,) = await find_contradictions(TWO_STATEMENTS, DiagnoseSettings()) or []
+    (found,) = await find_contradictions(TWO_STATEMENTS, build_model_settings(DiagnoseSettings())) or []
     assert (found.first.source, found.second.source, found.found_by) == ("Ann", "Bo", "read by claude-haiku-5-5")
     (request,) = reader.requests
     text = request.body["messages"][0]["content"]
@@ -61,10 +62,10 @@ async def test_only_statements_that_are_there_come_back(reader: FakeReader) -> N
 async def test_an_answer_of_another_form_is_one_line(reader: FakeReader, answer: Any) -> None:
     reader.answer = answer
     with pytest.raises(DiagnosisFailed, match="does not have the requested form"):
-        await find_contradictions(TWO_STATEMENTS, DiagnoseSettings())
+        await find_contradictions(TWO_STATEMENTS, build_model_settings(DiagnoseSettings()))
 
 
 async def test_without_a_key_nobody_is_asked(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("ANTHROPIC_API_KEY", raising=False)
     monkeypatch.delenv("ANTHROPIC_AUTH_TOKEN", raising=False)
-    assert await find_contradictions([Statement("a", "b", "c")] * 2, DiagnoseSettings()) is None
+    assert await find_contradictions([Statement("a", "b", "c")] * 2, build_model_settings(DiagnoseSettings())) is None

@@ -56,7 +56,7 @@ def _check_safety(data: Mapping[str, Any]) -> Iterator[Weakness]:
 def _check_connections(data: Mapping[str, Any]) -> Iterator[Weakness]:
     url = urlsplit(str(_read_table(data, "diagnose").get("base_url") or ""))
     if url.scheme == "http" and url.hostname not in ("127.0.0.1", "localhost", "::1"):
-        yield Weakness(CRITICAL, "diagnose.base_url", "the key and all evidence are sent unencrypted", "Use https.")
+        yield Weakness(CRITICAL, "diagnose.base_url", "all evidence and any key are sent unencrypted", "Use https.")
     if not _read_table(data, "tls"):
         yield Weakness(
             NOTE, "tls", "the connections to PD and the stores are not encrypted", "Use TLS on a shared network."

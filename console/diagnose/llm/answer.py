@@ -10,14 +10,11 @@ from console.model.fault import DIAGNOSIS_WORDS
 from console.model.text import clean_block, clean_line
 from console.model.vocabulary import FaultWord
 
-from .bundle import Bundle
+from .bundle import COMPONENT_GROUPS, Bundle
 from .message import Message
 from .stream import DiagnosisAnswer, DiagnosisFailed
 
 MAX_TOKENS = 4000
-COMPONENT_GROUPS = ("cluster", "pd", "tikv")
-
-
 NO_COMPONENT = "unknown"  # shown for a component that does not exist
 
 
@@ -48,18 +45,12 @@ def format_error(error: BaseException) -> str:
     return clean_line(error, 160)
 
 
-def read_answer(message: Message, bundle: Bundle) -> DiagnosisAnswer:
-    """Return the answer of a complete message. Raises DiagnosisFailed with one line."""
-    check_complete(message)
-    return parse_answer(message.text, bundle)
-
-
 def check_complete(message: Message) -> None:
     """Raise DiagnosisFailed if the message ended early."""
     if message.stop_reason == "refusal":
         raise DiagnosisFailed("the model declined to answer")
     if message.stop_reason == "max_tokens":
-        raise DiagnosisFailed(f"the answer hit the limit of {MAX_TOKENS} tokens and is not complete")
+        raise DiagnosisFailed(f"the answer hit the limit of {MAX_TOKENS} tokens, or that of the model's context")
     if message.stop_reason is None:
         raise DiagnosisFailed("the answer ended early; the text so far is kept")
 
@@ -69,7 +60,8 @@ def parse_answer(text: str, bundle: Bundle) -> DiagnosisAnswer:
     try:
         raw = msgspec.json.decode(text, type=_RawAnswer)
     except (msgspec.DecodeError, ValueError, RecursionError) as error:
-        raise DiagnosisFailed(f"the answer does not match the schema: {format_error(error)}") from error
+        remedy = 'a local server needs diagnose.api = "openai" to enforce it'
+        raise DiagnosisFailed(f"the answer does not match the schema: {format_error(error)}; {remedy}") from error
     given = set(bundle.ids)
     cited = {i for h in raw.hypotheses for i in (*h.supporting, *h.contradicting)}
     doubts = []
@@ -132,7 +124,11 @@ def _build_diagnosis(raw: _RawAnswer, bundle: Bundle) -> Diagnosis:
         suggested=tuple(clean_line(c, 200) for c in raw.action_commands[:6]),
         severity=raw.severity if raw.severity in SEVERITIES else "warning",
         risks=tuple(clean_line(r, 300) for r in raw.risks[:4]),
-        affected=tuple(name for c in raw.affected_components[:10] if (name := _find_component(c, bundle)) is not None),
+        affected=tuple(
+            name
+            for c in dict.fromkeys(raw.affected_components[:10])
+            if (name := _find_component(c, bundle)) is not None
+        ),
     )
 
 

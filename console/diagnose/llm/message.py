@@ -1,6 +1,6 @@
 """A model's message while it is streamed: decoded into types, limited in size, with its narrative read as it arrives.
 
-All input is read as text or as JSON of a known form. Wire format: docs/facts/diagnosis.md 2.2.
+All input is read as text or as JSON of a known form. Wire formats: docs/facts/diagnosis.md 2.2 and 2.7.
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import re
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 
@@ -47,21 +47,67 @@ class _MessageStart(msgspec.Struct):
 
 
 class _Error(msgspec.Struct):
-    type: str = "error"
+    type: str | None = "error"
     message: str = ""
 
 
-class _Event(msgspec.Struct):
+class _AnyEvent(msgspec.Struct):
+    error: _Error | str | None = None
+
+
+class _Event(_AnyEvent):
     type: str = ""
     index: int = 0
     message: _MessageStart | None = None
     content_block: _Block | None = None
     delta: _Delta | None = None
     usage: _Usage | None = None
-    error: _Error | None = None
 
 
-_decoder = msgspec.json.Decoder(_Event)
+class _ChatDelta(msgspec.Struct):
+    content: str | None = None
+    reasoning_content: str | None = None  # llama.cpp's name for thinking
+    reasoning: str | None = None  # Ollama's
+
+
+class _ChatChoice(msgspec.Struct):
+    delta: _ChatDelta = msgspec.field(default_factory=_ChatDelta)
+    finish_reason: str | None = None
+
+
+class _ChatUsage(_Usage, rename={"input_tokens": "prompt_tokens", "output_tokens": "completion_tokens"}):
+    input_tokens: int | None = None
+    output_tokens: int | None = None
+
+
+class _ChatEvent(_AnyEvent):
+    choices: list[_ChatChoice] = []
+    usage: _ChatUsage | None = None
+
+
+_EventT = TypeVar("_EventT", bound=_AnyEvent)
+_STOP_BY_FINISH_REASON = {"length": "max_tokens", "content_filter": "refusal"}
+
+
+def _decode_event(data: str, form: type[_EventT]) -> _EventT:
+    try:
+        event = msgspec.json.decode(data, type=form)
+    except (msgspec.DecodeError, ValueError, RecursionError) as error:
+        raise DiagnosisFailed(f"the API sent an invalid event: {clean_line(error, 120)}") from error
+    if event.error is not None:
+        failure = _Error(message=event.error) if isinstance(event.error, str) else event.error
+        said = f"{failure.type}, in the middle of the answer: {failure.message}"
+        raise DiagnosisFailed(f"the API failed: {clean_line(said, 200)}")
+    return event
+
+
+def read_error_text(body: bytes) -> str:
+    """Return the message in the body of a refused request; empty if it has none."""
+    try:
+        error = msgspec.json.decode(body, type=_AnyEvent).error
+    except (msgspec.DecodeError, ValueError, RecursionError):
+        return ""
+    return error.message if isinstance(error, _Error) else error or ""
 
 
 @dataclass(slots=True)
@@ -119,13 +165,7 @@ class Message:
 
     def add_event(self, data: str) -> list[Chunk]:
         """Add one event, as JSON, and return the chunks to be shown. Raises DiagnosisFailed with one line."""
-        try:
-            event = _decoder.decode(data)
-        except (msgspec.DecodeError, ValueError, RecursionError) as error:
-            raise DiagnosisFailed(f"the API sent an invalid event: {clean_line(error, 120)}") from error
-        if event.error is not None:
-            said = f"{event.error.type}, in the middle of the answer: {event.error.message}"
-            raise DiagnosisFailed(f"the API failed: {clean_line(said, 200)}")
+        event = _decode_event(data, _Event)
         self._add_usage(event.message.usage if event.message is not None else event.usage)
         if event.content_block is not None:
             self._begin_block(event.index, event.content_block)
@@ -133,6 +173,20 @@ class Message:
             return self._report_thinking() if event.content_block is not None else []
         self.stop_reason = event.delta.stop_reason or self.stop_reason
         return self._add_delta(event.index, event.delta)
+
+    def add_chat_event(self, data: str) -> list[Chunk]:
+        """Add one event of Chat Completions, as `add_event` does for the Messages API."""
+        event, chunks = _decode_event(data, _ChatEvent), []
+        self._add_usage(event.usage)
+        for choice in event.choices[:1]:
+            if choice.finish_reason:
+                self.stop_reason = _STOP_BY_FINISH_REASON.get(choice.finish_reason, "end_turn")
+            parts = {"thinking": choice.delta.reasoning_content or choice.delta.reasoning, "text": choice.delta.content}
+            for index, (kind, more) in enumerate(parts.items()):
+                if more:
+                    self.blocks.setdefault(index, Block(kind))
+                    chunks += self._add_delta(index, _Delta(text=more))
+        return chunks
 
     def _add_usage(self, usage: _Usage | None) -> None:
         if usage is not None:

@@ -1,35 +1,44 @@
 """The client of the language model: one streaming request with a structured answer whose narrative comes first.
 
-Facts about SDK and wire: docs/facts/diagnosis.md 2. The SDK is imported on first use only (0.8 s, 66 MB).
+It speaks Anthropic's Messages API through the SDK, and Chat Completions to a server such as llama.cpp, Ollama or vLLM.
+Facts about both: docs/facts/diagnosis.md 2. The SDK is imported on first use only (0.8 s, 66 MB).
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import importlib
 import os
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from console.boundary import caps, http_body
+from console.model.fault import Fault
 from console.model.text import clean_line, register_credentials, register_environment_secrets, register_secret
 from console.settings import DiagnoseSettings
 
-from .answer import MAX_TOKENS, check_complete, format_error, read_answer
+from .answer import MAX_TOKENS, check_complete, format_error, parse_answer
 from .bundle import Bundle
-from .message import Message
-from .prompt import MODEL_TOOLS, SYSTEM_PROMPT, Looker, build_answer_schema, build_user_text, fence_text
+from .message import Message, read_error_text
+from .prompt import MODEL_TOOLS, Looker, build_answer_schema, build_system_prompt, build_user_text, fence_text
 from .stream import Chunk, DiagnosisFailed, ModelLook, TokenUsage
 
-if TYPE_CHECKING:
-    import anthropic
-
-DEFAULT_MODEL = "claude-haiku-5-5"
-MAX_ANSWER_S = 60.0
-MAX_EVENT_GAP_S = 15.0  # seconds without an event; pings do not count
+DEFAULT_MODEL = DiagnoseSettings().model
+UNNAMED_LOCAL_MODEL = "local-model"  # llama.cpp answers to any name
+ANTHROPIC_URL = "https://api.anthropic.com"
+NO_MODEL_REASON = "ANTHROPIC_API_KEY is not set, and diagnose.base_url names no local model"
+MAX_ANSWER_S, MAX_LOCAL_ANSWER_S = 60.0, 600.0
+MAX_EVENT_GAP_S, MAX_LOCAL_EVENT_GAP_S = 15.0, 60.0  # seconds without an event; pings do not count
 CONNECT_TIMEOUT_S = 5.0
 CLOSE_TIMEOUT_S = 1.0
+LOCAL_TEMPERATURE = 0.2  # the servers' defaults are meant for conversation
+_GATEWAY_REMEDY = 'a gateway to Claude needs diagnose.api = "anthropic"'
+_LOCAL_REMEDY_BY_STATUS = {
+    401: f"put its key into diagnose.headers; {_GATEWAY_REMEDY}",
+    404: f"check diagnose.model and diagnose.base_url; {_GATEWAY_REMEDY}",
+}
 # USD per million tokens of input and output; only for the estimate in the diagnosis pane.
 PRICE_BY_MODEL: dict[str, tuple[float, float]] = {
     "claude-haiku-5-5": (0.10, 0.50),
@@ -44,27 +53,48 @@ class ModelSettings:
     """Model and address to use. Durations in real seconds."""
 
     model: str = DEFAULT_MODEL
-    base_url: str | None = None
+    base_url: str = ANTHROPIC_URL
     whole_s: float = MAX_ANSWER_S
     gap_s: float = MAX_EVENT_GAP_S
     headers: Mapping[str, str] | None = None
     looks: int = 0  # maximum number of tool calls; 0: the model judges only the given evidence
+    is_local: bool = False  # the server speaks Chat Completions, and never gets Anthropic's key
+    has_key: bool = False  # the environment holds a credential for Anthropic
+
+    @property
+    def is_available(self) -> bool:
+        """Whether there is a model to ask."""
+        return self.is_local or self.has_key
+
+    @property
+    def is_free(self) -> bool:
+        """Whether answers cost nothing: a server that gets no credential has nobody to bill."""
+        return self.is_local and not self.headers and "@" not in self.base_url
 
 
-def build_model_settings(settings: DiagnoseSettings) -> ModelSettings:
+def build_model_settings(settings: DiagnoseSettings, environ: Mapping[str, str] = os.environ) -> ModelSettings:
     """Return the model's settings from file and environment. Secrets in either are redacted from then on."""
     register_environment_secrets()
-    url = settings.base_url or os.environ.get("ANTHROPIC_BASE_URL")
-    register_credentials(url or "")
-    headers = {name: os.environ.get(v[4:], "") if v.startswith("env:") else v for name, v in settings.headers.items()}
+    url = register_credentials(settings.base_url or environ.get("ANTHROPIC_BASE_URL") or ANTHROPIC_URL).rstrip("/")
+    headers = {name: environ.get(v[4:], "") if v.startswith("env:") else v for name, v in settings.headers.items()}
     register_secret(*headers.values())
     model = MODEL_BY_TIER.get(settings.model.lower(), settings.model)
-    return ModelSettings(model=model, base_url=url, looks=settings.looks, headers=headers or None)
-
-
-def has_api_key() -> bool:
-    """Return whether the environment holds a credential for the model."""
-    return bool(os.environ.get("ANTHROPIC_API_KEY") or os.environ.get("ANTHROPIC_AUTH_TOKEN"))
+    has_key = bool(environ.get("ANTHROPIC_API_KEY") or environ.get("ANTHROPIC_AUTH_TOKEN"))
+    # The key is meant for Anthropic, for the address beside it in the environment, and for Claude behind https.
+    is_key_meant = (
+        url == ANTHROPIC_URL or (has_key and not settings.base_url) or (url.startswith("https:") and "claude" in model)
+    )
+    is_local = not is_key_meant if settings.api == "auto" else settings.api == "openai"
+    return ModelSettings(
+        model=UNNAMED_LOCAL_MODEL if is_local and model == DEFAULT_MODEL else model,
+        base_url=url,
+        whole_s=settings.timeout or (MAX_LOCAL_ANSWER_S if is_local else MAX_ANSWER_S),
+        gap_s=settings.silence or (MAX_LOCAL_EVENT_GAP_S if is_local else MAX_EVENT_GAP_S),
+        headers=headers or None,
+        looks=0 if is_local else settings.looks,
+        is_local=is_local,
+        has_key=has_key,
+    )
 
 
 def estimate_cost(model: str, tokens_in: int, tokens_out: int) -> float | None:
@@ -74,89 +104,87 @@ def estimate_cost(model: str, tokens_in: int, tokens_out: int) -> float | None:
 
 
 class ModelClient:
-    """The client of one process; it keeps the connection pool."""
+    """The client of one process; it keeps the connection pool. Requests are built in the form of the Messages API."""
 
     def __init__(self, settings: ModelSettings) -> None:
         self.settings = settings
-        self._client: anthropic.AsyncAnthropic | None = None
+        self._http: Any = None
+        self._sdk_client: Any = None
 
-    def build_request(self, bundle: Bundle) -> dict[str, Any]:
-        """Return the request exactly as it is sent, for the operator to read and for the record."""
-        asked: dict[str, Any] = {
-            "model": self.settings.model,
-            "max_tokens": MAX_TOKENS,
-            "system": [{"type": "text", "text": SYSTEM_PROMPT, "cache_control": {"type": "ephemeral"}}],
-            "messages": [{"role": "user", "content": build_user_text(bundle)}],
-            "output_config": {"effort": "low", "format": {"type": "json_schema", "schema": build_answer_schema()}},
-        }
+    def build_request(self, bundle: Bundle, faults: Mapping[str, Fault]) -> dict[str, Any]:
+        """Return the request for a diagnosis. `faults`: the catalogue, which defines the words of the answer."""
+        schema = build_answer_schema(bundle if self.settings.is_local else None)
+        asked = self._build_question(build_system_prompt(faults), build_user_text(bundle), schema)
         if self.settings.looks:
             asked["tools"] = list(MODEL_TOOLS)
         if "haiku" in self.settings.model:
             asked["thinking"] = {"type": "disabled"}  # the first text comes sooner; larger models do not allow it
         return asked
 
-    async def stream_diagnosis(self, bundle: Bundle, look: Looker | None = None) -> AsyncIterator[Chunk]:
+    def _build_question(self, system: str, text: str, schema: Mapping[str, Any]) -> dict[str, Any]:
+        return {
+            "model": self.settings.model,
+            "max_tokens": MAX_TOKENS,
+            "system": [{"type": "text", "text": system, "cache_control": {"type": "ephemeral"}}],
+            "messages": [{"role": "user", "content": text}],
+            "output_config": {"effort": "low", "format": {"type": "json_schema", "schema": schema}},
+        }
+
+    def to_wire_format(self, asked: Mapping[str, Any]) -> dict[str, Any]:
+        """Return a request exactly as it is sent."""
+        if not self.settings.is_local:
+            return {**asked, "stream": True}
+        sent = {
+            "model": asked["model"],
+            "max_tokens": asked["max_tokens"],
+            "temperature": LOCAL_TEMPERATURE,
+            "messages": [{"role": "system", "content": asked["system"][0]["text"]}, *asked["messages"]],
+            "stream": True,
+            "stream_options": {"include_usage": True},
+        }
+        if wanted := asked["output_config"].get("format"):
+            schema = {"name": "answer", "strict": True, "schema": wanted["schema"]}
+            sent["response_format"] = {"type": "json_schema", "json_schema": schema}
+        return sent
+
+    async def stream_diagnosis(
+        self, bundle: Bundle, faults: Mapping[str, Fault], look: Looker | None = None
+    ) -> AsyncIterator[Chunk]:
         """Yield the narrative as it is written, then the validated answer; `look` runs the model's tool calls.
 
         Raises DiagnosisFailed with one line.
         """
-        async for said in self.stream_conversation(self.build_request(bundle), bundle.fence, look):
-            yield read_answer(said, bundle) if isinstance(said, Message) else said
+        async for said in self.stream_conversation(self.build_request(bundle, faults), bundle.fence, look):
+            yield parse_answer(said.text, bundle) if isinstance(said, Message) else said
+
+    async def answer(self, system: str, text: str, schema: Mapping[str, Any]) -> str:
+        """Ask one question that is no diagnosis, and return the answer's JSON. Raises DiagnosisFailed with one line."""
+        said = self.stream_conversation(self._build_question(system, text, schema), "")
+        return "".join([part.text async for part in said if isinstance(part, Message)])
 
     async def stream_conversation(
         self, asked: dict[str, Any], fence: str, look: Looker | None = None
     ) -> AsyncGenerator[Chunk | Message, None]:
-        """Send any request. Yields the parts to be shown while the answer is written, then the last message, even an
-        incomplete one. `fence`: the word in the marks around tool results. Raises DiagnosisFailed with one line."""
-        sdk = await asyncio.to_thread(_import_sdk)
-        async with self._report_failures(sdk), asyncio.timeout(self.settings.whole_s):
-            async for said in self._stream_rounds(sdk, asked, fence, look):
-                yield said
-
-    async def answer(self, system: str, text: str, schema_: Mapping[str, Any]) -> str:
-        """Ask one question that is no diagnosis, and return the answer's JSON. Raises DiagnosisFailed with one line."""
-        sdk, message = await asyncio.to_thread(_import_sdk), Message()
-        asked = {
-            "model": self.settings.model,
-            "max_tokens": MAX_TOKENS,
-            "system": system,
-            "messages": [{"role": "user", "content": text}],
-            "output_config": {"effort": "low", "format": {"type": "json_schema", "schema": schema_}},
-        }
-        async with self._report_failures(sdk), asyncio.timeout(self.settings.whole_s):
-            async for _ in self._stream_request(sdk, asked, message):
-                continue
-        check_complete(message)
-        return message.text
-
-    @contextlib.asynccontextmanager
-    async def _report_failures(self, sdk: Any) -> AsyncIterator[None]:
-        """Raise DiagnosisFailed with one line for every error of SDK, network or API."""
+        """Send any request. Yields the parts to be shown while the answer is written, then the complete last message.
+        `fence`: the word in the marks around tool results. Raises DiagnosisFailed with one line."""
+        httpx = await asyncio.to_thread(importlib.import_module, "httpx2")
         try:
-            yield
-        except DiagnosisFailed:
-            raise
+            await self._open(httpx)
+            async with asyncio.timeout(self.settings.whole_s):
+                async for said in self._stream_rounds(asked, fence, look):
+                    yield said
         except TimeoutError as error:
-            raise DiagnosisFailed(f"the answer was not finished within {self.settings.whole_s:g} s") from error
-        except sdk.AuthenticationError as error:
-            raise DiagnosisFailed("the API key was refused (401); check ANTHROPIC_API_KEY") from error
-        except sdk.RateLimitError as error:
-            raise DiagnosisFailed("rate limited (429); ask again in a moment") from error
-        except sdk.APIStatusError as error:
-            raise DiagnosisFailed(f"the API failed: {_describe_status_error(error)}") from error
-        except sdk.APITimeoutError as error:
-            raise DiagnosisFailed("the API did not answer in time") from error
-        except sdk.APIConnectionError as error:
-            raise DiagnosisFailed(f"the API cannot be reached at {self._get_address(sdk)}") from error
-        except sdk.APIError as error:
-            raise DiagnosisFailed(f"the API failed: {format_error(error)}") from error
-        except _list_wire_errors() as error:
+            why = f"the answer was not finished within {self.settings.whole_s:g} s; raise diagnose.timeout"
+            raise DiagnosisFailed(why) from error
+        except (httpx.ConnectError, httpx.ConnectTimeout, httpx.UnsupportedProtocol, httpx.InvalidURL) as error:
+            raise DiagnosisFailed(self._describe_unreachable(error)) from error
+        except httpx.HTTPError as error:
             raise DiagnosisFailed(f"the connection was lost during the answer ({type(error).__name__})") from error
         except (TypeError, ValueError) as error:
             raise DiagnosisFailed(f"the request could not be made: {format_error(error)}") from error
 
     async def _stream_rounds(
-        self, sdk: Any, asked: dict[str, Any], fence: str, look: Looker | None
+        self, asked: dict[str, Any], fence: str, look: Looker | None
     ) -> AsyncIterator[Chunk | Message]:
         """Send the request; after each tool call of the model send another one, up to the limit."""
         looked, read, written = 0, 0, 0
@@ -164,7 +192,7 @@ class ModelClient:
             asked.pop("tools", None)
         while True:
             message = Message()
-            async for chunk in self._stream_request(sdk, asked, message):
+            async for chunk in self._stream_request(self.to_wire_format(asked), message):
                 yield chunk
             read, written = read + message.tokens_in, written + message.tokens_out
             yield TokenUsage(read, written)
@@ -184,73 +212,95 @@ class ModelClient:
             asked["messages"] = [*asked["messages"], *turns]
             if looked >= self.settings.looks:
                 asked["tool_choice"] = {"type": "none"}
+        check_complete(message)
         yield message
 
-    async def _stream_request(self, sdk: Any, asked: Mapping[str, Any], message: Message) -> AsyncIterator[Chunk]:
+    async def _stream_request(self, sent: dict[str, Any], message: Message) -> AsyncIterator[Chunk]:
         """Yield the chunks of one request, and add them to `message`."""
-        client = self._open_client(sdk)
-        create = client.messages.with_streaming_response.create
-        async with create(**asked, stream=True, extra_headers=self.settings.headers) as response:
-            events = sdk.AsyncStream.raw_events(response.http_response)
-            while (event := await self._read_event(events)) is not None:
-                for chunk in message.add_event(event.data):
+        is_local, gap_s = self.settings.is_local, self.settings.gap_s
+        add_event = message.add_chat_event if is_local else message.add_event
+        async with contextlib.aclosing((self._read_chat if is_local else self._read_messages)(sent)) as events:
+            while True:
+                try:
+                    # A local server is silent while it reads the request, which can take minutes on a CPU.
+                    async with asyncio.timeout(None if is_local and not message.blocks else gap_s):
+                        event = await anext(events)
+                except StopAsyncIteration:
+                    return
+                except TimeoutError as error:
+                    raise DiagnosisFailed(f"no data for {gap_s:g} s; raise diagnose.silence") from error
+                for chunk in add_event(event):
                     yield chunk
-                if event.event == "message_stop":
-                    break
 
-    async def _read_event(self, events: AsyncIterator[Any]) -> Any:
-        """Return the next event that is no ping; None at the end of the stream."""
+    async def _read_chat(self, sent: dict[str, Any]) -> AsyncGenerator[str, None]:
+        """Yield the events of Chat Completions, as JSON. The SDK has no part in it, so no key of Anthropic is sent."""
+        url = f"{self.settings.base_url.removesuffix('/v1')}/v1/chat/completions"
+        headers = {**http_body.PLAIN_ONLY, **(self.settings.headers or {})}
+        async with self._http.stream("POST", url, json=sent, headers=headers) as response:
+            if (status := response.status_code) != 200:
+                reason = read_error_text(await response.aread()) or response.reason_phrase
+                remedy = _LOCAL_REMEDY_BY_STATUS.get(status, "see the server's log")
+                raise DiagnosisFailed(f"the model's server answered {status}: {clean_line(reason, 140)}; {remedy}")
+            async for line in response.aiter_lines():
+                field, _, data = line.partition(":")
+                if data.strip() == "[DONE]":
+                    return
+                if field == "data":
+                    yield data
+
+    async def _read_messages(self, sent: dict[str, Any]) -> AsyncGenerator[str, None]:
+        """Yield the events of the Messages API that are no pings, as JSON."""
+        import anthropic
+
+        create = self._sdk_client.messages.with_streaming_response.create
         try:
-            async with asyncio.timeout(self.settings.gap_s):
-                async for event in events:
+            async with create(**sent, extra_headers=self.settings.headers) as response:
+                async for event in anthropic.AsyncStream.raw_events(response.http_response):
+                    if event.event == "message_stop":
+                        return
                     if event.event not in (None, "ping"):
-                        return event
-        except TimeoutError as error:
-            why = f"no data for {self.settings.gap_s:g} s; the text so far is kept"
-            raise DiagnosisFailed(why) from error
-        return None
+                        yield event.data
+        except anthropic.AuthenticationError as error:
+            raise DiagnosisFailed("the API key was refused (401); check ANTHROPIC_API_KEY") from error
+        except anthropic.RateLimitError as error:
+            raise DiagnosisFailed("rate limited (429); ask again in a moment") from error
+        except anthropic.APIStatusError as error:
+            raise DiagnosisFailed(f"the API failed: {_describe_status_error(error)}") from error
+        except anthropic.APIConnectionError as error:
+            raise DiagnosisFailed(self._describe_unreachable(error)) from error
+        except anthropic.APIError as error:
+            raise DiagnosisFailed(f"the API failed: {format_error(error)}") from error
 
-    def _open_client(self, sdk: Any) -> anthropic.AsyncAnthropic:
-        if self._client is None:
-            import httpx2
+    def _describe_unreachable(self, error: Exception) -> str:
+        address, reason = clean_line(self.settings.base_url, 100), format_error(error).rstrip(".")
+        return f"the model cannot be reached at {address} ({reason}); check its server and diagnose.base_url"
 
-            timeout = httpx2.Timeout(self.settings.gap_s + 1, connect=CONNECT_TIMEOUT_S)
-            hooks = {"response": [_build_size_hook(httpx2)]}
-            self._client = sdk.AsyncAnthropic(
-                base_url=self.settings.base_url,
+    async def _open(self, httpx: Any) -> None:
+        """Open the connection pool. It follows no redirect, which would take the evidence to another server."""
+        settings = self.settings
+        if self._http is None:
+            self._http = httpx.AsyncClient(
+                timeout=httpx.Timeout(None, connect=CONNECT_TIMEOUT_S),  # the deadlines of the settings limit the rest
+                event_hooks={"response": [_build_size_hook(httpx)]},
+                trust_env=not (settings.is_local and settings.base_url.startswith("http:")),  # no proxy within a lab
+            )
+        if self._sdk_client is None and not settings.is_local:
+            sdk = await asyncio.to_thread(importlib.import_module, "anthropic")
+            self._sdk_client = sdk.AsyncAnthropic(
+                base_url=settings.base_url,
                 max_retries=0,  # one request per key press; the operator decides whether to ask again
-                timeout=timeout,
-                http_client=sdk.DefaultAsyncHttpxClient(timeout=timeout, event_hooks=hooks),
+                timeout=self._http.timeout,
+                http_client=self._http,
                 default_headers=http_body.PLAIN_ONLY,
             )
-        client = self._client
-        assert client is not None
-        if not (client.api_key or client.auth_token):
-            raise DiagnosisFailed("no ANTHROPIC_API_KEY in the environment")
-        return client
-
-    def _get_address(self, sdk: Any) -> str:
-        return str(self._open_client(sdk).base_url).rstrip("/")
 
     async def close(self) -> None:
         """Close the connection pool; a connection that hangs is abandoned."""
-        if self._client is not None:
-            client, self._client = self._client, None
+        http, self._http, self._sdk_client = self._http, None, None
+        if http is not None:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(CLOSE_TIMEOUT_S):
-                    await client.close()
-
-
-def _import_sdk() -> Any:
-    import anthropic
-
-    return anthropic
-
-
-def _list_wire_errors() -> tuple[type[Exception], ...]:
-    import httpx2
-
-    return (httpx2.HTTPError,)
+                    await http.aclose()
 
 
 def _describe_status_error(error: Any) -> str:

@@ -35,7 +35,7 @@ def _fill_value(schema: Any, name: str, prompt: str, component: str, depth: int)
     if not isinstance(schema, Mapping) or depth > MAX_DEPTH:
         return ""
     if "enum" in schema and isinstance(schema["enum"], list) and schema["enum"]:
-        return _choose_value(schema["enum"], prompt)
+        return component if component in schema["enum"] else _choose_value(schema["enum"], prompt)
     kind = schema.get("type")
     if kind == "object" or "properties" in schema:
         properties = schema.get("properties", {})

@@ -1,7 +1,7 @@
 """An Anthropic-compatible Messages endpoint for offline tests. It streams, and fails in every way a real one can.
 
-The scenario is chosen by the request header `x-scenario`, by a list with one entry for each request, or by a default.
-Facts: docs/facts/diagnosis.md 2.2, 2.5, 2.6.
+It also serves Chat Completions, as llama.cpp and Ollama do. The scenario is chosen by the request header `x-scenario`,
+by a list with one entry for each request, or by a default. Facts: docs/facts/diagnosis.md 2.2, 2.5 to 2.7.
 """
 
 from __future__ import annotations
@@ -32,14 +32,19 @@ SCENARIO_NAMES = (
     "pings",
     "hang",
     "looks",
+    "400",
     "401",
+    "404",
     "429",
     "500",
     "529",
 )
 DELTA_CHARACTERS = 14  # characters of a delta
 MAX_RECORDS = 200
+CHAT_PATH = "/v1/chat/completions"
 _ERROR_BY_SCENARIO = {
+    "400": ("exceed_context_size_error", "request (18031 tokens) exceeds the available context size (8192 tokens)"),
+    "404": ("not_found_error", "model 'local-model' not found"),
     "401": ("authentication_error", "invalid x-api-key"),
     "429": ("rate_limit_error", "This request would exceed your organization's rate limit"),
     "500": ("api_error", "Internal server error"),
@@ -62,18 +67,21 @@ class RecordedRequest:
 @dataclass(slots=True)
 class ModelBehaviour:
     """The behaviour of the endpoint. `pace_s`: real seconds between deltas; `stall_s`: length of a silence;
-    `write_text`: builds the text for a request that asks for no JSON, from its body."""
+    `write_text`: builds the text for a request that asks for no JSON, from its body; `read_s`: the silence before
+    the first event; `is_local`: `/v1/messages` ignores the schema, as that of llama.cpp and Ollama does."""
 
     default: str = "good"
     script: deque[str] = field(default_factory=deque)
     pace_s: float = 0.01
     stall_s: float = 3600.0
     retry_after: str = "1"
+    read_s: float = 0.0
+    is_local: bool = False
     write_text: Callable[[dict[str, Any]], str] | None = None
 
 
 class ModelEndpoint:
-    """Serves `/v1/messages`; `requests` are the last ones received."""
+    """Serves `/v1/messages` and `/v1/chat/completions`; `requests` are the last ones received."""
 
     def __init__(self, behaviour: ModelBehaviour | None = None) -> None:
         self.behaviour = behaviour or ModelBehaviour()
@@ -97,7 +105,7 @@ class ModelEndpoint:
             return self._build_error(400, "invalid_request_error", "The request body is not valid JSON")
         if question.path == "/v1/messages/count_tokens" and question.method == "POST":
             return web.json_response({"input_tokens": max(1, len(question.body) // 4)})
-        if question.path != "/v1/messages" or question.method != "POST":
+        if question.path not in ("/v1/messages", CHAT_PATH) or question.method != "POST":
             return self._build_error(404, "not_found_error", "Not found")
         if not isinstance(body, dict) or not isinstance(body.get("messages"), list) or "model" not in body:
             return self._build_error(400, "invalid_request_error", "messages: Field required")
@@ -145,10 +153,14 @@ class ModelEndpoint:
             }
         )
         await response.prepare(request)
+        await asyncio.sleep(self.behaviour.read_s)
         async for event in self._generate_events(request, record):
             if event is None:
                 return await self._cut_connection(request, response, clean=record.scenario == "cut")
-            await response.write(f"event: {event['type']}\ndata: {json.dumps(event)}\n\n".encode())
+            if request.path == CHAT_PATH:
+                await response.write("".join(f"data: {d}\n\n" for d in _to_chat_events(event, record.body)).encode())
+            else:
+                await response.write(f"event: {event['type']}\ndata: {json.dumps(event)}\n\n".encode())
             record.event_count += 1
         record.done = True
         return response
@@ -262,8 +274,13 @@ class ModelEndpoint:
     def _write_text(self, body: dict[str, Any]) -> str:
         config = body.get("output_config")
         wanted = config.get("format") if isinstance(config, dict) else body.get("output_format")
+        if isinstance(chat_format := body.get("response_format"), dict):
+            wanted = chat_format.get("json_schema")
+        elif self.behaviour.is_local:
+            wanted = None
         schema = wanted.get("schema") if isinstance(wanted, dict) else None
-        prompt = json.dumps(body.get("messages"), ensure_ascii=False)
+        asked = [m for m in body["messages"] if not (isinstance(m, dict) and m.get("role") == "system")]
+        prompt = json.dumps(asked, ensure_ascii=False)
         if schema:
             return json.dumps(fill_schema(schema, prompt), ensure_ascii=False)
         return (
@@ -294,6 +311,27 @@ class ModelEndpoint:
         message = self._build_message(body)
         usage = {**message["usage"], "output_tokens": len(text) // 4}
         return {**message, "content": [{"type": "text", "text": text}], "stop_reason": "end_turn", "usage": usage}
+
+
+def _to_chat_events(event: dict[str, Any], body: dict[str, Any]) -> list[str]:
+    """Return the data that llama.cpp sends in the place of an event of the Messages API."""
+
+    def encode_choice(delta: dict[str, Any], finish: str | None = None) -> str:
+        return json.dumps({"choices": [{"finish_reason": finish, "index": 0, "delta": delta}]})
+
+    delta = event.get("delta", {})
+    match event["type"]:
+        case "message_start":
+            return [encode_choice({"role": "assistant", "content": None})]
+        case "content_block_delta":
+            return [encode_choice({"content": delta.get("text"), "reasoning_content": delta.get("thinking")})]
+        case "message_delta":
+            finish = {"max_tokens": "length", "refusal": "content_filter"}.get(delta["stop_reason"], "stop")
+            usage = {"prompt_tokens": len(json.dumps(body)) // 4, "completion_tokens": event["usage"]["output_tokens"]}
+            return [encode_choice({}, finish), json.dumps({"choices": [], "usage": usage}), "[DONE]"]
+        case "error":
+            return [json.dumps({"error": event["error"]})]
+    return []
 
 
 def _build_message_delta(reason: str, tokens: int, **more: Any) -> dict[str, Any]:

@@ -1,0 +1,54 @@
+"""Test what every model is told: one clock, a baseline from before the incident, and defined words."""
+
+from __future__ import annotations
+
+from console.diagnose.llm.bundle import CalmHistory, build_bundle
+from console.diagnose.llm.prompt import build_answer_schema, build_system_prompt
+from console.faults.fault_catalogue import FAULTS
+from console.model.cluster import Cluster, Container, ContainerStats, Probe, SourceHealth, Store
+from console.model.component import Role
+from console.model.fault import DIAGNOSIS_WORDS
+from console.model.incident import Incident
+from console.model.observation import Reach
+
+INCIDENT = Incident("i1", 100.0, 103.0, (), ("tikv2",))
+
+
+def build_cluster(t: float, probe: Probe) -> Cluster:
+    return Cluster(t, stores={"tikv1": Store("tikv1"), "tikv2": Store("tikv2", status=probe)})
+
+
+def test_the_usual_time_is_from_before_the_incident() -> None:
+    calm = CalmHistory()
+    for t in range(90, 130):
+        calm.add_sample(build_cluster(t, Probe(Reach.OK, rtt_ms=4.0 if t < INCIDENT.began else 90.0)))
+    now = build_cluster(130, Probe(Reach.OK, rtt_ms=90.0, rtt_usual_ms=88.7))
+    assert "tikv2 status port: ok in 90.0 ms (usual 4.0)\n" in build_bundle(INCIDENT, now, calm=calm).text
+    assert "tikv2 status port: ok in 90.0 ms\n" in build_bundle(INCIDENT, now).text
+
+
+def test_all_times_are_on_one_clock_and_no_figure_is_impossible() -> None:
+    stats = ContainerStats(120, cpu_pct=10, throttled_pct=188)
+    cluster = Cluster(
+        120,
+        stores={"tikv2": Store("tikv2", status=Probe(Reach.SILENT, rtt_ms=1.4, down_since=101))},
+        containers={n: Container(n, n, Role.STORE, s, stats=stats) for n, s in (("a", "running"), ("b", "exited"))},
+        sources={"docker": SourceHealth("docker", ok=False, last_ok=112)},
+    )
+    text = build_bundle(INCIDENT, cluster).text
+    for part in ("Now is +20.0", "silent since +1.0", "docker: nothing since +12.0", "held back by its CPU quota"):
+        assert part in text
+    for part in ("188", "1.4", "b: CPU"):
+        assert part not in text
+
+
+def test_no_list_of_components_gives_the_suspect_away() -> None:
+    bundle = build_bundle(INCIDENT, build_cluster(120, Probe()))
+    assert bundle.text.endswith("tikv1, tikv2")
+    assert build_answer_schema(bundle)["properties"]["component"]["enum"][-2:] == ["tikv1", "tikv2"]
+
+
+def test_every_word_of_an_answer_is_defined() -> None:
+    prompt = build_system_prompt(FAULTS)
+    assert all(f"\n- {word}: " in prompt for word in DIAGNOSIS_WORDS)
+    assert FAULTS["bandwidth"].signature in prompt

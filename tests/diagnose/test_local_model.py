@@ -1,0 +1,120 @@
+"""Test the diagnosis by a server such as llama.cpp: who gets the key, the stream, its deadlines and its failures."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from console.diagnose.llm.model_client import ModelClient, build_model_settings
+from console.diagnose.llm.stream import DiagnosisAnswer, NarrativeText, Thinking, TokenUsage
+from console.settings import DiagnoseSettings
+from console.sim.wire.anthropic.server import ModelBehaviour, ModelEndpoint
+from tests.local_http import LocalAnswer, LocalHttp, serve_http
+from tests.model_server import serve_model
+
+from .test_model_client import API_KEY, build_kill_bundle, collect_chunks, collect_failure
+
+Server = tuple[ModelEndpoint, str]
+KEY = {"ANTHROPIC_API_KEY": API_KEY}
+
+
+@pytest.fixture
+async def server() -> AsyncIterator[Server]:
+    async with serve_model(ModelBehaviour(pace_s=0, stall_s=60, is_local=True)) as served:
+        yield served
+
+
+def create_client(url: str, **settings: Any) -> ModelClient:
+    return ModelClient(build_model_settings(DiagnoseSettings(base_url=url, **settings)))
+
+
+@pytest.mark.parametrize(
+    ("settings", "environ", "asked"),
+    [
+        ({}, {}, "nobody"),
+        ({}, KEY, "anthropic"),
+        ({}, {"ANTHROPIC_BASE_URL": "https://api.anthropic.com/"}, "nobody"),
+        ({}, {"ANTHROPIC_BASE_URL": "http://box"}, "local"),
+        ({}, {"ANTHROPIC_BASE_URL": "http://box", **KEY}, "anthropic"),
+        ({"api": "openai"}, {"ANTHROPIC_BASE_URL": "http://box", **KEY}, "local"),
+        ({"base_url": "http://box"}, {}, "local"),
+        ({"base_url": "http://box", "model": "sonnet"}, KEY, "local"),
+        ({"base_url": "https://box", "model": "qwen3"}, KEY, "local"),
+        ({"base_url": "https://gateway"}, KEY, "anthropic"),
+        ({"base_url": "http://gateway", "api": "anthropic"}, KEY, "anthropic"),
+    ],
+)
+def test_who_is_asked(settings: dict[str, Any], environ: dict[str, str], asked: str) -> None:
+    model = build_model_settings(DiagnoseSettings(**settings), environ)
+    assert ("local" if model.is_local else "anthropic" if model.is_available else "nobody") == asked
+
+
+@pytest.mark.parametrize("path", ["", "/v1/"])
+async def test_the_narrative_streams_within_the_schema(server: Server, path: str) -> None:
+    endpoint, url = server
+    endpoint.queue_scenarios(["thinking"])
+    thinking, *texts, usage, answer = await collect_chunks(create_client(url + path))
+    assert (thinking, type(usage)) == (Thinking(), TokenUsage)
+    assert usage.tokens_in > usage.tokens_out > 0
+    assert isinstance(answer, DiagnosisAnswer)
+    assert (answer.diagnosis.component, answer.note) == ("tikv1", "")
+    assert len(texts) > 3
+    assert "".join(t.text for t in texts if isinstance(t, NarrativeText)) == answer.diagnosis.narrative
+    fields = endpoint.requests[0].body["response_format"]["json_schema"]["schema"]["properties"]
+    assert set(build_kill_bundle().components) < set(fields["component"]["enum"])
+
+
+async def test_it_gets_its_own_headers_and_no_key(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("ANTHROPIC_API_KEY", "ANTHROPIC_AUTH_TOKEN"):
+        monkeypatch.setenv(name, API_KEY)
+    monkeypatch.setenv("ANTHROPIC_CUSTOM_HEADERS", f"x-api-key: {API_KEY}")
+    monkeypatch.setenv("HTTP_PROXY", "http://127.0.0.1:1")
+    await collect_chunks(create_client(server[1], headers={"x-team": "lab-seven"}, looks=3))
+    (request,) = server[0].requests
+    assert request.headers["x-team"] == "lab-seven"
+    assert API_KEY not in json.dumps([request.headers, request.body])
+    assert "tools" not in request.body
+
+
+async def test_a_redirect_is_not_followed(server: Server) -> None:
+    with serve_http(LocalHttp(LocalAnswer(307, headers={"Location": f"{server[1]}/v1/chat/completions"}))) as url:
+        _, line = await collect_failure(create_client(url))
+    assert "307" in line
+    assert not server[0].requests
+
+
+async def test_reading_is_limited_only_by_the_whole_deadline(server: Server) -> None:
+    server[0].behaviour.read_s = 3
+    assert isinstance((await collect_chunks(create_client(server[1], silence=2)))[-1], DiagnosisAnswer)
+    _, line = await collect_failure(create_client(server[1], timeout=0.2))
+    assert "within 0.2 s; raise diagnose.timeout" in line
+
+
+@pytest.mark.parametrize(
+    ("scenario", "said"),
+    [
+        ("400", "exceeds the available context size"),
+        ("401", 'diagnose.api = "anthropic"'),
+        ("404", "model 'local-model' not found; check diagnose.model"),
+        ("error", "in the middle of the answer: Overloaded"),
+        ("max-tokens", "limit of"),
+        ("cut", "ended early"),
+        ("reset", "connection was lost"),
+        ("text", "does not match the schema"),
+        ("stall", "raise diagnose.silence"),
+    ],
+)
+async def test_each_failure_has_its_own_line(server: Server, scenario: str, said: str) -> None:
+    server[0].queue_scenarios([scenario])
+    _, line = await collect_failure(create_client(server[1], silence=0.3 if scenario == "stall" else None))
+    assert said in line
+
+
+async def test_its_messages_api_ignores_the_schema(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("ANTHROPIC_API_KEY", API_KEY)
+    _, line = await collect_failure(ModelClient(replace(create_client(server[1]).settings, is_local=False)))
+    assert 'diagnose.api = "openai"' in line
