@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from console.model.advice import RULES_AUTHOR
 from console.model.cluster_level import list_open, list_reasons
-from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
+from console.model.diagnosis import Diagnosis, DiagnosisRun
 from console.model.exit_codes import ExitCode
 from console.model.standing_trouble import list_notes
 from console.model.view import Level
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
     from console.model.view import View
     from console.session.live import Session
 
+EVIDENCE_TIMEOUT_S = 30.0  # for reading logs and tickets, before the deadline of the model begins
 _INJECTED_MARKS = {True: "yes", False: "-", None: "?"}
 
 
@@ -47,22 +49,33 @@ def diagnose(incident: str, seconds: float, last_request: bool, as_json: bool, *
     """Watch for an incident and diagnose it. Exit 0: nothing is wrong, 1: something is.
 
     INCIDENT is an id as `incidents` lists them, or a component; the default is the newest open incident.
+    The rules answer first. A model, if one is set, answers after them; if it fails, their diagnosis stands.
     """
     if last_request:
         return _print_last_request()
-    run = run_async(_diagnose_incident(build_options(**given, read_only=True, brief=True), incident, seconds))
-    if run is None:
+    options = build_options(**given, read_only=True, brief=True)
+    found = run_async(_diagnose_incident(options, incident, seconds, as_json=as_json))
+    if found is None:
         if as_json:
             emit_json({"incident": None})
         else:
             click.echo(f"no incident in {seconds:g} s")
         return ExitCode.OK
-    if run.status is not DiagnosisStatus.DONE or run.diagnosis is None:
-        raise Failure(run.error or "no answer", ExitCode.NOT_RUN)
+    rules, run = found
+    failure = "" if run.diagnosis else f"{run.author} failed: {run.error or 'no answer'}; the rules' diagnosis stands"
+    if failure:
+        click.echo(failure, err=True)
     if as_json:
-        emit_json({"incident": run.incident, "author": run.author, "note": run.note or None, **_to_data(run.diagnosis)})
-    else:
-        _print_diagnosis(run, run.diagnosis)
+        head = {
+            "incident": run.incident,
+            "author": RULES_AUTHOR if failure else run.author,
+            "note": failure or run.note or None,
+        }
+        emit_json(
+            {**head, **_to_data(run.diagnosis or rules), "rules": _to_data(rules), "model_error": run.error or None}
+        )
+    elif run.diagnosis is not None:
+        _print_diagnosis(run.author, run.diagnosis, run.note)
     return ExitCode.CHECK_FAILED
 
 
@@ -77,7 +90,11 @@ def _print_last_request() -> int:
     return ExitCode.OK
 
 
-async def _diagnose_incident(options: Any, name: str, seconds: float) -> DiagnosisRun | None:
+async def _diagnose_incident(
+    options: Any, name: str, seconds: float, *, as_json: bool
+) -> tuple[Diagnosis, DiagnosisRun] | None:
+    """Return the rules' diagnosis and the finished run. The former is printed at once if a model is asked."""
+    options.settings.diagnose.auto = "off"  # only the chosen incident is diagnosed, and no other interrupts that
     session = await start_session(options)
     try:
         await wait_until_observed(session)
@@ -90,8 +107,16 @@ async def _diagnose_incident(options: Any, name: str, seconds: float) -> Diagnos
             known = ", ".join(f"{i.id} ({i.component})" for i in incidents)
             raise Failure(f"no incident {name!r} (there are: {known})", ExitCode.USAGE)
         session.diagnose(incident_id)
-        await session.wait_until(lambda: not session.diagnoser.streaming, 90)
-        return session.diagnoser.run
+        if (run := session.diagnoser.run) is None:
+            return None
+        rules = session.view().verdicts[run.incident]
+        if run.author != RULES_AUTHOR and not as_json:
+            _print_diagnosis(RULES_AUTHOR, rules)
+            click.echo(f"\n{run.author} is reading the evidence (ctrl+c ends the wait)", err=True)
+        await session.wait_until(
+            lambda: not session.diagnoser.streaming, session.policy.max_answer_s + EVIDENCE_TIMEOUT_S
+        )
+        return rules, session.diagnoser.run or run
     finally:
         await session.close("the diagnosis is done")
 
@@ -120,8 +145,8 @@ def _to_data(d: Diagnosis) -> dict[str, Any]:
     }
 
 
-def _print_diagnosis(run: DiagnosisRun, d: Diagnosis) -> None:
-    click.echo(f"{run.author}{f' ({run.note})' if run.note else ''}: {d.fault} on {d.component}, {d.confidence:.0%}")
+def _print_diagnosis(author: str, d: Diagnosis, note: str = "") -> None:
+    click.echo(f"{author}{f' ({note})' if note else ''}: {d.fault} on {d.component}, {d.confidence:.0%}")
     click.echo(d.narrative)
     for h in d.hypotheses:
         click.echo(f"  {h.confidence:4.0%} {h.fault} on {h.component}")
@@ -133,7 +158,7 @@ def _print_diagnosis(run: DiagnosisRun, d: Diagnosis) -> None:
     for command in d.commands:
         click.echo(f"    {command}")
     for command in d.suggested:
-        click.echo(f"    {run.author} suggests, unchecked: {command}")
+        click.echo(f"    {author} suggests, unchecked: {command}")
 
 
 @click.command()

@@ -287,13 +287,17 @@ class GuidedDemo:
             self._session.diagnose(run.incident)
             await self._stage.wait_until(lambda: not self._session.diagnoser.streaming, DIAGNOSIS_TIMEOUT_S)
             run = self._session.diagnoser.run
-        if run is None or run.diagnosis is None:
+        best = None if run is None else run.diagnosis or self._session.view().verdicts.get(run.incident)
+        if run is None or best is None:
             self._note_deviation("no diagnosis" if run is None else f"the diagnosis failed: {run.error}")
         else:
-            best = run.diagnosis
+            if run.diagnosis is None:
+                self._stage.print_line(f"{run.author}: {run.error or 'no answer yet'}")
             self._follow_explanation()
             self._stage.show_caption(Caption(captions.describe_explanations(self._explanations) or part.shown_caption))
-            self._stage.print_line(f"{run.author}: {best.fault} of {best.component}, {best.confidence:.0%}")
+            self._stage.print_line(
+                f"{run.author if run.diagnosis else 'rules'}: {best.fault} of {best.component}, {best.confidence:.0%}"
+            )
             self._stage.print_line(best.narrative)
             self._stage.print_line(f"do: {best.action}")
         await self._stage.wait_for_presenter(part)

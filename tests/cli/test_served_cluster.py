@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from console.settings import get_config_path
 from console.sim.server import SimServer
 from console.storage import Database
 from console.storage.leases import CONSOLE_LEASE, acquire_lease
@@ -53,6 +54,24 @@ async def test_a_short_look_leaves_no_record_and_leaves_tickets_to_an_open_conso
     assert run_command(command, "--wait", "3").returncode == 1
     assert list(tmp_path.glob("home/records/*.jsonl*")) == []
     assert bool(json.loads(run_command("tickets", "list", "--json", here=False).stdout)) is not is_console_open
+
+
+def test_a_local_model_answers_after_the_rules_and_its_request_is_saved(run_command, server):
+    get_config_path().write_text(f"[diagnose]\nbase_url = '{server.addresses.anthropic}'\n")
+    assert run_command("inject", "kill", "tikv1", "--duration", "300").returncode == 0
+    heads = [line for line in run_command("diagnose").stdout.splitlines() if " on tikv1, " in line]
+    assert [head.partition(":")[0] for head in heads] == ["rules", "local-model"]
+    assert "response_format" in json.loads(run_command("diagnose", "--last-request", here=False).stdout)["request"]
+
+
+def test_the_rules_stand_if_the_model_fails(run_command):
+    get_config_path().write_text("[diagnose]\nbase_url = 'http://127.0.0.1:1'\n")
+    assert run_command("inject", "kill", "tikv1", "--duration", "300").returncode == 0
+    failed = run_command("diagnose", "--json")
+    answer = json.loads(failed.stdout)
+    assert (failed.returncode, answer["author"], answer["component"]) == (1, "rules", "tikv1")
+    assert "cannot be reached" in answer["model_error"]
+    assert answer["model_error"] in failed.stderr
 
 
 def test_logs_are_searched_on_request_and_the_output_says_so(run_command, server):

@@ -171,6 +171,21 @@ async def test_failure_is_one_clear_line() -> None:
     assert "✖ rate limited, asked again in 20 s" in text
 
 
+@pytest.mark.parametrize(
+    ("status", "said"),
+    [(DiagnosisStatus.STREAMING, "reading the evidence for 23 s"), (DiagnosisStatus.FAILED, "failed")],
+)
+async def test_the_rules_stand_until_a_model_has_answered(status: DiagnosisStatus, said: str) -> None:
+    view = fakes.build_diagnosed()
+    assert view.diagnosis is not None
+    run = replace(view.diagnosis, status=status, started=view.now - 23, finished=None, text="", diagnosis=None)
+    text = await read_pane(
+        replace(view, diagnosis=run, verdicts={run.incident: view.diagnosis.diagnosis}), "#diagnosis"
+    )
+    assert said in text
+    assert "rules  kill tikv1" in text
+
+
 async def test_a_contradiction_is_shown_with_the_test_that_decides() -> None:
     view = fakes.build_contradicting()
     other = find_contradiction(view)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, cast
 
+from console.model.advice import RULES_AUTHOR
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus, Hypothesis
 from console.model.text import clean_block
 from console.model.view import View
@@ -30,14 +31,28 @@ BAR_WIDTH = 16
 MAX_OTHER_INCIDENTS = 3
 
 
+def find_rules_answer(view: View) -> DiagnosisRun | None:
+    """Return the rules' present diagnosis of the incident about which a model is asked."""
+    run = view.diagnosis
+    if run is None or run.author == RULES_AUTHOR or run.incident not in view.verdicts:
+        return None
+    diagnosis = view.verdicts[run.incident]
+    return DiagnosisRun(run.incident, RULES_AUTHOR, DiagnosisStatus.DONE, run.started, diagnosis=diagnosis)
+
+
+def find_standing_diagnosis(view: View) -> Diagnosis | None:
+    """Return the diagnosis to act on: that of the rules, until a model has given a valid one."""
+    return next((r.diagnosis for r in (view.diagnosis, find_rules_answer(view)) if r and r.diagnosis), None)
+
+
 def find_contradiction(view: View) -> DiagnosisRun | None:
     """Return the other author's answer to the same incident, if it names another fault or component."""
     run = view.diagnosis
     if run is None or run.diagnosis is None:
         return None
     answer = (run.diagnosis.fault, run.diagnosis.component)
-    for other in reversed(view.earlier):
-        if other.incident == run.incident and other.author != run.author and other.diagnosis is not None:
+    for other in (find_rules_answer(view), *reversed(view.earlier)):
+        if other and other.incident == run.incident and other.author != run.author and other.diagnosis is not None:
             return other if (other.diagnosis.fault, other.diagnosis.component) != answer else None
     return None
 
@@ -53,6 +68,12 @@ def find_deciding_test(run: DiagnosisRun, other: DiagnosisRun) -> str:
             return rival_tests[0]
     tests = [h.test for r in (run, other) if r.diagnosis is not None for h in r.diagnosis.hypotheses if h.test]
     return tests[0] if tests else ""
+
+
+def _describe_status(run: DiagnosisRun) -> tuple[str, str]:
+    """Return the word for the state of a run, and its style."""
+    is_reading = run.status is DiagnosisStatus.STREAMING and run.author != RULES_AUTHOR and not run.text
+    return ("reading", "accent") if is_reading else _STATUS_WORDS[run.status]
 
 
 def _wrap_paragraph(text: str, columns: int, style: str = "t", label: Line = EMPTY_LINE, indent: int = 0) -> list[Line]:
@@ -97,8 +118,8 @@ class DiagnosisView(Pane):
         """Copy the recommended commands; the console itself never runs them."""
         from console.ui.screen_copies import copy_text
 
-        run = self.view.diagnosis
-        commands = run.diagnosis.commands if run is not None and run.diagnosis is not None else ()
+        diagnosis = find_standing_diagnosis(self.view)
+        commands = diagnosis.commands if diagnosis is not None else ()
         if commands:
             message = copy_text(self.app, "\n".join(commands), cast("Console", self.app).copied_file)
             self.post_message(Notice(message, "good"))
@@ -124,18 +145,24 @@ class DiagnosisView(Pane):
         rows = self._build_status_lines(run, columns)
         if any(i.flicker for i in self.view.incidents if i.id == run.incident):
             rows.append(line(("withdrawn: a false alarm, no action is needed", "warn")))
-        if run.diagnosis is not None:
-            rows += [EMPTY_LINE, build_verdict(run.diagnosis, columns)]
+        diagnosis = find_standing_diagnosis(self.view)
+        if diagnosis is not None and run.diagnosis is None:
+            rows += [EMPTY_LINE, line(("rules  ", "head"), *build_verdict(diagnosis, columns - 7))]
+            rows += _wrap_paragraph(diagnosis.narrative, columns)
+            if self.streaming:
+                rows += _wrap_paragraph(diagnosis.action, columns, "strong", line(("action", "head")), 7)
+        elif diagnosis is not None:
+            rows += [EMPTY_LINE, build_verdict(diagnosis, columns)]
         rows += build_other_incidents(self.view, run, columns)
         rows += self._build_contradiction(run, columns)
         text = run.text or (run.diagnosis.narrative if run.diagnosis is not None else "")
-        if text:
+        if text and diagnosis is not run.diagnosis:
+            rows += [EMPTY_LINE, *_wrap_paragraph(text.rstrip(), columns, "dim", line(("model", "head")), 7)]
+        elif text:
             rows += [EMPTY_LINE, *_wrap_paragraph(text.rstrip(), columns)]
-        elif run.status is DiagnosisStatus.STREAMING:
-            rows += [EMPTY_LINE, line(("waiting for the first token", "dim"))]
         rows += self._build_contest(run, columns)
-        if run.diagnosis is not None:
-            rows += build_answer(run.diagnosis, columns)
+        if diagnosis is not None and not self.streaming:  # the pane follows its end, where the model writes
+            rows += build_answer(diagnosis, columns)
         if run.verdict:
             rows += [
                 EMPTY_LINE,
@@ -148,8 +175,10 @@ class DiagnosisView(Pane):
         return [EMPTY_LINE, *_wrap_paragraph(text, columns, "dim"), line(("d", "key"), (" diagnoses now", "dim"))]
 
     def _build_status_lines(self, run: DiagnosisRun, columns: int) -> list[Line]:
-        word, style = _STATUS_WORDS[run.status]
+        word, style = _describe_status(run)
         duration = "" if run.finished is None else f" in {format_seconds(run.finished - run.started)}"
+        if word == "reading":
+            duration = f" the evidence for {max(0.0, self.view.now - run.started):.0f} s"
         parts = [line((run.author, "strong")), line((word, style), (duration, "dim"))]
         if run.first_text is not None:
             parts.append(line(("first token ", "dim"), format_seconds(run.first_text - run.started)))
@@ -201,21 +230,21 @@ class DiagnosisView(Pane):
         run = self.view.diagnosis
         if run is None:
             return EMPTY_LINE
-        word, style = _STATUS_WORDS[run.status]
+        word, style = _describe_status(run)
         return line((run.author, "dim"), (f" {word}", style))
 
     def build_summary(self) -> list[Line]:
         run = self.view.diagnosis
         if run is None:
             return [line(("no incident to diagnose", "dim"))]
-        word, style = _STATUS_WORDS[run.status]
+        word, style = _describe_status(run)
         head = line((word, style), (f" {run.author}", "dim"))
-        diagnosis = run.diagnosis
+        diagnosis = find_standing_diagnosis(self.view)
         if diagnosis is None:
             return [head, line((run.error, "bad"))] if run.error else [head]
         top = line((f"{diagnosis.fault} {diagnosis.component}", "strong"), (f" {diagnosis.confidence:.2f}", "accent"))
         clash = line(("▲ CONTRADICTION", "warn")) if find_contradiction(self.view) is not None else EMPTY_LINE
-        return [clash, top, head]
+        return [clash, top if run.diagnosis else line(("rules ", "dim"), *top), head]
 
 
 def build_other_incidents(view: View, run: DiagnosisRun, columns: int) -> list[Line]:

@@ -21,6 +21,7 @@ from .system_answers import describe_capacity
 
 MAX_ENTRIES = 8
 CHECK_PERIOD_S = 0.2
+MAX_MODEL_WAIT_S = 90.0  # a command has 120 s, and a local model may need more
 DOCUMENTED_KINDS = (FoundIn.FAULT, FoundIn.SCENARIO)
 
 
@@ -72,11 +73,18 @@ async def diagnose_incident(desk: ChatDesk, request: ChatRequest) -> str:
     earlier_run, message = view.diagnosis, desk.session.diagnose(chosen[-1].id if chosen else "")
     if not view.incidents:
         return message
-    while True:
+    for _ in range(round(MAX_MODEL_WAIT_S / CHECK_PERIOD_S)):
         run = desk.session.view().diagnosis
         if run is not None and run is not earlier_run and run.status is not DiagnosisStatus.STREAMING:
-            return run.error if run.diagnosis is None else _format_diagnosis(run.author, run.diagnosis)
+            break
         await asyncio.sleep(CHECK_PERIOD_S)
+    if run is None or run is earlier_run:
+        return message
+    if run.diagnosis is not None:
+        return _format_diagnosis(run.author, run.diagnosis)
+    rules = desk.session.view().verdicts.get(run.incident)
+    failure = f"{run.author}: {run.error or 'no answer yet'}"
+    return f"{_format_diagnosis('rules', rules)}\n{failure}" if rules else failure
 
 
 async def answer_question(desk: ChatDesk, request: ChatRequest) -> str:
