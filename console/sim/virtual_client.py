@@ -6,15 +6,17 @@ not change the world.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Coroutine, Generator
 from typing import Any, cast
 
 from aiohttp import web
 
 from console.sim.physics.engine.containers import SimContainer
-from console.sim.physics.network.fabric import draw_wire_delay, get_steady_delay
+from console.sim.physics.network.fabric import NetworkPath, draw_wire_delay, get_steady_delay
 from console.sim.physics.pd.member import CLIENT_PORT, PdMember
 from console.sim.physics.store.ports import STATUS_PORT
+from console.sim.physics.store.service import BYTES_OUT
 from console.sim.physics.store.store import StoreNode
 from console.sim.physics.world import World
 from console.sim.wire.clock import SimClock
@@ -34,6 +36,8 @@ WAKEUPS_PER_HALF_TRIP = 2  # processes that need a CPU, one after the other, on 
 SYN_RETRY_S = 1.0
 PATH_MS = 0.05  # from kernel to kernel over the engine's bridge
 MAX_RESENT = 2  # of one request, before its deadline
+MAX_QUEUE_S = 0.175  # the longest round trip under the cap of tests/records/tikv_session_quiet_host
+FULL_SHARE = 0.9  # of a cap; from there on its queue fills
 
 
 class _TimelineWait:
@@ -216,7 +220,17 @@ class VirtualClient:
         while path.up and resent < MAX_RESENT and self.chance.random() < path.loss:
             resent += 1
         shaken = self.chance.lognormvariate(0.0, ROUND_TRIP_SIGMA) if self.world.spec.noise > 0 else 1.0
-        return {"resent": resent, "path_ms": round(PATH_MS * shaken + get_steady_delay(path) * 1000, 3)}
+        delay_s = get_steady_delay(path) + self._draw_queue_wait(container, path)
+        return {"resent": resent, "path_ms": round(PATH_MS * shaken + delay_s * 1000, 3)}
+
+    def _draw_queue_wait(self, container: SimContainer, path: NetworkPath) -> float:
+        """Draw the seconds that a packet waits behind the answers of a store which has reached its bandwidth cap."""
+        if path.rate_in == math.inf:
+            return 0.0
+        served = (
+            self.world.workload.served_ops.get(i, 0.0) for i, s in self.world.stores.items() if s.container is container
+        )
+        return self.chance.uniform(0.0, MAX_QUEUE_S) if sum(served) * BYTES_OUT >= FULL_SHARE * path.rate_in else 0.0
 
     def _draw_round_trip(self) -> float:
         waited = sum(self.world.kernel.strain.draw_wait(self.world.now) for _ in range(WAKEUPS_PER_HALF_TRIP))
