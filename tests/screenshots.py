@@ -18,7 +18,6 @@ from typing import Any
 from console.demo.script import load_scripts
 from console.demo.tape.camera import draw_svg
 from console.demo.tape.staged_session import play_demo
-from console.model.diagnosis import DiagnosisStatus
 from console.model.view import Level, View
 from console.sim.server import SimServer
 
@@ -29,9 +28,8 @@ WIDE_SIZE, COMPACT_SIZE = (120, 40), (80, 24)
 Wanted = Callable[[View], bool]
 
 
-def _is_streaming(view: View) -> bool:
-    run = view.diagnosis
-    return run is not None and run.status is DiagnosisStatus.STREAMING and len(run.text) > 60
+def _tells_of_clients(view: View) -> bool:
+    return view.diagnosis is not None and "Clients" in view.diagnosis.text
 
 
 # The pictures of a demo in which a store is killed: each is the first for which its condition holds.
@@ -39,7 +37,7 @@ DEMO_PICTURES: dict[str, tuple[tuple[int, int], Wanted]] = {
     "overview": (WIDE_SIZE, lambda v: len(v.cluster.workload.intervals) >= 11),
     "compact-80x24": (COMPACT_SIZE, lambda v: len(v.cluster.workload.intervals) >= 11),
     "fault-live": (WIDE_SIZE, lambda v: bool(v.active)),
-    "diagnosing": (WIDE_SIZE, _is_streaming),
+    "diagnosing": (WIDE_SIZE, _tells_of_clients),
     "detected": (WIDE_SIZE, lambda v: v.timer is not None and all(at is not None for _, at in v.timer.lanes)),
     "reverted": (WIDE_SIZE, lambda v: v.timer is not None and v.timer.recovered is not None and v.level is Level.GREEN),
 }

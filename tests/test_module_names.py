@@ -21,11 +21,8 @@ SHARED_NAMES: dict[str, str] = {
     "campaign": "a campaign: as data, as a course, as commands",
     "clock": "what time it is: for a session, for the simulated wires",
     "compose": "Compose: driven from outside, and the commands `up` and `down`",
-    "composite": "faults of several targets: how they are made, how they look",
     "containers": "the engine's containers: simulated, and served over its wire",
-    "control": "faults through PD: how they are made, how they look",
     "diagnosis": "a diagnosis: as data, as a pane",
-    "docker": "the Docker engine as a vantage point: observed, and what is detected by it",
     "engine": "what the Docker engine says: folded, simulated",
     "events": "the engine's events: simulated, and served over its wire",
     "experiment": "an experiment: as data, as a run, as commands",
@@ -34,22 +31,16 @@ SHARED_NAMES: dict[str, str] = {
     "kpi": "figures beside their targets: computed, and asked for",
     "log": "a log: the console's own, a simulated container's",
     "metrics": "metrics of PD and TiKV: served, folded, and what is detected by them",
-    "network": "faults of the network: how they are made, how they look",
     "networks": "the engine's networks: simulated, and served over its wire",
     "pd": "PD: observed, and folded",
     "pd_client": "who asks PD: the console, and the simulated clients",
     "placement": "placement rules and labels: what faults do to them, what the simulated PD answers",
     "period_report": "the report of a period: written, and asked for",
     "ports": "ports: TiKV's and PD's own, the simulated stores', those that the wires listen on",
-    "probe": "a probe of one process: asked, and what is detected by it",
-    "process": "faults of a process: how they are made, how they look",
-    "resource": "faults of CPU, memory and disk: how they are made, how they look",
     "search": "words in everything that is kept: asked of the database, its command, its screen",
     "server": "what listens for others: the simulated cluster whole, and each of its wires",
     "services": "what stands around the console: its command, its screen",
-    "shaping": "a bad network: how it is made, how it looks",
     "stream": "pieces as they come: of a diagnosis, of an engine's answer",
-    "throughput": "what clients get done: what is detected by it, and its pane",
     "ticket": "a ticket: as data, as rows of a screen",
     "tickets": "tickets: kept by storage, asked for in a session, and their commands",
     "timeline": "the timeline: kept by the session, shown by its screen",
@@ -60,11 +51,12 @@ SHARED_NAMES: dict[str, str] = {
 # Two concepts in packages that never meet. A third module needs another name.
 SEPARATE_NAMES: dict[str, set[str]] = {
     "app": {"sim/wire/docker", "ui"},  # routes of a wire; the Textual app
-    "client": {"diagnose/signatures", "observe/engine"},  # how ailing clients look; the client of the engine
     "cluster": {"model", "sim/physics/pd"},  # what was seen of it; what a simulated PD knows of it
     "command": {"experiments/chaostoolkit", "ui/overlays"},  # our command line as a function; the input line
-    "commands": {"sim/physics/programs", "ui"},  # programs in simulated containers; the grammar of `:`
+    # a repair's shell commands; programs in simulated containers; the grammar of `:`
+    "commands": {"diagnose", "sim/physics/programs", "ui"},
     "keys": {"sim/physics/store", "ui"},  # of records; of the keyboard
+    "noise": {"detect", "sim/physics/kernel"},  # which witnesses are in doubt; the simulator's random variation
     "probes": {"cluster", "experiments/chaostoolkit"},  # answers folded; Chaos Toolkit's word for what asks
     "registry": {"faults", "ui/screens"},  # of injections; of screens
     "routes": {"sim/physics/client", "sim/wire/pd"},  # a client's to regions; PD's paths

@@ -8,20 +8,19 @@ import importlib
 import inspect
 import pkgutil
 import re
+import tomllib
 from pathlib import Path
 from types import ModuleType
 from typing import cast
 
 import pytest
 
-from console import detect
 from console.cluster import workload as client_log
-from console.detect import workload as client_words
-from console.detect.detection import DETECTORS
-from console.detect.detector import Detector
-from console.diagnose import signatures
-from console.diagnose.clues import CLUE_BY_SYMPTOM, SYMPTOMS_WITHOUT_CLUE, UNWEIGHED_CLUES
-from console.diagnose.signatures import ADVICE_BY_FAULT, SIGNATURES, Signature
+from console.detect import detectors
+from console.detect.detectors import DETECTORS
+from console.detect.ledger import Detector
+from console.detect.symptoms import SYMPTOMS, Standing
+from console.diagnose.signatures import Clue, load_signatures
 from console.evaluate.eval_case import EvalCase
 from console.evaluate.flight import FlightIncident, FlightResult, ModeResult
 from console.evaluate.score import FlightScore, score_flight
@@ -35,14 +34,12 @@ from console.model.observation import LAB, Observation
 from console.model.vocabulary import (
     SAME_AS,
     SYMPTOM_BY_COMPLAINT,
-    Clue,
     Complaint,
     FaultWord,
     Symptom,
     find_answer_word,
     format_answer_word,
     is_correct_diagnosis,
-    list_look_alikes,
 )
 from console.observe.record import FlightRecord
 from console.replay.judge import build_report
@@ -50,10 +47,16 @@ from console.replay.judge import build_report
 ROOT = Path(__file__).parent.parent
 CONTRACT = ROOT / "docs/flight-record.md"
 VOCABULARY = "console/model/vocabulary.py"
-EVIDENCE = "console/diagnose/clues.py"
+SYMPTOM_TABLE = "console/detect/symptoms.py"
 # Diagnoses of what cannot be injected.
 NO_KINDS = {FaultWord.PLANNED, FaultWord.UNKNOWN, FaultWord.BUSY_HOST, FaultWord.UNSTABLE_LEADER}
-RAISING_CALLS = {"Finding", "_raise", "_say", "_toggle"}
+RAISING_CALLS = {"report", "report_series"}
+UNWEIGHED_CLUES = {
+    Symptom.ALL_LATE,  # tells noise.py that the host is busy
+    Symptom.CARRIES_ALL,  # names the component to look at, not what is wrong with it
+    Symptom.CLIENT_SLOW,  # every fault may slow the clients
+    Symptom.CLIENT_PD_ERROR,  # every fault of a PD member may cause it
+}
 
 
 def import_modules(package: ModuleType) -> list[ModuleType]:
@@ -91,13 +94,13 @@ def test_a_platform_says_why_it_lacks_a_fault(name: str) -> None:
 @pytest.mark.parametrize("kind", KINDS)
 def test_every_kind_can_be_named_by_a_diagnosis(kind: str) -> None:
     word = find_answer_word(kind)
-    assert word in ADVICE_BY_FAULT, (
+    assert word in load_signatures(), (
         f"no diagnosis can name {kind}: give it a signature in a file of console/diagnose/signatures, or say in "
         f"SAME_AS of {VOCABULARY} which word answers for it, and why"
     )
     assert word in DIAGNOSIS_WORDS
     assert is_correct_diagnosis(word, kind)
-    assert not (kind in SAME_AS and kind in ADVICE_BY_FAULT), (
+    assert not (kind in SAME_AS and kind in load_signatures()), (
         f"{kind} has a signature; take it out of SAME_AS in {VOCABULARY}"
     )
 
@@ -134,10 +137,8 @@ def test_who_answers_for_another_says_what_would_tell_them_apart(kind: str) -> N
     assert same.word in DIAGNOSIS_WORDS
     assert kind not in DIAGNOSIS_WORDS
     assert same.because
-    assert f"{kind} instead: {same.told_apart}" in list_look_alikes(same.word)
+    assert same.told_apart
     assert format_answer_word(kind) == f" (shows as {same.word})"
-    signature = next((s for s in SIGNATURES if s.fault is same.word), None)
-    assert signature is None or same.told_apart in signature.describe_deciding_test()
 
 
 def score_answers(fault: str, *said: str) -> FlightScore:
@@ -173,16 +174,22 @@ def test_silence_is_right_only_of_what_shows_nothing(kind: str) -> None:
 def list_detectors() -> list[type[Detector]]:
     classes = [
         c
-        for m in import_modules(detect)
+        for m in import_modules(detectors)
         for _, c in inspect.getmembers(m, inspect.isclass)
         if c.__module__ == m.__name__
     ]
-    return [cast("type[Detector]", c) for c in classes if c.__name__.endswith("Detector") and c is not Detector]
+    return [
+        cast("type[Detector]", c)
+        for c in classes
+        if c.__name__.endswith("Detector") and c is not Detector and c.__name__[0] != "_"
+    ]
 
 
 @pytest.mark.parametrize("detector", list_detectors(), ids=lambda c: c.__name__)
 def test_every_detector_is_in_the_table(detector: type[Detector]) -> None:
-    assert detector in DETECTORS, f"{detector.__name__}: add a line to DETECTORS in console/detect/detection.py"
+    assert detector in DETECTORS, (
+        f"{detector.__name__}: add a line to DETECTORS in console/detect/detectors/__init__.py"
+    )
 
 
 @pytest.mark.parametrize("detector", DETECTORS, ids=lambda c: c.__name__)
@@ -192,9 +199,7 @@ def test_a_detector_raises_what_it_says(detector: type[Detector]) -> None:
     tree = ast.parse(Path(path).read_text(encoding="utf-8"))
     promised = {id(n) for a in ast.walk(tree) if _is_promise(a) for n in ast.walk(a)}
     mentioned = {s for n in ast.walk(tree) if id(n) not in promised and (s := _find_symptom(n)) is not None}
-    raised = {
-        s for n in ast.walk(tree) if _is_raising(n) for arg in ast.walk(n) if (s := _find_symptom(arg)) is not None
-    }
+    raised = {s for n in ast.walk(tree) if _is_raising(n) for arg in ast.walk(n) if (s := _find_symptom(arg))}
     together = {s for d in DETECTORS if inspect.getsourcefile(d) == path for s in d.raises}
     where = Path(path).relative_to(ROOT)
     assert set(detector.raises) - set(SYMPTOM_BY_COMPLAINT.values()) <= mentioned, (
@@ -204,7 +209,7 @@ def test_a_detector_raises_what_it_says(detector: type[Detector]) -> None:
 
 
 def _is_promise(node: ast.AST) -> bool:
-    return isinstance(node, ast.AnnAssign) and isinstance(node.target, ast.Name) and node.target.id == "raises"
+    return isinstance(node, ast.Assign) and getattr(node.targets[0], "id", "") in ("raises", "reads")
 
 
 def _is_raising(node: ast.AST) -> bool:
@@ -220,38 +225,34 @@ def _find_symptom(node: ast.AST) -> Symptom | None:
 @pytest.mark.parametrize("symptom", Symptom)
 def test_every_symptom_is_raised_and_understood(symptom: Symptom) -> None:
     assert any(symptom in d.raises for d in DETECTORS), f"{symptom}: no detector of console/detect raises it"
-    assert (symptom in CLUE_BY_SYMPTOM) != (symptom in SYMPTOMS_WITHOUT_CLUE), (
-        f"{symptom}: say in {EVIDENCE} what it is evidence of (CLUE_OF), or why it is evidence of nothing (NO_CLUE)"
-    )
+    assert symptom in SYMPTOMS, f"{symptom}: add its row to SYMPTOMS in {SYMPTOM_TABLE}"
 
 
 @pytest.mark.parametrize("complaint", Complaint)
 def test_every_complaint_is_read_and_has_its_words(complaint: Complaint) -> None:
     read = {kind for _, kind in client_log._COMPLAINT_BY_TEXT} | {Complaint.PD_ERROR}
     assert complaint in read, f"{complaint}: add the text by which it is known to _KINDS in console/cluster/workload.py"
-    assert complaint in client_words._PHRASE_BY_COMPLAINT, (
-        f"{complaint}: add its words to _WORDS in console/detect/workload.py"
-    )
+    assert SYMPTOMS[SYMPTOM_BY_COMPLAINT[complaint]].words, f"{complaint}: add its words to {SYMPTOM_TABLE}"
 
 
 # -- clues and signatures --------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("clue", Clue)
-def test_every_clue_is_weighed_or_explains(clue: Clue) -> None:
-    weighed = any(clue is e.clue for s in SIGNATURES for e in s.expected)
-    assert weighed != (clue in UNWEIGHED_CLUES), (
-        f"{clue}: weigh it in a signature of console/diagnose/signatures, or say in EXPLANATORY of {EVIDENCE} what it "
-        "is there for; not both"
+@pytest.mark.parametrize("clue", [*Clue, *Symptom])
+def test_every_clue_is_weighed_or_explains(clue: Clue | Symptom) -> None:
+    is_weighed = any(clue in (*s.weights, *s.missing, *s.when) for s in load_signatures().values())
+    is_fact = isinstance(clue, Symptom) and SYMPTOMS[clue].standing is Standing.FACT
+    assert is_fact or is_weighed != (clue in UNWEIGHED_CLUES), (
+        f"{clue}: weigh it in a file of console/diagnose/signatures, or say in UNWEIGHED_CLUES of this file what it is "
+        "there for; not both"
     )
 
 
 def test_every_signature_is_in_the_table() -> None:
-    families = [v for m in import_modules(signatures) for v in vars(m).values() if isinstance(v, tuple)]
-    written = {s.fault for family in families for s in family if isinstance(s, Signature)}
-    missing = written - {s.fault for s in SIGNATURES}
-    assert not missing, f"{missing}: add its family to SIGNATURES in console/diagnose/signatures/__init__.py"
-    assert len({s.fault for s in SIGNATURES}) == len(SIGNATURES), "two signatures of one word: only one can be named"
+    files = (ROOT / "console/diagnose/signatures").glob("*.toml")
+    written = [name for file in files for name in tomllib.loads(file.read_text(encoding="utf-8"))]
+    assert len(set(written)) == len(written), "two signatures of one word: only one can be named"
+    assert set(written) - {"groups", "outranks"} == set(load_signatures())
 
 
 # -- the guide -------------------------------------------------------------------------------------------------------
@@ -263,4 +264,4 @@ def test_the_guide_names_places_that_exist() -> None:
     text = GUIDE_PATH.read_text(encoding="utf-8")
     paths = set(re.findall(r"`((?:console|tests|docs)/[\w./-]+|README\.md)`", text))
     assert not [p for p in sorted(paths) if not (ROOT / p).exists()]
-    assert {VOCABULARY, EVIDENCE} <= paths
+    assert {VOCABULARY, SYMPTOM_TABLE} <= paths

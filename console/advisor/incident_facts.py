@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from console.diagnose.signatures import ADVICE_BY_FAULT, SIGNATURES
+from console.diagnose.signatures import TYPICAL_CLUES, load_signatures
 from console.model.advice import Proposal
 from console.model.diagnosis import Diagnosis
 from console.model.incident import Incident
@@ -35,7 +35,7 @@ async def describe_detection(request: AdviceRequest) -> list[Fact]:
     rows = [f"- {vantage}: after {t - incident.began:.1f} s" for vantage, t in seen]
     silent = [v for v in ("docker", "probe", "pd", "workload") if v not in dict(seen)]
     rows += [f"- {', '.join(silent)}: not detected so far"] if silent else []
-    ago = request.view.cluster.t - incident.began
+    ago = request.view.cluster.t - (meant[1].onset or incident.began)
     head = f"{incident.component}: it began {ago:.0f} s ago. Detected by:"
     return [
         Fact(
@@ -104,7 +104,7 @@ def compare_explanations(request: AdviceRequest) -> list[Fact]:
 def describe_action(request: AdviceRequest) -> list[Fact]:
     """Return the recommended action and its risks."""
     meant = _find_incident(request)
-    if meant is None or not meant[1].action:
+    if meant is None or meant[1].is_over or not meant[1].action:
         return [] if meant is None else [Fact("Nothing needs to be done.", format_live_source("incidents"))]
     verdict = meant[1]
     said = [verdict.action, *(f"    {c}" for c in verdict.commands[:3])]
@@ -118,12 +118,11 @@ def describe_runbook(request: AdviceRequest) -> list[Fact]:
     kinds = request.question.faults or ((meant[1].fault,) if meant is not None else ())
     found = []
     for kind in kinds[:MOST_INCIDENTS]:
-        signature = next((s for s in SIGNATURES if s.fault == kind), None)
-        if kind not in ADVICE_BY_FAULT:
+        if kind not in load_signatures():
             continue
-        advice = ADVICE_BY_FAULT[kind]
-        names = {"c": "COMPONENT", "container": "CONTAINER"}
-        check = [f"Check that it is this fault: {signature.test}."] if signature is not None and signature.test else []
+        advice = load_signatures()[kind].adapt_to(TYPICAL_CLUES)
+        names = {"c": "COMPONENT", "container": "CONTAINER", "network": "NETWORK", "store_id": "STORE_ID"}
+        check = [f"Check that it is this fault. {advice.confirm}"]
         act = [advice.action.format(**names), *(f"`{c.format(**names)}`" for c in advice.commands)]
         after = ["Wait until the header is GREEN and throughput is back to normal; only then has it ended."]
         lines = [f"{n}. {text}" for n, text in enumerate([*check, *act, *after], 1)]

@@ -137,9 +137,13 @@ def _format_ticket(ticket: Ticket) -> str:
 
 async def _describe_ticket(ticket: Ticket, request: AdviceRequest) -> Fact:
     history = await request.sources.tickets.read_history(ticket.id)
-    said = str(ticket.diagnosis.get("narrative") or "")
+    said, view = ticket.narrative, request.view
+    if said and ticket.over_wall is None:  # its figures are those of its last update
+        lasting = (i.id for i in view.incidents if i.ended is None and i.component == ticket.component)
+        present = None if request.sources.in_drill else view.verdicts.get(next(lasting, ""))
+        said = present.narrative if present else said
     notes = [f"- {e.what}: {e.text}" for e in history if e.what in ("note", "diagnosed", "over")][-MAX_SHOWN:]
-    action = ticket.diagnosis.get("action") if ticket.is_open and not ticket.injection else ""
+    action = ticket.action if ticket.is_open and not ticket.injection else ""
     advice = ["", f"What to do: {action}"] if action else []
     text = "\n".join([f"{_format_ticket(ticket)}. {said}".strip(), *advice, *(["", *notes] if notes else [])])
     return Fact(text, f"ticket {ticket.id}", (Proposal("incidents", f"shows {ticket.id} with its evidence"),))

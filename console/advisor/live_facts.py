@@ -14,6 +14,7 @@ from console.model.component_health import (
     judge_member,
     list_components,
 )
+from console.model.diagnosis import format_confidence
 from console.model.fault import Injection
 from console.model.incident import Incident
 from console.model.measures import MEASURES_BY_NAME, find_last_interval, measure_baseline_ops
@@ -62,7 +63,7 @@ def describe_repair(request: AdviceRequest) -> list[Fact]:
     found = []
     for incident in _list_open(view)[:MOST_INCIDENTS]:
         verdict, reverts = view.verdicts.get(incident.id), propose_reverts(view, incident.components)
-        if verdict is None or not (verdict.action or reverts):
+        if verdict is None or verdict.is_over or not (verdict.action or reverts):
             found.append(_explain_incident(incident, view))
             continue
         commands = "".join(f"\n\n    {c}" for c in verdict.commands[:3])
@@ -95,12 +96,12 @@ def _explain_incident(incident: Incident, view: View, *, with_action: bool = Tru
     if verdict is None:
         seen = "; ".join(f.text for f in incident.findings[:3])
         return Fact(f"**{incident.component}**: {seen}.", format_live_source(incident.id), tuple(proposals))
-    over = "" if incident.ended is None else " It has ended."
-    text = f"**{verdict.fault} of {verdict.component}** ({verdict.confidence:.0%} sure).{over} {verdict.narrative}"
+    sure = format_confidence(verdict.confidence)
+    text = f"{verdict.narrative}\n\nThe rules call it **{verdict.fault} of {verdict.component}** ({sure})."
     reverts = propose_reverts(view, incident.components)
-    if reverts and incident.ended is None:
+    if reverts and not verdict.is_over:
         text += f"\n\n{_describe_own_fault(view, incident.components)}"
-    elif with_action and incident.ended is None and verdict.action:
+    elif with_action and not verdict.is_over and verdict.action:
         commands = "".join(f"\n\n    {c}" for c in verdict.commands[:3])
         text += f"\n\nWhat to do: {verdict.action}{commands}"
     if verdict.contest is not None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from console.diagnose.signatures import ADVICE_BY_FAULT, SIGNATURES
+from console.diagnose.signatures import TYPICAL_CLUES, load_signatures
 from console.faults.fault_catalogue import FAULTS
 from console.faults.platforms import DEFAULT_PLATFORM
 from console.model.advice import Proposal
@@ -51,9 +51,9 @@ def list_kinds(request: AdviceRequest) -> list[Fact]:
 
 def _describe_fault(spec: Fault, request: AdviceRequest) -> Fact:
     # An invisible fault shares only its nearest diagnosis with another kind, not the repair.
-    advice = None if is_usually_invisible(spec.kind) else ADVICE_BY_FAULT.get(find_answer_word(spec.kind))
+    advice = None if is_usually_invisible(spec.kind) else load_signatures().get(find_answer_word(spec.kind))
     repair = (
-        f"\n\nWhat to do about it: {advice.action.format(c='the target', container='its container')}"
+        f"\n\nWhat to do about it: {advice.adapt_to(TYPICAL_CLUES).action.format(c='the target')}"
         if advice is not None
         else ""
     )
@@ -96,9 +96,9 @@ def _compare_faults(one: str, other: str) -> list[Fact]:
     """Return how to tell two kinds apart, from the tests of their signatures and from the failure scenarios."""
     said = []
     for kind in (one, other):
-        signature = next((s for s in SIGNATURES if s.fault == find_answer_word(kind)), None)
-        if signature is not None and signature.test:
-            said.append(f"- it is **{kind}** where: {signature.test}")
+        signature = load_signatures().get(find_answer_word(kind))
+        if signature is not None:
+            said.append(f"- to confirm **{kind}**: {signature.confirm}")
     for first, second in ((one, other), (other, one)):
         texts = (text for s in _list_scenarios(first) for i, text in s.look_alikes.items() if _has_kind(i, second))
         said += [f"- with **{second}**: {text}" for text in texts]

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import click
 
+from console.model.exit_codes import ExitCode
+
 from .ask_eval import advice
+from .common import Failure, emit_json, print_table
 from .evaluate import evaluate
 from .nettools import nettools
 
@@ -15,5 +18,33 @@ def dev() -> None:
 
 
 dev.add_command(advice)
+
+
+@dev.command()
+@click.argument("faults", nargs=-1, metavar="[FAULT]...")
+@click.option("--json", "as_json", is_flag=True, help="One JSON object.")
+def signatures(faults: tuple[str, ...], as_json: bool) -> int:
+    """Print the weights of the clues for these faults side by side, or for all that are inferred.
+
+    A number in brackets counts if the clue is missing.
+    """
+    from console.diagnose.signatures import load_signatures
+
+    inferred = {name: s for name, s in load_signatures().items() if s.weights}
+    if unknown := [name for name in faults if name not in inferred]:
+        raise Failure(f"{unknown[0]!r} has no weights (these have: {', '.join(inferred)})", ExitCode.USAGE)
+    chosen = {name: inferred[name] for name in faults or inferred}
+    if as_json:
+        emit_json({n: {"prior": s.prior, "weights": s.weights, "missing": s.missing} for n, s in chosen.items()})
+        return ExitCode.OK
+    rows = [("(prior)", *(f"{s.prior:g}" for s in chosen.values()))]
+    for clue in sorted({clue for s in chosen.values() for clue in (*s.weights, *s.missing)}):
+        present = (f"{s.weights[clue]:g}" if clue in s.weights else "." for s in chosen.values())
+        missing = (f" [{s.missing[clue][0]:g}]" if clue in s.missing else "" for s in chosen.values())
+        rows.append((clue, *map(str.__add__, present, missing)))
+    print_table(rows, ("clue", *chosen))
+    return ExitCode.OK
+
+
 dev.add_command(evaluate, "eval")
 dev.add_command(nettools, "nettools")

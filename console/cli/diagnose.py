@@ -128,6 +128,7 @@ def _to_data(d: Diagnosis) -> dict[str, Any]:
         "confidence": d.confidence,
         "narrative": d.narrative,
         "severity": d.severity,
+        "cause_over": d.is_over,
         "action": d.action,
         "commands": list(d.commands),
         "suggested": list(d.suggested),
@@ -154,6 +155,8 @@ def _print_diagnosis(author: str, d: Diagnosis, note: str = "") -> None:
             click.echo(f"       + {line}")
         for line in h.against[:3]:
             click.echo(f"       - {line}")
+    if d.is_over:
+        return
     click.echo(f"do: {d.action}")
     for command in d.commands:
         click.echo(f"    {command}")
@@ -168,8 +171,9 @@ def _print_diagnosis(author: str, d: Diagnosis, note: str = "") -> None:
 def incidents(seconds: float, as_json: bool, **given: Any) -> int:
     """List the open incidents. Exit 0: the cluster is healthy, 1: it is not, 5: unreachable.
 
-    An incident that began before this command is marked `found`: only a console that was running then knows when it
-    began and which vantage point saw it first. `injected` says whether a fault in this machine's journal explains it.
+    An incident that began before this command is marked `found`. Its age comes from the journal or from an open
+    console's ticket; without either it is not `dated`. `injected` says whether a fault in this machine's journal
+    explains it.
     """
     open_incidents, view = run_async(_list_incidents(build_options(**given, read_only=True, brief=True), seconds))
     check_answered(view)
@@ -197,7 +201,7 @@ def _format_place(incident: Mapping[str, Any]) -> str:
 
 
 def _format_onset(incident: Mapping[str, Any]) -> str:
-    return "before" if incident["found"] else f"{incident['ago_s']:.0f} s ago"
+    return f"{incident['ago_s']:.0f} s ago" if incident["dated"] else "before"
 
 
 def _find_host(session: Session, component: str) -> str | None:
@@ -240,7 +244,8 @@ async def _list_incidents(options: Any, seconds: float) -> tuple[list[dict[str, 
                 "host": _find_host(session, j.diagnosis.component),
                 "found": j.incident.began_before_session,
                 "began_s": round(j.incident.began, 1),
-                "ago_s": round(session.now() - j.incident.began, 1),
+                "ago_s": round(session.now() - (j.diagnosis.onset or j.incident.began), 1),
+                "dated": not j.incident.began_before_session or j.diagnosis.onset != j.incident.began,
                 "detected_s": {} if j.incident.began_before_session else j.incident.find_detection_times(),
                 "confidence": j.diagnosis.confidence,
                 "injected": await _is_injected(session, j),

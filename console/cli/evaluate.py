@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from console.evaluate.record_score import RecordScore
 
 QUICK_SEEDS, FULL_SEEDS = 1, 3
+SEQUENCES_PER_SEED = 12
 
 
 @click.command("eval")
@@ -29,6 +30,12 @@ QUICK_SEEDS, FULL_SEEDS = 1, 3
 @click.option("--blind", is_flag=True, help="Data-plane mode only.")
 @click.option("--quick", is_flag=True, help="One severity and load of each, and floors that must hold.")
 @click.option("--steady", type=Number(0, 10_000), default=0.0, metavar="HOURS", help="Also hours without a fault.")
+@click.option(
+    "--sequences",
+    "sequence_count",
+    type=click.IntRange(0, 10_000),
+    help="How many sequences of faults at a presenter's pace (default 12 a seed; with --scenario or --blind none).",
+)
 @click.option("--recorder", "style", flag_value="recorder", help="Observe as the recorder of flight records does.")
 @click.option("--at-rest", "style", flag_value="at-rest", help="Observe as a console whose operator is idle.")
 @click.option(
@@ -50,6 +57,7 @@ def evaluate(
     blind: bool,
     quick: bool,
     steady: float,
+    sequence_count: int | None,
     style: str | None,
     records: tuple[Path, ...],
     diagnostician: str,
@@ -74,6 +82,11 @@ def evaluate(
     except harness.FlightFailed as broken:
         raise Failure(str(broken), ExitCode.CHECK_FAILED) from broken
     result = harness.build_result(flown, modes, chosen)
+    if sequence_count is None:
+        sequence_count = 0 if ids or blind or style else SEQUENCES_PER_SEED * count
+    if sequence_count:
+        first = seed * SEQUENCES_PER_SEED
+        result["sequences"] = harness.run_sequences(range(first, first + sequence_count), processes=processes)
     if model is not None:
         _add_model_diagnoses(result, flown, model)
     page = eval_report.render_markdown(result, time.perf_counter() - began)
@@ -187,8 +200,8 @@ def _score_record(path: Path, blind: bool) -> RecordScore:
         record, expected = read_record(path), record_score.read_expectations(path.parent)
     except (RecordError, record_score.BadExpectation) as error:
         raise Failure(str(error), ExitCode.USAGE) from error
-    reading = expected.get(path.name) or record_score.list_injected_faults(
-        list_injections(record.iterate_source(LAB)), record.duration
+    reading = record_score.build_expectation(
+        expected.get(path.name), list_injections(record.iterate_source(LAB)), record.duration
     )
     return record_score.score_record(
         path.name, record.duration, reading, build_report(record, blind=blind)["incidents"]

@@ -4,13 +4,10 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from console.model.incident import Incident, Vantage
+from console.model.incident import Vantage
 from console.model.view import Timer
-from console.model.vocabulary import Symptom
 
 WITNESS_BY_LANE = {"docker": "the engine", "probe": "a probe", "workload": "the clients", "pd": "PD's own figures"}
-# Symptoms that are derived from PD's figures while PD itself still reports the store as "Up".
-_INDIRECT_SYMPTOMS = (Symptom.HEARTBEAT_LATE, Symptom.SLOW_SCORE, Symptom.LEADERS_LEFT)
 
 
 class Caption(NamedTuple):
@@ -29,7 +26,7 @@ def describe_detection(timer: Timer, addition: str = "") -> Caption:
     elif Vantage.PD in seen:
         comparison = f" PD's own figures showed it {seen[Vantage.PD] - seen[lane]:.1f} s later."
     else:
-        comparison = " PD has not reported it yet."
+        comparison = " PD has not noticed yet." if timer.pd_sees else " PD does not see this kind."
     return Caption(
         f"DETECTED after {seen[lane]:.1f} s by {WITNESS_BY_LANE.get(lane, lane)}.{comparison} {addition}".strip(),
         f"{seen[lane]:.1f}",
@@ -43,11 +40,11 @@ def describe_explanations(explanations: list[str]) -> str:
     return f"The first explanation was {explanations[0]}. With more evidence it became {explanations[-1]}."
 
 
-def build_summary(timer: Timer, incident: Incident | None, verdict: str, refused: str) -> Caption:
+def build_summary(timer: Timer, verdict: str, refused: str) -> Caption:
     """Build the last caption: the detection times, PD's own view, the refusal and the diagnosis."""
     seen = {lane: at - timer.zero for lane, at in timer.lanes if at is not None}
     times = [f"{who} {f'{seen[lane]:.1f} s' if lane in seen else 'never'}" for lane, who in WITNESS_BY_LANE.items()]
-    parts = [f"{timer.title}: {', '.join(times)}.", _describe_pd_view(timer, incident)]
+    parts = [f"{timer.title}: {', '.join(times)}.", _describe_pd_view(timer)]
     if refused:
         parts.append(f"The guard refused {refused}.")
     if verdict:
@@ -55,22 +52,15 @@ def build_summary(timer: Timer, incident: Incident | None, verdict: str, refused
     return Caption(" ".join(parts), f"{min(seen.values()):.1f}" if seen else "")
 
 
-def _describe_pd_view(timer: Timer, incident: Incident | None) -> str:
+def _describe_pd_view(timer: Timer) -> str:
     """Describe how long PD reported the cluster as healthy, whatever its figures showed."""
-    end = timer.reverted
-    reported_at = [
-        f.seen
-        for f in (incident.findings if incident is not None else ())
-        if f.vantage is Vantage.PD and f.symptom not in _INDIRECT_SYMPTOMS and f.seen >= timer.zero
-    ]
-    reported_at = [t for t in reported_at if end is None or t <= end]
-    return f"PD reported the cluster as healthy for {min(reported_at) - timer.zero:.0f} s." if reported_at else (
-        "PD reported the cluster as healthy until the end."
-    )  # fmt: skip
+    period = "until the end" if timer.pd_noticed is None else f"for {timer.pd_noticed - timer.zero:.0f} s"
+    return f"PD reported the cluster as healthy {period}."
 
 
 def list_milestones(timer: Timer) -> list[tuple[str, float | None]]:
     """List the times that the timer measures, by name and in their usual order; None for those that are missing."""
     marks: list[tuple[str, float | None]] = [*timer.lanes]
-    marks += [("first token", timer.first_token), ("diagnosed", timer.diagnosed)]
+    marks += [("first token", timer.first_token)] if timer.first_token is not None else []
+    marks += [("diagnosed", timer.diagnosed)]
     return [*marks, ("reverted", timer.reverted), ("recovered", timer.recovered)]

@@ -299,7 +299,8 @@ class GuidedDemo:
                 f"{run.author if run.diagnosis else 'rules'}: {best.fault} of {best.component}, {best.confidence:.0%}"
             )
             self._stage.print_line(best.narrative)
-            self._stage.print_line(f"do: {best.action}")
+            if not best.is_over:
+                self._stage.print_line(f"do: {best.action}")
         await self._stage.wait_for_presenter(part)
 
     def _is_outdated(self, run: DiagnosisRun) -> bool:
@@ -349,9 +350,8 @@ class GuidedDemo:
     async def _show_report(self, part: ScriptChapter) -> None:
         timer, run = self._session.view().timer, self._session.diagnoser.run
         if timer is not None:
-            incident = next((i for i in self._session.view().incidents if i.id == self._session.timing.incident), None)
             self._stage.show_caption(
-                captions.build_summary(timer, incident, run.verdict if run is not None else "", self._refused)
+                captions.build_summary(timer, run.verdict if run is not None else "", self._refused)
             )
             for milestone, at in captions.list_milestones(timer):
                 name = name_vantage(milestone, self._session.view().cluster)

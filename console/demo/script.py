@@ -43,7 +43,7 @@ DEFAULT_TEXTS = {
         "Detection",
         "Four vantage points, each with its own clock. The cluster's own control plane is one of them.",
     ),
-    ChapterAct.DIAGNOSE: ("Diagnosis", "The explanation, written while the evidence arrives."),
+    ChapterAct.DIAGNOSE: ("Diagnosis", "What happened, how we know, and what the clients feel."),
     ChapterAct.GUESS: ("Your guess", "What is broken, and where? The panes show all that is known."),
     ChapterAct.REVERT: ("Revert", "Every fault is reverted, and the result is checked."),
     ChapterAct.REPORT: ("Report", "The results."),

@@ -12,69 +12,11 @@ from console.model.incident import Finding, Incident
 from console.model.observation import CONSOLE, LAB, YCSB, Observation, is_urgent
 from console.tikv.names import find_role
 
-from .client_latency import ClientLatencyDetector
 from .data_plane import reduce_to_data_plane
-from .detector import Detector
-from .docker import DockerDetector
-from .egress import EgressDetector
-from .foreign_load import ForeignLoadDetector
-from .foreign_requests import ForeignRequestsDetector
+from .detectors import DETECTORS, PROMPT_DETECTORS
 from .fusion import Fusion
-from .hot_store import CarrierDetector
-from .metrics import MetricsDetector
-from .patchy import PatchyDetector
-from .path import PathDetector
-from .pd_config import PdConfigDetector
-from .pd_leadership import PdLeadershipDetector
-from .pd_members import PdMemberDetector
-from .pd_peers import PdPeersDetector
-from .pd_placement import PdPlacementDetector
-from .pd_stores import PdStoreDetector
-from .probe import ProbeDetector
-from .round_trips import RoundTripDetector
-from .slow_score import NetworkScoreDetector, SlowScoreDetector
-from .standing_findings import Ledger
-from .store_links import StoreLinksDetector
-from .store_load import BusyDetector
-from .throttling import ThrottlingDetector
-from .throughput import ThroughputDetector
-from .workload import ClientSilenceDetector, ComplaintDetector
+from .ledger import Detector, Ledger
 
-# The table of detectors: a new one needs a line here, a file and a test.
-DETECTORS: tuple[type[Detector], ...] = (
-    DockerDetector,
-    ThrottlingDetector,
-    EgressDetector,
-    PatchyDetector,
-    PathDetector,
-    ProbeDetector,
-    RoundTripDetector,
-    MetricsDetector,
-    StoreLinksDetector,
-    BusyDetector,
-    PdConfigDetector,
-    PdMemberDetector,
-    PdLeadershipDetector,
-    PdStoreDetector,
-    SlowScoreDetector,
-    NetworkScoreDetector,
-    PdPeersDetector,
-    PdPlacementDetector,
-    ThroughputDetector,
-    ClientLatencyDetector,
-    CarrierDetector,
-    ForeignLoadDetector,
-    ForeignRequestsDetector,
-    ClientSilenceDetector,
-    ComplaintDetector,
-)
-PROMPT_DETECTORS = (
-    ThroughputDetector,
-    ClientLatencyDetector,
-    ComplaintDetector,
-    PdMemberDetector,
-    PdLeadershipDetector,
-)
 LOG = logging.getLogger(__name__)
 TICK_S = 0.25
 PROBE_KINDS = ("status", "ping", "direct")
@@ -190,9 +132,7 @@ class Detection:
         """Remove a failed detector, and clear its findings, because no other detector would."""
         self._detectors.remove(detector)
         others = {symptom for d in self._detectors for symptom in d.raises}
-        for vantage, symptom, component in tuple(self._ledger.active):
-            if symptom in detector.raises and symptom not in others:
-                self._ledger.clear_finding(vantage, symptom, component, self.cluster.t)
+        self._ledger.clear_all(set(detector.raises) - others)
         self._report_failure(type(detector).__name__, self.cluster.t, error)
 
     def _report_failure(self, name: str, t: float, error: Exception) -> None:
@@ -218,6 +158,7 @@ class Detection:
     def _run_detectors(self) -> bool:
         self._last_run_t, self._has_news = self.cluster.t, False
         self._answered.clear()
+        self._ledger.begin_tick(self.cluster)
         for detector in self._choose_detectors():
             try:
                 detector.update_findings(self.cluster, self._ledger)

@@ -1,223 +1,215 @@
-"""Fusion of findings into incidents: one incident per cause, however many vantage points see it."""
+"""Fusion of findings into incidents: one incident per cause, however many vantage points see it.
+
+Witnesses report late, and learn only afterwards when a symptom ended. So recent findings are placed anew with all that
+is known, facts first, by the rules of `fusion_rules.py`. An incident keeps its id through that, and older findings stay
+where they are.
+"""
 
 from __future__ import annotations
 
+import math
+from collections import defaultdict
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 
+from console.model.component import Role
 from console.model.incident import Finding, Incident, Vantage
 from console.model.vocabulary import Symptom
 from console.tikv.names import guess_role
 
-from .certainty import is_certain
-from .matching_rules import (
-    REOPEN_S,
-    SAME_CAUSE_WINDOW_S,
-    RoleOf,
-    find_incident,
-    find_rolling_restart,
-    is_orderly_exit,
-    is_recent,
-)
-from .open_incident import OUTRIGHT_FAILURES, OpenIncident
+from .cause import SHORT_S, Cause, Episode, Identity
+from .fusion_rules import Verdict, judge_episode
+from .ledger import FindingKey
+from .symptoms import MOMENT_S, ORDERLY_ENDS, Standing
 
-CORROBORATION_S = 25.0  # how long a weak finding waits for a second one, or for an incident that explains it
-MAX_WAITING = 200
-EXIT_REPORT_S = 3.0  # a closed port may be found so long before the engine reports the exit
-MIN_SUFFERING_S = 6.0  # a process that was affected for longer than this has ended for another reason
-MAX_LOAD_DELAY_S = 20.0  # counters may show a load so long after the clients have felt it
-MIN_SLOWNESS_S = 15.0  # what makes a component fail soon after it became slow is the same cause
-# The symptoms of a process that still runs, or of its connections.
-_SYMPTOMS_OF_RUNNING = frozenset(
-    (
-        *(Symptom.PAUSED, Symptom.NO_NETWORK, Symptom.REFUSED, Symptom.SILENT, Symptom.UNREACHABLE),
-        *(Symptom.PATCHY, Symptom.RESENDS, Symptom.FAR, Symptom.THROTTLED),
-        *(Symptom.PEERS_PENDING, Symptom.PEERS_LOST, Symptom.PD_LOST, Symptom.HEARTBEAT_LATE),
-    )
-)
-# These do not follow from a component that has been slow for a while.
-_STRONG_CAUSES = OUTRIGHT_FAILURES | {
-    *(Symptom.THROTTLED, Symptom.EVICTED, Symptom.STORE_LIMITED, Symptom.PEERS_LOST, Symptom.PD_LOST)
-}
+REVIEW_S = 90.0  # longer than any rule looks back
+MAX_PAUSE_S = 0.25  # between two placements without a new finding
+EPISODES_PER_S = 2000  # that are placed at most, when much of a large cluster fails
+MAX_RIVALS = 8  # the newest causes, which an episode of another component is compared with
+ROLLING_PAUSE_S = 180.0  # from the return of one component to the stop of the next, in one rolling restart
+
+RoleOf = Callable[[str], Role]
 
 
 class Fusion:
     """The incidents of a session. Deterministic: the same findings in the same order give the same incidents."""
 
     def __init__(self) -> None:
-        self._role: RoleOf = guess_role
-        self._incidents: list[OpenIncident] = []
-        self._waiting: list[Finding] = []
+        self._incidents: dict[str, Incident] = {}
+        self._causes: list[Cause] = []  # those that may still change
+        self._recent: list[Episode] = []
+        self._active: dict[FindingKey, Episode] = {}
         self._count = 0
-        self._active: set[tuple[Vantage, Symptom, str | None]] = set()
+        self._placed_at, self._has_news = -math.inf, False
 
     @property
     def incidents(self) -> tuple[Incident, ...]:
         """All of the session, oldest first."""
-        return tuple(i.freeze() for i in self._incidents)
+        return tuple(self._incidents.values())
 
     def update_incidents(self, t: float, changed: list[Finding], role: RoleOf = guess_role) -> bool:
         """Take in the findings that changed until `t`, and return whether an incident changed.
 
         `role`: the role of a component, as it is known now.
         """
-        has_changed, self._role = False, role
         for finding in changed:
-            has_changed |= self._take_finding(finding, t)
-            (self._active.add if finding.active else self._active.discard)(finding.key)
-        self._waiting = [f for f in self._waiting if t - f.seen <= CORROBORATION_S]
-        for incident in self._incidents:
-            if incident.over is None and not incident.sure and is_certain(incident.findings, t):
-                incident.sure = has_changed = True
-            if incident.over is None and (ended := incident.find_end(t)) is not None:
-                incident.over = ended
-                has_changed = True
+            self._take_finding(finding, role)
+        self._has_news = self._has_news or bool(changed)
+        work_s = (len(self._recent) + len(self._causes)) / EPISODES_PER_S
+        if not work_s or t - self._placed_at < (
+            work_s if work_s > MAX_PAUSE_S else 0 if self._has_news else MAX_PAUSE_S
+        ):
+            return False
+        self._placed_at, self._has_news = t, False
+        before = self._causes
+        self._place_episodes(t)
+        has_changed = self._pass_on_identities(before, t)
+        has_changed |= self._update_causes(t, role)
+        self._retire_old(t)
         return has_changed
 
-    def _take_finding(self, finding: Finding, t: float) -> bool:
-        incident = self._find_incident(finding)
-        if incident is not None:
-            incident.add_finding(finding)
-            incident.over = None if finding.active else incident.over
-            self._add_waiting(incident)
-            return True
-        if not finding.active:
-            self._waiting = [f for f in self._waiting if f.key != finding.key]
-            return False
-        if not finding.alone and not self._is_corroborated(finding):
-            self._waiting = [*(f for f in self._waiting if f.key != finding.key), finding][-MAX_WAITING:]
-            return False
-        self._count += 1
-        incident = OpenIncident(id=f"i{self._count}", opened=t)
-        incident.add_finding(finding)
-        self._incidents.append(incident)
-        self._add_waiting(incident)
-        return True
+    def _take_finding(self, finding: Finding, role: RoleOf) -> None:
+        episode = self._active.pop(finding.key, None)
+        if episode is None:
+            episode = Episode(finding, None if finding.component is None else role(finding.component))
+            self._recent.append(episode)
+        elif episode.is_rest:
+            finding = replace(finding, onset=episode.finding.onset, seen=episode.finding.seen)
+        episode.finding = finding
+        if finding.active:
+            self._active[finding.key] = episode
 
-    def _is_corroborated(self, finding: Finding) -> bool:
-        """Return whether another vantage point has a weak finding on the same component: two make an incident."""
-        return finding.component is not None and any(
-            f.component == finding.component and f.vantage is not finding.vantage for f in self._waiting
-        )
+    def _place_episodes(self, t: float) -> None:
+        """Give each recent episode to the cause that explains it best, or let it found one."""
+        recent = set(self._recent)
+        self._recent = [e for e in self._recent if e.end >= e.finding.onset]  # the others were withdrawn
+        self._causes = [cause for cause in self._causes if cause.founder not in recent]
+        by_component: dict[str | None, list[Cause]] = defaultdict(list)
+        for cause in self._causes:
+            cause.keep_episodes([e for e in cause.episodes if e not in recent], t - 2 * REVIEW_S)
+            for component in cause.components:
+                by_component[component].append(cause)
+        for episode in sorted(self._recent, key=_rank_episode):
+            name = episode.finding.component
+            verdict, found = _choose_cause(episode, (*by_component[name], *self._causes[-MAX_RIVALS:]), t)
+            if found is None and _can_found(episode):
+                verdict, found = Verdict.OWN, Cause(episode)
+                self._causes.append(found)
+            episode.cause, episode.is_own, episode.is_aftermath = (
+                None,
+                verdict is Verdict.OWN,
+                verdict is Verdict.AFTERMATH,
+            )
+            if found is not None:
+                if episode.is_own and name is not None and name not in found.components:
+                    by_component[name].append(found)
+                found.add_episode(episode)
 
-    def _add_waiting(self, incident: OpenIncident) -> None:
-        """Move the weak findings that an incident explains into it."""
-        waiting, self._waiting = self._waiting, []
-        for finding in waiting:
-            may_belong = finding.component is None or finding.component in incident.components
-            if may_belong and finding.onset >= incident.began - CORROBORATION_S:
-                incident.add_finding(finding)
-            else:
-                self._waiting.append(finding)
-
-    def _find_incident(self, finding: Finding) -> OpenIncident | None:
-        newest_first = self._incidents[::-1]
-        if not finding.active:  # its end concerns only the incident that it is a part of
-            return next((i for i in newest_first if i.has_active(finding)), None)
-        if (rolling := find_rolling_restart(newest_first, finding, self._role)) is not None:
-            self._merge_early_reports(rolling, finding)
-            return rolling
-        if (
-            self._split_at_exit(finding)
-            or self._split_at_stronger_cause(finding)
-            or self._split_after_recovery(finding)
-            or self._split_at_new_load(finding)
+    def _pass_on_identities(self, before: list[Cause], t: float) -> bool:
+        """Give each identity to the cause that now holds its founder. Return whether two incidents have become one."""
+        has_merged = False
+        for old in sorted(
+            before, key=lambda cause: cause.founder.cause is None or cause.founder.cause.founder is not cause.founder
         ):
-            return None
-        if finding.key in self._active:  # a finding that was never raised need not be looked for in every incident
-            for incident in newest_first:
-                if incident.has_active(finding):
-                    return incident
-        return find_incident(newest_first, finding, self._role)
+            heir = old.founder.cause if old.founder.end >= old.founder.finding.onset else None
+            if heir is not None and heir.identity in (None, old.identity):
+                heir.identity = old.identity
+            elif old.identity is not None:
+                has_merged |= self._incidents.pop(old.identity.id, None) is not None
+        self._causes.sort(key=lambda cause: cause.founder.finding.onset)
+        for cause in self._causes:
+            if cause.identity is None:
+                self._count += 1
+                cause.identity = Identity(f"i{self._count}", t)
+        return has_merged
 
-    def _merge_early_reports(self, rolling: OpenIncident, finding: Finding) -> None:
-        """Take over what a closed port has shown a moment before the engine reported this exit."""
-        since = finding.onset - EXIT_REPORT_S
-        for other in [i for i in self._incidents if i is not rolling and i.components == (finding.component,)]:
-            early = [f for f in other.findings if other.opened >= since or f.onset >= since]
-            if len(early) == len(other.findings):
-                self._incidents.remove(other)
-            elif early:
-                other.remove_findings(early)
-            for report in early:
-                rolling.add_finding(report)
+    def _update_causes(self, t: float, role: RoleOf) -> bool:
+        """Bring times and incidents up to date, and return whether an incident changed."""
+        has_changed = False
+        next_onset: dict[str | None, float] = {}  # by component: the beginning of its next cause
+        successors: dict[Cause, float] = {}
+        for cause in reversed(self._causes):
+            successor = min((next_onset.get(name, math.inf) for name in cause.components), default=math.inf)
+            successors[cause] = successor if cause.find_end() <= successor else math.inf
+            next_onset.update(dict.fromkeys(cause.components, cause.founder.finding.onset))
+        for cause in self._causes:
+            identity = cause.identity
+            assert identity is not None
+            self._cut_episodes(cause, min(cause.until, successors[cause]), t)
+            self._cut_episodes(cause, successors[cause], t)
+            identity.sure = identity.sure or cause.is_certain(t)
+            if identity.ended is None or cause.find_end() > identity.ended:
+                ended = min(cause.find_recovery(t) or math.inf, successors[cause])
+                identity.ended = None if ended == math.inf else ended
+            if cause.is_stated and not identity.restarted_before and cause.founder.finding.fault in ORDERLY_ENDS:
+                identity.restarted_before = self._find_restarts_before(identity.id, cause, role)
+            incident = cause.build_incident(identity, t)
+            if incident != self._incidents.get(identity.id):
+                self._incidents[identity.id], has_changed = incident, True
+        return has_changed
 
-    def _split_at_exit(self, finding: Finding) -> bool:
-        """End the incident of a component whose process was affected for a while and has now exited: the exit is
-        another event. Return whether there was one."""
-        if finding.symptom is not Symptom.EXITED:
-            return False
-        affected = (i for i in reversed(self._incidents) if i.over is None and _outlived_cause(i, finding))
-        if (incident := next(affected, None)) is None:
-            return False
-        back = [f.cleared for f in incident.findings if f.cleared is not None and f.symptom in OUTRIGHT_FAILURES]
-        incident.over = max([t for t in back if t <= finding.onset], default=finding.onset)
-        # Its port may have closed, and clients have complained, a moment before the engine reported the exit.
-        early = [f for f in incident.findings if f.onset > finding.onset - SAME_CAUSE_WINDOW_S]
-        incident.remove_findings(early)
-        self._waiting += early
-        self._move_client_findings(incident, finding)
-        return True
+    def _cut_episodes(self, cause: Cause, end: float, t: float) -> None:
+        """Cut the episodes that outlast a cause: their rest is placed anew, as aftermath or under another cause."""
+        for episode in cause.episodes:
+            finding = episode.finding
+            if finding.onset < end < min(episode.end, t):
+                rest = Episode(replace(finding, onset=end, seen=max(end, finding.seen)), episode.role, is_rest=True)
+                episode.finding, self._has_news = replace(finding, cleared=end), True
+                self._recent.append(rest)
+                if finding.active:
+                    self._active[finding.key] = rest
 
-    def _split_at_stronger_cause(self, finding: Finding) -> bool:
-        """End the open incident of a component that was only slow, if it now fails outright or is acted on: that is
-        another event, and gets neither the beginning nor the name of the old one. Return whether there was one."""
-        if finding.symptom not in _STRONG_CAUSES or finding.key in self._active:
-            return False
-        recent = (
-            i for i in reversed(self._incidents) if is_recent(i, finding) and i.components == (finding.component,)
-        )
-        incident = next(recent, None)
-        if incident is None or not incident.is_only_slow or finding.onset - incident.began <= MIN_SLOWNESS_S:
-            return False
-        if incident.over is None:
-            incident.over = finding.onset
-            self._move_client_findings(incident, finding)
-        return True
+    def _find_restarts_before(self, own_id: str, cause: Cause, role: RoleOf) -> tuple[str, ...]:
+        """Return the components of the rolling restart that this stop continues: the incident just before was an
+        orderly stop of another component of the same role, which had come back."""
+        onset = cause.founder.finding.onset
+        earlier = (i for i in reversed(self._incidents.values()) if i.id != own_id and i.sure and i.began < onset)
+        last = next(earlier, None)
+        if last is None or last.cause_ended is None or not 0 <= onset - last.cause_ended <= ROLLING_PAUSE_S:
+            return ()
+        restarted = (*last.restarted_before, *last.components)
+        is_orderly = bool(last.facts) and all(f.fault in ORDERLY_ENDS for f in last.facts)
+        is_next = cause.components.isdisjoint(restarted) and all(role(c) is cause.founder.role for c in restarted)
+        return restarted if is_orderly and is_next else ()
 
-    def _split_after_recovery(self, finding: Finding) -> bool:
-        """End the incident that only slower clients keep open, if its component had recovered and is affected again: as
-        late as this, an incident that has ended is not reopened either. Return whether there was one."""
-        if finding.component is None or not finding.alone or finding.key in self._active:
-            return False
-        incident = next(
-            (i for i in reversed(self._incidents) if i.over is None and i.components == (finding.component,)), None
-        )
-        recovered = incident.find_recovery() if incident is not None else None
-        if incident is None or recovered is None or finding.onset - recovered < REOPEN_S:
-            return False
-        incident.over = recovered
-        self._move_client_findings(incident, finding)
-        return True
-
-    def _split_at_new_load(self, finding: Finding) -> bool:
-        """End the incident of clients that were slow long before other clients came. Return whether there was one."""
-        if finding.symptom is not Symptom.FOREIGN_LOAD or finding.key in self._active:
-            return False
-        incident = next((i for i in reversed(self._incidents) if i.over is None and not i.components), None)
-        if incident is None or finding.onset - incident.began <= MAX_LOAD_DELAY_S:
-            return False
-        loads = (f.cleared for f in incident.findings if f.symptom is Symptom.FOREIGN_LOAD)
-        if any(ended is None or finding.onset - ended < REOPEN_S for ended in loads):
-            return False
-        incident.over = finding.onset
-        self._move_client_findings(incident, finding)
-        return True
-
-    def _move_client_findings(self, incident: OpenIncident, finding: Finding) -> None:
-        """Count the symptoms that clients still have after a new event to that event."""
-        for noticed in [f for f in incident.findings if f.active and f.component is None]:
-            incident.add_finding(replace(noticed, cleared=max(incident.over or noticed.onset, noticed.onset)))
-            self._waiting.append(replace(noticed, onset=finding.onset, seen=finding.seen, times=1, again=None))
+    def _retire_old(self, t: float) -> None:
+        """Leave old episodes where they are, and forget the causes that nothing can join any more."""
+        oldest = t - REVIEW_S
+        self._recent = [
+            e for e in self._recent if max(e.finding.seen, (e.cause.founder if e.cause else e).finding.seen) >= oldest
+        ]
+        self._causes = [cause for cause in self._causes if cause.until >= oldest - REVIEW_S]
 
 
-def _outlived_cause(incident: OpenIncident, finding: Finding) -> bool:
-    """Return whether the finding's process ran on in this incident for longer than an exit takes to be reported."""
-    if incident.components != (finding.component,) or finding.onset - incident.began <= MIN_SUFFERING_S:
-        return False
-    crash = next((f for f in incident.findings if f.symptom is Symptom.EXITED and not is_orderly_exit(f)), None)
-    if crash is not None and crash.cleared is not None and is_orderly_exit(finding):
-        return finding.onset - crash.cleared >= REOPEN_S  # it had come back, and is now stopped on purpose
-    was_running = any(
-        f.symptom in _SYMPTOMS_OF_RUNNING and f.seen <= finding.onset - SAME_CAUSE_WINDOW_S for f in incident.findings
-    )
-    return was_running and not incident.has_symptom(Symptom.EXITED)
+def _rank_episode(episode: Episode) -> tuple[Standing, tuple[bool, ...], bool, float]:
+    """Return the order of placement. Among equals the clients, who feel every cause, come after the components, though
+    before a slowness that was over too soon to count. Then a symptom with only one kind of cause comes first, and then
+    the earliest; one that is dated by a period has to be earlier by more than that."""
+    finding, timing = episode.finding, episode.row.timing
+    is_blip = episode.standing is Standing.SPREAD and episode.end - finding.seen < timing.needs_s
+    turn = is_blip and finding.component is not None, finding.component is None, finding.vantage is Vantage.WORKLOAD
+    onset = finding.onset + (0.0 if timing.is_exact else SHORT_S)
+    return episode.standing, turn, bool(episode.row.follows), onset
+
+
+def _can_found(episode: Episode) -> bool:
+    """Return whether an episode may open an incident. Slowness may outlast a cause for reasons of its own, such as
+    leaders that have not spread again; a stall has no such reason."""
+    is_slowness = episode.standing is Standing.SPREAD and episode.finding.symptom is not Symptom.STALLED
+    return episode.finding.alone and not (episode.is_rest and is_slowness)
+
+
+def _choose_cause(episode: Episode, causes: Iterable[Cause], t: float) -> tuple[Verdict, Cause | None]:
+    """Return the cause of an episode with its verdict. A cause that had begun by then comes first, then the best
+    verdict, the same component, one that may have begun with the episode, a store before PD, and the closest in time."""
+    finding = episode.finding
+    verdicts = {cause: judge_episode(episode, cause, t) for cause in dict.fromkeys(causes)}
+
+    def rank_cause(cause: Cause) -> tuple[bool, Verdict, bool, bool, bool, float]:
+        first, is_elsewhere = cause.founder, finding.component not in cause.components
+        later_s = first.finding.onset - finding.onset
+        is_later, is_apart = later_s > MOMENT_S and not episode.is_rest, abs(later_s) > first.row.timing.slack_s
+        return is_later, verdicts[cause], is_elsewhere, is_apart, not is_apart and first.role is Role.PD, abs(later_s)
+
+    best = min((cause for cause in verdicts if verdicts[cause] is not Verdict.SPLIT), key=rank_cause, default=None)
+    return (Verdict.SPLIT, None) if best is None else (verdicts[best], best)

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
-from console.detect.certainty import has_conclusive_finding
-from console.model.diagnosis import Hypothesis
+from console.detect.symptoms import SYMPTOMS
 from console.model.incident import Incident
 
 MIN_DOUBT = 0.001  # minimum distance of a confidence from 0 and 1
+MAX_PROBABILITY = 0.99
+SURE_CONFIDENCE = 0.9  # a name with this confidence is never replaced
+MAX_UNSETTLED = 0.85
 MAX_UNSURE_CONFIDENCE = 0.5  # limit for a brief symptom that one vantage point saw
 # Limits by the number of vantage points with a sufficient finding (docs/evaluation.md, "Confidence").
 _LIMIT_BY_VANTAGES = (0.5, 0.8, 0.95, 0.99)
@@ -37,17 +39,13 @@ def calculate_log_odds(p: float) -> float:
 FITTED_LINE = Platt(1.21, -0.40)
 
 
-def find_confidence_limit(incident: Incident) -> float:
-    """Return the highest confidence that any explanation of this incident may have."""
-    if not incident.sure:
-        return MAX_UNSURE_CONFIDENCE
-    if has_conclusive_finding(incident.findings):
-        return _LIMIT_BY_VANTAGES[-1]
-    witnesses = {f.vantage for f in incident.findings if f.alone}
-    return _LIMIT_BY_VANTAGES[min(len(witnesses), len(_LIMIT_BY_VANTAGES) - 1)]
-
-
-def limit_confidence(hypotheses: tuple[Hypothesis, ...], incident: Incident) -> tuple[Hypothesis, ...]:
-    """Return the hypotheses with calibrated and limited confidence."""
-    limit = find_confidence_limit(incident)
-    return tuple(replace(h, confidence=round(FITTED_LINE(h.confidence) * limit, 3)) for h in hypotheses)
+def calibrate_confidence(probability: float, incident: Incident, *, is_settled: bool) -> float:
+    """Return the confidence of an explanation with this share of the evidence. `is_settled` False: its name may still
+    change, so it is not sure yet."""
+    strong = [f for f in incident.findings if f.alone and not f.is_aftermath]
+    is_conclusive = any(SYMPTOMS[f.symptom].timing.needs_s == 0 for f in strong)
+    vantages = len(_LIMIT_BY_VANTAGES) if is_conclusive else len({f.vantage for f in strong})
+    limit = _LIMIT_BY_VANTAGES[min(vantages, len(_LIMIT_BY_VANTAGES) - 1)] if incident.sure else MAX_UNSURE_CONFIDENCE
+    return round(
+        FITTED_LINE(min(probability, MAX_PROBABILITY)) * (limit if is_settled else min(limit, MAX_UNSETTLED)), 3
+    )

@@ -7,12 +7,10 @@ from collections.abc import Sequence
 from console.model.diagnosis import Contest, Diagnosis, Hypothesis
 from console.model.vocabulary import FaultWord
 
-from .signatures import SIGNATURES
+from .signatures import load_signatures
 
 UNKNOWN_FAULT = FaultWord.UNKNOWN
 MIN_RIVAL_CONFIDENCE = 0.1  # a less likely rival does not count
-_PROBE_BY_FAULT: dict[str, str] = {s.fault: s.probe for s in SIGNATURES}
-_TEST_BY_FAULT: dict[str, str] = {s.fault: s.describe_deciding_test() for s in SIGNATURES}
 
 
 def find_contest(ranked: Sequence[Hypothesis]) -> Contest | None:
@@ -48,11 +46,12 @@ def compare_diagnoses(rules: Diagnosis, model: Diagnosis) -> Contest | None:
 
 def _build_contest(a: Hypothesis, b: Hypothesis, prefixes: tuple[str, str]) -> Contest:
     # Prefer a test that the console can run itself.
-    decider = next((h for h in (a, b) if _PROBE_BY_FAULT.get(h.fault)), a)
-    test = decider.test or _TEST_BY_FAULT.get(decider.fault, "") or "compare the signs that only one of them predicts"
+    signatures = load_signatures()
+    decider = next((h for h in (a, b) if h.fault in signatures and signatures[h.fault].probe), a)
+    signature = signatures.get(decider.fault, signatures[UNKNOWN_FAULT])
     return Contest(
         between=(f"{prefixes[0]}{a.fault} of {a.component}", f"{prefixes[1]}{b.fault} of {b.component}"),
         component=decider.component,
-        test=test,
-        probe=_PROBE_BY_FAULT.get(decider.fault, ""),
+        test=decider.test or signature.confirm,
+        probe=signature.probe,
     )

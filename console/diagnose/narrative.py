@@ -1,145 +1,261 @@
-"""The words of a diagnosis: its severity, the action, and the story in a few sentences."""
+"""The words of a diagnosis, to be read aloud: what happened, how we know, what clients feel, what the cluster does."""
 
 from __future__ import annotations
 
-import re
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from statistics import fmean, median
 
-from console.cluster.workload import compare_throughput
-from console.model.cluster import Cluster
-from console.model.cluster_level import CLIENT_SYMPTOMS, is_host_busy
-from console.model.diagnosis import Hypothesis
-from console.model.incident import Incident
+from console.cluster.workload import MIN_USUAL_INTERVALS, RECENT_INTERVALS
+from console.detect.detectors.clients import MAX_STALLED_SHARE, THROUGHPUT_TUNING
+from console.detect.symptoms import SYMPTOMS, Standing, describe_finding, format_figure
+from console.model.cluster import Cluster, runs_in_pods
+from console.model.cluster_level import CLIENT_SYMPTOMS, find_lost_majority, is_host_busy
+from console.model.component import Role, natural_sort_key
+from console.model.diagnosis import Diagnosis, Hypothesis
+from console.model.incident import Finding, Incident
+from console.model.text import join_words, pluralize
 from console.model.vocabulary import LOAD_FAULTS, FaultWord, Symptom
+from console.tikv.names import find_role
 
-from .evidence import UNKNOWN_COMPONENT
-from .signatures import ADVICE_BY_FAULT, FaultAdvice
-from .workload_clues import HEALTHY_THROUGHPUT
+from .commands import fill_commands, find_component
+from .contradiction import MIN_RIVAL_CONFIDENCE, find_contest
+from .evidence import UNKNOWN_COMPONENT, list_findings, read_findings
+from .rules import is_stop_unsettled
+from .signatures import load_signatures
 
-UNKNOWN_FAULT = FaultWord.UNKNOWN
-MIN_RIVAL_CONFIDENCE = 0.05  # a less likely rival is not mentioned
-MIN_CERTAIN_CONFIDENCE = 0.6  # below this the first sentence says that the diagnosis is uncertain
-MIN_EXPLAINED_CONFIDENCE = 0.5
-_WAITS_FOR_CPU = (Symptom.CPU_WAITS, Symptom.COMMIT_WAITS, Symptom.CLIENT_SLOW, Symptom.FALLEN)
-_EVIDENCE_PATTERN = re.compile(r"^(\w+) [+-][\d.]+ s: (.*)$", re.S)
-
-
-def find_severity(best: Hypothesis, incident: Incident, advice: FaultAdvice, cluster: Cluster) -> str:
-    """Return the fault's severity; info for a brief symptom, for load that harms nobody, and for an overloaded host."""
-    harmless = best.fault in LOAD_FAULTS and not any(f.symptom in CLIENT_SYMPTOMS for f in incident.findings)
-    is_of_host = _is_host_problem(incident) or (is_host_busy(cluster) and _is_vague_slowness(best, incident))
-    return "info" if not incident.sure or harmless or is_of_host else advice.severity
-
-
-def _is_vague_slowness(best: Hypothesis, incident: Incident) -> bool:
-    """Return whether work only takes longer and no fault explains it well, as on a host that is short of CPU time."""
-    is_unexplained = best.fault == UNKNOWN_FAULT or best.confidence < MIN_EXPLAINED_CONFIDENCE
-    return is_unexplained and all(f.symptom in _WAITS_FOR_CPU for f in incident.findings if f.alone)
+MIN_CERTAIN_CONFIDENCE = 0.6  # below this the first sentence says that the name is uncertain
+MAX_NAMED, MAX_REASONS = 3, 2  # components in a sentence; sentences on how we know
+MIN_NORMAL_SHARE, MIN_SLOWDOWN = 0.75, 2.0  # of the usual throughput and latency, beyond which clients feel something
+MIN_STALL_S = 1.5  # a single empty interval is no stall
+# Sentences of their own tell these.
+_TOLD_APART = (
+    *(*CLIENT_SYMPTOMS, Symptom.LEADERS_LEFT, Symptom.DISCONNECTED, Symptom.LEADER_LOST, Symptom.LEADER_MOVED),
+    *(Symptom.CLOSED, Symptom.STOPPING),
+)
 
 
-def _is_host_problem(incident: Incident) -> bool:
-    """Return whether all answers are late and no component stands out: the cause is the host, not the cluster."""
-    told = {f.symptom for f in incident.findings}
-    has_other_cause = bool(incident.components) or not told.isdisjoint((Symptom.STALLED, Symptom.FOREIGN_LOAD))
-    return Symptom.ALL_LATE in told and not has_other_cause
+def diagnose(
+    incident: Incident, cluster: Cluster, hypotheses: tuple[Hypothesis, ...], *, known_start: float | None = None
+) -> Diagnosis:
+    """Return the diagnosis of an incident at `cluster.t`, from its ranked explanations.
 
-
-def choose_action(best: Hypothesis, incident: Incident, advice: FaultAdvice) -> str:
-    """Return the recommended action; a crash loop at the memory limit ends only with a higher limit."""
-    starved = best.fault == FaultWord.CRASH_LOOP and any(f.symptom is Symptom.OOM for f in incident.findings)
-    return ADVICE_BY_FAULT[FaultWord.MEMORY].action if starved else advice.action
-
-
-def write_narrative(
-    best: Hypothesis, rivals: tuple[Hypothesis, ...], headline: str, incident: Incident, cluster: Cluster
-) -> str:
-    """Return the story: component, fault and time first, then the best reasons, the effect, and the doubts."""
-    about = "at least" if incident.began_before_session else "about"
-    when = f", {about} {_format_age(cluster.t - incident.began)} ago" if incident.ended is None else ""
-    reasons = _choose_reasons(best.supporting) or _list_findings(incident)
-    doubt = (
-        f"Most likely, not certain ({best.confidence:.0%}): "
-        if best.confidence < MIN_CERTAIN_CONFIDENCE and _has_component(best)
-        else ""
+    `known_start`: the beginning of an incident from before the session.
+    """
+    best, *rivals = hypotheses
+    names = sorted(incident.components, key=natural_sort_key) or [best.component]
+    clues = read_findings(incident, cluster, names[0]).clues
+    fault = FaultWord.UNKNOWN if best.component == UNKNOWN_COMPONENT else best.fault
+    signature = load_signatures()[fault].adapt_to(clues, is_pod=runs_in_pods(cluster))
+    words = _build_words(names, incident, cluster, known_start)
+    is_over = incident.cause_ended is not None
+    headline = (signature.after if is_over else signature.during).format(**words)
+    if best.confidence < MIN_CERTAIN_CONFIDENCE and fault != FaultWord.UNKNOWN:
+        headline = "Most likely " + (headline if signature.during.startswith(("{", "PD")) else _lower_first(headline))
+    sentences = (
+        headline,
+        *_tell_reasons(best, names, incident),
+        _tell_clients(incident, cluster),
+        *_tell_response(best, names, incident, cluster),
+        _tell_rivals(best, rivals if fault == best.fault else hypotheses),
     )
-    parts = [doubt + (f"{headline}{when}: {'; '.join(reasons)}." if reasons else f"{headline}{when}.")]
-    if best.component == UNKNOWN_COMPONENT and _has_fault(best):
-        parts.append(f"Best guess: {best.fault}, {best.confidence:.0%}.")
-    parts.append(_describe_client_effect(incident, cluster))
-    parts.append(_describe_rivals(best, rivals))
-    if incident.ended is not None:
-        parts.append(f"It ended after {incident.ended - incident.began:.1f} s.")
-    return " ".join(p for p in parts if p)
-
-
-def _describe_rivals(best: Hypothesis, rivals: tuple[Hypothesis, ...]) -> str:
-    """Return a sentence with up to two other faults that the evidence leaves possible; empty if there are none."""
-    named = [
-        h
-        for h in rivals
-        if h.confidence >= MIN_RIVAL_CONFIDENCE and h.fault != UNKNOWN_FAULT and not _is_part_of(h, best)
-    ][:2]
-    kinds = (h.fault if h.component == best.component else f"{h.fault} of {h.component}" for h in named)
-    told = ", ".join(f"{kind} ({h.confidence:.0%})" for kind, h in zip(kinds, named, strict=True))
-    return f"Not excluded: {told}." if told else ""
-
-
-def _list_findings(incident: Incident) -> list[str]:
-    """Return the two strongest findings, for an incident without an explanation."""
-    return [f.text for f in sorted(incident.findings, key=lambda f: (not f.alone, f.seen))][:2]
-
-
-def _is_part_of(rival: Hypothesis, best: Hypothesis) -> bool:
-    """Return whether the rival is only a part of a common fault of several components."""
-    return best.fault == FaultWord.QUORUM_LOSS or (
-        "," in best.component and rival.component in best.component.split(",")
+    repair = load_signatures()[rivals[0].fault] if fault == FaultWord.QUORUM_LOSS else signature
+    return Diagnosis(
+        fault=best.fault,
+        component=best.component,
+        confidence=best.confidence,
+        narrative=" ".join(filter(None, sentences)),
+        hypotheses=hypotheses,
+        action=signature.action.format(**words),
+        commands=tuple(
+            dict.fromkeys(c for name in names[:MAX_NAMED] for c in fill_commands(repair, find_component(name, cluster)))
+        ),
+        severity="info" if _is_harmless(best, incident, cluster) else signature.severity,
+        risks=signature.risks,
+        affected=incident.components,
+        onset=incident.began if known_start is None else known_start,
+        contest=None if is_over else find_contest(hypotheses),
+        is_over=is_over,
     )
 
 
-def _has_component(hypothesis: Hypothesis) -> bool:
-    return _has_fault(hypothesis) and hypothesis.component != UNKNOWN_COMPONENT
-
-
-def _has_fault(hypothesis: Hypothesis) -> bool:
-    return hypothesis.fault != UNKNOWN_FAULT
-
-
-def _choose_reasons(supporting: tuple[str, ...]) -> list[str]:
-    """Return the two best reasons from different vantage points, without their times."""
-    by_witness: dict[str, str] = {}
-    for sentence in supporting:
-        match = _EVIDENCE_PATTERN.match(sentence)
-        witness, text = (match[1], match[2]) if match else (sentence, sentence)
-        by_witness.setdefault(witness, text)
-    return list(by_witness.values())[:2]
-
-
-def _format_age(seconds: float) -> str:
-    return f"{seconds:.1f} s" if seconds < 120 else f"{seconds / 60:.0f} min"
-
-
-def _describe_client_effect(incident: Incident, cluster: Cluster) -> str:
-    symptoms = {f.symptom: f for f in incident.findings}
-    if Symptom.STALLED in symptoms:
-        return (
-            "Clients: throughput went to zero."
-            if symptoms[Symptom.STALLED].active
-            else "Clients: throughput was at zero."
-        )
-    if Symptom.FALLEN in symptoms and symptoms[Symptom.FALLEN].value is not None:
-        return f"Clients: throughput fell to {symptoms[Symptom.FALLEN].value:.0%} of what is usual."
-    if Symptom.NO_LINES in symptoms:
-        return "Clients: no data; throughput is unknown."
-    measured = compare_throughput(cluster.workload, incident.began)
-    if measured is None:
-        return ""  # without a measurement nothing is said about the clients
-    usual, now = measured
-    if not now:
-        return "Clients: no operation succeeds." if usual else "Clients: no operation succeeds, as before the incident."
-    holds = (
-        "throughput holds"
-        if now >= HEALTHY_THROUGHPUT * usual
-        else f"{now / usual:.0%} of the usual throughput"
-        if usual
-        else ""
+def _is_harmless(best: Hypothesis, incident: Incident, cluster: Cluster) -> bool:
+    """Return whether nobody has to be woken: for a brief symptom, a stop that may be a restart, load that no client
+    feels, and slowness on a busy host that no fault explains well."""
+    strong = {f.symptom for f in incident.findings if f.alone}
+    is_vague = all(SYMPTOMS[s].standing is Standing.SPREAD and s is not Symptom.STALLED for s in strong) and (
+        best.fault == FaultWord.UNKNOWN or best.confidence < MIN_CERTAIN_CONFIDENCE
     )
-    return f"Clients: {holds}, {now:,.0f} ops/s." if holds else ""
+    is_unfelt = best.fault in LOAD_FAULTS and not any(f.symptom in CLIENT_SYMPTOMS for f in incident.findings)
+    return (
+        not incident.sure or is_unfelt or is_stop_unsettled(incident, cluster.t) or (is_vague and is_host_busy(cluster))
+    )
+
+
+def format_duration(seconds: float) -> str:
+    """Return a duration as one reads it aloud: whole seconds, from two minutes on whole minutes or hours."""
+    if seconds < 120:
+        return f"{max(1, round(seconds))} s"
+    return f"{seconds / 60:.0f} min" if seconds < 7200 else f"{seconds / 3600:.0f} h"
+
+
+def _build_words(names: list[str], incident: Incident, cluster: Cluster, known_start: float | None) -> dict[str, str]:
+    """Return the fields of the signatures' texts."""
+    began = incident.began if known_start is None else known_start
+    at_least = "at least " if incident.began_before_session and known_start is None else ""
+    duration = at_least + format_duration((cluster.t if incident.cause_ended is None else incident.cause_ended) - began)
+    members = "PD members" if find_role(cluster, names[0]) is Role.PD else "stores"
+    return {
+        "c": join_words(names) if len(names) <= MAX_NAMED else f"{len(names)} {members}",
+        "has": "has" if len(names) == 1 else "have",
+        "was": "was" if len(names) == 1 else "were",
+        "age": duration,
+        "lasted": duration,
+    }
+
+
+def _lower_first(text: str) -> str:
+    return text[:1].lower() + text[1:]
+
+
+def _tell_reasons(best: Hypothesis, names: list[str], incident: Incident) -> Iterator[str]:
+    """Yield how we know: the strongest findings, one of each witness; of several components one each."""
+    signature = load_signatures()[best.fault]
+    for name in names[:MAX_NAMED]:
+        findings = [
+            f
+            for f in list_findings(incident, name)
+            if f.symptom not in _TOLD_APART
+            and (f.fault or (f.alone and incident.facts) or signature.weights.get(f.symptom, f.alone) > 0)
+        ]
+        findings.sort(key=lambda f: (SYMPTOMS[f.symptom].standing, -signature.weights.get(f.symptom, 0.0)))
+        strongest: dict[object, Finding] = {}
+        for finding in findings:
+            strongest.setdefault(finding.symptom if finding.fault else SYMPTOMS[finding.symptom].witness, finding)
+        for finding in list(strongest.values())[: MAX_REASONS if len(names) == 1 else 1]:
+            yield _tell_finding(finding, incident, is_named=names == [finding.component] and "{c}" in signature.during)
+
+
+def _tell_finding(finding: Finding, incident: Incident, *, is_named: bool) -> str:
+    is_counted = finding.times > 1 and finding.symptom in (Symptom.EXITED, Symptom.SILENT, Symptom.UNREACHABLE)
+    is_past = is_counted or not finding.active or incident.cause_ended is not None
+    text = describe_finding(finding, is_past=is_past, by_pronoun=is_named)
+    starts_with_name = text.startswith(tuple(filter(None, (finding.component, finding.other))))
+    count = f" That happened {finding.times} times." if is_counted else ""
+    return f"{text if starts_with_name else text[:1].upper() + text[1:]}.{count}"
+
+
+def _tell_clients(incident: Incident, cluster: Cluster) -> str:
+    """Return what the clients feel now and felt at worst, by their own intervals; empty without a measurement."""
+    if any(f.symptom is Symptom.NO_LINES or f.fault is FaultWord.CLIENT_PAUSED for f in incident.findings):
+        return "The throughput of that time is unknown." if incident.cause_ended else "The throughput is unknown."
+    intervals, is_open = cluster.workload.intervals, incident.ended is None
+    before = [i for i in intervals if i.t <= incident.began][-THROUGHPUT_TUNING.window :]
+    since = [
+        i
+        for i in intervals
+        if incident.began < i.t - i.seconds / 2 <= (math.inf if is_open else (incident.ended or 0) + i.seconds)
+    ]
+    if not since or (is_open and cluster.t - since[-1].t > RECENT_INTERVALS * since[-1].seconds):
+        return ""
+    now = since[-1].ops
+    usual = median(i.ops for i in before) if len(before) >= MIN_USUAL_INTERVALS else None
+    stalled_s = sum(i.seconds for i in since if i.ops <= MAX_STALLED_SHARE * (usual or 0.0))
+    stall = format_duration(stalled_s)
+    if is_open and now <= MAX_STALLED_SHARE * (usual or 0.0):
+        return f"Clients have been stalled for {stall}." if usual else "Clients get nothing done."
+    if not usual:
+        return f"Clients get {_format_rate(now)} ops/s." if is_open else ""
+    runs = [since[n : n + RECENT_INTERVALS] for n in range(max(1, len(since) - RECENT_INTERVALS + 1))]
+    lowest = min(fmean(i.ops for i in run) for run in runs)
+    if stalled_s > MIN_STALL_S or lowest < MIN_NORMAL_SHARE * usual:
+        return _tell_loss(stall if stalled_s > MIN_STALL_S else "", min(lowest, now), now if is_open else None, usual)
+    usual_ms = median([i.mean_us for i in before if i.mean_us] or [math.inf]) / 1000
+    delays = [median(i.mean_us or 0.0 for i in run) / 1000 for run in runs]
+    if is_open and delays[-1] > MIN_SLOWDOWN * usual_ms:
+        delay = f"{format_figure(delays[-1])} ms (normally {format_figure(usual_ms)} ms)"
+        return f"Clients get {_format_rate(now)} ops/s, but an operation takes {delay}."
+    if max(delays) > MIN_SLOWDOWN * usual_ms:
+        return f"Clients kept their throughput, but an operation took up to {format_figure(max(delays))} ms."
+    if len(since) < RECENT_INTERVALS:
+        return ""
+    return f"Clients feel nothing and get {_format_rate(now)} ops/s." if is_open else "Clients felt nothing."
+
+
+def _tell_loss(stall: str, lowest: float, now: float | None, usual: float) -> str:
+    """Return the worst that the clients felt, and what they get `now`; that is None after the recovery."""
+    of_usual = f"of their usual {_format_rate(usual)} ops/s"
+    if now is None:
+        return f"Clients stalled for {stall}." if stall else f"Clients got {_format_rate(lowest)} {of_usual} at worst."
+    worst = f"stalled for {stall}" if stall else f"got {_format_rate(lowest)} ops/s at worst"
+    if now >= MIN_NORMAL_SHARE * usual:
+        state = "catching up" if MIN_NORMAL_SHARE * now > usual else "back"
+        return f"Clients {worst} and are {state} at {_format_rate(now)} ops/s."
+    if not stall and lowest >= MIN_NORMAL_SHARE * now:
+        return f"Clients get {_format_rate(now)} {of_usual}."
+    return f"Clients {worst} and now get {_format_rate(now)} {of_usual}."
+
+
+def _format_rate(ops: float) -> str:
+    """Return a rate with its first two digits."""
+    return f"{float(f'{ops:.2g}'):,.0f}"
+
+
+def _tell_response(best: Hypothesis, names: list[str], incident: Incident, cluster: Cluster) -> Iterator[str]:
+    """Yield what the cluster does about it, and how far it has recovered."""
+    role, lasts = find_role(cluster, names[0]), incident.cause_ended is None
+    found = {f.symptom: f for f in incident.findings if f.component == names[0] and not f.is_left_over}
+    if len(names) == 1 and names[0] in cluster.stores and best.fault != FaultWord.STORE_LIMIT:
+        yield from _tell_store_response(names[0], found, cluster, lasts=lasts)
+    elif len(names) == 1 and names[0] in cluster.members:
+        yield _tell_pd_response(names[0], found, cluster, lasts=lasts)
+    if lasts and best.fault != FaultWord.QUORUM_LOSS and find_lost_majority(cluster) is role:
+        yield "PD has lost its majority." if role is Role.PD else "The stores have lost their majority."
+    if before := incident.restarted_before:
+        others = join_words(before) if len(before) <= MAX_NAMED else f"{len(before)} others"
+        yield f"It is part of a rolling restart, after {others}."
+    if incident.cause_ended is not None and incident.ended is None:
+        yield "The cause is gone, and the cluster is recovering."
+    elif incident.cause_ended is not None and incident.ended is not None and incident.ended - incident.cause_ended >= 1:
+        yield f"The recovery took another {format_duration(incident.ended - incident.cause_ended)}."
+
+
+def _tell_store_response(
+    name: str, found: Mapping[Symptom, Finding], cluster: Cluster, *, lasts: bool
+) -> Iterator[str]:
+    pd, left = cluster.stores[name].pd, found.get(Symptom.LEADERS_LEFT)
+    if left is not None:
+        yield f"Its {'only leader' if left.value == 1 else f'{left.value:,.0f} leaders'} moved to {left.other}."
+    elif lasts and pd is not None and pd.leaders is not None:
+        yield f"PD still counts {pluralize(pd.leaders, 'leader')} on it." if pd.leaders else "It leads no region."
+    if lasts and pd is not None and pd.state in ("Disconnected", "Down"):
+        yield f"PD calls it {pd.state}."
+
+
+def _tell_pd_response(name: str, found: Mapping[Symptom, Finding], cluster: Cluster, *, lasts: bool) -> str:
+    lost, moved = found.get(Symptom.LEADER_LOST), found.get(Symptom.LEADER_MOVED)
+    heir = moved.other if moved else cluster.leader
+    if lost is not None and lost.alone and lost.active:
+        return f"It was PD's leader, and PD has had none for {format_duration(cluster.t - lost.onset)}."
+    if lost is not None and lost.alone and lost.cleared is not None:
+        successor = f", until {heir} took over" if heir not in (None, name) else ""
+        return f"It was PD's leader, and PD had none for {format_duration(lost.cleared - lost.onset)}{successor}."
+    if moved is not None:
+        return f"{heir} took over as PD's leader."
+    if not lasts or cluster.leader is None:
+        return ""
+    return "It is PD's leader." if cluster.leader == name else f"It is a follower, and {cluster.leader} leads PD."
+
+
+def _tell_rivals(best: Hypothesis, rivals: Sequence[Hypothesis]) -> str:
+    """Return a sentence with the other faults that are plausible; empty if there are none."""
+    if best.fault == FaultWord.QUORUM_LOSS or "," in best.component:
+        return ""
+    plausible = (h for h in rivals if h.confidence >= MIN_RIVAL_CONFIDENCE and h.fault != FaultWord.UNKNOWN)
+    nouns = [
+        load_signatures()[h.fault].noun
+        + ("" if h.component in (best.component, UNKNOWN_COMPONENT) else f" on {h.component}")
+        for h in plausible
+    ][:MAX_REASONS]
+    also = "" if best.fault == FaultWord.UNKNOWN or best.component == UNKNOWN_COMPONENT else "also "
+    return f"It may {also}be {' or '.join(nouns)}." if nouns else ""

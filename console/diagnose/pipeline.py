@@ -7,11 +7,13 @@ from dataclasses import dataclass
 from console.detect import Detection
 from console.model.cluster import Cluster
 from console.model.cluster_level import CLIENT_SYMPTOMS
-from console.model.diagnosis import SEVERITIES, Diagnosis
+from console.model.diagnosis import SEVERITIES, Diagnosis, Hypothesis
 from console.model.incident import Incident
 from console.model.observation import Observation
 
-from .rules import diagnose
+from .confidence import SURE_CONFIDENCE
+from .narrative import diagnose
+from .rules import rank_hypotheses
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,12 +27,12 @@ class JudgedIncident:
 CROWD_SIZE = 50  # open incidents; with more, unchanged ones are diagnosed less often
 
 
-def rank_incident(judged: JudgedIncident) -> tuple[bool, bool, int, bool, float]:
-    """Return a sort key by gravity: open, felt by clients, severity, certainty of the incident, confidence."""
+def rank_incident(judged: JudgedIncident) -> tuple[bool, bool, bool, bool, int, float]:
+    """Return a sort key by gravity: open, its cause lasts, sure, felt by clients, severity, confidence."""
     incident, diagnosis = judged.incident, judged.diagnosis
     felt = any(f.active and f.symptom in CLIENT_SYMPTOMS for f in incident.findings)
     grave = SEVERITIES.index(diagnosis.severity)
-    return incident.ended is None, felt, grave, incident.sure, diagnosis.confidence
+    return incident.ended is None, incident.cause_ended is None, incident.sure, felt, grave, diagnosis.confidence
 
 
 class DiagnosisPipeline:
@@ -41,6 +43,8 @@ class DiagnosisPipeline:
         self._judged: dict[str, JudgedIncident] = {}
         self._open_incidents = 0  # of the judged ones
         self._judged_at = self._all_judged_at = -1.0
+        self._known_starts: dict[str, float] = {}
+        self._last_summary: float | None = None
 
     @property
     def cluster(self) -> Cluster:
@@ -62,11 +66,19 @@ class DiagnosisPipeline:
         changed = self.detection.advance(t)
         return self._judge_incidents(changed)
 
+    def set_known_start(self, incident: str, t: float) -> None:
+        """Tell when an incident began that was there before the session; `t` is negative then."""
+        self._known_starts[incident] = t
+        self._judge_incidents(changed=True)
+
     def _judge_incidents(self, changed: bool) -> bool:
-        open_ones = self._open_incidents
-        if not changed and not (open_ones and self.cluster.t - self._judged_at >= 1.0):
+        open_ones, summary = self._open_incidents, self.cluster.workload.last_summary
+        # The figures of an open incident are those of the client's newest interval, as in the header.
+        if not changed and not (
+            open_ones and (self.cluster.t - self._judged_at >= 1.0 or summary != self._last_summary)
+        ):
             return False
-        self._judged_at = self.cluster.t
+        self._judged_at, self._last_summary = self.cluster.t, summary
         present = {i.id for i in self.detection.incidents}
         merged = [i for i in self._judged if i not in present]  # incidents that became part of another one
         for gone in merged:
@@ -79,10 +91,29 @@ class DiagnosisPipeline:
             previous = self._judged.get(incident.id)
             if previous and previous.incident is incident and (incident.ended is not None or not everyone):
                 continue
-            if previous and previous.incident == incident and incident.ended is not None:
-                continue
-            judged = JudgedIncident(incident, diagnose(incident, self.cluster, blind=self.detection.blind))
+            hypotheses, start = self._rank_hypotheses(incident, previous), self._known_starts.get(incident.id)
+            judged = JudgedIncident(incident, diagnose(incident, self.cluster, hypotheses, known_start=start))
             touched = touched or judged != previous
             self._judged[incident.id] = judged
         self._open_incidents = sum(j.incident.ended is None for j in self._judged.values())
         return touched
+
+    def _rank_hypotheses(self, incident: Incident, previous: JudgedIncident | None) -> tuple[Hypothesis, ...]:
+        """Rank the explanations anew. An inferred name stays once it is sure, or once its cause is over and no witness
+        has more to say about it: what the cluster shows from then on belongs to other causes."""
+        is_same = previous is not None and not incident.facts and previous.incident.components == incident.components
+        if previous is None or not is_same:
+            return rank_hypotheses(incident, self.cluster, blind=self.detection.blind)
+        before = previous.diagnosis
+        is_over = previous.incident.cause_ended is not None and incident.cause_ended is not None
+        if is_over and _list_evidence(incident) == _list_evidence(previous.incident):
+            return before.hypotheses
+        ranked = rank_hypotheses(incident, self.cluster, blind=self.detection.blind)
+        is_weaker = (ranked[0].fault, ranked[0].component) != (before.fault, before.component) or ranked[
+            0
+        ].confidence < SURE_CONFIDENCE
+        return before.hypotheses if before.confidence >= SURE_CONFIDENCE and is_weaker else ranked
+
+
+def _list_evidence(incident: Incident) -> tuple[bool, set[object]]:
+    return incident.sure, {(f.key, f.times, f.alone) for f in incident.findings if not f.is_aftermath}

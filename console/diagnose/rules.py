@@ -1,225 +1,153 @@
-"""The rule-based diagnosis: scores every signature against the evidence, and returns the best explanations."""
+"""The rules' diagnosis: a fact names its incident; for any other, every signature is weighed against the evidence."""
 
 from __future__ import annotations
 
 import math
 from dataclasses import dataclass, replace
 
+from console.detect.detectors.containers import RESTART_S
+from console.detect.symptoms import SYMPTOMS, Standing
 from console.model.cluster import Cluster, runs_in_pods
 from console.model.component import Role, natural_sort_key
-from console.model.diagnosis import Diagnosis, Hypothesis
+from console.model.component_health import list_components
+from console.model.diagnosis import Hypothesis
 from console.model.incident import Incident
-from console.model.vocabulary import Clue, FaultWord
+from console.model.vocabulary import FaultWord, Symptom
 from console.tikv.names import find_role
 
-from .busy_host import find_busy_host
-from .clues import Evidence, format_evidence
-from .confidence import limit_confidence
-from .contradiction import find_contest
-from .evidence import UNKNOWN_COMPONENT, exited_by_itself, gather_evidence, list_candidates
-from .narrative import choose_action, find_severity, write_narrative
-from .planned import find_planned_operation
-from .signatures import ADVICE_BY_FAULT, NO_COMPONENT, SELF_EXIT_ADVICE, SIGNATURES, Signature
-from .unstable_leader import find_unstable_leader
+from .confidence import calibrate_confidence
+from .evidence import (
+    UNKNOWN_COMPONENT,
+    Evidence,
+    format_evidence,
+    gather_evidence,
+    list_candidates,
+    list_findings,
+    read_findings,
+)
+from .signatures import Clue, Signature, load_signatures
 
-UNKNOWN_FAULT = FaultWord.UNKNOWN
 UNKNOWN_SCORE = 1.0  # an explanation needs a higher score to be named
-SOFTMAX_TEMPERATURE = 1.0
-MAX_HYPOTHESES = 4
-MIN_SHOWN_PROBABILITY = 0.005
+MAX_HYPOTHESES, MAX_LINES = 4, 6
+MIN_SHOWN_CONFIDENCE = 0.01
+HOST_COMPONENT = "host"  # the component of a busy host
 # These say what is well. They help to choose between explanations, and are none by themselves.
-_REASSURING_CLUES = frozenset(
-    (Clue.REACH_FINE, Clue.PD_FRESH, Clue.PD_LEADERS_STAYED, Clue.WORKLOAD_FINE, Clue.DOCKER_RUNNING)
+REASSURING_CLUES = frozenset(
+    (Clue.ANSWERING, Clue.HEARTBEATS_FRESH, Clue.LEADERS_STAYED, Clue.CLIENTS_FINE, Clue.RUNNING)
 )
 _LOSS_FAULTS = (
-    *(FaultWord.KILL, FaultWord.STOP, FaultWord.PAUSE, FaultWord.PARTITION),
-    *(FaultWord.MEMORY, FaultWord.CRASH_LOOP),
+    FaultWord.KILL,
+    FaultWord.STOP,
+    FaultWord.PAUSE,
+    FaultWord.PARTITION,
+    FaultWord.MEMORY,
+    FaultWord.CRASH_LOOP,
 )
-_DOWN_FAULTS = (*_LOSS_FAULTS, FaultWord.RESTART)
+_GROUP_BY_ROLE = {Role.PD: "pd", Role.STORE: "tikv"}
 
 
 @dataclass(frozen=True, slots=True)
-class _ScoredSignature:
-    signature: Signature | None
-    component: str
+class ScoredSignature:
+    """How well one signature explains the evidence of one component, in log odds."""
+
+    signature: Signature
+    evidence: Evidence
     score: float
-    supporting: tuple[str, ...]
-    against: tuple[str, ...]
-
-    @property
-    def fault(self) -> FaultWord:
-        return self.signature.fault if self.signature else UNKNOWN_FAULT
+    supporting: tuple[str, ...] = ()
+    against: tuple[str, ...] = ()
 
 
-def diagnose(incident: Incident, cluster: Cluster, *, blind: bool = False) -> Diagnosis:
-    """Return the best explanation of an incident by the evidence at `cluster.t`."""
-    named = list_candidates(incident, cluster)
-    ranked = {c: _rank_signatures(gather_evidence(incident, cluster, c, blind=blind)) for c in named}
-    hypotheses = (
-        find_planned_operation(incident, cluster)
-        or find_busy_host(incident)
-        or find_unstable_leader(incident)
-        or _find_common_cause(ranked, cluster)
-        or _build_hypotheses(ranked, cluster)
-        or (_build_unknown(incident),)
+def rank_hypotheses(incident: Incident, cluster: Cluster, *, blind: bool = False) -> tuple[Hypothesis, ...]:
+    """Return the explanations of an incident by the evidence at `cluster.t`, best first."""
+    if len(incident.components) < 2:
+        return _explain_components(list_candidates(incident, cluster), incident, cluster, blind)
+    # Components that failed together have one cause, or have lost their majority.
+    names = sorted(incident.components, key=natural_sort_key)
+    each = [_explain_components((name,), incident, cluster, blind)[0] for name in names[:MAX_LINES]]
+    supporting = tuple(h.supporting[0] for h in each if h.supporting)
+    common = replace(each[0], component=",".join(names), confidence=min(h.confidence for h in each))
+    role = find_role(cluster, names[0])
+    count = len(list_components(cluster, role))
+    if role in _GROUP_BY_ROLE and 2 * len(names) > count and all(h.fault in _LOSS_FAULTS for h in each):
+        test = load_signatures()[FaultWord.QUORUM_LOSS].confirm
+        supporting = (f"{len(names)} of {count} are down", *supporting)
+        common = Hypothesis(FaultWord.QUORUM_LOSS, _GROUP_BY_ROLE[role], common.confidence, test=test)
+    return (replace(common, supporting=supporting), *each)[:MAX_HYPOTHESES]
+
+
+def _explain_components(
+    names: tuple[str, ...], incident: Incident, cluster: Cluster, blind: bool
+) -> tuple[Hypothesis, ...]:
+    if incident.facts:
+        ranked = [_read_facts(incident, read_findings(incident, cluster, names[0]))]
+        is_open_to_change = is_stop_unsettled(incident, cluster.t)
+    else:
+        ranked = rank_signatures([gather_evidence(incident, cluster, name, blind=blind) for name in names])
+        is_open_to_change = cluster.t - incident.began < ranked[0].signature.settle_s
+    weights = [math.exp(scored.score - ranked[0].score) for scored in ranked]
+    hypotheses = [
+        Hypothesis(
+            s.signature.fault,
+            HOST_COMPONENT if s.signature.fault is FaultWord.BUSY_HOST else s.evidence.component,
+            calibrate_confidence(weight / sum(weights), incident, is_settled=not is_open_to_change),
+            s.supporting,
+            s.against,
+            s.signature.adapt_to(s.evidence.clues, is_pod=runs_in_pods(cluster)).confirm,
+        )
+        for s, weight in zip(ranked[:MAX_HYPOTHESES], weights, strict=False)
+    ]
+    return (hypotheses[0], *(h for h in hypotheses[1:] if h.confidence >= MIN_SHOWN_CONFIDENCE))
+
+
+def is_stop_unsettled(incident: Incident, t: float) -> bool:
+    """Return whether a stop may still turn out to be a restart: its process is ending, or has only just ended."""
+    last = incident.facts[-1] if incident.facts else None
+    if last is None or last.fault is not FaultWord.STOP or not last.active:
+        return False
+    return last.symptom is Symptom.STOPPING or t - last.onset <= RESTART_S
+
+
+def _read_facts(incident: Incident, evidence: Evidence) -> ScoredSignature:
+    """Return the fault that the facts state: that of the latest, or a crash loop for repeated deaths."""
+    findings = list_findings(incident, evidence.component)
+    facts = sorted((f for f in findings if f.fault), key=lambda f: (f.symptom is Symptom.EXITED, f.seen))
+    is_loop = any(f.symptom is Symptom.EXITED and f.times > 1 for f in facts)
+    fault = FaultWord.CRASH_LOOP if is_loop else facts[-1].fault or FaultWord.UNKNOWN
+    effects = sorted((f for f in findings if f.alone and not f.fault), key=lambda f: SYMPTOMS[f.symptom].standing)
+    lines = tuple(format_evidence(f, incident.began) for f in (*reversed(facts), *effects))
+    return ScoredSignature(load_signatures()[fault], evidence, 0.0, lines[:MAX_LINES])
+
+
+def rank_signatures(evidences: list[Evidence]) -> list[ScoredSignature]:
+    """Return all pairs of fault and component by their score, with `unknown` among them once."""
+    signatures = load_signatures()
+    scored = [score_signature(s, e) for e in evidences for s in signatures.values() if e.role in s.roles]
+    where = next((e for e in evidences if e.component == UNKNOWN_COMPONENT), evidences[0])
+    seen = (
+        line
+        for clue, line in where.clues.items()
+        if clue in SYMPTOMS and SYMPTOMS[Symptom(clue)].standing < Standing.HINT
     )
-    return _build_diagnosis(limit_confidence(hypotheses, incident), incident, cluster)
-
-
-def _rank_signatures(evidence: Evidence) -> list[_ScoredSignature]:
-    scored = [_score_signature(s, evidence) for s in SIGNATURES if evidence.role in s.roles]
-    unknown = _ScoredSignature(None, evidence.component, UNKNOWN_SCORE, (), ())
+    unknown = ScoredSignature(signatures[FaultWord.UNKNOWN], where, UNKNOWN_SCORE, tuple(seen)[:MAX_LINES])
     return sorted([*scored, unknown], key=lambda s: -s.score)
 
 
-def _score_signature(signature: Signature, evidence: Evidence) -> _ScoredSignature:
-    total = signature.prior
-    supporting: list[tuple[float, str]] = []
-    against: list[tuple[float, str]] = []
-    for expected in signature.expected:
-        clue = expected.clue
-        if clue in evidence.clues:
-            total += expected.weight
-            (supporting if expected.weight > 0 else against).append((abs(expected.weight), evidence.clues[clue]))
-        elif expected.missing and evidence.elapsed >= expected.after_s and evidence.is_missing(clue):
-            total += expected.missing
-            against.append((abs(expected.missing), f"expected and not seen: {_PHRASE_BY_CLUE.get(clue, clue.plain)}"))
-    if not any(e.weight > 0 and e.clue in evidence.clues.keys() - _REASSURING_CLUES for e in signature.expected):
-        total = min(total, 0.0)
-    return _ScoredSignature(
-        signature,
-        evidence.component,
-        total,
-        tuple(t for _, t in _pick_strongest(supporting)),
-        tuple(t for _, t in _pick_strongest(against)),
-    )
-
-
-def _pick_strongest(items: list[tuple[float, str]]) -> list[tuple[float, str]]:
-    unique = {text: weight for weight, text in items}
-    return sorted(((w, t) for t, w in unique.items()), key=lambda x: -x[0])[:6]
-
-
-_PHRASE_BY_CLUE = {
-    Clue.DOCKER_EXITED: "its container exiting",
-    Clue.DOCKER_CAME_BACK: "the container running again within seconds",
-    Clue.DOCKER_DIED_OFTEN: "several exits in a row",
-    Clue.REACH_REFUSED: "connections to it refused",
-    Clue.REACH_SILENT: "its port accepting and not answering",
-    Clue.REACH_FINE: "its status port answering",
-    Clue.ENGINE_PAUSED: "the engine's paused flag",
-    Clue.ENGINE_NO_NETWORK: "the container without a network",
-    Clue.ENGINE_THROTTLED: "CPU throttling",
-    Clue.ENGINE_OOM: "an out-of-memory kill",
-    Clue.PD_HEARTBEAT_LATE: "late heartbeats at PD",
-    Clue.PD_EVICTING: "an evict-leader scheduler",
-    Clue.PD_LEADERS_LEFT: "its region leaders leaving",
-    Clue.PD_LEADER_MOVED_QUIETLY: "the old leader staying healthy",
-    Clue.WORKLOAD_NO_LINES: "the client's output stopping",
-    Clue.METRICS_DISK_WAITS: "slow appends to its log",
-    Clue.METRICS_CPU_WAITS: "requests waiting for a thread",
-    Clue.METRICS_PEERS_LOST: "lost links to the other stores",
-    Clue.METRICS_PD_LOST: "its own requests to PD failing",
-    Clue.METRICS_DISK_FULL: "writes refused for a full disk",
-    Clue.RTT_LOSSY: "round trips with a long tail",
-    Clue.RTT_SHIFTED: "round trips with the same added delay",
-    Clue.SHAPE_PLATEAU: "a flat plateau of throughput",
-    Clue.BUSY_ALL_BUSY: "all stores working harder",
-    Clue.BUSY_ONE_BUSY: "one store working harder than the rest",
-    Clue.REACH_FLAPS: "repeated silence and return",
-}
-
-
-def _build_hypotheses(ranked: dict[str, list[_ScoredSignature]], cluster: Cluster) -> tuple[Hypothesis, ...]:
-    """Return the best explanations, with probabilities over all pairs of fault and component."""
-    pool = sorted((s for scores in ranked.values() for s in scores), key=lambda s: -s.score)
-    if not pool:
-        return ()
-    doubts = [s for s in pool if s.signature is None]
-    pool = [s for s in pool if s.signature is not None or s is doubts[0]]  # "unknown" counts once, not per component
-    top = pool[0].score
-    weights = [math.exp((s.score - top) / SOFTMAX_TEMPERATURE) for s in pool]
-    whole = sum(weights)
-    kept = [(s, w / whole) for s, w in zip(pool, weights, strict=True)][:MAX_HYPOTHESES]
-    kept = [(s, p) for i, (s, p) in enumerate(kept) if i == 0 or p >= MIN_SHOWN_PROBABILITY]
-    is_pod = runs_in_pods(cluster)
-    return tuple(_build_hypothesis(s, p, kept, is_pod=is_pod) for s, p in kept)
-
-
-def _build_hypothesis(
-    s: _ScoredSignature, p: float, kept: list[tuple[_ScoredSignature, float]], *, is_pod: bool
-) -> Hypothesis:
-    rival = next((r for r, _ in kept if r is not s and r.signature is not None), None)
-    decider = s.signature or (rival.signature if rival else None)
-    test = decider.describe_deciding_test(is_pod=is_pod) if decider else ""
-    return Hypothesis(s.fault, s.component, round(min(p, 0.99), 3), s.supporting, s.against, test)
-
-
-def _find_common_cause(ranked: dict[str, list[_ScoredSignature]], cluster: Cluster) -> tuple[Hypothesis, ...]:
-    """Explain components that failed together by one cause, or by a lost majority."""
-    if len(ranked) < 2:
-        return ()
-    tops = {c: scores[0] for c, scores in ranked.items() if scores[0].fault in _DOWN_FAULTS}
-    if len(tops) < 2:
-        return ()
-    names = sorted(tops, key=natural_sort_key)
-    each = [_build_hypotheses({c: ranked[c]}, cluster)[0] for c in names]
-    confidence = min(h.confidence for h in each)
-    supporting = tuple(f"{h.component}: {h.supporting[0]}" for h in each if h.supporting)
-    faults = {t.fault for t in tops.values()}
-    for group_role, group in ((Role.PD, "pd"), (Role.STORE, "tikv")):
-        lost = [c for c in names if find_role(cluster, c) is group_role and tops[c].fault in _LOSS_FAULTS]
-        if len(lost) * 2 > _count_members(group_role, cluster) > 0:
-            loss = f"{len(lost)} of {_count_members(group_role, cluster)} are down: {', '.join(lost)}"
-            return (
-                Hypothesis(FaultWord.QUORUM_LOSS, group, confidence, (loss, *supporting), (), "count the live voters"),
-                *each,
-            )
-    fault = faults.pop() if len(faults) == 1 else each[0].fault
-    return (Hypothesis(fault, ",".join(names), confidence, supporting, (), each[0].test), *each)[:MAX_HYPOTHESES]
-
-
-def _count_members(role: Role, cluster: Cluster) -> int:
-    listed = set(cluster.members) if role is Role.PD else set(cluster.stores)
-    return len(listed | {s for s, c in cluster.containers.items() if c.role is role})
-
-
-def _build_unknown(incident: Incident) -> Hypothesis:
-    seen = tuple(format_evidence(f.seen, incident.began, f.vantage.value, f.text) for f in incident.findings[:6])
-    return Hypothesis(
-        UNKNOWN_FAULT,
-        incident.component,
-        0.5,
-        seen,
-        (),
-        "find the node whose own probe, log or limits changed first",
-    )
-
-
-def _build_diagnosis(hypotheses: tuple[Hypothesis, ...], incident: Incident, cluster: Cluster) -> Diagnosis:
-    best = hypotheses[0]
-    placeless = best.component == UNKNOWN_COMPONENT and best.fault != UNKNOWN_FAULT
-    advice = (
-        ADVICE_BY_FAULT[NO_COMPONENT] if placeless else ADVICE_BY_FAULT.get(best.fault, ADVICE_BY_FAULT[UNKNOWN_FAULT])
-    )
-    if best.fault == FaultWord.KILL and exited_by_itself(incident, best.component):
-        advice = SELF_EXIT_ADVICE
-    is_pod = runs_in_pods(cluster)
-    if is_pod and advice.pod_action:
-        advice = replace(advice, action=advice.pod_action)
-    container = cluster.containers.get(best.component)
-    words = {"c": best.component, "container": container.name if container else best.component}
-    return Diagnosis(
-        fault=best.fault,
-        component=best.component,
-        confidence=best.confidence,
-        narrative=write_narrative(best, hypotheses[1:], advice.headline.format(**words), incident, cluster),
-        hypotheses=hypotheses,
-        action=choose_action(best, incident, advice).format(**words),
-        commands=advice.format_commands(**words, is_pod=is_pod),
-        severity=find_severity(best, incident, advice, cluster),
-        risks=advice.risks,
-        affected=incident.components,
-        onset=incident.began,
-        contest=find_contest(hypotheses),
-    )
+def score_signature(signature: Signature, evidence: Evidence) -> ScoredSignature:
+    """Return the score of one signature, with the strongest lines for and against it."""
+    present = {clue: weight for clue, weight in signature.weights.items() if clue in evidence.clues}
+    present |= {
+        clue: max(0.0, present[clue] / 2) for clue in evidence.weak & present.keys()
+    }  # noise contradicts nothing
+    missed = {
+        f"expected and not seen: {clue.replace('-', ' ')}": weight
+        for clue, (weight, after_s) in signature.missing.items()
+        if evidence.elapsed >= after_s and evidence.is_missing(clue)
+    }
+    score = signature.prior + sum(present.values()) + sum(missed.values())
+    if not any(weight > 0 and clue not in REASSURING_CLUES for clue, weight in present.items()):
+        score = min(score, 0.0)
+    weighed = [*((evidence.clues[clue], weight) for clue, weight in present.items()), *missed.items()]
+    weighed.sort(key=lambda pair: -abs(pair[1]))
+    supporting = dict.fromkeys(line for line, weight in weighed if weight > 0)
+    against = dict.fromkeys(line for line, weight in weighed if weight < 0)
+    return ScoredSignature(signature, evidence, score, tuple(supporting)[:MAX_LINES], tuple(against)[:MAX_LINES])

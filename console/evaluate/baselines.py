@@ -37,7 +37,7 @@ class BaselineGuess:
     earlier_alarms: int = 0
 
 
-class Baseline(Protocol):
+class SimpleMethod(Protocol):
     """A simple method over the same stream. `mark_fault_start` tells it when the act began, only to separate earlier
     alarms."""
 
@@ -150,7 +150,7 @@ class RandomGuess(_FirstAlarm):
             self.raise_alarm(obs.t, chance.choice(DIAGNOSIS_WORDS), chance.choice(names))
 
 
-BASELINE_BY_NAME: dict[str, Callable[[int], Baseline]] = {
+BASELINE_BY_NAME: dict[str, Callable[[int], SimpleMethod]] = {
     "first failed probe": FirstFailedProbe,
     "PD only": PdOnly,
     "largest |z|": LargestZ,

@@ -27,6 +27,8 @@ def render_markdown(result: Mapping[str, Any], took_s: float | None = None) -> s
         ]
     for mode, numbers in result["busy"].items():
         lines += [f"## {mode}, on a busy host", "", *_format_headline(numbers), "", *_format_calibration(numbers), ""]
+    if "sequences" in result:
+        lines += ["## Sequences, host-aware", "", *_format_sequences(result["sequences"]), ""]
     if result["baselines"]:
         lines += ["## Simple baselines on the same flights", "", *_format_baselines(result["baselines"]), ""]
     for mode, numbers in result["modes"].items():
@@ -67,6 +69,7 @@ def _format_headline(n: Mapping[str, Any]) -> list[str]:
         ("fault top-1 / top-3", f"{_format_share(n['fault_top1'])} / {_format_share(n['fault_top3'])}", ""),
         ("component top-1", _format_share(n["component_top1"]), ""),
         ("both, before the revert", _format_share(n["both_while_it_lasts"]), ""),
+        ("injected faults left out", format_left_out(n["left_out"]), ""),
         ("Brier", str(n["brier"]), f"<= {AIM_BRIER}"),
         ("precision / recall", f"{_format_share(n['precision'])} / {_format_share(n['recall'])}", ""),
         (
@@ -82,6 +85,25 @@ def _format_headline(n: Mapping[str, Any]) -> list[str]:
         ),
     ]
     return _format_table(rows)
+
+
+def format_left_out(count_by_reason: Mapping[str, int]) -> str:
+    """Return how many injected faults a score does not count, and why."""
+    reasons = [f"{count}: {reason}" for reason, count in count_by_reason.items() if count]
+    return f"{sum(count_by_reason.values())} ({'; '.join(reasons)})" if reasons else "none"
+
+
+def _format_sequences(n: Mapping[str, Any]) -> list[str]:
+    rows = [
+        (f"{n['sequences']} sequences", "reached", "aim"),
+        ("---", "---", "---"),
+        ("stated faults with one incident, named and dated", f"{n['stated_right']:.1%} of {n['stated']}", "100%"),
+        ("grey faults that clients felt, named", f"{n['felt_named']:.1%} of {n['felt']}", f">= {AIM_TOP1:.0%}"),
+        ("injected faults left out", f"{format_left_out(n['left_out'])}, {n['left_out_named']} of them named", ""),
+        ("incidents without a cause", str(n["without_cause"]), "0"),
+        ("sure names that were replaced", str(n["renamed"]), "0"),
+    ]
+    return [*_format_table(rows), "", *(f"- {line}" for line in n["mistakes"])]
 
 
 def _format_times(n: Mapping[str, Any]) -> list[str]:

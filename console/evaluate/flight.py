@@ -7,13 +7,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from random import Random
 
-from console.diagnose.llm.bundle import Bundle, build_bundle
+from console.diagnose.llm.bundle import Bundle, CalmHistory, build_bundle
 from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident
 from console.model.observation import Observation
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.world import World
 
-from .baselines import BASELINE_BY_NAME, Baseline, BaselineGuess
+from .baselines import BASELINE_BY_NAME, BaselineGuess, SimpleMethod
 from .engine_view import find_load_service
 from .eval_case import SEVERITY_BY_NAME, EvalCase
 from .simulated_observer import SimObserver
@@ -37,6 +37,7 @@ class FlightIncident:
     detected: dict[str, float]
     severity: str
     ranked: tuple[tuple[str, str, float], ...]  # fault, component, confidence; best first
+    rolled: str = ""  # all components of its rolling restart so far, if it continues one
 
     @property
     def alarm(self) -> bool:
@@ -76,7 +77,7 @@ class _Flight:
         self.world.advance(WARMUP_S)
         sparse = case.style == "recorder"
         self.watches = {m: DiagnosisPipeline(blind=m == "data-plane", sparse=sparse) for m in modes}
-        self.baselines: dict[str, Baseline] = {name: make(case.seed) for name, make in BASELINE_BY_NAME.items()}
+        self.baselines: dict[str, SimpleMethod] = {name: make(case.seed) for name, make in BASELINE_BY_NAME.items()}
         self.sparse = sparse
         self.began: float | None = None
         self.observer = SimObserver(self.world, self._feed, style=case.style)
@@ -121,6 +122,8 @@ def run_flight(case: EvalCase, modes: Sequence[str] = DETECTION_MODES) -> Flight
     started = time.perf_counter()
     flight = _Flight(case, modes)
     flight.advance(flight.chance.uniform(*BEFORE_FAULT_S))
+    calm = CalmHistory()
+    calm.add_sample(flight.watches[modes[-1]].cluster)
     targets = flight.choose_targets()
     component, fault_t = flight.name_component(targets), flight.observer.t
     for baseline in flight.baselines.values():
@@ -128,7 +131,7 @@ def run_flight(case: EvalCase, modes: Sequence[str] = DETECTION_MODES) -> Flight
     undo = flight.stage_fault(targets)
     flight.advance(case.lasts_s)
     live = {m: _rank_first_incident(w, fault_t) for m, w in flight.watches.items()}
-    bundle = _build_bundle(flight.watches["data-plane"], fault_t) if "data-plane" in flight.watches else None
+    bundle = _build_bundle(flight.watches["data-plane"], fault_t, calm) if "data-plane" in flight.watches else None
     undo()
     flight.advance(AFTER_REVERT_S)
     return FlightResult(
@@ -145,9 +148,9 @@ def run_flight(case: EvalCase, modes: Sequence[str] = DETECTION_MODES) -> Flight
     )
 
 
-def _build_bundle(watch: DiagnosisPipeline, fault_t: float) -> Bundle | None:
+def _build_bundle(watch: DiagnosisPipeline, fault_t: float, calm: CalmHistory) -> Bundle | None:
     judged = next((j for j in watch.judged if j.incident.opened >= fault_t - 0.5), None)
-    return build_bundle(judged.incident, watch.cluster) if judged else None
+    return build_bundle(judged.incident, watch.cluster, calm=calm) if judged else None
 
 
 def _rank_first_incident(watch: DiagnosisPipeline, fault_t: float) -> tuple[tuple[str, str, float], ...]:
@@ -168,4 +171,5 @@ def _build_incident(judged: JudgedIncident, fault_t: float) -> FlightIncident:
         detected={k: round(v - fault_t, 2) for k, v in i.find_detection_times().items()},
         severity=judged.diagnosis.severity,
         ranked=_list_hypotheses(judged),
+        rolled=",".join(sorted((*i.restarted_before, *i.components))) if i.restarted_before else "",
     )

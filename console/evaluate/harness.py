@@ -13,6 +13,7 @@ from console import __version__
 from .eval_case import EvalCase
 from .flight import DETECTION_MODES, FlightResult, run_flight
 from .score import score_flight, summarize_baselines, summarize_flights
+from .sequences import run_sequence, summarize_sequences
 from .simulated_observer import Style
 
 DEFAULT_PROCESSES = 2
@@ -55,6 +56,14 @@ def run_flights(
             for index, one in zip(order, work, strict=True):
                 add_result(index, one)
     return [results[i] for i in range(len(cases))]
+
+
+def run_sequences(seeds: Sequence[int], *, processes: int = DEFAULT_PROCESSES) -> dict[str, Any]:
+    """Run the sequence of every seed, and return the figures of all."""
+    if processes <= 1 or len(seeds) <= 1:
+        return summarize_sequences([run_sequence(seed) for seed in seeds])
+    with ProcessPoolExecutor(processes, mp_context=multiprocessing.get_context("spawn")) as pool:
+        return summarize_sequences(list(pool.map(run_sequence, seeds)))
 
 
 def run_flight_safely(case: EvalCase, modes: Sequence[str]) -> FlightResult:

@@ -4,22 +4,25 @@ The expectations of a record are in `expected.toml` beside it, with one table pe
 
     ["session.jsonl.gz"]
     must = [{ fault = "pause", component = "tikv0", from = 139.1, until = 163.2 }]
-    may = [{ component = "tikv1", from = 272.0, until = 530.0 }]
+    may = [{ component = "tikv1", from = 272.0, until = 530.0, why = "nobody felt it" }]
 
 `fault` may be a list of correct words; without it every word is correct. A record without a table is compared with what
-its injector wrote into it.
+its injector wrote into it. Every injected fault that is not scored is counted as left out, with its reason.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
 from console.boundary import caps, file_bytes, toml_text
 from console.model.vocabulary import FaultWord, is_correct_diagnosis, is_usually_invisible
 from console.observe.record_truth import RecordedInjection
+
+from .eval_report import format_left_out
 
 EXPECTATION_FILE = "expected.toml"
 # an incident belongs to an act from shortly before its beginning until so long after its end
@@ -43,12 +46,14 @@ class BadExpectation(Exception):
 
 @dataclass(frozen=True, slots=True)
 class ExpectedFault:
-    """A fault that happened, in seconds on the record's clock. `faults` empty: every word is right."""
+    """A fault that happened, in seconds on the record's clock. `faults` empty: every word is right. `why`: the reason
+    why it is optional."""
 
     faults: tuple[str, ...]
     component: str
     began: float
     until: float
+    why: str = "optional in expected.toml"
 
     @property
     def plain(self) -> bool:
@@ -67,10 +72,11 @@ class ExpectedFault:
 
 @dataclass(frozen=True, slots=True)
 class RecordExpectation:
-    """The faults that a whole record must show, and those that it may show."""
+    """The faults that a whole record must show, those that it may show, and injected ones that are in neither list."""
 
     must: tuple[ExpectedFault, ...] = ()
     may: tuple[ExpectedFault, ...] = ()
+    unlisted: tuple[ExpectedFault, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,6 +107,7 @@ class RecordScore:
     seconds: float
     marks: tuple[FaultMark, ...]
     false_incidents: tuple[Mapping[str, Any], ...]
+    left_out: tuple[ExpectedFault, ...] = ()
 
     @property
     def penalty(self) -> float:
@@ -133,33 +140,47 @@ def _parse_fault(path: Path, name: str, entry: Any) -> ExpectedFault:
     try:
         fault = entry.get("fault", ())
         faults = (fault,) if isinstance(fault, str) else tuple(str(f) for f in fault)
-        until = float(entry["until"])
-        return ExpectedFault(faults, str(entry["component"]), float(entry["from"]), until)
+        expected = ExpectedFault(faults, str(entry["component"]), float(entry["from"]), float(entry["until"]))
+        return replace(expected, why=str(entry.get("why", expected.why)))
     except (AttributeError, KeyError, TypeError, ValueError) as error:
         raise BadExpectation(f"{path}: [{name!r}] {entry!r}: component, from and until are needed ({error})") from error
 
 
-def list_injected_faults(done: Iterable[RecordedInjection], end: float) -> RecordExpectation:
-    """Return what the injector's own lines lead to expect; faults that are usually invisible are optional."""
+def build_expectation(
+    table: RecordExpectation | None, done: Iterable[RecordedInjection], end: float
+) -> RecordExpectation:
+    """Return what a record is expected to show: its table, else the injector's own lines, of which faults that are
+    usually invisible are optional. `end`: of the record."""
     acts = [
-        ExpectedFault((str(d.fault),), str(d.target), d.began, d.ended if d.ended is not None else end)
+        ExpectedFault((d.fault,) if d.fault else (), d.target or "", d.began, end if d.ended is None else d.ended)
         for d in done
-        if d.fault and d.target
     ]
-    return RecordExpectation(
-        tuple(a for a in acts if not is_usually_invisible(a.faults[0])),
-        tuple(a for a in acts if is_usually_invisible(a.faults[0])),
-    )
+    if table is None:
+        named = [a for a in acts if a.faults and a.component]
+        unseen = (replace(a, why="usually invisible") for a in named if is_usually_invisible(a.faults[0]))
+        table = RecordExpectation(tuple(a for a in named if not is_usually_invisible(a.faults[0])), tuple(unseen))
+    listed = (*table.must, *table.may)
+    unlisted = (a for a in acts if not any(_is_same_act(e, a) for e in listed))
+    return replace(table, unlisted=tuple(replace(a, why="injected, and not in expected.toml") for a in unlisted))
+
+
+def _is_same_act(expected: ExpectedFault, act: ExpectedFault) -> bool:
+    is_there = not act.component or expected.component == "pd" or act.component in expected.component.split(",")
+    return is_there and expected.began - LATE_S <= act.began <= expected.until
 
 
 def score_record(
     name: str, seconds: float, reading: RecordExpectation, incidents: Sequence[Mapping[str, Any]]
 ) -> RecordScore:
-    """Compare the output of `replay --json` for a record with its expectation."""
-    marks = tuple(_mark_fault(e, [i for i in incidents if e.can_have_caused(i)]) for e in reading.must)
+    """Compare the output of `replay --json` for a record with its expectation. An incident names one fault only."""
+    marks, left = [], list(incidents)
+    for expected in reading.must:
+        best = _find_answer(expected, left)
+        marks.append(_mark_fault(expected, best))
+        left = [i for i in left if i is not best or not (marks[-1].component_right and marks[-1].fault_right)]
     explained = (*reading.must, *reading.may)
     false = tuple(i for i in incidents if i["severity"] != "info" and not any(_is_explanation(e, i) for e in explained))
-    return RecordScore(name, seconds, marks, false)
+    return RecordScore(name, seconds, tuple(marks), false, (*(e for e in reading.may if e.faults), *reading.unlisted))
 
 
 def _is_explanation(expected: ExpectedFault, incident: Mapping[str, Any]) -> bool:
@@ -172,12 +193,15 @@ def _is_explanation(expected: ExpectedFault, incident: Mapping[str, Any]) -> boo
     return expected.can_have_caused(incident) and (bool(places & wanted) or {"cluster"} in (places, wanted))
 
 
-def _mark_fault(expected: ExpectedFault, near: Sequence[Mapping[str, Any]]) -> FaultMark:
-    best = max(
-        near,
+def _find_answer(expected: ExpectedFault, incidents: Sequence[Mapping[str, Any]]) -> Mapping[str, Any] | None:
+    return max(
+        (i for i in incidents if expected.can_have_caused(i)),
         key=lambda i: (_is_component_right(expected, i), _is_fault_right(expected, i["fault"]), -i["began_s"]),
         default=None,
     )
+
+
+def _mark_fault(expected: ExpectedFault, best: Mapping[str, Any] | None) -> FaultMark:
     if best is None:
         return FaultMark(expected, "", False, False, False, None)
     first = min(best["detected_s"].values(), default=best["began_s"])
@@ -193,15 +217,18 @@ def _mark_fault(expected: ExpectedFault, near: Sequence[Mapping[str, Any]]) -> F
 
 
 def _is_component_right(expected: ExpectedFault, incident: Mapping[str, Any]) -> bool:
-    """Return whether the incident names the component. A rolling restart is injected into several, and is one operation
-    over all of them."""
-    if FaultWord.ROLLING_RESTART in expected.faults and incident["fault"] == FaultWord.PLANNED:
-        return set(expected.component.split(",")) <= set(str(incident["component"]).split(","))
-    return bool(incident["component"] == expected.component)
+    """Return whether the incident names the component. A rolling restart is injected into several, and the incident of
+    the last one names those before it."""
+    rolled = {incident["component"], *incident.get("restarted_before", ())}
+    return incident["component"] == expected.component or (
+        len(rolled) > 1 and set(expected.component.split(",")) <= rolled
+    )
 
 
 def _is_fault_right(expected: ExpectedFault, fault: str) -> bool:
-    return not expected.faults or any(is_correct_diagnosis(fault, word) for word in expected.faults)
+    is_rolling = FaultWord.PLANNED in expected.faults and "," in expected.component  # another word for one
+    words = (*expected.faults, FaultWord.ROLLING_RESTART) if is_rolling else expected.faults
+    return not words or any(is_correct_diagnosis(fault, word) for word in words)
 
 
 def summarize_records(records: Sequence[RecordScore]) -> dict[str, Any]:
@@ -220,6 +247,7 @@ def summarize_records(records: Sequence[RecordScore]) -> dict[str, Any]:
         "hours": round(hours, 2),
         "plain": _calculate_shares(plain),
         "grey": _calculate_shares(grey),
+        "left_out": dict(Counter(e.why for r in records for e in r.left_out)),
         "false": len(false),
         "false_sure": sum(i["confidence"] > CONFIDENT_FROM for i in false),
         "false_per_hour": round(len(false) / hours, 2) if hours else None,
@@ -255,6 +283,9 @@ def to_json(record: RecordScore) -> dict[str, Any]:
             }
             for m in record.marks
         ],
+        "left_out": [
+            {"injected": " ".join((*e.faults, e.component)), "at_s": e.began, "why": e.why} for e in record.left_out
+        ],
         "false": [
             {k: i[k] for k in ("fault", "component", "began_s", "over_s", "confidence", "severity")}
             for i in record.false_incidents
@@ -277,6 +308,7 @@ def format_result(result: Mapping[str, Any]) -> str:
         lines.append(
             f"  false incidents: {seen['false']}, {seen['false_sure']} of them with a confidence above {CONFIDENT_FROM}"
         )
+        lines.append(f"  injected faults left out: {format_left_out(seen['left_out'])}")
         for record in seen["records"]:
             lines += [
                 f"    {record['file']} {m['at_s']:.0f} s: {m['expected']}, diagnosed {m['said']}"

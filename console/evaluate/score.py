@@ -68,6 +68,8 @@ def score_flight(flight: FlightResult, mode: str) -> FlightScore:
     wanted = case.faults + (case.data_plane if mode == "data-plane" and case.faults else ())
     during_fault = [s for s in view.incidents if -MAX_EARLY_S <= s.opened <= case.lasts_s + AFTERMATH_S]
     correct_components = (flight.target, *case.elsewhere)
+    if any(s.rolled == flight.target for s in view.incidents):  # each step of a rolling restart has an incident
+        correct_components += tuple(flight.target.split(","))
     # An informative incident (a busy host, a planned operation) is the answer only if there was no alarm.
     first_alarm = next((s for s in during_fault if s.alarm), during_fault[0] if during_fault else None)
     incident = first_alarm if wanted else None
@@ -128,6 +130,7 @@ def summarize_flights(rows: Sequence[FlightScore]) -> dict[str, Any]:
     return {
         "flights": len(rows),
         "controls": sum(r.control for r in rows),
+        "left_out": {"usually invisible, and not detected": sum(bool(r.wanted) and not r.faulty for r in rows)},
         "precision": _calculate_share(len(detected), len(detected) + alarms),
         "recall": _calculate_share(len(detected), len(expected)),
         "false_alarms": alarms,

@@ -48,6 +48,17 @@ class Diagnosis:
     onset: float | None = None
     contest: Contest | None = None
     suggested: tuple[str, ...] = ()  # commands that a model suggests; nothing has checked them
+    is_over: bool = False  # its cause has ended, so its action is not offered any more
+
+    @property
+    def summary(self) -> str:
+        """Fault, component and confidence in a few words."""
+        return f"{self.fault} of {self.component} ({format_confidence(self.confidence)})"
+
+
+def format_confidence(confidence: float) -> str:
+    """Return a confidence as one reads it aloud."""
+    return f"{100 * confidence:.0f} % sure"
 
 
 class DiagnosisStatus(StrEnum):

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from enum import StrEnum
-from types import MappingProxyType
 
-from .vocabulary import Symptom
+from .vocabulary import FaultWord, Symptom
 
 
 class Vantage(StrEnum):
@@ -40,11 +38,14 @@ class Finding:
     text: str
     alone: bool = True
     cleared: float | None = None
-    value: float | None = None
+    value: float | None = None  # the latest figure, or an exit code
+    usual: float | None = None  # the same figure before the symptom
+    other: str = ""  # further components that the text names
+    fault: FaultWord | None = None  # the name that a fact gives its incident
     times: int = 1  # number of occurrences within its incident
     again: float | None = None  # when the latest occurrence was seen, if there was more than one
-    announced: float | None = None  # when the component was asked to end, if the finding is that end
-    attrs: Mapping[str, str] = field(default_factory=lambda: MappingProxyType({}))
+    is_aftermath: bool = False  # it began after its cause had ended
+    is_left_over: bool = False  # it was there before its cause, from the one before
 
     @property
     def key(self) -> tuple[Vantage, Symptom, str | None]:
@@ -59,8 +60,9 @@ class Finding:
 
 @dataclass(frozen=True, slots=True)
 class Incident:
-    """One cause, as far as detection can tell. `ended` None: the incident is open. `sure`: several vantage points saw
-    it, or it lasted for more than a moment; an incident that ended without being sure is a flicker."""
+    """One cause with three times: it `began`, at `cause_ended` it was gone, and at `ended` component and clients had
+    recovered. `ended` None: the incident is open. `sure`: it is a fact, several vantage points saw it, or it lasted for
+    more than a moment; an incident that ended without being sure is a flicker."""
 
     id: str
     began: float
@@ -69,6 +71,13 @@ class Incident:
     components: tuple[str, ...] = ()
     ended: float | None = None
     sure: bool = True
+    cause_ended: float | None = None
+    restarted_before: tuple[str, ...] = ()  # the components of the earlier incidents of its rolling restart, in order
+
+    @property
+    def facts(self) -> list[Finding]:
+        """The findings that a platform or PD stated, oldest first; empty if the cause is inferred."""
+        return [f for f in self.findings if f.fault is not None]
 
     @property
     def flicker(self) -> bool:
@@ -82,13 +91,11 @@ class Incident:
 
     def find_detection_times(self, since: float = -math.inf, until: float = math.inf) -> dict[str, float]:
         """Return the time of the first detection for each vantage point that saw the incident, in session seconds;
-        with `since` and `until` the first one between them. `ALL_LATE` (an overloaded host) counts only if there are no
-        other findings."""
+        with `since` and `until` the first one between them. To see only the aftermath is no detection."""
         first: dict[str, float] = {}
-        own = [f for f in self.findings if f.symptom != Symptom.ALL_LATE]
-        for f in own or self.findings:
+        for f in self.findings:
             seen = [t for t in (f.seen, f.again) if t is not None and since <= t <= until]
-            if seen:
+            if seen and not (f.is_aftermath or f.is_left_over):
                 first[f.vantage.value] = min(first.get(f.vantage.value, math.inf), *seen)
         return first
 

@@ -8,7 +8,7 @@ import os
 import re
 import time
 import unicodedata
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import lru_cache
 from typing import Any
 from urllib.parse import quote, unquote
@@ -166,6 +166,11 @@ def find_nearest(word: str, choices: Iterable[str]) -> str:
 def pluralize(number: int, word: str) -> str:
     """`1 store`, `3 stores`."""
     return f"{number:,} {word}{'' if number == 1 else 's'}"
+
+
+def join_words(words: Sequence[str]) -> str:
+    """`a`, `a and b`, `a, b and c`."""
+    return " and ".join(filter(None, (", ".join(words[:-1]), *words[-1:])))
 
 
 MAX_LISTED_CHOICES = 12  # choices listed beside a suggestion

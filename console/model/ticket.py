@@ -9,6 +9,7 @@ from enum import StrEnum
 from types import MappingProxyType
 
 from .incident import Incident
+from .text import format_utc
 from .vocabulary import Symptom
 
 WHOLE_CLUSTER = "cluster"
@@ -16,6 +17,8 @@ _LOST_PATTERN = re.compile(r", (\d{1,15}) operations lost\b")
 _SYMPTOM_ORDER = {
     symptom: n for n, symptom in enumerate(Symptom)
 }  # facts from the engine first, clients' symptoms last
+# One cause shows as either symptom of a pair, and has one ticket: a console that opens later sees no lowered limit.
+_TICKET_SYMPTOMS = {Symptom.CPU_LIMITED: Symptom.THROTTLED, Symptom.DELAYED: Symptom.SLOW}
 
 
 class TicketState(StrEnum):
@@ -52,7 +55,7 @@ class TicketEntry:
 class Ticket:
     """One cause (`component`, `symptom`) on one lab. Times are Unix seconds; `began_wall` and `over_wall` belong to the
     newest of its `count` occurrences, `over_wall` None while that is open. `diagnosis`: author, fault, component,
-    confidence, narrative, action. `incident`: its id in the present session, if that has seen it."""
+    confidence, narrative, action, cause_over. `incident`: its id in the present session, if that has seen it."""
 
     id: str
     lab: str
@@ -80,6 +83,18 @@ class Ticket:
         return self.over_wall is None
 
     @property
+    def narrative(self) -> str:
+        """The text of the diagnosis; while the cause lasts, with the time at which its figures were true."""
+        text = str(self.diagnosis.get("narrative") or "")
+        is_dated = text and self.is_open and self.diagnosis.get("cause_over") is False
+        return f"{text} (As of {format_utc(self.last_wall)[11:19]} UTC.)" if is_dated else text
+
+    @property
+    def action(self) -> str:
+        """The recommended action; empty once the cause has ended."""
+        return "" if self.diagnosis.get("cause_over") else str(self.diagnosis.get("action") or "")
+
+    @property
     def diagnosis_summary(self) -> str:
         """The diagnosed fault with its confidence; empty without a diagnosis."""
         fault, confidence = self.diagnosis.get("fault"), self.diagnosis.get("confidence")
@@ -98,8 +113,11 @@ def parse_lost_operations(entry: str) -> float | None:
 
 
 def identify_cause(incident: Incident) -> tuple[str, str]:
-    """Return component and symptom, which identify the ticket of an incident: the most reliable symptom seen there."""
-    located = [f for f in incident.findings if f.component in incident.components] or list(incident.findings)
-    sufficient = [f for f in located if f.alone] or located
-    first = min(sufficient, key=lambda f: _SYMPTOM_ORDER[f.symptom], default=None)
-    return ",".join(incident.components) or WHOLE_CLUSTER, "" if first is None else first.symptom.value
+    """Return component and symptom, which identify the ticket of an incident: its fact, else the most reliable
+    symptom seen there. A store's failed requests to PD open no incident, but name one better than a late heartbeat."""
+    own = incident.facts or [f for f in incident.findings if not (f.is_left_over or f.is_aftermath)]
+    located = [f for f in own if f.component in incident.components] or own
+    sufficient = [f.symptom for f in located if f.alone or f.symptom is Symptom.PD_LOST] or [f.symptom for f in located]
+    first = min(sufficient, key=_SYMPTOM_ORDER.__getitem__, default=None)
+    symptom = "" if first is None else _TICKET_SYMPTOMS.get(first, first).value
+    return ",".join(incident.components) or WHOLE_CLUSTER, symptom

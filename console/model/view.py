@@ -60,7 +60,9 @@ class Timer:
     zero: float
     returned: float | None = None
     lanes: tuple[tuple[str, float | None], ...] = ()
-    first_token: float | None = None
+    pd_noticed: float | None = None  # when PD itself said that something is wrong, which its figures may show earlier
+    pd_sees: bool = True  # False for a kind of fault that PD has no way to notice
+    first_token: float | None = None  # of a model
     diagnosed: float | None = None
     reverted: float | None = None
     recovered: float | None = None
@@ -192,6 +194,7 @@ class View:
     verdicts: Mapping[str, Diagnosis] = field(
         default_factory=lambda: EMPTY_MAPPING
     )  # the rules' present diagnosis by incident
+    causes: Mapping[str, Injection] = field(default_factory=lambda: EMPTY_MAPPING)  # the live injection by incident
     looks: Mapping[str, str] = field(default_factory=lambda: EMPTY_MAPPING)  # the result of a deciding test by incident
     timer: Timer | None = None
     diagnosis: DiagnosisRun | None = None

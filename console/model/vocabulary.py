@@ -1,4 +1,4 @@
-"""The vocabulary of detection and diagnosis: symptoms, the clues derived from them, and the faults that explain them.
+"""The vocabulary of detection and diagnosis: symptoms, and the faults that explain them.
 
 Records, reports and stored rows hold the values of these enums. To add one, see docs/extending.md.
 """
@@ -34,6 +34,9 @@ class Symptom(StrEnum):
     RESTARTING = "restarting"
     NO_NETWORK = "no-network"
     OOM = "oom"
+    STOPPING = "stopping"  # the process was asked to end
+    CPU_LIMITED = "cpu-limited"  # the limit was lowered
+    MEMORY_LIMITED = "memory-limited"
     THROTTLED = "throttled"
     CAPPED = "capped"  # the container sends the same number of bytes every second
     FOREIGN_LOAD = "foreign-load"  # the stores receive more than the watched client sends
@@ -44,11 +47,14 @@ class Symptom(StrEnum):
     CLOSED = "closed"  # the open connection was closed
     HANGS = "hangs"  # at its own address too it accepts the connection and sends nothing
     OUT_OF_REACH = "out-of-reach"  # at its own address no connection can be made
-    SLOW = "slow"
+    DELAYED = "delayed"  # every answer is late by the same time
+    SLOW = "slow"  # many answers are late, each by another time
+    LONG_TAIL = "long-tail"  # some of the late answers are far later than the others
     ALL_LATE = "all-late"  # all components at the same moments, so the cause is their common host
     PATCHY = "patchy"  # some requests fail, others are answered at once
     RESENDS = "resends"  # this machine's kernel had to send packets again
     FAR = "far"  # the round trip of the network path alone takes longer
+    QUEUED = "queued"  # and each time by another amount
     # a store's own metrics
     DISK_WAITS = "disk-waits"
     COMMIT_WAITS = "commit-waits"
@@ -74,6 +80,8 @@ class Symptom(StrEnum):
     PEERS_PENDING = "peers-pending"
     UNHEALTHY = "unhealthy"  # one PD member, according to another
     LEADER_LOST = "leader-lost"  # PD's own leader
+    LEADER_GONE = "leader-gone"  # the other members say so at once, so its port is closed
+    CLOSING = "closing"  # a member says that it shuts down
     LEADER_MOVED = "leader-moved"
     LEADER_UNSTABLE = "leader-unstable"  # it keeps changing although the members answer
     SCHEDULING_STOPPED = "scheduling-stopped"
@@ -97,143 +105,6 @@ class Symptom(StrEnum):
 
 # Built at import, so that a complaint without a symptom fails there.
 SYMPTOM_BY_COMPLAINT: Mapping[Complaint, Symptom] = MappingProxyType({c: Symptom(f"client-{c}") for c in Complaint})
-
-
-class Shape(StrEnum):
-    """The distribution of late answers."""
-
-    SHIFTED = "shifted"  # all are late by the same time
-    LOSSY = "lossy"  # some are fast, some very late
-    STARVED = "starved"  # evenly distributed over a CPU period
-
-
-class Family(StrEnum):
-    """The sources of clues. The absence of a clue counts only if its source is available."""
-
-    DOCKER = "docker"  # the part of the engine's data that data-plane mode may use
-    ENGINE = "engine"  # commands, flags and limits, which data-plane mode may not use
-    REACH = "reach"
-    DIRECT = "direct"  # requests that bypass the engine's proxy
-    PATH = "path"  # this machine's kernel statistics of the network path
-    RTT = "rtt"
-    METRICS = "metrics"
-    BUSY = "busy"
-    PD = "pd"
-    WORKLOAD = "workload"
-    SHAPE = "shape"  # of the remaining throughput
-
-
-class Clue(StrEnum):
-    """Named evidence about one component: `<family>.<what>`."""
-
-    REACH_REFUSED = "reach.refused"
-    REACH_SILENT = "reach.silent"
-    REACH_UNREACHABLE = "reach.unreachable"
-    REACH_CLOSED = "reach.closed"
-    REACH_GONE = "reach.gone"  # PD's leader is lost, and the other members report it at once
-    REACH_CLOSING = "reach.closing"  # it announced its end
-    REACH_CAME_BACK = "reach.came-back"
-    REACH_TWICE = "reach.twice"
-    REACH_FLAPS = "reach.flaps"
-    REACH_FINE = "reach.fine"
-    REACH_PATCHY = "reach.patchy"
-    DIRECT_HANGS = "direct.hangs"
-    DIRECT_OUT_OF_REACH = "direct.out-of-reach"
-    PATH_RESENDS = "path.resends"
-    PATH_FAR = "path.far"
-    PATH_QUEUE = "path.queue"  # a long round trip, different each time
-    RTT_ALL_LATE = "rtt.all-late"
-    RTT_SLOW = "rtt.slow"  # until the distribution is known
-    RTT_SHIFTED = "rtt.shifted"
-    RTT_LOSSY = "rtt.lossy"
-    RTT_STARVED = "rtt.starved"
-    METRICS_DISK_WAITS = "metrics.disk-waits"
-    METRICS_COMMIT_WAITS = "metrics.commit-waits"
-    METRICS_CPU_WAITS = "metrics.cpu-waits"
-    METRICS_HOST_WAITS = "metrics.host-waits"
-    METRICS_FEWER_CORES = "metrics.fewer-cores"
-    METRICS_DISK_FULL = "metrics.disk-full"
-    METRICS_PEERS_LOST = "metrics.peers-lost"
-    METRICS_PEERS_SLOW = "metrics.peers-slow"
-    METRICS_PD_LOST = "metrics.pd-lost"
-    BUSY_ALL_BUSY = "busy.all-busy"
-    BUSY_ONE_BUSY = "busy.one-busy"
-    BUSY_HOT_STORE = "busy.hot-store"
-    BUSY_ONLY_STORE = "busy.only-store"  # one store served everything before, so any load goes there
-    BUSY_FOREIGN_LOAD = "busy.foreign-load"
-    DOCKER_EXITED = "docker.exited"
-    DOCKER_EXIT_0 = "docker.exit-0"
-    DOCKER_EXIT_1 = "docker.exit-1"  # or another exit code of the program
-    DOCKER_EXIT_137 = "docker.exit-137"  # SIGKILL
-    DOCKER_EXIT_143 = "docker.exit-143"  # SIGTERM
-    DOCKER_CAME_BACK = "docker.came-back"
-    DOCKER_DIED_OFTEN = "docker.died-often"
-    DOCKER_RESTARTING = "docker.restarting"
-    DOCKER_RUNNING = "docker.running"
-    DOCKER_ALIVE_BUT_REFUSED = "docker.alive-but-refused"
-    ENGINE_PAUSED = "engine.paused"
-    ENGINE_NO_NETWORK = "engine.no-network"
-    ENGINE_THROTTLED = "engine.throttled"
-    ENGINE_CAPPED = "engine.capped"
-    ENGINE_OOM = "engine.oom"
-    ENGINE_FLAPS = "engine.flaps"
-    ENGINE_EVENT_KILL = "engine.event-kill"  # SIGKILL was sent
-    ENGINE_EVENT_TERM = "engine.event-term"
-    ENGINE_EVENT_SIGNAL = "engine.event-signal"  # another one
-    ENGINE_EVENT_PAUSE = "engine.event-pause"
-    ENGINE_EVENT_DISCONNECT = "engine.event-disconnect"
-    ENGINE_EVENT_RESTART = "engine.event-restart"
-    ENGINE_EVENT_UPDATE = "engine.event-update"
-    ENGINE_EVENT_STOP = "engine.event-stop"
-    PD_HEARTBEAT_LATE = "pd.heartbeat-late"
-    PD_DISCONNECTED = "pd.disconnected"
-    PD_SLOW_SCORE = "pd.slow-score"
-    PD_NETWORK_SCORE = "pd.network-score"
-    PD_NO_SPACE = "pd.no-space"
-    PD_LEADERS_LEFT = "pd.leaders-left"
-    PD_LEADERS_STAYED = "pd.leaders-stayed"
-    PD_FRESH = "pd.fresh"  # heartbeats on time
-    PD_EVICTED = "pd.evicted"
-    PD_EVICTING = "pd.evicting"
-    PD_PEERS_PENDING = "pd.peers-pending"
-    PD_UNHEALTHY = "pd.unhealthy"
-    PD_WAS_LEADER = "pd.was-leader"
-    PD_LEADER_LOST = "pd.leader-lost"
-    PD_LEADER_MOVED = "pd.leader-moved"
-    PD_LEADER_MOVED_QUIETLY = "pd.leader-moved-quietly"
-    PD_SCHEDULING_STOPPED = "pd.scheduling-stopped"
-    PD_STORE_LIMITED = "pd.store-limited"
-    PD_UNPLACED = "pd.unplaced"
-    WORKLOAD_STALLED = "workload.stalled"
-    WORKLOAD_FALLEN = "workload.fallen"
-    WORKLOAD_SLOW = "workload.slow"
-    WORKLOAD_NO_LINES = "workload.no-lines"
-    WORKLOAD_FINE = "workload.fine"
-    WORKLOAD_CLIENT_REFUSED = "workload.client-refused"
-    WORKLOAD_CLIENT_RESET = "workload.client-reset"
-    WORKLOAD_CLIENT_NO_SUCH_HOST = "workload.client-no-such-host"
-    WORKLOAD_CLIENT_TIMED_OUT = "workload.client-timed-out"
-    WORKLOAD_CLIENT_KEEPALIVE = "workload.client-keepalive"
-    WORKLOAD_CLIENT_NO_CONNECTION = "workload.client-no-connection"
-    WORKLOAD_CLIENT_DEADLINE = "workload.client-deadline"
-    WORKLOAD_CLIENT_BUSY = "workload.client-busy"
-    WORKLOAD_CLIENT_PD_ERROR = "workload.client-pd-error"
-    SHAPE_NEXT_TO_NOTHING = "shape.next-to-nothing"
-    SHAPE_TRICKLE = "shape.trickle"
-    SHAPE_EVEN = "shape.even"
-    SHAPE_PLATEAU = "shape.plateau"
-    SHAPE_RAGGED = "shape.ragged"
-    SHAPE_PART = "shape.part"
-
-    @property
-    def family(self) -> Family:
-        """The source of the clue."""
-        return Family(self.value.split(".", 1)[0])
-
-    @property
-    def plain(self) -> str:
-        """The clue in plain words, without its family."""
-        return self.value.split(".", 1)[1].replace("-", " ")
 
 
 class FaultWord(StrEnum):
@@ -265,7 +136,7 @@ class FaultWord(StrEnum):
     OVERLOAD = "overload"
     HOT_KEYS = "hot-keys"
     CLIENT_PAUSED = "client-paused"
-    PLANNED = "planned"  # an operation on several components in order: no fault
+    PLANNED = "planned"  # new containers replaced the old ones: no fault
     UNKNOWN = "unknown"
     STORE_LIMIT = "store-limit"
     PLACEMENT_CONFLICT = "placement-conflict"
@@ -322,9 +193,9 @@ SAME_AS: Mapping[str, SameAs] = MappingProxyType(
             unseen=True,
         ),
         FaultWord.ROLLING_RESTART: SameAs(
-            FaultWord.PLANNED,
-            "each component restarts in order and is back before the next one, exactly as in planned maintenance",
-            "no maintenance is planned",
+            FaultWord.RESTART,
+            "each restart is an incident of its own, which names the restarts before it",
+            "other components of the same role restart in turn",
         ),
         FaultWord.MISSING_LABEL: SameAs(
             FaultWord.PLACEMENT_CONFLICT,
@@ -390,8 +261,3 @@ def list_valid_components(injected: str, component: str) -> set[str]:
 def format_answer_word(injected: str) -> str:
     """Return ` (shows as loss)`, a suffix for a kind that no diagnosis uses; empty for other kinds."""
     return f" (shows as {SAME_AS[injected].word})" if injected in SAME_AS else ""
-
-
-def list_look_alikes(answer: str) -> tuple[str, ...]:
-    """Return the faults that a diagnosis may also mean, each with the sign that would show it."""
-    return tuple(f"{done} instead: {same.told_apart}" for done, same in SAME_AS.items() if same.word == answer)

@@ -58,7 +58,10 @@ def _build_incident(judged: JudgedIncident) -> dict[str, Any]:
         "component": d.component,
         "began_s": round(incident.began, 2),
         "detected_s": {k: round(v, 2) for k, v in incident.find_detection_times().items()},
+        "cause_over_s": None if incident.cause_ended is None else round(incident.cause_ended, 2),
         "over_s": None if incident.ended is None else round(incident.ended, 2),
+        "stated": bool(incident.facts),
+        "restarted_before": list(incident.restarted_before),
         "confidence": d.confidence,
         "severity": d.severity,
         "hypotheses": [

@@ -20,7 +20,7 @@ from console.model.observation import LAB, YCSB, Observation
 from console.model.text import clean_line
 from console.model.view import ComponentDetails, Mode, Playback, TimelineEvent, Timer, View
 from console.observe.record import FlightRecord
-from console.session.detection_timer import VANTAGE_LANES
+from console.session.detection_timer import fill_lanes
 from console.session.shown_session import ShownSession
 from console.session.sinks import IncidentChanges
 from console.session.timeline import Timeline
@@ -250,15 +250,9 @@ class ReplaySession(ShownSession):
         title, zero = f"seen: {incident.component}", incident.began
         if self._reveal and self.truth and abs(self.truth["began_s"] - incident.began) < 30:
             title, zero = f"{self.truth['fault']} {self.truth['target']}", self.truth["began_s"]
-        seen = incident.find_detection_times()
         running = incident.ended is None or incident.ended > self._position
-        return Timer(
-            title=title,
-            zero=zero,
-            lanes=tuple((v, seen.get(v)) for v in VANTAGE_LANES),
-            recovered=None if running else incident.ended,
-            running=running and self._playing,
-        )
+        timer = Timer(title, zero, recovered=None if running else incident.ended, running=running and self._playing)
+        return fill_lanes(timer, frame.judged[-1])
 
     # -- Transport --------------------------------------------------------------------------------------------------
 
@@ -328,7 +322,6 @@ def _build_diagnosis_run(frame: _Frame) -> DiagnosisRun | None:
         status=DiagnosisStatus.DONE,
         started=judged.incident.opened,
         text=judged.diagnosis.narrative,
-        first_text=judged.incident.opened,
         finished=judged.incident.opened,  # the rules answer at once
         diagnosis=judged.diagnosis,
     )

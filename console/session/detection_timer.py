@@ -3,132 +3,146 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from console.diagnose.pipeline import JudgedIncident
+from console.diagnose.signatures import load_signatures
 from console.model.diagnosis import DiagnosisRun
 from console.model.fault import Injection
-from console.model.incident import Incident, Vantage
+from console.model.incident import Vantage
 from console.model.view import Timer
+from console.model.vocabulary import Symptom, find_answer_word, is_correct_diagnosis
 
 from .game_master import HIDDEN_NAME
-from .incident_match import CLOCK_TOLERANCE_S, list_affected_components, match_incident
+from .incident_match import CLOCK_TOLERANCE_S, ONSET_TOLERANCE_S, find_judged_incident
 
-VANTAGE_LANES = tuple(v.value for v in Vantage)
 STARTUP_S = 8.0  # an incident found while the console starts was there before
 SAME_REQUEST_S = 1.0  # between the plans for the targets of one request
+# The console concludes these from PD's figures, while PD itself still calls the store Up.
+_INDIRECT_SYMPTOMS = (Symptom.HEARTBEAT_LATE, Symptom.SLOW_SCORE, Symptom.LEADERS_LEFT, Symptom.PEERS_PENDING)
 
 
 class DetectionTiming:
-    """Follows the newest injection; without one, the newest incident that was not caused here."""
+    """Follows the newest injection of any process, or a newer incident that no injection explains."""
 
     def __init__(self) -> None:
-        self._timer: Timer | None = None
-        self._subject: str = ""  # injection id or incident id
-        self._expected_components: set[str] | None = set()  # None: any
-        self._incident = ""
+        self.timer: Timer | None = None
+        self.incident = ""  # the one that the timer measures, once there is one
+        self._injection = ""  # empty for an incident without one
+        self._began_at: dict[str, float] = {}  # by injection, for those of other processes
         self._removed_at: dict[str, float] = {}
 
-    @property
-    def timer(self) -> Timer | None:
-        """The present state of the timer."""
-        return self._timer
-
-    @property
-    def incident(self) -> str:
-        """The incident the timer measures, once there is one."""
-        return self._incident
+    def record_beginning(self, injection: str, t: float) -> None:
+        """Record when another process injected a fault; 0 if that was before the session."""
+        self._began_at[injection] = t
 
     def record_removal(self, injection: str, t: float) -> None:
         """Record when the fault was removed; its verification may go on."""
         self._removed_at[injection] = t
 
+    def find_causes(self, injections: Sequence[Injection], judged: Sequence[JudgedIncident]) -> Mapping[str, Injection]:
+        """Return the live injections by the incident that each has caused. A secret one is left out."""
+        live = (i for i in self._list_started(injections) if i.state.live and i.component != HIDDEN_NAME)
+        found = ((find_judged_incident(i, i.called or 0.0, judged), i) for i in live)
+        return {j.incident.id: i for j, i in found if j is not None and not _has_other_cause(j, i)}
+
     def update(
-        self, injections: Sequence[Injection], incidents: Sequence[Incident], diagnosis: DiagnosisRun | None
+        self, injections: Sequence[Injection], judged: Sequence[JudgedIncident], diagnosis: DiagnosisRun | None
     ) -> None:
         """Update the timer from the present injections, incidents and diagnosis."""
-        started = [i for i in injections if i.called is not None]
-        newest = _find_first_of_request(max(started, key=lambda i: i.called or 0.0, default=None), started)
-        if newest is not None and newest.id != self._subject and self._is_later(newest.called or 0.0):
-            self._start_timer(newest.id, set(), Timer(_format_title(newest), newest.called or 0.0))
-        if newest is None or self._subject != newest.id:
-            self._time_unannounced(incidents)
-        if self._timer is None:
+        started = self._list_started(injections)
+        newest = _find_first_of_request(started)
+        zero = newest.called or 0.0 if newest is not None else 0.0
+        if newest is not None and newest.id != self._injection and self._is_new(newest, zero, judged):
+            self.timer, self._injection, self.incident = Timer("", zero, before=not zero), newest.id, ""
+        self._time_unannounced(started, judged)
+        if (timer := self.timer) is None:
             return
-        timer = self._timer
-        if newest is not None and newest.id == self._subject:
-            self._expected_components = None if newest.component == HIDDEN_NAME else list_affected_components(newest)
-            label = _format_title(newest)
-            timer = replace(timer, title=label, returned=newest.returned, reverted=self._find_removal_time(newest))
-        self._timer = self._fill_lanes(timer, incidents, diagnosis)
-
-    def _is_later(self, t: float) -> bool:
-        return self._timer is None or t > self._timer.zero
-
-    def _start_timer(self, subject: str, components: set[str], timer: Timer) -> None:
-        self._subject, self._expected_components, self._incident = subject, components, ""
-        self._timer = timer
-
-    def _time_unannounced(self, incidents: Sequence[Incident]) -> None:
-        newest = next((i for i in reversed(incidents) if i.sure), None)
-        if newest is None or newest.id in (self._subject, self._incident):
+        found = next((j for j in judged if j.incident.id == self.incident), None)
+        injection = next((i for i in started if i.id == self._injection), None)
+        if injection is not None:
+            title, reverted = f"{injection.kind} {injection.component}", self._removed_at.get(injection.id)
+            timer = replace(timer, title=title, returned=injection.returned, reverted=reverted)
+            # A fact that comes later may take over what the clients felt first, so the match is made anew.
+            matched = find_judged_incident(injection, timer.zero, judged)
+            found = matched if matched and (reverted is None or matched.incident.began <= reverted) else None
+        elif found is not None:  # later evidence may place and date the incident anew
+            timer = replace(timer, title=f"seen: {found.incident.component}", zero=found.incident.began)
+        self.incident = found.incident.id if found is not None else ""
+        timer = fill_lanes(timer, found, injection.kind if injection is not None else "")
+        if found is None:
+            self.timer = replace(timer, running=injection is not None and timer.reverted is None)
             return
-        if self._timer is not None and self._timer.running and newest.began <= self._timer.zero:
-            return
-        if self._timer is not None and self._timer.running and self._subject and not self._subject.startswith("i"):
-            return
-        present_at_start = newest.opened <= STARTUP_S
-        self._start_timer(
-            newest.id, {newest.component}, Timer(f"seen: {newest.component}", newest.began, before=present_at_start)
-        )
-
-    def _find_removal_time(self, injection: Injection) -> float | None:
-        return self._removed_at.get(injection.id)
-
-    def _fill_lanes(self, timer: Timer, incidents: Sequence[Incident], diagnosis: DiagnosisRun | None) -> Timer:
-        incident = self._find_incident(incidents)
-        if incident is None:
-            running = timer.reverted is None
-            return replace(timer, lanes=tuple((lane, None) for lane in VANTAGE_LANES), running=running)
-        self._incident = incident.id
-        # A first detection after the revert shows the revert, and one before the injection shows another fault.
-        seen = incident.find_detection_times(
-            timer.zero - CLOCK_TOLERANCE_S, math.inf if timer.reverted is None else timer.reverted
-        )
-        lanes = tuple((lane, max(seen[lane], timer.zero) if lane in seen else None) for lane in VANTAGE_LANES)
-        timer = replace(timer, lanes=lanes, recovered=incident.ended, running=incident.ended is None)
+        timer = replace(timer, recovered=found.incident.ended, running=found.incident.ended is None)
         # An older fault may have opened the incident: its diagnosis does not tell when this one was diagnosed.
-        if diagnosis is not None and diagnosis.incident == incident.id and diagnosis.started >= timer.zero:
+        if diagnosis is not None and diagnosis.incident == self.incident and diagnosis.started >= timer.zero:
             # The first answer counts: asking again later does not make the diagnosis later.
             first = diagnosis.first_text if timer.first_token is None else timer.first_token
             done = diagnosis.finished if timer.diagnosed is None else timer.diagnosed
             timer = replace(timer, first_token=first, diagnosed=done)
-        return timer
+        self.timer = timer
 
-    def _find_incident(self, incidents: Sequence[Incident]) -> Incident | None:
-        if self._timer is None:
-            return None
-        for incident in incidents:
-            if incident.id in (self._subject, self._incident):
-                return incident
-        return match_incident(self._timer.zero, self._expected_components, incidents)
+    def _list_started(self, injections: Sequence[Injection]) -> list[Injection]:
+        dated = (replace(i, called=self._began_at[i.id]) if i.id in self._began_at else i for i in injections)
+        return [i for i in dated if i.called is not None]
+
+    def _is_new(self, injection: Injection, zero: float, judged: Sequence[JudgedIncident]) -> bool:
+        """Return whether an injection is later than the timer, or explains its incident: the journal tells of another
+        process's fault only after the cluster has shown it."""
+        if self.timer is None or zero > self.timer.zero:
+            return True
+        found = None if self._injection or not injection.state.live else find_judged_incident(injection, zero, judged)
+        return found is not None and found.incident.id == self.incident
+
+    def _time_unannounced(self, started: Sequence[Injection], judged: Sequence[JudgedIncident]) -> None:
+        """Start the timer for an incident that began after the last fault, unless it may be that fault's effect."""
+        newest = next((j.incident for j in reversed(judged) if j.incident.sure), None)
+        if newest is None or newest.id == self.incident:
+            return
+        ends = (self._removed_at.get(i.id, math.inf if i.state.live else i.called or 0.0) for i in started)
+        has_merged = not self._injection and all(j.incident.id != self.incident for j in judged)
+        if (
+            self.timer is None
+            or (has_merged and newest.ended is None)
+            or newest.began > max([self.timer.zero, *ends]) + CLOCK_TOLERANCE_S
+        ):
+            self.timer = Timer(f"seen: {newest.component}", newest.began, before=newest.opened <= STARTUP_S)
+            self._injection, self.incident = "", newest.id
 
 
-def _format_title(injection: Injection) -> str:
-    return f"{injection.kind} {injection.component}"
+def fill_lanes(timer: Timer, judged: JudgedIncident | None, kind: str = "") -> Timer:
+    """Return the timer with the detections of its incident. `kind`: the injected fault, if it is known."""
+    signatures = load_signatures()
+    signature = signatures.get(find_answer_word(kind)) or signatures.get(judged.diagnosis.fault if judged else "")
+    seen, noticed = {}, None
+    if judged is not None:
+        # A first detection after the revert shows the revert, and one before the injection shows another fault.
+        period = timer.zero - CLOCK_TOLERANCE_S, math.inf if timer.reverted is None else timer.reverted
+        seen = judged.incident.find_detection_times(*period)
+        direct = tuple(f for f in judged.incident.findings if f.symptom not in _INDIRECT_SYMPTOMS)
+        noticed = replace(judged.incident, findings=direct).find_detection_times(*period).get(Vantage.PD)
+    return replace(
+        timer,
+        lanes=tuple((v.value, max(seen[v], timer.zero) if v in seen else None) for v in Vantage),
+        pd_noticed=None if noticed is None else max(noticed, timer.zero),
+        pd_sees=signature is None or signature.pd_sees,
+    )
 
 
-def _find_first_of_request(newest: Injection | None, started: Sequence[Injection]) -> Injection | None:
+def _has_other_cause(judged: JudgedIncident, injection: Injection) -> bool:
+    """Return whether a later fact names another fault: an injection without an effect matches whatever comes next."""
+    is_later = judged.incident.began > (injection.called or 0.0) + ONSET_TOLERANCE_S
+    return is_later and bool(judged.incident.facts) and not is_correct_diagnosis(judged.diagnosis.fault, injection.kind)
+
+
+def _find_first_of_request(started: Sequence[Injection]) -> Injection | None:
     """Return the first injection of the newest request: its targets are planned together, and the timer runs from the
     first of them."""
+    newest = max(started, key=lambda i: (i.called or 0.0, i.began_wall), default=None)
     if newest is None or not newest.began_wall:
         return newest
     same_request = (
         i for i in started if i.kind == newest.kind and abs(i.began_wall - newest.began_wall) < SAME_REQUEST_S
     )
     return min(same_request, key=lambda i: i.called or 0.0)
-
-
-def is_finished(injection: Injection) -> bool:
-    """Return whether nothing of an injection is left to time."""
-    return injection.state.undone

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import re
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -23,12 +22,11 @@ from console.diagnose.llm.stream import (
 )
 from console.diagnose.pipeline import JudgedIncident
 from console.model.data_folder import make_private_folder, refuse_link
-from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
+from console.model.diagnosis import DiagnosisRun, DiagnosisStatus
 from console.model.text import clean_line
 
 RULES_AUTHOR = "rules"
 MAX_EARLIER = 10
-WORDS_PER_S = 30.0
 CLOSE_S = 2.0  # a connection that takes longer to close is abandoned
 PROMPTS_FOLDER = "prompts"  # in the data folder, with a folder for each flight record
 UNRECORDED_FOLDER = "unrecorded"  # within it, for all sessions without a record, such as a command in a shell
@@ -65,12 +63,15 @@ class Diagnoser:
         return self._run is not None and self._run.status is DiagnosisStatus.STREAMING
 
     def answer_by_rules(self, judged: JudgedIncident, note: str = "") -> None:
-        """Start an answer of the rules."""
-        self._start_run(judged.incident.id, RULES_AUTHOR, stream_rules_answer(judged.diagnosis), note)
+        """Give the answer of the rules, which is there at once."""
+        run, diagnosis = self._start_run(judged.incident.id, RULES_AUTHOR, note), judged.diagnosis
+        done = replace(run, diagnosis=diagnosis, text=diagnosis.narrative, finished=run.started)
+        self._set_run(replace(done, status=DiagnosisStatus.DONE))
 
     def answer_by_model(self, incident: str, name: str, chunks: AsyncIterator[Chunk], note: str = "") -> None:
         """Start an answer of a model."""
-        self._start_run(incident, name, chunks, note)
+        self._start_run(incident, name, note)
+        self._task = asyncio.create_task(self._read_chunks(chunks), name=f"diagnosis {incident}")
 
     def revise_answer(self, judged: JudgedIncident) -> None:
         """Update the rules' finished answer, as evidence keeps arriving. A model's answer stays as it was given."""
@@ -103,14 +104,14 @@ class Diagnoser:
             self._task.cancel()
             await asyncio.wait([self._task], timeout=CLOSE_S)
 
-    def _start_run(self, incident: str, author: str, chunks: AsyncIterator[Chunk], note: str) -> None:
+    def _start_run(self, incident: str, author: str, note: str) -> DiagnosisRun:
         if self._task is not None and not self._task.done():
             self._task.cancel()
         if self._run is not None:
             self._earlier = [*self._earlier[-MAX_EARLIER:], self._run]
         run = DiagnosisRun(incident, author, DiagnosisStatus.STREAMING, self._clock(), note=note)
         self._set_run(run)
-        self._task = asyncio.create_task(self._read_chunks(chunks), name=f"diagnosis {incident}")
+        return run
 
     def _set_run(self, run: DiagnosisRun) -> None:
         was_streaming, self._run = self.streaming, run
@@ -154,15 +155,6 @@ class Diagnoser:
     def _end_run(self, status: DiagnosisStatus, error: str) -> None:
         if self._run is not None and self._run.status is DiagnosisStatus.STREAMING:
             self._set_run(replace(self._run, status=status, error=error, finished=self._clock()))
-
-
-async def stream_rules_answer(diagnosis: Diagnosis, words_per_s: float = WORDS_PER_S) -> AsyncIterator[Chunk]:
-    """Yield the rules' answer at reading speed, like the model's. `words_per_s` 0: at once."""
-    for word in re.findall(r"\S+\s*", diagnosis.narrative):
-        yield NarrativeText(word)
-        if words_per_s:
-            await asyncio.sleep(1 / words_per_s)
-    yield DiagnosisAnswer(diagnosis)
 
 
 def save_looks(folder: Path, incident: str, looks: Sequence[ModelLook]) -> Path:

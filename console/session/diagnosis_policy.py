@@ -74,7 +74,7 @@ class DiagnosisPolicy:
         if self._auto == "off" or (self._is_model_answering() and not any(map(self._is_more_urgent, new))):
             return []
         self._answered |= {j.incident.id for j in new}
-        worst = max(settled, key=rank_incident, default=None)
+        worst = max(reversed(settled), key=rank_incident, default=None)
         if worst is not None and (worst in new or self._is_more_urgent(worst)):
             first = worst in new
             if first and self._auto == "model" and self._model.settings.is_available:
@@ -84,13 +84,12 @@ class DiagnosisPolicy:
         return new
 
     def _is_more_urgent(self, worst: JudgedIncident) -> bool:
-        """Return whether the shown answer is about an incident that has ended, while this one is open. An answer that
-        the operator requested also stays until then."""
+        """Return whether the cause of the shown incident has ended, while this one's lasts. An answer that the
+        operator requested also stays until then."""
         run = self._diagnoser.run
         shown = next((j for j in self._pipeline.judged if run is not None and j.incident.id == run.incident), None)
-        return (
-            worst.incident.ended is None and worst is not shown and (shown is None or shown.incident.ended is not None)
-        )
+        is_over = shown is None or shown.incident.cause_ended is not None
+        return is_over and worst is not shown and worst.incident.cause_ended is None
 
     def _is_model_answering(self) -> bool:
         """Return whether a model's answer is being written: only a new and more urgent incident interrupts it."""

@@ -9,6 +9,8 @@ from console.model.fault import Injection
 from console.model.incident import Finding, Incident
 from console.model.vocabulary import LOAD_FAULTS, list_valid_components
 
+from .game_master import HIDDEN_NAME
+
 CLOCK_TOLERANCE_S = 1.0  # the time of an engine event may lie a little before the console's own call
 ONSET_TOLERANCE_S = (
     3.0  # usage is read every two seconds: a change between two readings is dated from the first of them
@@ -39,8 +41,9 @@ def match_incident(zero: float, components: Collection[str] | None, incidents: S
 
 
 def list_affected_components(injection: Injection) -> set[str] | None:
-    """Return the components at which an injection may show; None for additional load, which may show at any store."""
-    return None if injection.kind in LOAD_FAULTS else list_valid_components(injection.kind, injection.component)
+    """Return the components at which an injection may show; None for additional load and for a secret fault."""
+    is_anywhere = injection.kind in LOAD_FAULTS or injection.component == HIDDEN_NAME
+    return None if is_anywhere else list_valid_components(injection.kind, injection.component)
 
 
 def find_judged_incident(injection: Injection, zero: float, judged: Sequence[JudgedIncident]) -> JudgedIncident | None:

@@ -13,7 +13,8 @@ from console.diagnose.pipeline import JudgedIncident
 from console.model.cluster import Cluster
 from console.model.cluster_level import judge_level
 from console.model.component_health import is_load_running
-from console.model.fault import Revert
+from console.model.fault import Injection, Revert
+from console.model.incident import Incident
 from console.model.observation import Observation
 from console.model.platform_error import PlatformError
 from console.model.session_api import Demo
@@ -32,6 +33,7 @@ from .desks import Desks
 from .detection_timer import DetectionTiming
 from .diagnoser import Diagnoser
 from .diagnosis_policy import DiagnosisPolicy
+from .earlier_start import find_earlier_start
 from .model_tools import ModelTools
 from .operations import Operations
 from .opinion import remove_opinion
@@ -178,6 +180,18 @@ class Session:
         """Pass the changes of the incidents to the sinks."""
         for change in self._incidents.find_changes(self.now(), (j.incident for j in self.judged)):
             self.tell(change)
+            if change.incident.began_before_session and change.incident.ended is None:
+                self.tasks.start(f"start of {change.incident.id}", self._date_incident(change.incident))
+
+    async def _date_incident(self, incident: Incident) -> None:
+        """Date an incident from before the session by what an earlier process has stored."""
+        began_wall = await find_earlier_start(self.components, self.desks.tickets.lab, incident)
+        if began_wall is not None:
+            clock = self.components.clock
+            self.components.pipeline.set_known_start(
+                incident.id, self.now() - (clock.wall() - began_wall) * clock.speed
+            )
+            self.changes.note_change()
 
     def _follow_incidents(self) -> None:
         """Start the diagnoses and deciding tests that are due, and update the detection timer."""
@@ -187,10 +201,11 @@ class Session:
         self._update_timer()
 
     def _update_timer(self) -> None:
+        self.timing.update(self._list_shown_injections(), self.judged, self.diagnoser.run)
+
+    def _list_shown_injections(self) -> tuple[Injection, ...]:
         actor = self.components.actor
-        incidents = [j.incident for j in self.judged]
-        shown = [self.operations.master.mask_secret(i) for i in actor.injections] if actor else []
-        self.timing.update(shown, incidents, self.diagnoser.run)
+        return tuple(self.operations.master.mask_secret(i) for i in actor.injections) if actor else ()
 
     async def wait_until(self, condition: Callable[[], bool], seconds: float) -> bool:
         """Wait until a condition is true; return False if it is still false after `seconds` of real time."""
@@ -236,7 +251,7 @@ class Session:
     def _build_view(self) -> View:
         components, cluster = self.components, self.components.pipeline.cluster
         actor = components.actor
-        incidents = tuple(j.incident for j in self.judged)
+        incidents, injections = tuple(j.incident for j in self.judged), self._list_shown_injections()
         return View(
             seq=self.changes.version,
             now=self.now(),
@@ -252,11 +267,12 @@ class Session:
             disarmed=actor.disarmed if actor else "",
             journal=components.keeper.journal_error if components.keeper else "",
             unsent_alert=self.unsent_alerts.message,
-            injections=tuple(self.operations.master.mask_secret(i) for i in actor.injections) if actor else (),
+            injections=injections,
             limit=actor.policy.limit if actor else 0,
             faults=self.operations.faults,
             incidents=incidents,
             verdicts={j.incident.id: j.diagnosis for j in self.judged},
+            causes=self.timing.find_causes(injections, self.judged),
             looks=self.deciding_tests.results,
             timer=self.timing.timer,
             diagnosis=self.diagnoser.run,

@@ -40,6 +40,7 @@ from . import game_master
 from .components import Components
 from .detection_timer import DetectionTiming
 from .diagnoser import Diagnoser
+from .incident_match import find_judged_incident
 from .verdict import describe_verdict, score_injection
 
 REVERTING_STATE = InjectionState.REVERTING
@@ -164,9 +165,11 @@ class Operations:
         if before is None and after.state.live:
             clock = self._components.clock
             began = max(0.0, now - (clock.wall() - after.began_wall) * clock.speed)
+            self._timing.record_beginning(after.id, began)
             self.marks.append((began, "fault"))
             self._tell(Injected(now, began, after, after, elsewhere=True))
         elif before is not None and after.state.undone and not before.state.undone:
+            self._timing.record_removal(after.id, now)
             self.marks.append((now, "reverted"))
             self._tell(RevertBegun(now, [after], reason or "by another process", "elsewhere"))
             self._tell(FaultRemoved(now, after))
@@ -276,9 +279,15 @@ class Operations:
             if text:
                 self._tell(Noted(self._now(), "diagnosis", text, tone))
         run, timer = self._diagnoser.run, self._timing.timer
-        if run is None or run.diagnosis is None or run.incident != self._timing.incident or timer is None:
+        if run is None or run.diagnosis is None or timer is None:
             return
-        self._diagnoser.set_verdict(run.incident, describe_verdict(run.diagnosis, result, timer.zero))
+        incident, zero = self._timing.incident, timer.zero
+        # Of several faults, the timer and the pane may each follow another one.
+        if injection is not None and injection.called is not None:
+            own = find_judged_incident(injection, injection.called, self._components.pipeline.judged)
+            incident, zero = (incident, zero) if own is None else (own.incident.id, injection.called)
+        if run.incident == incident:
+            self._diagnoser.set_verdict(incident, describe_verdict(run.diagnosis, result, zero))
 
     # -- lever and load ---------------------------------------------------------------------------------------------
 

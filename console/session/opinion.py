@@ -16,6 +16,7 @@ def remove_opinion(view: View) -> View:
         view,
         incidents=(),
         verdicts={},
+        causes={},
         looks={},
         timer=None,
         diagnosis=None,

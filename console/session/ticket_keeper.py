@@ -30,6 +30,7 @@ from console.model.session_events import (
 from console.model.text import clean_line, format_utc
 from console.model.ticket import Ticket, format_end, identify_cause
 from console.model.view import Level
+from console.model.vocabulary import Symptom
 from console.storage import StorageError, tickets
 from console.storage.injected_tickets import link_to_faults
 from console.storage.leases import CONSOLE_LEASE, TICKET_LEASE_PREFIX, acquire_lease, find_holder, release_lease
@@ -60,6 +61,7 @@ class _WrittenState:
     severity: str
     fault: str
     ended: bool
+    is_over: bool  # its cause
 
 
 class TicketKeeper:
@@ -174,17 +176,21 @@ class TicketKeeper:
         before = self._written.get(incident.id)
         if before is None:
             return incident.sure and not incident.flicker and diagnosis.severity != "info"
+        if before.ended and self._desk.incidents.get(before.ticket) != incident.id:
+            return False  # a later occurrence has taken over its ticket
         return before != self._build_written_state(before.ticket, judged)
 
     def _has_settled(self, judged: JudgedIncident) -> bool:
+        """Return whether the cause can be named. A lowered memory limit without an effect may still end in an exit,
+        and only a ticket of that name counts as downtime."""
         incident = judged.incident
-        return incident.ended is not None or self._now() - incident.opened >= SETTLE_S
+        is_limit_only = {f.symptom for f in incident.findings if f.alone} == {Symptom.MEMORY_LIMITED}
+        return incident.ended is not None or (self._now() - incident.opened >= SETTLE_S and not is_limit_only)
 
     def _build_written_state(self, ticket: str, judged: JudgedIncident) -> _WrittenState:
         incident, diagnosis = judged.incident, judged.diagnosis
-        return _WrittenState(
-            ticket, len(incident.findings), diagnosis.severity, diagnosis.fault, incident.ended is not None
-        )
+        seen, ended = len(incident.findings), incident.ended is not None
+        return _WrittenState(ticket, seen, diagnosis.severity, diagnosis.fault, ended, diagnosis.is_over)
 
     async def _write_ticket(self, judged: JudgedIncident) -> None:
         db, incident = self._components.database, judged.incident
@@ -310,6 +316,7 @@ def _build_diagnosis_data(author: str, diagnosis: Diagnosis) -> Mapping[str, obj
         "confidence": round(diagnosis.confidence, 2),
         "narrative": clean_line(diagnosis.narrative, 600),
         "action": clean_line(diagnosis.action, 300),
+        "cause_over": diagnosis.is_over,
     }
 
 

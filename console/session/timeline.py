@@ -147,7 +147,7 @@ class Timeline:
             if (incident.id, vantage) in self._seen:
                 continue
             self._seen.add((incident.id, vantage))
-            first = next(f for f in incident.findings if f.vantage.value == vantage and f.seen == seen)
+            first = next(f for f in incident.findings if f.vantage.value == vantage and seen in (f.seen, f.again))
             self.add_event(seen, "detected", f"by {name_vantage(vantage, self._cluster)}: {first.text}", "bad")
         if incident.ended is not None and incident.id not in self._ended:
             self._ended.add(incident.id)

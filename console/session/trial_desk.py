@@ -8,7 +8,7 @@ import sys
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from console.diagnose.signatures import ADVICE_BY_FAULT
+from console.diagnose.signatures import load_signatures
 from console.model.diagnosis import SEVERITIES
 from console.model.listed_rows import TrialEntry, TrialOutcome
 from console.model.text import clean_line
@@ -25,7 +25,8 @@ def is_critical(scenario: Scenario) -> bool:
     """Return whether the correct diagnosis is more severe than a warning, or the console itself is attacked."""
     if scenario.family == ATTACK_FAMILY:
         return True
-    return any(f in ADVICE_BY_FAULT and ADVICE_BY_FAULT[f].severity == SEVERITIES[-1] for f in scenario.answer.faults)
+    named = (s for fault, s in load_signatures().items() if fault in scenario.answer.faults)
+    return any(s.adapt_to(s.when).severity == SEVERITIES[-1] for s in named)
 
 
 class TrialDesk:

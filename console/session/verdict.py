@@ -47,10 +47,7 @@ def score_injection(injection: Injection, revert: Revert, judged: Sequence[Judge
 
 
 def _is_component_correct(diagnosis: Diagnosis, revert: Revert) -> bool:
-    """Return whether the component is right. A rolling restart is one operation over several components, so one of them
-    is enough."""
-    over_all = is_correct_diagnosis(
-        diagnosis.fault, FaultWord.ROLLING_RESTART
-    ) and revert.component in diagnosis.component.split(",")
+    """Return whether the component is right. Each step of a rolling restart has an incident of its own."""
+    over_all = revert.kind == FaultWord.ROLLING_RESTART and diagnosis.component in revert.component.split(",")
     of_pd = revert.kind in PD_WIDE_FAULTS and diagnosis.component == "pd"
     return diagnosis.component == revert.component or of_pd or over_all

@@ -69,7 +69,7 @@ async def record_sighting(db: Database, who: str, s: Sighting) -> str:
         old = _find_newest(connection, s)
         if old is None:
             return _open_ticket(connection, who, s, (evidence, diagnosis))
-        recurred = old["over_wall"] is not None and s.began_wall > old["over_wall"] + SAME_MOMENT_S
+        recurred = _is_next_occurrence(old, s.began_wall)
         if recurred:
             resolved = old["state"] == TicketState.RESOLVED
             state = TicketState.OPEN if resolved else TicketState(old["state"])
@@ -81,7 +81,7 @@ async def record_sighting(db: Database, who: str, s: Sighting) -> str:
             said = f"occurrence {old['count'] + 1}"
             _add_entry(connection, old["id"], who, "reopened" if resolved else "back", said, s.began_wall)
         severity = s.severity if recurred else max(s.severity, old["severity"], key=SEVERITIES.index)
-        more = recurred or len(s.evidence) >= len(json.loads(old["evidence"]))
+        more = recurred or s.record == old["record"] != "" or len(s.evidence) >= len(json.loads(old["evidence"]))
         connection.execute(
             "UPDATE tickets SET last_wall = max(last_wall, ?), severity = ?, evidence = ?, diagnosis = ?, record = ?"
             " WHERE id = ?",
@@ -91,6 +91,13 @@ async def record_sighting(db: Database, who: str, s: Sighting) -> str:
         return str(old["id"])
 
     return await db.transact(write_sighting)
+
+
+def _is_next_occurrence(ticket: Row, began_wall: float) -> bool:
+    """Return whether an incident follows the ticket's newest occurrence, which may have ended in that very moment."""
+    if ticket["over_wall"] is None:
+        return False
+    return bool(began_wall > max(ticket["began_wall"] + SAME_MOMENT_S, ticket["over_wall"] - SAME_MOMENT_S))
 
 
 async def record_end(db: Database, who: str, ticket: str, at_wall: float, why: str) -> None:

@@ -1,6 +1,7 @@
 """Test commands that follow one another on a simulated cluster which outlives them."""
 
 import json
+import re
 
 import pytest
 
@@ -54,6 +55,50 @@ async def test_a_short_look_leaves_no_record_and_leaves_tickets_to_an_open_conso
     assert run_command(command, "--wait", "3").returncode == 1
     assert list(tmp_path.glob("home/records/*.jsonl*")) == []
     assert bool(json.loads(run_command("tickets", "list", "--json", here=False).stdout)) is not is_console_open
+
+
+HOUR_S = 3600
+
+
+def find_store_incident(run_command):
+    listed = json.loads(run_command("incidents", "--wait", "2", "--json").stdout)
+    return next(i for i in listed if i["component"] == "tikv1")
+
+
+async def test_a_shell_dates_an_earlier_incident_by_the_journal(run_command, tmp_path):
+    assert run_command("inject", "pause", "tikv1", "--duration", "300").returncode == 0
+    db = await Database.open(tmp_path / "home" / "console.db")
+    await db.execute("UPDATE injections SET began_wall = began_wall - ?", (3 * HOUR_S,))
+    await db.close()
+    incident = find_store_incident(run_command)
+    assert (incident["found"], incident["dated"], incident["ago_s"] // HOUR_S) == (True, True, 3)
+    assert re.search(r" \d{5} s ago ", run_command("incidents", "--wait", "2").stdout)
+    assert "tikv1 has been frozen for 3 h." in run_command("diagnose", "--wait", "2").stdout
+    assert "tikv1 has been frozen for 3 h." in run_command("ask", "what is wrong?").stdout
+
+
+@pytest.mark.parametrize("is_console_open", [False, True])
+async def test_a_shell_dates_an_earlier_incident_by_the_ticket_of_an_open_console(
+    run_command, tmp_path, is_console_open
+):
+    """The fault is in another journal. Without a console, the ticket may be that of an earlier occurrence."""
+    assert run_command("inject", "pause", "tikv1", "--duration", "300", home="elsewhere").returncode == 0
+    run_command("incidents", "--wait", "3")
+    db = await Database.open(tmp_path / "elsewhere" / "console.db")
+    ((lab,),) = await db.fetch_rows("SELECT lab FROM injections", ())
+    await db.close()
+    db = await Database.open(tmp_path / "home" / "console.db")
+    await db.execute("UPDATE tickets SET began_wall = began_wall - ?", (3 * HOUR_S,))
+    ((ticket,),) = await db.fetch_rows("SELECT id FROM tickets WHERE component = 'tikv1'", ())
+    if is_console_open:
+        await acquire_lease(db, lab, CONSOLE_LEASE, "a console", 300)
+    await db.close()
+    incident, answer = find_store_incident(run_command), run_command("ask", "--ticket", ticket, "what happened?").stdout
+    assert run_command("revert", here=False, home="elsewhere").returncode == 0
+    assert (incident["found"], incident["dated"]) == (True, is_console_open)
+    assert incident["ago_s"] // HOUR_S == (3 if is_console_open else 0)
+    assert f"tikv1 has been frozen for {'3 h' if is_console_open else 'at least'}" in answer
+    assert "As of" not in answer
 
 
 def test_a_local_model_answers_after_the_rules_and_its_request_is_saved(run_command, server):

@@ -20,7 +20,7 @@ EXPECTED_LINES = {
     "pd-leader-pause": "rules: pause of pd",
     "slow-disk": "rules: disk-slow of tikv",
     "refused": "refused, as expected (QUORUM)",
-    "rolling-restart": "the diagnosis compared with the truth: kind ✓ (shows as planned) component ✓",
+    "rolling-restart": "the diagnosis compared with the truth: kind ✓ (shows as restart) component ✓",
     "game-master": "hidden on hidden",
 }
 
@@ -41,7 +41,7 @@ def test_it_is_played_to_its_end(name: str) -> None:
 
 def test_the_detection_is_a_moment_of_its_own() -> None:
     captions = {v.chapter.caption for v in play_demo(load_scripts()["store-pause"], seed=2).pictures if v.chapter}
-    assert any(c.startswith("DETECTED after ") and c.endswith("PD has not reported it yet.") for c in captions)
+    assert any(c.startswith("DETECTED after ") and c.endswith("PD has not noticed yet.") for c in captions)
     assert any("PD reported the cluster as healthy for" in c and "kind ✓ component ✓" in c for c in captions)
 
 

@@ -6,6 +6,8 @@ import math
 from collections.abc import Iterator
 from typing import Any
 
+from console.detect.ledger import Detector, Ledger
+from console.model.cluster import Cluster
 from console.model.observation import Observation
 
 STORES = ("tikv0", "tikv1", "tikv2")
@@ -92,6 +94,12 @@ class Stream:
         data = self.broken.get((src, kind), data)
         if data is not None:
             yield Observation(t, src, kind, data)
+
+
+def run_detector(detector: Detector, ledger: Ledger, cluster: Cluster) -> None:
+    """Run one detector for one tick."""
+    ledger.begin_tick(cluster)
+    detector.update_findings(cluster, ledger)
 
 
 def build_event(t: float, action: str, service: str, **attributes: str) -> Observation:

@@ -8,12 +8,11 @@ from random import Random
 import pytest
 
 from console.detect import Detection
-from console.detect.certainty import is_certain
 from console.model.cluster_level import judge_level
-from console.model.incident import Finding, Incident, Vantage
+from console.model.incident import Incident
 from console.model.observation import Observation
 from console.model.view import Level
-from console.model.vocabulary import Shape, Symptom
+from console.model.vocabulary import Symptom
 
 from .builders import MEMBERS, OK_ANSWER, REFUSED_ANSWER, SILENT_ANSWER, STORES, USUAL_OPS, Stream, build_event
 
@@ -104,15 +103,15 @@ def test_operations_that_take_five_times_as_long_are_seen_whatever_the_throughpu
     assert Symptom.CLIENT_SLOW in {f.symptom for i in found for f in i.findings}
 
 
-def test_clients_that_get_nothing_done_keep_the_incident_open(well: tuple[Detection, Stream]) -> None:
-    """The incident stays open although all components are healthy again."""
+def test_clients_that_get_nothing_done_stay_an_incident(well: tuple[Detection, Stream]) -> None:
+    """All components are healthy again, so after a while the stall has a cause of its own."""
     detection, stream = well
     stream.ops = 0
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
     feed_all(detection, stream.run(40, 50))
     del stream.broken["tikv1", "status"]
     found = feed_all(detection, stream.run(50, 200))
-    assert [i.ended for i in found] == [None]
+    assert [(i.component, i.ended) for i in found] == [("tikv1", 50), ("cluster", None)]
     assert judge_level(detection.cluster, found) in (Level.ORANGE, Level.RED)
 
 
@@ -157,7 +156,7 @@ def test_the_same_delay_of_every_answer_is_latency_on_a_busy_host_too(seed: int)
     (found,) = feed_all(detection, delay_store(stream, chance, 75, 90, 100))
     assert found.components == ("tikv1",)
     assert found.sure
-    assert {f.attrs.get("shape") for f in found.findings} == {Shape.SHIFTED}
+    assert Symptom.DELAYED in {f.symptom for f in found.findings}
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -171,10 +170,12 @@ def test_a_latency_that_begins_while_the_console_is_delayed_is_dated_by_the_last
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_answers_that_are_late_by_different_times_are_not_enough_for_an_incident(seed: int) -> None:
+def test_late_answers_over_a_short_path_are_no_incident_on_a_busy_host(seed: int) -> None:
     detection, stream, chance = Detection(), Stream(), Random(seed)
     feed_all(detection, delay_store(stream, chance, 0, 60, 0))
     for second in range(60, 90):
+        detection.feed(Observation(second, "console", "host", {"pressure": 90.0}))
+        detection.feed(Observation(second, "tikv1", "direct", {**OK_ANSWER, "path_ms": 0.02}))
         feed_all(detection, delay_store(stream, chance, second, second + 1, chance.choice((0, 60, 150, 300))))
     assert not any(i.sure for i in detection.incidents)
 
@@ -190,34 +191,14 @@ def test_latency_ends_with_its_fault_although_the_host_got_busier_meanwhile(seed
     assert after[0].ended < 95
 
 
-def test_slow_clients_confirm_a_slow_store_only_where_the_host_is_well() -> None:
-    slow = [
-        Finding(Vantage.PROBE, Symptom.SLOW, "tikv1", 10, 10, "late"),
-        Finding(Vantage.WORKLOAD, Symptom.CLIENT_SLOW, None, 10, 10, "slow", cleared=13),
-    ]
-    all_late = Finding(Vantage.PROBE, Symptom.ALL_LATE, None, 10, 10, "all late", alone=False)
-    assert is_certain(slow, 15)
-    assert not is_certain([*slow, all_late], 15)
-
-
-@pytest.mark.parametrize(
-    ("symptom", "seconds", "certain"),
-    [(Symptom.CPU_WAITS, 5, False), (Symptom.COMMIT_WAITS, 5, False), (Symptom.CPU_WAITS, 10, True),
-     (Symptom.DISK_WAITS, 5, True)],
-)  # fmt: skip
-def test_waits_for_a_thread_or_a_commit_need_two_scrapes(symptom: Symptom, seconds: float, certain: bool) -> None:
-    assert is_certain([Finding(Vantage.PROBE, symptom, "tikv1", 0.0, 0.0, "waits")], seconds) is certain
-
-
-@pytest.mark.parametrize(("pressure", "seconds", "sure"), [(5, 25, True), (90, 25, False), (90, 75, True)])
-def test_slower_clients_have_to_last_on_a_busy_host(
-    well: tuple[Detection, Stream], pressure: float, seconds: float, sure: bool
+@pytest.mark.parametrize(("pressure", "mean_us", "sure"), [(5, 4000, True), (90, 4000, False), (90, 200_000, True)])
+def test_clients_have_to_be_far_slower_on_a_busy_host(
+    well: tuple[Detection, Stream], pressure: float, mean_us: int, sure: bool
 ) -> None:
     detection, stream = well
     detection.feed(Observation(40.0, "console", "host", {"pressure": pressure}))
-    stream.mean_us = 200_000
-    (incident,) = feed_all(detection, stream.run(40, 40 + seconds))
-    assert incident.sure is sure
+    stream.mean_us = mean_us
+    assert [i.sure for i in feed_all(detection, stream.run(40, 70))] == [True] * sure
 
 
 @pytest.mark.parametrize(
@@ -232,5 +213,4 @@ def test_a_busy_host_may_halve_the_throughput_for_a_while(
     for step, share in enumerate((*shares, 1.0)):
         stream.ops = int(share * USUAL_OPS)
         feed_all(detection, stream.run(40 + 20 * step, 60 + 20 * step))
-    (incident,) = detection.incidents
-    assert incident.sure is sure
+    assert [i.sure for i in detection.incidents] == [True] * sure

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from console.detect.standing_findings import Ledger
-from console.detect.workload import ClientSilenceDetector
+from console.detect.detectors.clients import ClientLogDetector
+from console.detect.ledger import Ledger
 from console.model.cluster import Cluster, Container, Interval, SourceHealth, Workload
 from console.model.component import Role
+
+from .builders import run_detector
 
 
 @pytest.mark.parametrize(("engine_answered_at", "is_blamed"), [(19.0, False), (28.0, True)])
@@ -20,5 +22,5 @@ def test_silence_counts_once_the_engine_has_answered(engine_answered_at: float, 
         workload=Workload(intervals, last_summary=20.0),
     )
     ledger = Ledger()
-    ClientSilenceDetector().update_findings(cluster, ledger)
+    run_detector(ClientLogDetector(), ledger, cluster)
     assert bool(ledger.active) is is_blamed

@@ -8,8 +8,8 @@ from importlib import import_module
 import pytest
 
 from console.detect import Detection, reduce_to_data_plane
-from console.detect.standing_findings import Ledger
-from console.detect.throughput import ThroughputDetector
+from console.detect.detectors.clients import ThroughputDetector
+from console.detect.ledger import Ledger
 from console.model.cluster import Cluster
 from console.model.incident import Incident
 from console.model.observation import Observation
@@ -284,7 +284,8 @@ def test_leaders_that_leave_one_after_the_other_are_counted_from_before_the_firs
         stream.leaders = {"tikv0": left, "tikv1": 8 - left, "tikv2": 4}
         incidents = feed_all(detection, stream.run(30 + 4 * n, 34 + 4 * n))
     texts = [f.text for f in get_only(incidents).findings]
-    assert "all 4 region leaders left tikv0" in texts, texts
+    assert [f.value for f in incidents[0].findings if f.symptom is Symptom.LEADERS_LEFT] == [4]
+    assert "tikv0's leaders moved to tikv1" in texts, texts
 
 
 def test_a_record_of_a_console_at_rest_holds_no_late_heartbeats() -> None:
@@ -300,4 +301,4 @@ def test_a_record_of_a_console_at_rest_holds_no_late_heartbeats() -> None:
 
     assert feed_all(detection, thin_observations(0, 120)) == ()
     stream.stopped_beats["tikv1"] = 120.0
-    assert "no heartbeat of tikv1" in get_only(feed_all(detection, thin_observations(120, 150))).findings[0].text
+    assert "no heartbeat from tikv1" in get_only(feed_all(detection, thin_observations(120, 150))).findings[0].text

@@ -4,24 +4,24 @@ from __future__ import annotations
 
 import pytest
 
-from console.detect.egress import EgressDetector
-from console.detect.standing_findings import Ledger
+from console.detect.detectors.path import EgressDetector
+from console.detect.ledger import Ledger
 from console.model.cluster import Cluster, Container, ContainerStats
 from console.model.component import Role
-from console.model.incident import Finding, Vantage
+from console.model.incident import Vantage
 from console.model.vocabulary import Symptom
+
+from .builders import run_detector
 
 USUAL_RATES = (920e3, 767e3, 812e3, 665e3, 880e3, 790e3, 830e3)
 
 
-def is_reported_capped(*rates: float, far_since: float | None = None) -> bool:
-    """Return whether a cap is reported after these samples, one a second. `far_since`: the first long round trip."""
+def is_reported_capped(*rates: float) -> bool:
+    """Return whether a cap is reported after these samples, one a second."""
     detector, ledger = EgressDetector(), Ledger()
     for t, rate in enumerate(rates):
-        if far_since is not None and t > far_since:
-            ledger.raise_finding(Finding(Vantage.PROBE, Symptom.FAR, "tikv2", far_since, t, "every packet takes 50 ms"))
         box = Container("lab-tikv2-1", "tikv2", Role.STORE, stats=ContainerStats(at=float(t), tx_rate=rate))
-        detector.update_findings(Cluster(t=float(t), containers={"tikv2": box}), ledger)
+        run_detector(detector, ledger, Cluster(t=float(t), containers={"tikv2": box}))
     return (Vantage.DOCKER, Symptom.CAPPED, "tikv2") in ledger.active
 
 
@@ -44,20 +44,6 @@ def test_it_is_over_when_more_is_sent_again() -> None:
 
 
 @pytest.mark.parametrize(
-    ("then", "capped"),
-    [
-        ((125383, 118009, 125607, 123531, 125385, 124843), True),
-        ((241030, 157430, 61072, 89010, 159378, 124843, 124100, 125607, 123531, 125385), False),
-    ],
-    ids=["even from the start", "even later"],
-)
-def test_with_long_round_trips_only_a_rate_that_was_even_from_the_start_is_a_cap(
-    then: tuple[float, ...], capped: bool
-) -> None:
-    assert is_reported_capped(*USUAL_RATES, *then, far_since=6.5) is capped
-
-
-@pytest.mark.parametrize(
     ("then", "is_silent", "capped"),
     [
         ((616e3, 25e3, 24e3), True, True),
@@ -71,12 +57,12 @@ def test_two_samples_of_a_slow_engine_show_the_cap_of_a_silent_store(
     then: tuple[float, ...], is_silent: bool, capped: bool
 ) -> None:
     detector, ledger = EgressDetector(), Ledger()
-    if is_silent:
-        ledger.raise_finding(Finding(Vantage.PROBE, Symptom.SILENT, "tikv2", 54, 56, "it does not answer"))
     for number, rate in enumerate((*USUAL_RATES, *then)):
+        if is_silent and number > len(USUAL_RATES):
+            ledger.report(Symptom.SILENT, "tikv2", 54)
         container = Container("lab-tikv2-1", "tikv2", Role.STORE, stats=ContainerStats(at=8.0 * number, tx_rate=rate))
-        detector.update_findings(Cluster(t=8.0 * number, containers={"tikv2": container}), ledger)
-    assert ledger.has_finding(Vantage.DOCKER, Symptom.CAPPED, "tikv2") is capped
+        run_detector(detector, ledger, Cluster(t=8.0 * number, containers={"tikv2": container}))
+    assert bool(ledger.find(Symptom.CAPPED, "tikv2")) is capped
 
 
 @pytest.mark.parametrize(("leader", "capped"), [("pd0", True), ("pd1", False)])
@@ -85,5 +71,5 @@ def test_a_member_that_no_longer_leads_sends_less_without_a_cap(leader: str, cap
     for t, rate in enumerate((*USUAL_RATES, *(28e3,) * 8)):
         container = Container("lab-pd0-1", "pd0", Role.PD, stats=ContainerStats(at=float(t), tx_rate=rate))
         cluster = Cluster(t=float(t), containers={"pd0": container}, leader=leader if rate == 28e3 else "pd0")
-        detector.update_findings(cluster, ledger)
-    assert ledger.has_finding(Vantage.DOCKER, Symptom.CAPPED, "pd0") is capped
+        run_detector(detector, ledger, cluster)
+    assert bool(ledger.find(Symptom.CAPPED, "pd0")) is capped

@@ -1,4 +1,4 @@
-"""Test how faults that follow each other closely are told apart, with courses that a real TiKV has shown."""
+"""Test how findings become incidents, by the smallest case of each rule and by courses that a real TiKV has shown."""
 
 from __future__ import annotations
 
@@ -6,36 +6,166 @@ from dataclasses import replace
 
 import pytest
 
-from console.detect.fusion import Fusion
-from console.diagnose.rules import diagnose
+from console.detect.fusion import ROLLING_PAUSE_S, Fusion
+from console.detect.symptoms import SYMPTOMS
+from console.diagnose.narrative import diagnose
+from console.diagnose.rules import rank_hypotheses
 from console.model.cluster import Cluster, Observer
-from console.model.incident import Finding, Incident, Vantage
-from console.model.vocabulary import Symptom
+from console.model.incident import Finding, Incident
+from console.model.vocabulary import FaultWord, Symptom
+
+FAULT_BY_FACT = {
+    Symptom.EXITED: FaultWord.KILL,
+    Symptom.PAUSED: FaultWord.PAUSE,
+    Symptom.NO_NETWORK: FaultWord.PARTITION,
+    Symptom.CPU_LIMITED: FaultWord.CPU,
+    Symptom.EVICTED: FaultWord.EVICTION,
+    Symptom.STORE_LIMITED: FaultWord.STORE_LIMIT,
+    Symptom.SCHEDULING_STOPPED: FaultWord.SCHEDULING_STOPPED,
+}
 
 
-def build(symptom: Symptom, component: str | None, began: float, ended: float, **attrs: str) -> Finding:
-    vantage = Vantage.DOCKER if symptom is Symptom.EXITED else Vantage.PROBE if component else Vantage.WORKLOAD
-    return Finding(vantage, symptom, component, began, began, symptom.value, cleared=ended, attrs=attrs)
+def build(symptom: Symptom, component: str | None, began: float, ended: float, **more: object) -> Finding:
+    vantage, fault = SYMPTOMS[symptom].witness.vantage, FAULT_BY_FACT.get(symptom)
+    return replace(
+        Finding(vantage, symptom, component, began, began, symptom.value, cleared=ended, fault=fault), **more
+    )
+
+
+def build_restart(component: str, began: float) -> Finding:
+    return build(Symptom.EXITED, component, began, began + 3, fault=FaultWord.RESTART, value=0)
 
 
 def fuse(*findings: Finding) -> tuple[Incident, ...]:
     fusion = Fusion()
     for t in range(400):
         raised = [replace(f, cleared=None) for f in findings if f.seen == t]
-        fusion.update_incidents(t, [*raised, *(f for f in findings if f.cleared == t)])
-    return fusion.incidents
+        fusion.update_incidents(t, [*(f for f in findings if f.cleared == t), *raised])
+    return tuple(sorted(fusion.incidents, key=lambda i: i.began))
+
+
+def list_times(*findings: Finding) -> list[tuple[str, float, float | None, float | None]]:
+    return [(i.component, i.began, i.cause_ended, i.ended) for i in fuse(*findings)]
+
+
+def test_an_incident_has_three_times() -> None:
+    assert list_times(build(Symptom.PAUSED, "tikv0", 10, 30), build(Symptom.STALLED, None, 11, 38)) == [
+        ("tikv0", 10, 30, 38)
+    ]
+
+
+@pytest.mark.parametrize("first", [Symptom.PAUSED, Symptom.NO_NETWORK, Symptom.FAR, Symptom.SILENT])
+@pytest.mark.parametrize("second", [Symptom.EXITED, Symptom.PAUSED, Symptom.CPU_LIMITED, Symptom.EVICTED])
+@pytest.mark.parametrize("gap", [1, 5, 23])
+def test_a_fact_opens_its_own_incident_whatever_came_before(first: Symptom, second: Symptom, gap: int) -> None:
+    stall = build(Symptom.STALLED, None, 11, 80)
+    times = list_times(build(first, "tikv0", 10, 30), build(second, "tikv0", 30 + gap, 75), stall)
+    earlier, later = (t for t in times if t[0] == "tikv0")
+    assert (earlier[1:3], later[1:3]) == ((10, 30), (30 + gap, 75))
+    assert earlier[3] <= later[1], "the first one does not stay open through the second"
+
+
+def test_two_causes_at_once_on_one_store_are_two_incidents() -> None:
+    quota, pause = build(Symptom.CPU_LIMITED, "tikv0", 10, 70), build(Symptom.PAUSED, "tikv0", 22, 37)
+    assert list_times(quota, pause, build(Symptom.SILENT, "tikv0", 23, 37)) == [
+        ("tikv0", 10, 70, 70),
+        ("tikv0", 22, 37, 37),
+    ]
+
+
+def test_a_latency_in_the_aftermath_of_a_partition_is_a_new_incident() -> None:
+    partition, slow = build(Symptom.NO_NETWORK, "tikv0", 10, 29), build(Symptom.CLIENT_SLOW, None, 12, 56)
+    times = list_times(partition, slow, build(Symptom.FAR, "tikv0", 34, 54))
+    assert [t[:3] for t in times] == [("tikv0", 10, 29), ("tikv0", 34, 54)]
+
+
+def test_an_after_effect_belongs_to_its_cause_for_a_bounded_time() -> None:
+    pause = build(Symptom.PAUSED, "tikv0", 10, 30)
+    assert len(fuse(pause, build(Symptom.STALLED, None, 11, 50))) == 1
+    assert [t[:2] for t in list_times(pause, build(Symptom.STALLED, None, 11, 200))] == [("tikv0", 10), ("cluster", 30)]
+
+
+def test_links_that_peers_still_miss_after_a_return_are_its_aftermath() -> None:
+    crash = build(Symptom.EXITED, "tikv1", 30, 50)
+    assert len(fuse(crash, build(Symptom.PEERS_LOST, "tikv1", 35, 60))) == 1
+    assert len(fuse(crash, build(Symptom.PEERS_LOST, "tikv1", 35, 120))) == 2
+
+
+def test_slow_commits_of_a_store_that_catches_up_are_its_aftermath() -> None:
+    pause = build(Symptom.PAUSED, "tikv1", 10, 60)
+    assert len(fuse(pause, build(Symptom.COMMIT_WAITS, "tikv1", 80, 90))) == 1
+    assert len(fuse(pause, build(Symptom.COMMIT_WAITS, "tikv1", 130, 140))) == 2
+
+
+@pytest.mark.parametrize(
+    ("symptom", "onset", "count"), [(Symptom.SILENT, 12, 1), (Symptom.SILENT, 14, 2), (Symptom.REFUSED, 10, 2)]
+)
+def test_two_that_fail_alike_in_one_moment_have_one_cause(symptom: Symptom, onset: float, count: int) -> None:
+    assert len(fuse(build(Symptom.SILENT, "tikv0", 10, 40), build(symptom, "tikv1", onset, 40))) == count
+
+
+@pytest.mark.parametrize(("down_s", "code", "count"), [(2, 137, 1), (20, 101, 1), (20, 137, 3)])
+def test_deaths_are_one_loop_unless_somebody_kills_a_store_that_was_started_by_hand(
+    down_s: int, code: int, count: int
+) -> None:
+    assert len(fuse(*(build(Symptom.EXITED, "tikv0", t, t + down_s, value=code) for t in (10, 40, 70)))) == count
+
+
+def test_an_incident_goes_if_its_finding_turns_out_to_have_ended_before() -> None:
+    fusion, throttled = Fusion(), build(Symptom.THROTTLED, "tikv0", 10, 29)
+    quota, eviction = build(Symptom.CPU_LIMITED, "tikv0", 10, 29), build(Symptom.EVICTED, "tikv0", 31, 90)
+    changes = {
+        10: [replace(f, cleared=None) for f in (quota, throttled)],
+        29: [quota],
+        31: [replace(eviction, cleared=None)],
+        35: [throttled],
+    }
+    for t in range(60):
+        fusion.update_incidents(t, changes.get(t, []))
+    assert [i.began for i in fusion.incidents] == [10, 31]
+
+
+def test_a_link_that_comes_and_goes_is_one_incident() -> None:
+    (incident,) = fuse(*(build(Symptom.SILENT, "tikv0", t, t + 5) for t in (10, 20, 30, 40)))
+    assert (incident.began, incident.cause_ended, incident.findings[0].times) == (10, 45, 4)
+
+
+def test_a_heavy_loss_that_silences_a_port_now_and_then_is_one_incident() -> None:
+    silences = (build(Symptom.SILENT, "tikv1", *times) for times in ((10, 20), (30, 41)))
+    assert list_times(*silences, build(Symptom.PATCHY, "tikv1", 21, 28)) == [("tikv1", 10, 41, 41)]
+
+
+def test_what_clients_feel_belongs_to_the_incident_that_began_with_it() -> None:
+    silences = build(Symptom.SILENT, "tikv0", 50, 150), build(Symptom.SILENT, "tikv1", 100, 150)
+    for onset, component in ((51, "tikv0"), (101, "tikv1")):
+        incidents = fuse(*silences, build(Symptom.FALLEN, None, onset, 150))
+        assert [i.component for i in incidents if len(i.findings) > 1] == [component]
+
+
+def test_a_later_cause_does_not_take_the_effects_of_the_one_before() -> None:
+    partition, complaint = (
+        build(Symptom.NO_NETWORK, "tikv2", 42, 67),
+        build(Symptom.CLIENT_NO_SUCH_HOST, "tikv2", 58, 67),
+    )
+    incidents = fuse(partition, complaint, build(Symptom.HEARTBEAT_LATE, "tikv2", 72, 100))
+    assert [i.began for i in incidents] == [42, 72]
+
+
+def test_a_lost_pd_leader_does_not_follow_from_a_store() -> None:
+    lost = build(Symptom.LEADER_LOST, "pd0", 11, 20)
+    assert len(fuse(build(Symptom.SILENT, "tikv0", 10, 40), lost)) == 2
+    assert len(fuse(build(Symptom.SILENT, "pd0", 10, 40), lost)) == 1
 
 
 def test_a_later_incident_is_not_detected_by_what_clients_felt_of_the_one_before() -> None:
     slow = [build(Symptom.CLIENT_SLOW, None, *times) for times in ((11, 20), (30, 100))]
     _, later = fuse(build(Symptom.DISK_WAITS, "tikv0", 10, 50), *slow, build(Symptom.FAR, "tikv0", 70, 100))
-    assert later.find_detection_times() == {"probe": 70, "workload": 70}
+    assert later.find_detection_times() == {"probe": 70}
 
 
 def test_clients_that_were_slow_long_before_do_not_date_an_act() -> None:
-    fall = replace(build(Symptom.FALLEN, None, 30, 90), seen=62)
-    (incident,) = fuse(build(Symptom.STORE_LIMITED, "tikv2", 60, 90), fall)
-    assert incident.began == 60
+    fall = build(Symptom.FALLEN, None, 30, 90, seen=62)
+    assert [i.began for i in fuse(build(Symptom.STORE_LIMITED, "tikv2", 60, 90), fall) if i.facts] == [60]
 
 
 def test_additional_load_outlasts_the_wait_of_a_store() -> None:
@@ -48,22 +178,51 @@ def test_a_store_that_waits_twice_under_one_load_has_one_incident() -> None:
     assert len(fuse(*waits, build(Symptom.FOREIGN_LOAD, None, 12, 42))) == 1
 
 
-def test_a_connection_that_broke_earlier_belongs_to_the_incident_that_moves_leaders_there() -> None:
+def test_a_connection_that_broke_earlier_opens_no_incident_when_leaders_move_there() -> None:
     pause, cut = build(Symptom.PAUSED, "tikv2", 10, 30), build(Symptom.PEERS_LOST, "tikv0", 150, 200)
-    complaint = build(Symptom.CLIENT_NO_CONNECTION, "tikv2", 170, 190)
+    complaint = build(Symptom.CLIENT_NO_CONNECTION, "tikv2", 170, 190, alone=False)
     assert [i.components for i in fuse(pause, cut, complaint)] == [("tikv2",), ("tikv0",)]
-    assert [i.components for i in fuse(cut, complaint)] == [("tikv0",), ("tikv2",)]
 
 
-def test_a_client_that_has_not_reconnected_prolongs_the_failure() -> None:
-    crash = build(Symptom.EXITED, "tikv0", 10, 30, exit_code="137")
-    assert [i.ended for i in fuse(crash, build(Symptom.CLIENT_NO_CONNECTION, "tikv0", 50, 90))] == [90]
+@pytest.mark.parametrize(
+    ("symptom", "seconds", "is_sure"),
+    [
+        (Symptom.CPU_WAITS, 5, False),
+        (Symptom.CPU_WAITS, 10, True),
+        (Symptom.SILENT, 2, False),
+        (Symptom.FAR, 1, True),
+        (Symptom.PAUSED, 1, True),
+    ],
+)
+def test_one_vantage_point_is_sure_after_the_time_of_its_symptom(symptom: Symptom, seconds: int, is_sure: bool) -> None:
+    assert [i.sure for i in fuse(build(symptom, "tikv1", 10, 10 + seconds))] == [is_sure]
 
 
-def test_a_rolling_restart_after_a_crash_is_another_incident_although_the_clients_stay_stuck() -> None:
-    crash = build(Symptom.EXITED, "tikv0", 10, 40, exit_code="137"), build(Symptom.STALLED, None, 11, 200)
-    stops = [build(Symptom.EXITED, f"tikv{n}", 70 + 40 * n, 72 + 40 * n, exit_code="0") for n in range(2)]
-    assert [(i.began, i.components) for i in fuse(*crash, *stops)] == [(10, ("tikv0",)), (70, ("tikv0", "tikv1"))]
+@pytest.mark.parametrize(("alone", "is_sure"), [(True, True), (False, False)])
+def test_a_second_vantage_point_confirms_unless_it_is_noise(alone: bool, is_sure: bool) -> None:
+    felt = build(Symptom.CLIENT_SLOW, None, 10, 13, alone=alone)
+    assert [i.sure for i in fuse(build(Symptom.SLOW, "tikv1", 10, 15), felt)] == [is_sure]
+
+
+def test_a_rolling_restart_is_a_relation_between_incidents() -> None:
+    steps = [build_restart(f"tikv{n}", 10 + 20 * n) for n in range(3)]
+    assert [i.restarted_before for i in fuse(*steps)] == [(), ("tikv0",), ("tikv0", "tikv1")]
+
+
+@pytest.mark.parametrize(
+    "then",
+    [
+        [build(Symptom.PAUSED, "tikv1", 20, 35), build_restart("tikv2", 40)],
+        [build(Symptom.EXITED, "tikv1", 20, 23)],
+        [build_restart("pd0", 20)],
+        [build_restart("tikv0", 40)],
+        [build_restart("tikv1", 14 + ROLLING_PAUSE_S)],
+    ],
+    ids=["a fault between", "a kill", "another role", "the same again", "much later"],
+)
+def test_other_sequences_are_no_rolling_restart(then: list[Finding]) -> None:
+    incidents = fuse(build_restart("tikv0", 10), *then)
+    assert [i.restarted_before for i in incidents] == [()] * (1 + len(then))
 
 
 @pytest.mark.parametrize(
@@ -73,7 +232,7 @@ def test_a_rolling_restart_after_a_crash_is_another_incident_although_the_client
 def test_unexplained_slowness_on_a_busy_host_alerts_nobody(symptom: Symptom, pressure: float, is_info: bool) -> None:
     (incident,) = fuse(build(symptom, None, 10, 100))
     cluster = Cluster(t=100.0, observer=Observer(pressure=pressure))
-    assert (diagnose(incident, cluster).severity == "info") is is_info
+    assert (diagnose(incident, cluster, rank_hypotheses(incident, cluster)).severity == "info") is is_info
 
 
 @pytest.mark.parametrize("symptom", [Symptom.EVICTED, Symptom.STORE_LIMITED, Symptom.SCHEDULING_STOPPED])

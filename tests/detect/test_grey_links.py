@@ -147,5 +147,4 @@ def test_a_queue_is_told_from_a_long_way_by_its_lengths(
         detection,
         add_direct_answers(stream, 30, 37, lambda n, _t: build_answer(path_ms=next(told) if n == "tikv2" else 0.05)),
     )
-    (found,) = (f for i in far for f in i.findings if f.symptom is Symptom.FAR)
-    assert (found.attrs.get("queue") == "yes") is queue
+    assert list_symptoms(far, "tikv2") == ({Symptom.FAR, Symptom.QUEUED} if queue else {Symptom.FAR})

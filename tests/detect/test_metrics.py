@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-import pytest
-
-from console.detect.metrics import MetricsDetector
-from console.detect.standing_findings import Ledger
+from console.detect.detectors.metrics import MetricsDetector
+from console.detect.ledger import Ledger
 from console.model.cluster import Cluster, Observer, Store, StoreMetrics
-from console.model.incident import Finding, Vantage
+from console.model.incident import Vantage
 from console.model.vocabulary import Symptom
+
+from .builders import run_detector
 
 STORE_NAMES = ("tikv0", "tikv1", "tikv2")
 USUAL_MS = 4.0
@@ -28,8 +28,8 @@ def scrape_appends(t: float, slow: Mapping[str, float], *, count: float = 70.0, 
 def list_findings(*clusters: Cluster) -> set[tuple[Symptom, str | None]]:
     detector, ledger = MetricsDetector(), Ledger()
     for cluster in (*(scrape_appends(5.0 * n, {}) for n in range(6)), *clusters):
-        detector.update_findings(cluster, ledger)
-    return {(symptom, component) for _, symptom, component in ledger.active}
+        run_detector(detector, ledger, cluster)
+    return {(symptom, component) for _, symptom, component in ledger.active if ledger.find(symptom, component).alone}
 
 
 def test_a_store_that_waits_alone_has_a_slow_disk() -> None:
@@ -61,9 +61,9 @@ def test_a_few_writes_are_no_measurement_unless_none_ends() -> None:
 def test_a_finding_says_how_long() -> None:
     detector, ledger = MetricsDetector(), Ledger()
     for cluster in (*(scrape_appends(5.0 * n, {}) for n in range(6)), scrape_appends(30, {"tikv1": 40})):
-        detector.update_findings(cluster, ledger)
+        run_detector(detector, ledger, cluster)
     finding = ledger.active[Vantage.PROBE, Symptom.DISK_WAITS, "tikv1"]
-    assert finding.text == "tikv1 says: appending to its log takes 40.0 ms, usually 4.0 ms"
+    assert finding.text == "a write to tikv1's log takes 40 ms (normally 4 ms)"
 
 
 def test_slow_commits_end_when_the_store_leads_nothing_any_more() -> None:
@@ -74,16 +74,3 @@ def test_slow_commits_end_when_the_store_leads_nothing_any_more() -> None:
     slowed = [*(scrape_commits(30.0 + 5 * n, 50, 30) for n in range(4)), scrape_commits(50, 50, 2500)]
     assert list_findings(*slowed) == {(Symptom.COMMIT_WAITS, "tikv1")}
     assert not list_findings(*slowed, scrape_commits(55, 0, 0))
-
-
-@pytest.mark.parametrize(("back_at", "alone"), [(60, False), (10, True)])
-def test_slow_commits_of_a_store_that_catches_up_justify_no_incident(back_at: int, alone: bool) -> None:
-    detector, ledger = MetricsDetector(), Ledger()
-    ledger.raise_finding(Finding(Vantage.DOCKER, Symptom.PAUSED, "tikv1", 0, 0, "paused"))
-    for t in range(0, 85, 5):
-        if t == back_at:
-            ledger.clear_finding(Vantage.DOCKER, Symptom.PAUSED, "tikv1", t)
-        rates = {"commit_n": 30.0, "commit_s": 90.0 if t == 80 else 1.0}
-        store = Store("tikv1", metrics=StoreMetrics(t, {}, rates))
-        detector.update_findings(Cluster(t=t, stores={"tikv1": store}), ledger)
-    assert ledger.active[Vantage.PROBE, Symptom.COMMIT_WAITS, "tikv1"].alone is alone

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from console.detect.pd_config import PdConfigDetector
-from console.detect.standing_findings import Ledger
+from console.detect.detectors.pd_config import PdConfigDetector
+from console.detect.ledger import Ledger
 from console.model.cluster import Cluster, PdStore, Store
 from console.model.vocabulary import Symptom
+
+from .builders import run_detector
 
 
 def list_limit_findings(*rates: float | None) -> list[str]:
@@ -17,13 +19,13 @@ def list_limit_findings(*rates: float | None) -> list[str]:
     for t, rate in enumerate(rates):
         limits = {"0": {"add-peer": 15, "remove-peer": 15}, "1": {"add-peer": 15, "remove-peer": rate}}
         schedule = {"leader-schedule-limit": 4} if rate is None else {"store-limit": limits}
-        detector.update_findings(Cluster(t=float(t), stores=stores, config={"schedule": schedule}), ledger)
+        run_detector(detector, ledger, Cluster(t=float(t), stores=stores, config={"schedule": schedule}))
     return [f.text for f in ledger.active.values() if f.symptom is Symptom.STORE_LIMITED and f.component == "tikv1"]
 
 
 def test_a_lowered_limit_is_said_with_what_it_was() -> None:
     (text,) = list_limit_findings(15, 0.1)
-    assert text == "PD may move almost nothing to or from tikv1: remove-peer at 0.1 peers a minute, 15 before"
+    assert text == "tikv1's store limit was cut from 15 peers a minute to 0.1"
 
 
 @pytest.mark.parametrize(
@@ -40,7 +42,7 @@ def test_limits_that_end_by_themselves_stop_scheduling_too() -> None:
     detector, ledger = PdConfigDetector(), Ledger()
     limits = dict.fromkeys(("leader-schedule-limit", "region-schedule-limit", "replica-schedule-limit"), 4)
     for t, temporary in enumerate(({}, dict.fromkeys(limits, 0.0))):
-        detector.update_findings(Cluster(t=float(t), config={"schedule": limits, "temporary": temporary}), ledger)
+        run_detector(detector, ledger, Cluster(t=float(t), config={"schedule": limits, "temporary": temporary}))
     assert [f.symptom for f in ledger.active.values()] == [Symptom.SCHEDULING_STOPPED]
-    detector.update_findings(Cluster(t=9.0, config={"schedule": limits, "temporary": {}}), ledger)
+    run_detector(detector, ledger, Cluster(t=9.0, config={"schedule": limits, "temporary": {}}))
     assert not ledger.active

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from console.detect.pd_placement import PdPlacementDetector
-from console.detect.standing_findings import Ledger
+from console.detect.detectors.pd_config import PdConfigDetector
+from console.detect.ledger import Ledger
 from console.model.cluster import Cluster, Member, PdStore, Probe, Store
 from console.model.incident import Vantage
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom
+
+from .builders import run_detector
 
 
 def build_cluster(t: float, wanted: int | None, state: str = "Up", engine: str = "") -> Cluster:
@@ -19,9 +21,9 @@ def build_cluster(t: float, wanted: int | None, state: str = "Up", engine: str =
 
 
 def is_conflict_reported(*seen: Cluster) -> bool:
-    detector, ledger = PdPlacementDetector(), Ledger()
+    detector, ledger = PdConfigDetector(), Ledger()
     for one in seen:
-        detector.update_findings(one, ledger)
+        run_detector(detector, ledger, one)
     return (Vantage.PD, Symptom.UNPLACED, "pd") in ledger.active
 
 

@@ -116,13 +116,14 @@ def restart_store(stream: Stream, name: str, t: float, code: str = "0") -> list[
     return [*out, build_event(t + 3, "start", name), *stream.run(t + 3.25, t + 25)]
 
 
-def test_one_after_the_other_in_order_is_planned() -> None:
+def test_one_after_the_other_in_order_is_a_rolling_restart() -> None:
     stream = Stream()
     watch = run_pipeline(stream, (0, 30))
     for n, name in enumerate(STORES):
         feed_all(watch, restart_store(stream, name, 30.0 + 25 * n))
-    assert get_diagnosis(watch) == ("planned", "tikv0,tikv1,tikv2")
-    assert get_only(watch).diagnosis.severity == "info"
+    told = [(j.diagnosis.fault, j.diagnosis.component, j.diagnosis.severity) for j in watch.judged]
+    assert told == [("restart", name, "info") for name in STORES]
+    assert watch.judged[-1].incident.restarted_before == ("tikv0", "tikv1")
 
 
 def test_a_port_that_closed_before_its_exit_was_told_is_part_of_the_operation() -> None:
@@ -133,16 +134,19 @@ def test_a_port_that_closed_before_its_exit_was_told_is_part_of_the_operation() 
     feed_all(watch, stream.observe_at(54.75))
     del stream.broken["tikv1", "status"]
     feed_all(watch, restart_store(stream, "tikv1", 55.0))
-    assert get_diagnosis(watch) == ("planned", "tikv0,tikv1")
+    assert [(j.diagnosis.fault, j.incident.restarted_before) for j in watch.judged] == [
+        ("restart", ()),
+        ("restart", ("tikv0",)),
+    ]
 
 
-def test_crashes_one_after_the_other_are_not_planned() -> None:
+def test_crashes_one_after_the_other_are_no_rolling_restart() -> None:
     stream = Stream()
     watch = run_pipeline(stream, (0, 30))
     for n, name in enumerate(STORES):
         feed_all(watch, restart_store(stream, name, 30.0 + 25 * n, code="137"))
     assert len(watch.judged) == 3
-    assert all(j.diagnosis.fault != "planned" for j in watch.judged)
+    assert all(j.diagnosis.fault == "kill" and not j.incident.restarted_before for j in watch.judged)
 
 
 def test_when_we_stood_still_nobody_is_blamed() -> None:

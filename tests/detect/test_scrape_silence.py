@@ -8,10 +8,11 @@ import pytest
 
 from console.detect import Detection
 from console.diagnose.evidence import gather_evidence
+from console.diagnose.signatures import Clue
 from console.model.component_health import judge_store
 from console.model.incident import Finding, Incident, Vantage
 from console.model.observation import Observation
-from console.model.vocabulary import Clue, Symptom
+from console.model.vocabulary import Symptom
 
 from .builders import OK_ANSWER, REFUSED_ANSWER, SILENT_ANSWER, Stream
 
@@ -96,12 +97,10 @@ def test_a_latency_ends_with_the_first_fast_answers_although_a_busy_host_makes_o
         stream.broken["tikv1", "status"] = {**OK_ANSWER, "rtt_ms": delay_ms}
         if step % 4 == 0:
             detection.feed(Observation(t, "console", "host", {"pressure": 95.0}))
-            detection.feed(Observation(t, "tikv1", "direct", {**OK_ANSWER, "path_ms": 0.02}))
             detection.feed(Observation(t, "tikv1", "metrics", {"append_n": 70.0 * t}))
         for obs in stream.observe_at(t):
             detection.feed(obs)
-    (incident,) = detection.incidents
-    assert incident.ended == pytest.approx(95, abs=1)
+    assert detection.incidents[0].cause_ended == pytest.approx(95, abs=1)
 
 
 @pytest.mark.parametrize(
@@ -141,4 +140,4 @@ def test_the_diagnosis_does_not_depend_on_a_scrape_in_its_moment() -> None:
     detection = observe_minute(lambda t: t >= 57)
     late = Finding(Vantage.PD, Symptom.HEARTBEAT_LATE, "tikv1", 20, 35, "PD has had no heartbeat of tikv1")
     incident = Incident("i1", 20, 35, (late,), ("tikv1",))
-    assert Clue.REACH_FINE in gather_evidence(incident, detection.cluster, "tikv1", blind=False).clues
+    assert Clue.ANSWERING in gather_evidence(incident, detection.cluster, "tikv1", blind=False).clues

@@ -6,22 +6,29 @@ import pytest
 from msgspec.structs import replace
 
 from console.cluster.fold import fold_all
-from console.detect.slow_score import NetworkScoreDetector, SlowScoreDetector
-from console.detect.standing_findings import Ledger
+from console.detect.detectors.slow_score import SlowScoreDetector
+from console.detect.ledger import Ledger
 from console.model.cluster import Cluster, Member, Observer, PdStore, Probe, Store, StoreMetrics
 from console.model.incident import Finding, Vantage
 from console.model.observation import Observation, Reach
 from console.model.vocabulary import Symptom
 from console.tikv.pd_answers import reduce_stores
 
+from .builders import run_detector
+
 KEY = (Vantage.PD, Symptom.SLOW_SCORE, "tikv1")
 
 
 def report_scores(t: float, *scores: int, appends: float | None = None) -> Cluster:
     """Return PD's answer at `t`. `appends`: appends a second of each store at its usual speed; None: unknown."""
-    metrics = None if appends is None else StoreMetrics(t, {}, {"append_n": appends})
+    metrics = None if appends is None else StoreMetrics(t, {"append_n": 1.0}, {"append_n": appends})
     stores = {
-        f"tikv{n}": Store(f"tikv{n}", PdStore(n, f"tikv{n}", "Up", None, 4, 12, score, at=t), metrics=metrics)
+        f"tikv{n}": Store(
+            f"tikv{n}",
+            PdStore(n, f"tikv{n}", "Up", None, 4, 12, score, at=t),
+            Probe(Reach.OK, at=t + 1),
+            metrics=metrics,
+        )
         for n, score in enumerate(scores)
     }
     answer = Probe(reach=Reach.OK, at=t, last_ok=t)
@@ -31,7 +38,7 @@ def report_scores(t: float, *scores: int, appends: float | None = None) -> Clust
 def judge_scores(*clusters: Cluster) -> Finding | None:
     detector, ledger = SlowScoreDetector(), Ledger()
     for cluster in clusters:
-        detector.update_findings(cluster, ledger)
+        run_detector(detector, ledger, cluster)
     return ledger.active.get(KEY)
 
 
@@ -67,9 +74,9 @@ def test_a_score_that_was_high_already_needs_a_second_witness(before: int, alone
 
 @pytest.mark.parametrize(("pressure", "alone"), [(5.0, True), (95.0, False)])
 def test_the_score_of_a_store_without_time_for_its_metrics_needs_a_second_witness(pressure: float, alone: bool) -> None:
-    scraped_long_ago = replace(report_scores(20, 1, 85, 1, appends=70), t=40.0, observer=Observer(pressure=pressure))
-    scraped_long_ago.members["pd0"].probes["stores"] = Probe(reach=Reach.OK, at=40.0, last_ok=40.0)
-    finding = judge_scores(report_scores(10, 1, 1, 1, appends=70), scraped_long_ago)
+    before, later = report_scores(10, 1, 1, 1, appends=70), report_scores(30, 1, 85, 1)
+    stores = {name: replace(s, metrics=before.stores[name].metrics) for name, s in later.stores.items()}
+    finding = judge_scores(before, replace(later, stores=stores, observer=Observer(pressure=pressure)))
     assert finding is not None
     assert finding.alone is alone
 
@@ -98,25 +105,22 @@ def report_link_scores(t: float, scores: dict[int, dict[int, int]], *more: Obser
 
 
 def test_link_scores_only_confirm_the_figures_of_the_stores() -> None:
-    detector, ledger = NetworkScoreDetector(), Ledger()
-    detector.update_findings(report_link_scores(0, {0: {}, 1: {}, 2: {}}), ledger)
-    figures = Observation(10, "tikv0", "metrics", {"net_n/1": 100.0})
+    detector, ledger = SlowScoreDetector(), Ledger()
+    run_detector(detector, ledger, report_link_scores(0, {0: {}, 1: {}, 2: {}}))
+    figures = Observation(10, "tikv1", "metrics", {"net_n/0": 100.0})
     cluster = report_link_scores(10, {0: {1: 16}, 1: {}, 2: {1: 8}}, figures)
-    detector.update_findings(cluster, ledger)
-    assert not ledger.active
-    ledger.raise_finding(Finding(Vantage.PROBE, Symptom.PEERS_SLOW, "tikv1", 5, 10, "slow"))
-    detector.update_findings(cluster, ledger)
+    run_detector(detector, ledger, cluster)
     assert not ledger.active[Vantage.PD, Symptom.NETWORK_SCORE, "tikv1"].alone
 
 
 def test_links_that_are_late_meet_in_one_store() -> None:
     """As PD v8.5.7 shows a store under loss: high scores on the links to it, none elsewhere."""
-    detector, ledger = NetworkScoreDetector(), Ledger()
+    detector, ledger = SlowScoreDetector(), Ledger()
     for t, scores in (
         (0, {0: {}, 1: {}, 2: {}}),
         (10, {0: {1: 16}, 1: {0: 32, 2: 16}, 2: {1: 8}}),
     ):
-        detector.update_findings(report_link_scores(t, scores), ledger)
+        run_detector(detector, ledger, report_link_scores(t, scores))
     assert set(ledger.active) == {(Vantage.PD, Symptom.NETWORK_SCORE, "tikv1")}
-    detector.update_findings(report_link_scores(40, {0: {1: 13}, 1: {0: 29, 2: 13}, 2: {1: 5}}), ledger)
+    run_detector(detector, ledger, report_link_scores(40, {0: {1: 13}, 1: {0: 29, 2: 13}, 2: {1: 5}}))
     assert not ledger.active, "scores that only fall are old"

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from console.diagnose.signatures import SIGNATURES
-from console.diagnose.signatures.signature import FaultAdvice, Signature
+from console.diagnose.commands import KnownComponent, fill_commands
+from console.diagnose.signatures import Signature, load_signatures
+from console.model.vocabulary import FaultWord
 
-ADVICE = FaultAdvice(
-    "", "", ("docker logs --tail 50 {container}", "docker stats --no-stream", "docker unpause {container}")
-)
+COMMANDS = ("docker logs --tail 50 {container}", "docker stats --no-stream", "docker unpause {container}")
+SIGNATURE = Signature(FaultWord.PAUSE, "", "", "", "", commands=COMMANDS)
 
 
 @pytest.mark.parametrize(
@@ -24,15 +24,22 @@ ADVICE = FaultAdvice(
     ],
 )  # fmt: skip
 def test_it_names_the_container_and_its_host(container: str, is_pod: bool, commands: tuple[str, ...]) -> None:
-    assert ADVICE.format_commands("tikv1", container, is_pod=is_pod) == commands
+    assert tuple(fill_commands(SIGNATURE, KnownComponent("tikv1", container, is_pod))) == commands
 
 
-@pytest.mark.parametrize("signature", SIGNATURES, ids=lambda signature: signature.fault)
+@pytest.mark.parametrize(("store_id", "commands"), [("4", ["pd-ctl scheduler add evict-leader-scheduler 4"]), ("", [])])
+def test_a_command_with_a_blank_is_left_out(store_id: str, commands: list[str]) -> None:
+    known = KnownComponent("tikv1", "tikv1", store_id=store_id)
+    assert list(fill_commands(load_signatures()[FaultWord.LATENCY], known)) == commands
+
+
+@pytest.mark.parametrize("signature", load_signatures().values(), ids=lambda signature: signature.fault)
 def test_nobody_on_kubernetes_is_sent_to_docker(signature: Signature) -> None:
-    advice = signature.advice
-    texts = (
-        signature.describe_deciding_test(is_pod=True),
-        advice.pod_action or advice.action,
-        *advice.format_commands("tikv1", "tikv1", is_pod=True),
-    )
-    assert [text for text in texts if "docker" in text.lower()] == []
+    for clues in ((), *([clue] for clue in signature.when)):
+        adapted = signature.adapt_to(clues, is_pod=True)
+        texts = (
+            adapted.confirm,
+            adapted.action,
+            *fill_commands(adapted, KnownComponent("tikv1", "tikv1", True, "4", "lab")),
+        )
+        assert [text for text in texts if "docker" in text.lower()] == []

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from console.diagnose.contradiction import compare_diagnoses, find_contest
-from console.diagnose.signatures import SIGNATURES, Signature
+from console.diagnose.signatures import Signature, load_signatures
 from console.model.cluster import Cluster
 from console.model.diagnosis import Contest, Diagnosis, Hypothesis
 from console.model.view import ComponentDetails
@@ -59,7 +59,7 @@ def test_rules_against_model() -> None:
     assert compare_diagnoses(build_diagnosis("pause", "tikv1"), build_diagnosis("unknown", "tikv1")) is None
 
 
-@pytest.mark.parametrize("signature", SIGNATURES, ids=lambda s: s.fault)
+@pytest.mark.parametrize("signature", load_signatures().values(), ids=lambda s: s.fault)
 async def test_every_signature_names_a_test_and_a_known_probe(signature: Signature) -> None:
     """The console runs every probe that a signature names; a test without a probe is left to the operator."""
 
@@ -67,10 +67,10 @@ async def test_every_signature_names_a_test_and_a_known_probe(signature: Signatu
         return ComponentDetails(name, "", ())
 
     async def run_probe(probe: str) -> str:
-        contest = Contest(("one", "another"), "tikv1", signature.test, probe)
+        contest = Contest(("one", "another"), "tikv1", signature.confirm, probe)
         return await run_deciding_test(contest, Cluster(), ComponentAddresses(), find_details)
 
     result = await run_probe(signature.probe)
-    assert signature.test
-    assert signature.test in result
+    assert signature.confirm
+    assert signature.confirm in result
     assert (result == await run_probe("unknown")) is (signature.probe == "")

@@ -42,10 +42,9 @@ def create_client(url: str, **settings: Any) -> ModelClient:
         ({}, {"ANTHROPIC_BASE_URL": "http://box", **KEY}, "anthropic"),
         ({"api": "openai"}, {"ANTHROPIC_BASE_URL": "http://box", **KEY}, "local"),
         ({"base_url": "http://box"}, {}, "local"),
-        ({"base_url": "http://box", "model": "sonnet"}, KEY, "local"),
-        ({"base_url": "https://box", "model": "qwen3"}, KEY, "local"),
+        ({"base_url": "http://box", "api": "openai"}, KEY, "local"),
         ({"base_url": "https://gateway"}, KEY, "anthropic"),
-        ({"base_url": "http://gateway", "api": "anthropic"}, KEY, "anthropic"),
+        ({"base_url": "http://gateway", "model": "alias"}, KEY, "anthropic"),
     ],
 )
 def test_who_is_asked(settings: dict[str, Any], environ: dict[str, str], asked: str) -> None:
@@ -73,7 +72,7 @@ async def test_it_gets_its_own_headers_and_no_key(server: Server, monkeypatch: p
         monkeypatch.setenv(name, API_KEY)
     monkeypatch.setenv("ANTHROPIC_CUSTOM_HEADERS", f"x-api-key: {API_KEY}")
     monkeypatch.setenv("HTTP_PROXY", "http://127.0.0.1:1")
-    await collect_chunks(create_client(server[1], headers={"x-team": "lab-seven"}, looks=3))
+    await collect_chunks(create_client(server[1], api="openai", headers={"x-team": "lab-seven"}, looks=3))
     (request,) = server[0].requests
     assert request.headers["x-team"] == "lab-seven"
     assert API_KEY not in json.dumps([request.headers, request.body])
@@ -98,7 +97,7 @@ async def test_reading_is_limited_only_by_the_whole_deadline(server: Server) -> 
     ("scenario", "said"),
     [
         ("400", "exceeds the available context size"),
-        ("401", 'diagnose.api = "anthropic"'),
+        ("401", "ANTHROPIC_API_KEY"),
         ("404", "model 'local-model' not found; check diagnose.model"),
         ("error", "in the middle of the answer: Overloaded"),
         ("max-tokens", "limit of"),

@@ -136,7 +136,7 @@ def test_without_an_exit_code_a_kill_and_a_stop_look_alike_and_that_is_said() ->
     assert ranked[0].confidence < 0.75
 
 
-def test_the_first_exit_code_is_the_one_that_counts() -> None:
+def test_a_start_that_fails_does_not_rename_the_stop_before_it() -> None:
     """The store was stopped in order; its next start fails by itself."""
     recorder, stream = start_recorder(blind=True)
     stream.states["tikv1"] = "exited"
@@ -145,7 +145,7 @@ def test_the_first_exit_code_is_the_one_that_counts() -> None:
     recorder.feed(stream.run(40, 60))
     recorder.feed([build_event(60.0, "start", "tikv1"), build_event(60.2, "die", "tikv1", exitCode="1")])
     recorder.feed(stream.run(60.25, 64))
-    assert recorder.get_diagnosis() == ("stop", "tikv1")
+    assert [(j.diagnosis.fault, j.incident.began) for j in recorder.watch.judged] == [("stop", 40), ("kill", 60.2)]
 
 
 def test_pds_operators_name_the_store_that_is_emptied() -> None:
@@ -208,7 +208,7 @@ def test_stores_that_are_sent_more_than_the_client_sends_have_other_clients(
     assert (recorder.get_diagnosis() == ("overload", "ycsb")) is others
 
 
-def test_paused_and_resumed_over_and_over_comes_and_goes() -> None:
+def test_paused_and_resumed_over_and_over_is_a_pause_each_time() -> None:
     recorder, stream = start_recorder()
     for turn in range(4):
         t = 40.0 + 8 * turn
@@ -220,7 +220,9 @@ def test_paused_and_resumed_over_and_over_comes_and_goes() -> None:
         stream.states["tikv1"] = "running"
         del stream.broken["tikv1", "status"]
         recorder.feed(add_stats(stream.run(t + 4.25, t + 8.0)))
-    assert recorder.get_diagnosis() == ("flapping", "tikv1")
+    assert [(j.diagnosis.fault, j.incident.began) for j in recorder.watch.judged] == [
+        ("pause", t) for t in (40, 48, 56, 64)
+    ]
 
 
 def test_leaders_that_leave_a_store_that_beats_and_peers_left_pending_are_a_cut_between_stores() -> None:

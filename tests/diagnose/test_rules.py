@@ -6,60 +6,45 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from console.diagnose.clues import Evidence
+from console.detect.symptoms import Witness
+from console.diagnose.evidence import Evidence
 from console.diagnose.pipeline import DiagnosisPipeline
-from console.diagnose.rules import _REASSURING_CLUES, _score_signature
-from console.diagnose.signatures import ADVICE_BY_FAULT, SIGNATURES, Signature
+from console.diagnose.rules import REASSURING_CLUES, score_signature
+from console.diagnose.signatures import Signature, load_signatures
 from console.model.cluster_level import judge_level
 from console.model.component import Role
-from console.model.fault import DIAGNOSIS_WORDS
 from console.model.view import Level
-from console.model.vocabulary import Clue, Family
 from tests.detect.builders import REFUSED_ANSWER, SILENT_ANSWER, Stream, build_event
 
-CLUES = sorted({e.clue for s in SIGNATURES for e in s.expected})
+SIGNATURES = list(load_signatures().values())
+CLUES = sorted({clue for s in SIGNATURES for clue in s.weights})
 
 
-def build_evidence(present: set[Clue], elapsed: float = 60.0, sees: set[Family] | None = None) -> Evidence:
-    ev = Evidence("tikv1", Role.STORE, elapsed)
-    ev.observable = sees if sees is not None else {c.family for c in CLUES}
-    for name in present:
-        ev.add_clue(name, name)
-    return ev
-
-
-@given(st.sampled_from(SIGNATURES), st.sets(st.sampled_from(CLUES)))
-def test_supporting_evidence_never_lowers_a_score(signature: Signature, present: set[Clue]) -> None:
-    base = _score_signature(signature, build_evidence(present)).score
-    for expected in signature.expected:
-        if expected.weight > 0 and expected.clue not in present:
-            assert _score_signature(signature, build_evidence(present | {expected.clue})).score >= base
+def score_clues(signature: Signature, present: set[str], elapsed: float = 60.0, *, is_seen: bool = True) -> float:
+    witnesses = set(Witness) if is_seen else set()
+    evidence = Evidence("tikv1", Role.STORE, elapsed, {clue: clue for clue in present}, witnesses=witnesses)
+    return score_signature(signature, evidence).score
 
 
 @given(st.sampled_from(SIGNATURES), st.sets(st.sampled_from(CLUES)))
-def test_a_vantage_point_that_is_not_there_counts_for_nothing(signature: Signature, present: set[Clue]) -> None:
-    nobody = _score_signature(signature, build_evidence(present, sees=set()))
-    found = [e for e in signature.expected if e.clue in present]
-    score = signature.prior + sum(e.weight for e in found)
-    if not any(e.weight > 0 and e.clue not in _REASSURING_CLUES for e in found):
+def test_supporting_evidence_never_lowers_a_score(signature: Signature, present: set[str]) -> None:
+    for clue, weight in signature.weights.items():
+        if weight > 0:
+            assert score_clues(signature, present | {clue}) >= score_clues(signature, present)
+
+
+@given(st.sampled_from(SIGNATURES), st.sets(st.sampled_from(CLUES)))
+def test_a_vantage_point_that_is_not_there_counts_for_nothing(signature: Signature, present: set[str]) -> None:
+    found = {clue: weight for clue, weight in signature.weights.items() if clue in present}
+    score = signature.prior + sum(found.values())
+    if not any(weight > 0 and clue not in REASSURING_CLUES for clue, weight in found.items()):
         score = min(score, 0.0)  # that all is well speaks for no fault
-    assert nobody.score == pytest.approx(score)
+    assert score_clues(signature, present, is_seen=False) == pytest.approx(score)
 
 
-@given(st.sampled_from(SIGNATURES))
+@pytest.mark.parametrize("signature", [s for s in SIGNATURES if s.missing], ids=lambda s: s.fault)
 def test_what_has_not_had_time_to_appear_is_not_missing(signature: Signature) -> None:
-    late = [e for e in signature.expected if e.missing and e.after_s > 0]
-    early = _score_signature(signature, build_evidence(set(), elapsed=0.0)).score
-    assert early >= _score_signature(signature, build_evidence(set(), elapsed=120.0)).score
-    if late:
-        assert early > _score_signature(signature, build_evidence(set(), elapsed=120.0)).score
-
-
-def test_every_fault_has_its_word_and_its_advice() -> None:
-    for signature in SIGNATURES:
-        assert signature.fault in DIAGNOSIS_WORDS
-        assert signature.fault in ADVICE_BY_FAULT
-        assert signature.test, "every explanation names the test that would tell it from its rival"
+    assert score_clues(signature, set(), elapsed=0.0) > score_clues(signature, set(), elapsed=120.0)
 
 
 def freeze_store(name: str, other: str) -> DiagnosisPipeline:
@@ -163,7 +148,7 @@ def test_a_process_that_ends_with_a_code_of_its_own_was_killed_by_nobody() -> No
         watch.feed(obs)
     (judged,) = watch.judged
     assert judged.diagnosis.fault == "kill"
-    assert judged.diagnosis.narrative.startswith("the process of tikv1 ended by itself")
+    assert judged.diagnosis.narrative.startswith("tikv1 crashed")
     assert judged.diagnosis.commands[0].startswith("docker logs")
 
 
@@ -187,7 +172,7 @@ def test_what_clients_still_feel_belongs_to_what_has_happened_since() -> None:
     first, second = watch.judged
     assert (first.incident.ended is not None, second.incident.ended) == (True, None)
     assert second.incident.began == pytest.approx(56, abs=1)
-    assert "throughput holds" not in second.diagnosis.narrative
+    assert "Clients have been stalled" in second.diagnosis.narrative
     assert judge_level(watch.cluster, [j.incident for j in watch.judged]) is Level.ORANGE
 
 

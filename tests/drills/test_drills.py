@@ -84,12 +84,11 @@ def test_it_can_be_solved_from_what_is_seen(name: str) -> None:
 
 def _answer_as_explained(session: Session, drill: Drill) -> str:
     """Answer with the console's own explanation; a client that only sends more load does not count as a fault."""
-    asked = [
-        j for j in session.judged if j.incident.sure and j.diagnosis.fault != "planned" and not _is_load_increase(j)
-    ]
+    asked = [j for j in session.judged if j.incident.sure and not _is_load_increase(j)]
     if not asked:
-        planned = [j for j in session.judged if j.diagnosis.fault == "planned"]
-        return "planned" if planned else NO_FAULT
+        return NO_FAULT
+    if "rolling restart" in asked[-1].diagnosis.narrative and all(j.diagnosis.severity == "info" for j in asked):
+        return "rolling-restart"
     best = max(asked, key=lambda j: (j.diagnosis.fault in drill.faults, j.diagnosis.confidence)).diagnosis
     return f"{best.fault} {best.component}"
 

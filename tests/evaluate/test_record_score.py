@@ -13,10 +13,12 @@ from console.evaluate.record_score import (
     BadExpectation,
     ExpectedFault,
     RecordExpectation,
+    build_expectation,
     read_expectations,
     score_record,
     summarize_records,
 )
+from console.observe.record_truth import RecordedInjection
 from tests.conftest import RECORDS
 
 EXPECTED_KILL = ExpectedFault(("kill",), "tikv1", 10.0, 30.0)
@@ -80,22 +82,57 @@ def test_an_expectation_that_cannot_be_used_is_one_line_that_names_the_file(tmp_
     assert "\n" not in str(told.value)
 
 
-# Without the engine's view some faults have no witness in these records (docs/evaluation.md).
-BLIND_FLOORS = {
-    "bandwidth_store_leader": 0.4,
-    "cpu_quota_leader": 0.0,
-    "overload": 0.0,
-    "live_session_control": 0.7,
-    "tikv_session_busy_host": 0.8,
-    "tikv_session_starved_host": 0.75,
+def test_one_incident_names_one_fault_only() -> None:
+    twice = RecordExpectation((EXPECTED_KILL, ExpectedFault(("kill",), "tikv1", 10.2, 60.0)))
+    assert summarize_records([score_record("one", 60.0, twice, [build_incident("kill", "tikv1")])])["score"] == 0.5
+
+
+@pytest.mark.parametrize("word", ["rolling-restart", "planned"])
+def test_a_rolling_restart_is_named_by_its_last_incident(word: str) -> None:
+    rolling = ExpectedFault((word,), "tikv0,tikv1", 10.0, 40.0)
+    first = build_incident("restart", "tikv0")
+    assert (
+        score_incidents(first, build_incident("restart", "tikv1", 30.0, restarted_before=["tikv0"]), must=rolling) == 1
+    )
+    assert score_incidents(first, build_incident("restart", "tikv1", 30.0), must=rolling) < 1
+
+
+def test_a_score_says_which_injected_faults_it_left_out() -> None:
+    done = [
+        RecordedInjection(*act)
+        for act in (("kill", "tikv1", 10, 30), ("cpu-stress", "tikv0", 50, 70), ("loss", "pd0", 90))
+    ]
+
+    def count_left_out(table: RecordExpectation | None) -> dict[str, int]:
+        return summarize_records([score_record("one", 99.0, build_expectation(table, done, 99.0), [])])["left_out"]
+
+    assert count_left_out(None) == {"usually invisible": 1}
+    table = RecordExpectation((EXPECTED_KILL,), (ExpectedFault(("loss",), "pd0", 90, 99, "too late"),))
+    assert count_left_out(table) == {"too late": 1, "injected, and not in expected.toml": 1}
+
+
+# The points that a record loses, host-aware and without the engine's view, in which some faults have no witness
+# (docs/evaluation.md). A better result fails too, so that this table stays at the measured figures.
+LOST_POINTS = {
+    "bandwidth_store_leader": (0, 0.4),
+    "cpu_quota_leader": (0, 0.4),
+    "live_session_busy_host": (0, 1),
+    "live_session_control": (0, 2),
+    "live_session_grey": (0, 2),
+    "overload": (0, 1),
+    "stand_ins_back_to_back": (0.6, 4),
+    "tikv_session_busy_host": (0, 1.6),
+    "tikv_session_process_and_network": (0, 0.6),
+    "tikv_session_starved_host": (0, 0.6),
 }
 
 
 @pytest.mark.parametrize("name", sorted(p.name.removesuffix(".jsonl.gz") for p in RECORDS.glob("*.jsonl.gz")))
 def test_a_record_is_read_right(name: str, capsys: pytest.CaptureFixture[str]) -> None:
-    """No fault that clients or witnesses felt is missed, and none is made up."""
+    """No fault that clients or witnesses felt is missed, none is made up, and none is left out without a reason."""
     run(["eval", "--records", str(RECORDS / f"{name}.jsonl.gz"), "--json"])
     told = json.loads(capsys.readouterr().out)
     assert [told[mode]["false"] for mode in told] == [0, 0], told
-    assert told["host-aware"]["score"] >= 0.9, told["host-aware"]
-    assert told["data-plane"]["score"] >= BLIND_FLOORS.get(name, 0.8), told["data-plane"]
+    lost = tuple(sum(1 - mark["points"] for mark in told[mode]["records"][0]["marks"]) for mode in told)
+    assert lost == pytest.approx(LOST_POINTS.get(name, (0, 0))), told
+    assert not any("expected.toml" in why for why in told["host-aware"]["left_out"])

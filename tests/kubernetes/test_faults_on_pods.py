@@ -9,7 +9,7 @@ import pytest
 from console.diagnose.evidence import gather_evidence
 from console.faults import apply
 from console.model.fault import InjectionRequest, Outcome, Refusal
-from console.model.vocabulary import Clue
+from console.model.vocabulary import Symptom
 from console.runs.experiment import SessionContext
 from console.session.live import Session
 from console.sim.server import SimServer
@@ -113,13 +113,13 @@ async def test_a_pod_that_is_cut_off_is_unreachable(session: Session) -> None:
     await inject(session, "partition")
 
     def is_found() -> bool:
-        return any("tikv1 does not answer through" in f.text for i in session.view().incidents for f in i.findings)
+        return any(f.text == "tikv1 cannot be reached" for i in session.view().incidents for f in i.findings)
 
     assert await session.wait_until(is_found, PATIENCE_S)
     view = session.view()
-    assert not gather_evidence(view.incidents[-1], view.cluster, "tikv1", blind=False).is_missing(
-        Clue.ENGINE_NO_NETWORK
-    )
+    evidence = gather_evidence(view.incidents[-1], view.cluster, "tikv1", blind=False)
+    assert Symptom.SILENT not in evidence.clues
+    assert not evidence.is_missing(Symptom.NO_NETWORK)
 
 
 async def test_a_pod_that_is_replaced_ends_its_fault(session: Session, server: SimServer, kube: KubeServer) -> None:

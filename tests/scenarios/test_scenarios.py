@@ -8,7 +8,7 @@ import pytest
 
 from console.assessment.special_checks import CHECKED_APART
 from console.cli.main import run
-from console.diagnose.signatures import ADVICE_BY_FAULT
+from console.diagnose.signatures import load_signatures
 from console.evaluate.staged_faults import ACT_BY_NAME
 from console.faults.fault_catalogue import FAULTS
 from console.scenarios import BadScenario, Scenario, load_scenarios
@@ -29,7 +29,7 @@ def test_a_scenario_says_all_it_must(scenario: Scenario) -> None:
     assert scenario.action
     assert all(kind in FAULTS for kind in scenario.kinds)
     assert not scenario.stage.act or scenario.stage.act in {*ACT_BY_NAME, "stall"}
-    assert all(word in ADVICE_BY_FAULT for word in scenario.answer.faults if word != "none")
+    assert all(word in load_signatures() for word in scenario.answer.faults if word != "none")
     if scenario.where == "live":
         assert scenario.kinds, "what can be injected live has a kind"
 

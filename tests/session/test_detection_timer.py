@@ -4,11 +4,15 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from console.model.diagnosis import DiagnosisRun, DiagnosisStatus
+import pytest
+
+from console.diagnose.pipeline import JudgedIncident
+from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, InjectionState, Target
 from console.model.incident import Finding, Incident, Vantage
-from console.model.vocabulary import Symptom
+from console.model.vocabulary import FaultWord, Symptom
 from console.session.detection_timer import DetectionTiming
+from console.session.game_master import HIDDEN_NAME
 from console.session.timeline import MAX_EVENTS, Timeline
 
 
@@ -17,9 +21,21 @@ def build_injection(t: float = 10.0, service: str = "tikv1", id_: str = "x1") ->
     return Injection(id_, "lab", "kill", (target,), state=InjectionState.VERIFIED, called=t, returned=t + 0.4)
 
 
-def build_incident(began: float, component: str = "tikv1", over: float | None = None, **seen: float) -> Incident:
+def build_incident(
+    began: float, component: str = "tikv1", over: float | None = None, id_: str = "i1", **seen: float
+) -> JudgedIncident:
     findings = tuple(Finding(Vantage(v), Symptom.REFUSED, component, began, t, "text") for v, t in seen.items())
-    return Incident("i1", began, began, findings, (component,), over)
+    incident = Incident(id_, began, began, findings, (component,), over, cause_ended=over)
+    return JudgedIncident(incident, Diagnosis("kill", component, 0.9, "", (), ""))
+
+
+def replace_findings(judged: JudgedIncident, *findings: Finding) -> JudgedIncident:
+    return replace(judged, incident=replace(judged.incident, findings=findings))
+
+
+def build_foreign_injection() -> Injection:
+    """Build an injection as the journal has it: without a time on this session's clock."""
+    return replace(build_injection(), called=None, returned=None)
 
 
 def test_lanes_measure_from_before_the_call() -> None:
@@ -34,7 +50,9 @@ def test_lanes_measure_from_before_the_call() -> None:
 def test_an_incident_of_another_place_or_time_is_not_this_one() -> None:
     timing = DetectionTiming()
     timing.update(
-        [build_injection()], [build_incident(3.0, docker=3.0), build_incident(11.0, "tikv2", docker=11.0)], None
+        [build_injection()],
+        [build_incident(3.0, docker=3.0), build_incident(11.0, "tikv2", id_="i2", docker=11.0)],
+        None,
     )
     assert timing.timer is not None
     assert all(at is None for _, at in timing.timer.lanes)
@@ -81,11 +99,12 @@ def test_a_diagnosis_from_before_the_injection_is_not_timed() -> None:
 def test_a_second_fault_where_the_first_has_just_been_is_timed_by_what_was_seen_of_it() -> None:
     """Both faults belong to one incident, which had not ended when the second one began."""
     both = build_incident(10.1, docker=10.2, probe=10.5, pd=25.0)
-    probe = replace(both.findings[1], cleared=30.0, again=41.5, times=2)
+    docker, probe, pd = both.incident.findings
+    probe = replace(probe, cleared=30.0, again=41.5, times=2)
     exited = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", 40.1, 40.2, "text")
     timing = DetectionTiming()
     timing.update([build_injection()], [both], None)
-    both = replace(both, findings=(both.findings[0], probe, both.findings[2], exited))
+    both = replace_findings(both, docker, probe, pd, exited)
     timing.update([build_injection(), build_injection(40.0, id_="x2")], [both], None)
     assert timing.timer is not None
     assert dict(timing.timer.lanes) == {"docker": 40.2, "probe": 41.5, "pd": None, "workload": None}
@@ -114,6 +133,91 @@ def test_a_newer_injection_takes_the_timer() -> None:
     timing.update([build_injection(), build_injection(50.0, "tikv2", "x2")], [], None)
     assert timing.timer is not None
     assert timing.timer.zero == 50.0
+
+
+@pytest.mark.parametrize("is_seen_first", [False, True])
+def test_a_fault_of_another_process_is_timed_from_its_injection(is_seen_first: bool) -> None:
+    """The cluster may show the fault before the journal is read."""
+    timing, seen = DetectionTiming(), [build_incident(10.1, docker=10.2)]
+    timing.update([], seen if is_seen_first else [], None)
+    timing.record_beginning("x1", 10.0)
+    timing.update([build_foreign_injection()], seen, None)
+    timer = timing.timer
+    assert timer is not None
+    assert (timer.title, timer.zero, timer.before, dict(timer.lanes)["docker"]) == ("kill tikv1", 10.0, False, 10.2)
+
+
+def test_a_fault_from_before_the_session_is_marked() -> None:
+    timing = DetectionTiming()
+    timing.record_beginning("x1", 0.0)
+    timing.update([build_foreign_injection()], [build_incident(0.0, docker=0.3)], None)
+    assert timing.timer is not None
+    assert (timing.timer.title, timing.timer.before, timing.incident) == ("kill tikv1", True, "i1")
+
+
+@pytest.mark.parametrize("was_detected", [True, False])
+def test_an_unannounced_incident_after_the_revert_takes_the_timer(was_detected: bool) -> None:
+    timing, first = DetectionTiming(), [build_incident(10.1, over=25.0, docker=10.2)] * was_detected
+    timing.update([build_injection()], first, None)
+    timing.record_removal("x1", 20.0)
+    reverted = [replace(build_injection(), state=InjectionState.REVERTED)]
+    seen = [*first, build_incident(60.0, id_="i2", docker=60.3)]
+    for finished in (61.0, 70.0):
+        timing.update(reverted, seen, DiagnosisRun("i2", "rules", DiagnosisStatus.DONE, finished, finished=finished))
+    timer = timing.timer
+    assert timer is not None
+    assert (timer.title, timer.zero, timer.running, timer.reverted) == ("seen: tikv1", 60.0, True, None)
+    assert (timer.first_token, timer.diagnosed) == (None, 61.0)
+
+
+def test_a_live_injection_keeps_the_timer() -> None:
+    timing = DetectionTiming()
+    seen = [build_incident(10.1, docker=10.2), build_incident(15.0, "tikv2", id_="i2", probe=15.5)]
+    timing.update([build_injection()], seen, None)
+    assert timing.incident == "i1"
+
+
+@pytest.mark.parametrize("id_", ["i1", "i2"], ids=["placed anew", "merged into another"])
+def test_the_timer_follows_an_unannounced_incident_that_a_fact_takes_over(id_: str) -> None:
+    timing = DetectionTiming()
+    timing.update([], [build_incident(30.5, "tikv0", workload=31.0)], None)
+    timing.update([], [build_incident(30.0, id_=id_, workload=31.0, docker=32.0)], None)
+    timer = timing.timer
+    assert timer is not None
+    assert (timer.title, timer.zero, timer.running, dict(timer.lanes)["docker"]) == ("seen: tikv1", 30.0, True, 32.0)
+
+
+def test_a_late_heartbeat_fills_the_lane_before_pd_has_noticed() -> None:
+    timing, seen = DetectionTiming(), build_incident(10.1, docker=10.2)
+    late = Finding(Vantage.PD, Symptom.HEARTBEAT_LATE, "tikv1", 10.0, 15.0, "text")
+    called = replace(late, symptom=Symptom.DISCONNECTED, seen=29.0)
+    for findings, noticed in (((late,), None), ((late, called), 29.0)):
+        timing.update([build_injection()], [replace_findings(seen, *findings)], None)
+        assert timing.timer is not None
+        assert (dict(timing.timer.lanes)["pd"], timing.timer.pd_noticed) == (15.0, noticed)
+
+
+@pytest.mark.parametrize(("kind", "pd_sees"), [("kill", True), ("isolate-clients", False)])
+def test_the_kind_says_whether_pd_can_notice(kind: str, pd_sees: bool) -> None:
+    timing = DetectionTiming()
+    timing.update([replace(build_injection(), kind=kind)], [], None)
+    assert timing.timer is not None
+    assert timing.timer.pd_sees is pd_sees
+
+
+def test_only_a_live_and_known_injection_is_offered_as_the_cause() -> None:
+    timing, seen, injection = DetectionTiming(), [build_incident(10.1, docker=10.2)], build_injection()
+    assert timing.find_causes([injection], seen) == {"i1": injection}
+    assert timing.find_causes([replace(injection, state=InjectionState.REVERTED)], seen) == {}
+    assert timing.find_causes([build_injection(service=HIDDEN_NAME)], seen) == {}
+    timing.record_beginning("x1", 10.0)
+    assert timing.find_causes([build_foreign_injection()], seen)["i1"].id == "x1"
+
+
+def test_an_injection_without_an_effect_is_not_the_cause_of_a_later_kill() -> None:
+    exited = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", 40.0, 40.1, "text", fault=FaultWord.KILL)
+    killed = replace_findings(build_incident(40.0), exited)
+    assert DetectionTiming().find_causes([replace(build_injection(), kind="duplicate")], [killed]) == {}
 
 
 def test_events_stand_where_they_happened() -> None:

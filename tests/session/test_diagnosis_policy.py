@@ -41,7 +41,7 @@ def build_judged_incident(
     incident: str, component: str, over: float | None = None, severity: str = "warning"
 ) -> JudgedIncident:
     diagnosis = Diagnosis("pause", component, 0.9, "", (), "", severity=severity)
-    return JudgedIncident(Incident(incident, 1.0, 1.0, (), (component,), over), diagnosis)
+    return JudgedIncident(Incident(incident, 1.0, 1.0, (), (component,), over, cause_ended=over), diagnosis)
 
 
 async def inspect_nothing(component: str) -> ComponentDetails:

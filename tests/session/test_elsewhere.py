@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
@@ -52,6 +52,7 @@ class LocalSession:
     theirs: Journal
     recording: Recording
     told: EventSink
+    timing: DetectionTiming
 
     def list_recorded(self) -> list[Observation]:
         self.recording.close()
@@ -64,7 +65,7 @@ async def here(tmp_path: Path) -> AsyncIterator[LocalSession]:
     lab = cast(DockerLab, SimpleNamespace(id=LAB_ID, platform="docker"))
     actor = Actor(lab, ours, Policy("tester", "console a"), clock=lambda: NOW)
     recording = Recording(tmp_path / "records", "lab", {"started_at": "x"}, megabytes=1)
-    told = EventSink()
+    told, timing = EventSink(), DetectionTiming()
     components = SimpleNamespace(
         actor=actor,
         clock=SimpleNamespace(now=lambda: NOW, wall=time.time, speed=1.0),
@@ -72,13 +73,13 @@ async def here(tmp_path: Path) -> AsyncIterator[LocalSession]:
     )
     operations = Operations(
         cast(Components, components),
-        DetectionTiming(),
+        timing,
         Diagnoser(lambda: NOW, lambda: None, lambda _: None),
         Sinks(told, RecordSink(recording)).tell,
         lambda: None,
     )
     operations.list_faults()
-    yield LocalSession(operations, actor, Journal(theirs, LAB_ID), recording, told)
+    yield LocalSession(operations, actor, Journal(theirs, LAB_ID), recording, told, timing)
     await ours.close()
     await theirs.close()
 
@@ -90,6 +91,21 @@ def build_injection(began_ago: float = 5.0, **more: Any) -> Injection:
         "x1", LAB_ID, "kill", (target,), undo={"container": "c"}, owner="console b", began_wall=began,
         expires_wall=began + 300, **more,
     )  # fmt: skip
+
+
+async def test_another_s_injection_starts_the_timer_and_its_revert_stops_it(here: LocalSession) -> None:
+    theirs = build_injection(began_ago=3600.0, state=InjectionState.VERIFIED)
+    await here.theirs.begin(replace(theirs, expires_wall=time.time() + 300))
+    await here.actor.refresh()
+    here.timing.update(here.actor.injections, (), None)
+    timer = here.timing.timer
+    assert timer is not None
+    assert (timer.title, timer.before, timer.running) == ("kill tikv1", True, True)
+    await here.theirs.move(theirs, InjectionEvent.REVERT_BEGAN)
+    await here.theirs.move(theirs, InjectionEvent.RECOVERED)
+    await here.actor.refresh()
+    here.timing.update(here.actor.injections, (), None)
+    assert here.timing.timer == replace(timer, reverted=NOW, running=False)
 
 
 async def test_another_s_injection_and_its_revert_are_in_the_flight_record(here: LocalSession) -> None:

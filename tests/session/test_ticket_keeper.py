@@ -21,7 +21,8 @@ from console.model.incident import Finding, Incident, Vantage
 from console.model.session_events import DiagnosisDone, FaultRemoved, Injected, Noted, RunEnded, SessionEvent
 from console.model.ticket import Ticket, TicketState, identify_cause
 from console.model.view import Mode
-from console.model.vocabulary import Symptom
+from console.model.vocabulary import FaultWord, Symptom
+from console.reports.kpi import DOWN_SYMPTOMS
 from console.session import ticket_keeper
 from console.session.components import Components
 from console.session.ticket_keeper import MIN_HEALTHY_S, TicketKeeper
@@ -91,6 +92,64 @@ def test_the_cause_is_the_hardest_fact_whoever_saw_it_first() -> None:
         == identify_cause(replace(incident, findings=incident.findings[::-1]))
         == ("tikv1", "exited")
     )
+
+
+def build_finding(symptom: Symptom, **fields: Any) -> Finding:
+    return Finding(Vantage.PROBE, symptom, "tikv1", 100.0, 100.0, "text", **fields)
+
+
+def replace_incident(judged: JudgedIncident, **fields: Any) -> JudgedIncident:
+    return replace(judged, incident=replace(judged.incident, **fields))
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "symptom"),
+    [
+        (build_finding(Symptom.COMMIT_WAITS), build_finding(Symptom.EVICTED, fault=FaultWord.EVICTION), "evicted"),
+        (
+            build_finding(Symptom.STOPPING, fault=FaultWord.STOP),
+            build_finding(Symptom.EXITED, fault=FaultWord.STOP),
+            "exited",
+        ),
+        (build_finding(Symptom.FALLEN), build_finding(Symptom.CPU_LIMITED, fault=FaultWord.CPU), "throttled"),
+        (build_finding(Symptom.FALLEN), build_finding(Symptom.DELAYED), "slow"),
+        (build_finding(Symptom.HEARTBEAT_LATE), build_finding(Symptom.PD_LOST, alone=False), "pd-lost"),
+        (build_finding(Symptom.REFUSED, is_left_over=True), build_finding(Symptom.FAR), "far"),
+    ],
+)
+def test_a_ticket_is_named_by_its_fact_and_as_stored_tickets_are(first: Finding, second: Finding, symptom: str) -> None:
+    assert identify_cause(Incident("i1", 100.0, 100.0, (first, second), ("tikv1",))) == ("tikv1", symptom)
+
+
+@pytest.mark.parametrize("is_fatal", [True, False])
+async def test_a_memory_limit_counts_as_downtime_if_it_kills(world: TicketSession, is_fatal: bool) -> None:
+    limit, death = (build_finding(s, fault=FaultWord.MEMORY) for s in (Symptom.MEMORY_LIMITED, Symptom.EXITED))
+    world.seen = [replace_incident(build_judged_incident(), findings=(limit,))]
+    assert await world.update_tickets() == ()
+    world.seen = [replace_incident(world.seen[0], findings=(limit, death) if is_fatal else (limit,), ended=109.0)]
+    (ticket,) = await world.update_tickets()
+    assert (ticket.symptom in DOWN_SYMPTOMS) is is_fatal
+
+
+async def test_the_same_fault_before_the_recovery_reopens_its_ticket(world: TicketSession) -> None:
+    """The first incident ends when the second begins, and a late finding of it does not close the ticket again."""
+    world.seen = [build_judged_incident()]
+    await world.update_tickets()
+    first, second = build_judged_incident(over=106.0), replace_incident(build_judged_incident("i2"), began=106.0)
+    late = replace_incident(first, findings=(*first.incident.findings, build_finding(Symptom.LEADERS_LEFT)))
+    for earlier in (first, late):
+        world.seen = [earlier, second]
+        (ticket,) = await world.update_tickets()
+        assert (ticket.is_open, ticket.count, ticket.incident) == (True, 2, "i2")
+
+
+async def test_a_ticket_dates_its_figures_and_offers_no_action_after_the_cause(world: TicketSession) -> None:
+    world.seen = [judged := build_judged_incident()]
+    (ticket,) = await world.update_tickets()
+    assert (ticket.narrative, ticket.action) == ("it was killed (As of 02:48:30 UTC.)", "start it")
+    world.seen = [replace(judged, diagnosis=replace(judged.diagnosis, narrative="It is back.", is_over=True))]
+    (ticket,) = await world.update_tickets()
+    assert (ticket.is_open, ticket.narrative, ticket.action) == (True, "It is back.", "")
 
 
 async def test_what_wakes_nobody_is_no_ticket(world: TicketSession) -> None:

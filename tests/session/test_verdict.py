@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 
 import pytest
 
+from console.demo.tape.staged_session import open_staged_session
+from console.demo.tape.virtual_time import run_in_virtual_time
 from console.diagnose.pipeline import JudgedIncident
 from console.faults.docker.kinds import KINDS
 from console.model.diagnosis import Diagnosis
-from console.model.fault import Injection, Outcome, Revert, Target
+from console.model.fault import Injection, InjectionRequest, Outcome, Revert, Target
 from console.model.incident import Finding, Incident, Vantage
 from console.model.vocabulary import Symptom, find_answer_word
 from console.session.verdict import describe_verdict, score_injection
@@ -94,3 +97,21 @@ def test_an_onset_between_two_readings_is_dated_from_the_first() -> None:
     assert score_injection(
         build_injection(), build_revert("pause"), [build_judged_incident("pause", began=3.2, seen=3.9)]
     )[0].startswith("missed")
+
+
+def test_of_two_faults_the_shown_diagnosis_is_compared_with_its_own() -> None:
+    """The pane shows the pause, which is worse; the timer follows the limit, which is newer."""
+
+    async def reveal_pause() -> str:
+        async with open_staged_session(seed=2, limit=2) as session:
+            for kind, target in (("pause", "tikv1"), ("cpu", "pd1")):
+                await asyncio.sleep(10)
+                await session.operations.inject(InjectionRequest(kind, target))
+            await asyncio.sleep(5)
+            await session.operations.revert(session.view().injections[1].id)
+            assert session.diagnoser.run is not None
+            assert not session.diagnoser.run.verdict
+            await session.operations.revert(session.view().injections[0].id)
+            return session.diagnoser.run.verdict
+
+    assert run_in_virtual_time(reveal_pause()).startswith("kind ✓ component ✓")

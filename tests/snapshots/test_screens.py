@@ -21,9 +21,9 @@ Compare = Callable[..., bool]
 
 STATES = [
     *((s, 120, 40) for s in ("starting", "healthy", "injected", "diagnosing", "diagnosed", "disarmed", "stuck", "blind",
-                             "silent", "demo", "replay", "hostile", "read_only")),
+                             "silent", "demo", "replay", "hostile", "read_only", "explained", "ended")),
     *((s, 80, 24) for s in ("healthy", "detected", "demo", "disarmed", "replay", "hostile")),
-    *((s, 160, 48) for s in ("healthy", "diagnosed", "crowded", "zero")),
+    *((s, 160, 48) for s in ("healthy", "diagnosed", "crowded", "zero", "explained")),
     *((s, 200, 60) for s in ("contradicting", "crowded")),
 ]  # fmt: skip
 QUORUM_REFUSAL = Refusal(
@@ -33,6 +33,8 @@ KEY_CASES = [
     ("faults", 80, 24, "detected", ("3",)),
     ("timer", 80, 24, "diagnosed", ("4",)),
     ("diagnosis", 80, 24, "contradicting", ("5",)),
+    ("timer-noticed", 80, 24, "explained", ("4",)),
+    ("diagnosis-rules", 80, 24, "explained", ("5",)),
     ("throughput", 80, 24, "detected", ("2",)),
     ("zoomed", 120, 40, "contradicting", ("5", "z")),
     ("picker", 120, 40, "healthy", ("f",)),

@@ -45,6 +45,7 @@ from .happenings import (
     KILL_DIAGNOSIS,
     NARRATIVE,
     OLD_INCIDENT,
+    RULES_DIAGNOSIS,
     TIMELINE,
     build_diagnosis_run,
     build_injection,
@@ -367,8 +368,9 @@ def build_diagnosed() -> View:
         FAULT_AT,
         FAULT_AT + 0.4,
         (("docker", FAULT_AT + 0.3), ("probe", FAULT_AT + 0.6), ("workload", FAULT_AT + 2.1), ("pd", FAULT_AT + 17.2)),
-        FAULT_AT + 2.7,
-        FAULT_AT + 9.4,
+        pd_noticed=FAULT_AT + 17.2,
+        first_token=FAULT_AT + 2.7,
+        diagnosed=FAULT_AT + 9.4,
     )
     return replace(
         build_detected(),
@@ -378,6 +380,37 @@ def build_diagnosed() -> View:
         cluster=build_killed_cluster("Disconnected", 24.0, NOW + 10),
         timer=timer,
         diagnosis=build_diagnosis_run(),
+    )
+
+
+def build_explained() -> View:
+    """Build a view with the rules' answer to the injected kill; PD's figures showed it before PD itself noticed."""
+    view = build_diagnosed()
+    assert view.timer is not None
+    lanes = tuple({**dict(view.timer.lanes), "pd": FAULT_AT + 11.5}.items())
+    run = replace(build_diagnosis_run(author="rules", answer=RULES_DIAGNOSIS), first_text=None)
+    return replace(
+        view,
+        timer=replace(view.timer, lanes=lanes, first_token=None, diagnosed=FAULT_AT + 0.9),
+        diagnosis=replace(run, text=RULES_DIAGNOSIS.narrative),
+        verdicts={INCIDENT.id: RULES_DIAGNOSIS},
+        causes={INCIDENT.id: build_injection()},
+    )
+
+
+def build_ended() -> View:
+    """Build a view after the revert of that kill."""
+    view = build_explained()
+    assert view.timer is not None
+    assert view.diagnosis is not None
+    narrative = "tikv1 was killed and was down for 20 s. Its container exited with code 137. Clients stalled for 11 s."
+    diagnosis = replace(RULES_DIAGNOSIS, narrative=narrative, is_over=True)
+    return build_view(
+        seq=7,
+        incidents=(replace(INCIDENT, cause_ended=FAULT_AT + 20, ended=FAULT_AT + 21),),
+        timer=replace(view.timer, reverted=FAULT_AT + 20, recovered=FAULT_AT + 21, running=False),
+        diagnosis=replace(view.diagnosis, text=narrative, diagnosis=diagnosis),
+        verdicts={INCIDENT.id: diagnosis},
     )
 
 
@@ -488,6 +521,8 @@ STATES: Mapping[str, View] = {
     "detected": build_detected(),
     "diagnosing": build_diagnosing(),
     "diagnosed": build_diagnosed(),
+    "explained": build_explained(),
+    "ended": build_ended(),
     "contradicting": build_contradicting(),
     "reverting": build_reverting(),
     "disarmed": build_disarmed(),

@@ -124,6 +124,13 @@ KILL_DIAGNOSIS = Diagnosis(
     ("tikv1",),
     FAULT_AT,
 )
+RULES_DIAGNOSIS = replace(
+    KILL_DIAGNOSIS,
+    confidence=0.98,
+    narrative="tikv1 was killed 22 s ago. Its container exited with code 137. It refuses connections. Clients stalled "
+    "for 11 s and are back at 6,100 ops/s. Its 12 leaders moved to tikv0 and tikv2. PD calls it Disconnected.",
+    hypotheses=(replace(KILL_DIAGNOSIS.hypotheses[0], confidence=0.98, against=()),),
+)
 
 
 def build_diagnosis_run(

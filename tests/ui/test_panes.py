@@ -115,7 +115,7 @@ async def test_the_timer_has_a_lane_for_everybody() -> None:
     for who, when in (("docker", "0.3 s"), ("probe", "0.6 s"), ("workload", "2.1 s"), ("pd", "waiting")):
         assert any(who in r and when in r for r in text.splitlines()), who
     assert "injected in 0.4 s" in text
-    assert "PD has not detected it, 00:11 ahead" in text
+    assert "PD has not noticed yet (12 s)" in text
 
 
 async def test_a_stopped_timer_says_who_never_saw_it() -> None:
@@ -126,10 +126,8 @@ async def test_a_stopped_timer_says_who_never_saw_it() -> None:
     assert "not seen" in text
     assert "40.0 s" in text
     assert measure_elapsed_s(timer, NOW + 1000) == pytest.approx(40)
-    assert get_plain_text(build_headline(timer, NOW)) == "PD did not detect it"
-    assert (
-        get_plain_text(build_headline(replace(timer, reverted=FAULT_AT + 5), NOW)) == "reverted before PD detected it"
-    )
+    assert get_plain_text(build_headline(timer, NOW)) == "PD did not notice it"
+    assert get_plain_text(build_headline(replace(timer, reverted=FAULT_AT + 5), NOW)) == "reverted before PD noticed"
 
 
 def test_lanes_are_times_since_zero() -> None:
@@ -139,16 +137,43 @@ def test_lanes_are_times_since_zero() -> None:
     assert get_plain_text(build_headline(timer, NOW)) == "detected 16.9 s before PD"
 
 
+@pytest.mark.parametrize(
+    ("pd_noticed", "pd_sees", "headline"),
+    [
+        (None, True, "PD has not noticed yet (22 s)"),
+        (None, False, "PD does not see this kind"),
+        (FAULT_AT + 20.3, True, "detected 20.0 s before PD"),
+        (FAULT_AT + 20.3, False, "detected 20.0 s before PD"),
+    ],
+)
+def test_a_lead_is_claimed_only_once_pd_has_noticed(pd_noticed: float | None, pd_sees: bool, headline: str) -> None:
+    """PD's lane is filled in every case, by a sign in its figures."""
+    timer = fakes.build_explained().timer
+    assert timer is not None
+    timer = replace(timer, pd_noticed=pd_noticed, pd_sees=pd_sees)
+    assert get_plain_text(build_headline(timer, FAULT_AT + 22)) == headline
+
+
+@pytest.mark.parametrize("size", [(80, 24), (120, 40), (160, 48)])
+async def test_the_time_to_which_the_lead_is_measured_is_shown(size: tuple[int, int]) -> None:
+    async with open_app(view=fakes.build_explained(), size=size) as d:
+        await d.press("4")
+        assert re.search(r"PD noticed[ ━●]+17\.2 s", d.read_text("#timer"))
+        await d.show(replace(fakes.build_diagnosed(), seq=50))
+        assert "PD noticed" not in d.read_text("#timer"), "PD's lane has that time"
+
+
 async def test_diagnosis_streams_then_ranks() -> None:
     async with open_app(view=fakes.build_diagnosing(), size=(160, 60)) as d:
         assert "streaming" in d.read_text("#diagnosis")
+        assert "tikv1 is gone, not slow" in d.read_text("#diagnosis")
         await d.show(fakes.build_diagnosed())
         text = d.read_text("#diagnosis")
-        for word in ("kill tikv1", "0.93", "action", "docker start tikvlab-tikv1-1", "never run by", "risks"):
+        for word in ("kill of tikv1 (93 % sure)", "action", "docker start tikvlab-tikv1-1", "never run by", "risks"):
             assert word in text, "what to do comes before why"
         await d.press("5", "G")
         text = d.read_text("#diagnosis")
-        for word in ("− PD still says Up", "test docker inspect"):
+        for word in ("− PD still says Up", "To confirm docker inspect"):
             assert word in text
 
 
@@ -176,14 +201,70 @@ async def test_failure_is_one_clear_line() -> None:
     [(DiagnosisStatus.STREAMING, "reading the evidence for 23 s"), (DiagnosisStatus.FAILED, "failed")],
 )
 async def test_the_rules_stand_until_a_model_has_answered(status: DiagnosisStatus, said: str) -> None:
-    view = fakes.build_diagnosed()
-    assert view.diagnosis is not None
-    run = replace(view.diagnosis, status=status, started=view.now - 23, finished=None, text="", diagnosis=None)
-    text = await read_pane(
-        replace(view, diagnosis=run, verdicts={run.incident: view.diagnosis.diagnosis}), "#diagnosis"
-    )
+    view = fakes.build_explained()
+    run = happenings.build_diagnosis_run(status, text="", answer=None)
+    run = replace(run, started=view.now - 23, first_text=None, finished=None)
+    text = await read_pane(replace(view, diagnosis=run), "#diagnosis")
     assert said in text
-    assert "rules  kill tikv1" in text
+    assert "rules  tikv1 was killed 22 s ago (98 % sure)." in text
+    assert "paused" not in text
+
+
+async def test_the_pane_follows_a_model_once_it_writes() -> None:
+    view = fakes.build_explained()
+    run = happenings.build_diagnosis_run(DiagnosisStatus.STREAMING, text="")
+    async with open_app(view=replace(view, diagnosis=run)) as d:
+        await d.show(replace(view, seq=50, diagnosis=replace(run, text="word " * 200 + "newest")))
+        assert "newest" in d.read_text("#diagnosis")
+
+
+async def test_the_rules_answer_with_a_headline_and_without_tokens() -> None:
+    async with open_app(view=fakes.build_explained(), size=(160, 48)) as d:
+        rows = d.read_text("#diagnosis").splitlines()
+        assert rows[1].strip("│┃ ") == "tikv1 was killed 22 s ago (98 % sure)."
+        assert "by rules" in rows[0]
+        assert "first token" not in d.screen_text
+    assert "first token" in await read_pane(fakes.build_diagnosed(), "#timer", (160, 48))
+
+
+async def read_whole_diagnosis(view: View) -> str:
+    """Return the words of a diagnosis pane that is tall enough for all of them."""
+    return " ".join(re.sub("[│┃]", " ", await read_pane(view, "#diagnosis", (200, 70))).split())
+
+
+async def test_the_action_for_an_injected_fault_is_its_revert() -> None:
+    view = fakes.build_explained()
+    text = await read_whole_diagnosis(view)
+    assert "Revert this injected fault with :revert inj-7, or all with ctrl+r. It ends by itself in 278 s." in text
+    assert "docker start" not in text
+    watching = await read_whole_diagnosis(replace(view, read_only=fakes.build_read_only().read_only))
+    assert "Revert this injected fault where it was injected." in watching
+    unannounced = await read_whole_diagnosis(replace(view, causes={}))
+    assert "docker start tikvlab-tikv1-1" in unannounced
+    assert "Revert" not in unannounced
+
+
+@pytest.mark.parametrize("author", ["rules", "a-model"])
+async def test_an_ended_diagnosis_is_grey_and_offers_no_action(author: str) -> None:
+    view = fakes.build_ended()
+    view = view if author == "rules" else replace(view, diagnosis=happenings.build_diagnosis_run(author=author))
+    async with open_app(view=view, size=(200, 70)) as d:
+        text = d.read_text("#diagnosis")
+        assert "ended" in text.splitlines()[0]
+        assert "tikv1 was killed and was down for 20 s (98 % sure)." in text
+        assert [word for word in ("action", "docker start", "risks", "To confirm") if word in text] == []
+        rows = d.app.current.query_one("#diagnosis").build_rows(80)  # type: ignore[attr-defined]
+        assert {style for row in rows for _, style in row.line} == {"dim"}
+        await d.press("5", "c")
+        assert d.notice == "no commands to copy"
+
+
+@pytest.mark.parametrize("is_over", [False, True])
+async def test_another_incident_has_a_line_while_its_cause_lasts(is_over: bool) -> None:
+    view, other = fakes.build_explained(), replace(happenings.OLD_INCIDENT, ended=None)
+    frozen = replace(happenings.RULES_DIAGNOSIS, narrative="pd0 has been frozen for 7 s. More.", is_over=is_over)
+    view = replace(view, incidents=(other, happenings.INCIDENT), verdicts={**view.verdicts, other.id: frozen})
+    assert ("also pd0 has been frozen for 7 s. action" in await read_whole_diagnosis(view)) is not is_over
 
 
 async def test_a_contradiction_is_shown_with_the_test_that_decides() -> None:

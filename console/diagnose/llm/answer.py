@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
-from console.diagnose.signatures import ADVICE_BY_FAULT
+from console.diagnose.commands import fill_commands
+from console.diagnose.signatures import TYPICAL_CLUES, load_signatures
 from console.model.diagnosis import SEVERITIES, Diagnosis, Hypothesis
 from console.model.fault import DIAGNOSIS_WORDS
 from console.model.text import clean_block, clean_line
@@ -135,11 +136,9 @@ def _build_diagnosis(raw: _RawAnswer, bundle: Bundle) -> Diagnosis:
 def _list_commands(fault: str, name: str, bundle: Bundle) -> tuple[str, ...]:
     """Return the console's own commands for such a fault; the model's suggestions are kept apart."""
     known = bundle.components.get(name)
-    return (
-        ADVICE_BY_FAULT[fault].format_commands(known.name, known.container, is_pod=known.is_pod)
-        if known is not None and fault in ADVICE_BY_FAULT
-        else ()
-    )
+    if known is None or fault not in load_signatures():
+        return ()
+    return tuple(fill_commands(load_signatures()[fault].adapt_to(TYPICAL_CLUES), known))
 
 
 def _clamp_share(value: float) -> float:

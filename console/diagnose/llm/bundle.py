@@ -13,7 +13,8 @@ from dataclasses import dataclass, field
 from secrets import token_hex
 from statistics import median
 
-from console.model.cluster import Cluster, Probe, runs_in_pods
+from console.diagnose.commands import KnownComponent, find_component
+from console.model.cluster import Cluster, Probe
 from console.model.component import natural_sort_key
 from console.model.incident import Incident
 from console.model.observation import Reach
@@ -31,15 +32,6 @@ MAX_NAMES_SHARE = 0.2  # of the budget, for the list of component names
 _LONG_NUMBERS = re.compile(r"\d{4,}")
 _UNSAFE_CHARACTERS = re.compile(r"[^\w.:-]+")
 _BRACKETS_TO_QUOTES = str.maketrans("<>", "‹›")  # so that no text can open or close a tag
-
-
-@dataclass(frozen=True, slots=True)
-class KnownComponent:
-    """A component that the model may name: its name in the cluster, and its container's name."""
-
-    name: str
-    container: str
-    is_pod: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,11 +126,10 @@ def _map_components(incident: Incident, cluster: Cluster) -> dict[str, KnownComp
     everything = sorted({*cluster.stores, *cluster.members, *cluster.containers}, key=natural_sort_key)
     known: dict[str, KnownComponent] = {}
     for name in sorted(everything, key=lambda n: n not in incident.components):
-        container = cluster.containers.get(name)
         safe_name = _UNSAFE_CHARACTERS.sub("_", clean_line(name, MAX_NAME)) or "_"
         if safe_name in known:
             safe_name = f"{safe_name[: MAX_NAME - 6]}~{len(known)}"
-        known[safe_name] = KnownComponent(name, container.name if container else name, runs_in_pods(cluster))
+        known[safe_name] = find_component(name, cluster)
     return known
 
 

@@ -34,7 +34,7 @@ MAX_EVENT_GAP_S, MAX_LOCAL_EVENT_GAP_S = 15.0, 60.0  # seconds without an event;
 CONNECT_TIMEOUT_S = 5.0
 CLOSE_TIMEOUT_S = 1.0
 LOCAL_TEMPERATURE = 0.2  # the servers' defaults are meant for conversation
-_GATEWAY_REMEDY = 'a gateway to Claude needs diagnose.api = "anthropic"'
+_GATEWAY_REMEDY = "a gateway to Claude needs ANTHROPIC_API_KEY"
 _LOCAL_REMEDY_BY_STATUS = {
     401: f"put its key into diagnose.headers; {_GATEWAY_REMEDY}",
     404: f"check diagnose.model and diagnose.base_url; {_GATEWAY_REMEDY}",
@@ -80,11 +80,7 @@ def build_model_settings(settings: DiagnoseSettings, environ: Mapping[str, str] 
     register_secret(*headers.values())
     model = MODEL_BY_TIER.get(settings.model.lower(), settings.model)
     has_key = bool(environ.get("ANTHROPIC_API_KEY") or environ.get("ANTHROPIC_AUTH_TOKEN"))
-    # The key is meant for Anthropic, for the address beside it in the environment, and for Claude behind https.
-    is_key_meant = (
-        url == ANTHROPIC_URL or (has_key and not settings.base_url) or (url.startswith("https:") and "claude" in model)
-    )
-    is_local = not is_key_meant if settings.api == "auto" else settings.api == "openai"
+    is_local = url != ANTHROPIC_URL and not has_key if settings.api == "auto" else settings.api == "openai"
     return ModelSettings(
         model=UNNAMED_LOCAL_MODEL if is_local and model == DEFAULT_MODEL else model,
         base_url=url,

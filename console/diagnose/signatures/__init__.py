@@ -1,33 +1,121 @@
-"""The table of signatures: for each fault its signs at every vantage point, their delay, and the advice.
+"""The signatures, read from the TOML files of this folder: for each fault its clues, its sentences and its advice.
 
-Each family has a file; a new signature is one entry in it.
+A present clue adds its weight; a clue that a working witness does not show after some seconds adds its `missing`.
+Weights are log-likelihood ratios: 1 weak, 2 strong, 4 decisive, -8 a contradiction. Sources: docs/facts/tikv.md
+5.1-5.4, docs/facts/diagnosis.md 3.2 and 5.2, the recorded faults, and `chaos-console dev eval`. A fault that only a
+fact names has no weights.
 """
 
-from .client import CLIENT_SIGNATURES
-from .composite import COMPOSITE_ADVICE, NO_COMPONENT
-from .control import CONTROL_SIGNATURES
-from .network import NETWORK_SIGNATURES
-from .process import PROCESS_SIGNATURES, SELF_EXIT_ADVICE
-from .resource import RESOURCE_SIGNATURES
-from .shaping import SHAPING_SIGNATURES
-from .signature import ExpectedClue, FaultAdvice, Signature
+from __future__ import annotations
 
-SIGNATURES: tuple[Signature, ...] = (
-    *PROCESS_SIGNATURES,
-    *NETWORK_SIGNATURES,
-    *SHAPING_SIGNATURES,
-    *RESOURCE_SIGNATURES,
-    *CONTROL_SIGNATURES,
-    *CLIENT_SIGNATURES,
-)
-ADVICE_BY_FAULT: dict[str, FaultAdvice] = {**{s.fault: s.advice for s in SIGNATURES}, **COMPOSITE_ADVICE}
+import tomllib
+from collections.abc import Container, Mapping
+from enum import StrEnum
+from functools import cache
+from importlib.resources import files
+from typing import Any, Literal
 
-__all__ = [
-    "ADVICE_BY_FAULT",
-    "NO_COMPONENT",
-    "SELF_EXIT_ADVICE",
-    "SIGNATURES",
-    "ExpectedClue",
-    "FaultAdvice",
-    "Signature",
-]
+import msgspec
+
+from console.model.component import Role
+from console.model.vocabulary import FaultWord, Symptom
+
+
+class Clue(StrEnum):
+    """Evidence beside the symptoms themselves: their course, what is well, and the role of the component."""
+
+    RUNNING = "running"
+    ALIVE_BUT_REFUSED = "alive-but-refused"
+    OWN_EXIT = "own-exit"
+    CAME_BACK = "came-back"  # its port answered again within seconds
+    LONG_SILENCE = "long-silence"
+    TWICE = "twice"
+    FLAPS = "flaps"
+    ANSWERING = "answering"
+    HEARTBEATS_FRESH = "heartbeats-fresh"
+    LEADERS_STAYED = "leaders-stayed"
+    CLIENTS_FINE = "clients-fine"
+    # The shape of the throughput that is left.
+    NEXT_TO_NOTHING = "next-to-nothing"
+    TRICKLE = "trickle"
+    EVEN = "even"
+    PLATEAU = "plateau"
+    RAGGED = "ragged"
+    PART = "part"
+    ON_PD = "on-pd"
+    ON_LOAD = "on-load"
+    NOWHERE = "nowhere"  # no component is known
+
+
+CLUE_WORDS = frozenset((*Symptom, *Clue))
+TYPICAL_CLUES = (Symptom.THROTTLED, Symptom.EXITED)  # for the texts of a fault that has not happened
+
+
+class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """One fault. Its texts are templates; `narrative.py` names their fields.
+
+    `during`, `after`: the first sentence, while the cause lasts and afterwards. `noun`: the fault as a rival.
+    `commands` are for copying, and never run. `confirm`: how a person can check it; `probe`: the read-only check with
+    which the console can. `pod_action`, `pod_confirm`: on Kubernetes, where the others do not fit. `settle_s`: for so
+    long an inferred name may still change. `pd_sees` False: PD has no way to notice it. `when`: fields that differ if a
+    clue is present; the last such entry wins.
+    """
+
+    fault: FaultWord
+    noun: str
+    during: str
+    after: str
+    action: str
+    roles: tuple[Role, ...] = ()
+    prior: float = 0.0
+    weights: Mapping[str, float] = {}
+    missing: Mapping[str, tuple[float, float]] = {}  # weight, and the seconds after which the clue is missed
+    severity: Literal["info", "warning", "critical"] = "warning"
+    commands: tuple[str, ...] = ()
+    risks: tuple[str, ...] = ()
+    confirm: str = ""
+    probe: Literal["", "state", "port", "metrics", "pd", "log"] = ""
+    pod_action: str = ""
+    pod_confirm: str = ""
+    settle_s: float = 15.0
+    pd_sees: bool = True
+    when: Mapping[str, Mapping[str, Any]] = {}
+
+    def adapt_to(self, clues: Container[str], *, is_pod: bool = False) -> Signature:
+        """Return the signature with the texts that fit these clues and this platform."""
+        changes = {k: v for clue, fields in self.when.items() if clue in clues for k, v in fields.items()}
+        adapted = msgspec.convert({**msgspec.structs.asdict(self), **changes}, Signature) if changes else self
+        if not is_pod:
+            return adapted
+        action, confirm = adapted.pod_action or adapted.action, adapted.pod_confirm or adapted.confirm
+        return msgspec.structs.replace(adapted, action=action, confirm=confirm)
+
+
+def parse_signature(fault: str, table: Mapping[str, Any], groups: Mapping[str, Any]) -> Signature:
+    """Return the signature of one table. `groups`: the weights that its `like` may name. Raises ValueError."""
+    fields = {name: value for name, value in table.items() if name != "like"}
+    try:
+        shared = {clue: weight for group in table.get("like", ()) for clue, weight in groups[group].items()}
+        signature = msgspec.convert(
+            {**fields, "fault": fault, "weights": shared | fields.get("weights", {})}, Signature
+        )
+        signature.adapt_to(signature.when)
+    except (KeyError, msgspec.ValidationError) as error:
+        raise ValueError(f"signature {fault}: {error}") from error
+    if unknown := {*signature.weights, *signature.missing, *signature.when} - CLUE_WORDS:
+        raise ValueError(f"signature {fault}: {', '.join(sorted(unknown))} is neither a Symptom nor a Clue")
+    return signature
+
+
+@cache
+def load_tables() -> dict[str, Any]:
+    """Return the tables of all files."""
+    paths = sorted((p for p in files(__package__).iterdir() if p.name.endswith(".toml")), key=lambda p: p.name)
+    return {name: table for path in paths for name, table in tomllib.loads(path.read_text("utf-8")).items()}
+
+
+@cache
+def load_signatures() -> Mapping[str, Signature]:
+    """Return every signature by its fault."""
+    tables = load_tables()
+    return {n: parse_signature(n, t, tables["groups"]) for n, t in tables.items() if n not in ("groups", "outranks")}

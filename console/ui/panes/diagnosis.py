@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, cast
 
 from console.model.advice import RULES_AUTHOR
-from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus, Hypothesis
+from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus, Hypothesis, format_confidence
+from console.model.fault import Injection
 from console.model.text import clean_block
 from console.model.view import View
-from console.ui.formatting import format_clock, format_count, format_seconds
-from console.ui.keys import Where, build_bindings
+from console.ui.formatting import format_count, format_seconds
+from console.ui.keys import KILL_KEY, Where, build_bindings
 from console.ui.messages import DecidingTestRequested, Notice
-from console.ui.styled_text import EMPTY_LINE, Line, draw_bar, join_parts, line, measure_width, pad, wrap
+from console.ui.styled_text import EMPTY_LINE, Line, Span, draw_bar, join_parts, line, measure_width, pad, wrap
 from console.ui.widgets.listing import Row
 
 from .base import Pane
@@ -29,6 +31,7 @@ _SEVERITY_STYLES = {"critical": "chip-bad", "warning": "chip-warn", "info": "chi
 LABEL_WIDTH = 10
 BAR_WIDTH = 16
 MAX_OTHER_INCIDENTS = 3
+MIN_SHOWN_CONFIDENCE = 0.05  # of a rival
 
 
 def find_rules_answer(view: View) -> DiagnosisRun | None:
@@ -41,8 +44,14 @@ def find_rules_answer(view: View) -> DiagnosisRun | None:
 
 
 def find_standing_diagnosis(view: View) -> Diagnosis | None:
-    """Return the diagnosis to act on: that of the rules, until a model has given a valid one."""
-    return next((r.diagnosis for r in (view.diagnosis, find_rules_answer(view)) if r and r.diagnosis), None)
+    """Return the diagnosis to act on: that of the rules, until a model has given a valid one. No model overrules a
+    fact, and only the rules' text tells that the cause has ended."""
+    rules = find_rules_answer(view)
+    if rules and rules.diagnosis:
+        is_stated = any(i.facts for i in view.incidents if i.id == rules.incident)
+        if rules.diagnosis.is_over or (is_stated and find_contradiction(view)):
+            return rules.diagnosis
+    return next((r.diagnosis for r in (view.diagnosis, rules) if r and r.diagnosis), None)
 
 
 def find_contradiction(view: View) -> DiagnosisRun | None:
@@ -93,19 +102,18 @@ class DiagnosisView(Pane):
 
     def __init__(self, *, id: str | None = None) -> None:  # noqa: A002
         super().__init__(id=id)
-        self._shown_run: tuple[str, float, DiagnosisStatus] | None = (
-            None  # author, start and status of the run on screen
-        )
+        # Author, start and status of the run on screen, and whether its text has begun.
+        self._shown_run: tuple[str, float, DiagnosisStatus, bool] | None = None
 
     def watch_view(self) -> None:
-        """Follow a new answer while it is written, and show a finished one from its beginning."""
+        """Follow a new answer while it is written. Show the pane from its beginning before that, and afterwards."""
         run = self.view.diagnosis
-        run_state = None if run is None else (run.author, run.started, run.status)
+        run_state = None if run is None else (run.author, run.started, run.status, bool(run.text))
         before, self._shown_run = self._shown_run, run_state
         if run_state is not None and run_state != before:
             is_new = before is None or before[:2] != run_state[:2]
-            read_along = self.follow
-            self.set_follow(run_state[2] is DiagnosisStatus.STREAMING and (is_new or self.follow))
+            read_along = self.follow or (before is not None and not before[3] and not self.first_row)
+            self.set_follow(self._is_writing and (is_new or read_along))
             if is_new or read_along:
                 self.first_row = 0
         self.rebuild()
@@ -119,7 +127,7 @@ class DiagnosisView(Pane):
         from console.ui.screen_copies import copy_text
 
         diagnosis = find_standing_diagnosis(self.view)
-        commands = diagnosis.commands if diagnosis is not None else ()
+        commands = diagnosis.commands if diagnosis is not None and not diagnosis.is_over else ()
         if commands:
             message = copy_text(self.app, "\n".join(commands), cast("Console", self.app).copied_file)
             self.post_message(Notice(message, "good"))
@@ -132,9 +140,14 @@ class DiagnosisView(Pane):
         run = self.view.diagnosis
         return run is not None and run.status is DiagnosisStatus.STREAMING
 
+    @property
+    def _is_writing(self) -> bool:
+        return self.streaming and self.view.diagnosis is not None and bool(self.view.diagnosis.text)
+
     def build_footer(self) -> Line:
         if self.streaming:
-            return super().build_footer() if not self.follow else line(("esc", "key"), (" cancels", "dim"))
+            is_paused = self._is_writing and not self.follow
+            return super().build_footer() if is_paused else line(("esc", "key"), (" cancels", "dim"))
         below = len(self._all_rows) - self.first_row - self.body_height
         return line((f"{below} more below", "dim")) if below > 0 else EMPTY_LINE
 
@@ -142,32 +155,32 @@ class DiagnosisView(Pane):
         run = self.view.diagnosis
         if run is None:
             return [Row(r) for r in self._build_no_diagnosis(columns)]
-        rows = self._build_status_lines(run, columns)
+        diagnosis, is_model = find_standing_diagnosis(self.view), run.author != RULES_AUTHOR
+        is_of_rules = not is_model or run.diagnosis is None or diagnosis is not run.diagnosis
+        rows = [*self._build_status_lines(run, columns), EMPTY_LINE] if is_model else []
         if any(i.flicker for i in self.view.incidents if i.id == run.incident):
             rows.append(line(("withdrawn: a false alarm, no action is needed", "warn")))
-        diagnosis = find_standing_diagnosis(self.view)
-        if diagnosis is not None and run.diagnosis is None:
-            rows += [EMPTY_LINE, line(("rules  ", "head"), *build_verdict(diagnosis, columns - 7))]
-            rows += _wrap_paragraph(diagnosis.narrative, columns)
-            if self.streaming:
-                rows += _wrap_paragraph(diagnosis.action, columns, "strong", line(("action", "head")), 7)
-        elif diagnosis is not None:
-            rows += [EMPTY_LINE, build_verdict(diagnosis, columns)]
+        if diagnosis is not None:
+            rows += build_story(diagnosis, columns, is_of_rules=is_of_rules, is_beside_model=is_model)
         rows += build_other_incidents(self.view, run, columns)
         rows += self._build_contradiction(run, columns)
-        text = run.text or (run.diagnosis.narrative if run.diagnosis is not None else "")
-        if text and diagnosis is not run.diagnosis:
-            rows += [EMPTY_LINE, *_wrap_paragraph(text.rstrip(), columns, "dim", line(("model", "head")), 7)]
-        elif text:
-            rows += [EMPTY_LINE, *_wrap_paragraph(text.rstrip(), columns)]
-        rows += self._build_contest(run, columns)
-        if diagnosis is not None and not self.streaming:  # the pane follows its end, where the model writes
-            rows += build_answer(diagnosis, columns)
+        action = (
+            [] if diagnosis is None else build_action(diagnosis, self.view.causes.get(run.incident), self.view, columns)
+        )
+        if is_model and is_of_rules and run.text:  # the pane follows its end, where the model writes
+            rows += action if self.streaming else []
+            rows += [EMPTY_LINE, *_wrap_paragraph(run.text.rstrip(), columns, "dim", line(("model", "head")), 7)]
+            action = [] if self.streaming else action
+        rows += action + self._build_contest(run, columns)
+        if diagnosis is not None and not self.streaming:
+            rows += build_hypotheses(diagnosis, columns)
+        if run.note and not is_model:
+            rows += [EMPTY_LINE, *_wrap_paragraph(run.note, columns, "dim")]
+        if diagnosis is not None and diagnosis.is_over:
+            rows = [line(*((text, "dim") for text, _ in row)) for row in rows]
         if run.verdict:
-            rows += [
-                EMPTY_LINE,
-                *_wrap_paragraph(run.verdict, columns, "accent", line(("revealed", "head")), LABEL_WIDTH),
-            ]
+            label = line(("revealed", "head"))
+            rows += [EMPTY_LINE, *_wrap_paragraph(run.verdict, columns, "accent", label, LABEL_WIDTH)]
         return [Row(r) for r in rows]
 
     def _build_no_diagnosis(self, columns: int) -> list[Line]:
@@ -186,7 +199,6 @@ class DiagnosisView(Pane):
             parts.append(line((f"{format_count(run.tokens_in or 0)} in, {format_count(run.tokens_out)} out", "dim")))
         if run.cost_usd is not None:
             parts.append(line((f"${run.cost_usd:.4f}", "dim")))
-        parts.append(line((run.incident, "dim")))
         rows = [join_parts(parts, columns)]
         if run.error:
             rows += _wrap_paragraph(run.error, columns, "bad", line(("✖ ", "bad")), 2)
@@ -227,87 +239,91 @@ class DiagnosisView(Pane):
         return rows
 
     def build_status(self) -> Line:
-        run = self.view.diagnosis
+        run, diagnosis = self.view.diagnosis, find_standing_diagnosis(self.view)
         if run is None:
             return EMPTY_LINE
+        if diagnosis is not None and diagnosis.is_over and not self.streaming:
+            return line(("ended", "dim"))
+        if run.author == RULES_AUTHOR and diagnosis is not None:
+            return line(("by rules ", "dim"), _build_severity(diagnosis))
         word, style = _describe_status(run)
         return line((run.author, "dim"), (f" {word}", style))
 
     def build_summary(self) -> list[Line]:
-        run = self.view.diagnosis
+        run, diagnosis = self.view.diagnosis, find_standing_diagnosis(self.view)
         if run is None:
             return [line(("no incident to diagnose", "dim"))]
-        word, style = _describe_status(run)
-        head = line((word, style), (f" {run.author}", "dim"))
-        diagnosis = find_standing_diagnosis(self.view)
         if diagnosis is None:
-            return [head, line((run.error, "bad"))] if run.error else [head]
-        top = line((f"{diagnosis.fault} {diagnosis.component}", "strong"), (f" {diagnosis.confidence:.2f}", "accent"))
+            return [self.build_status(), line((run.error, "bad"))] if run.error else [self.build_status()]
         clash = line(("▲ CONTRADICTION", "warn")) if find_contradiction(self.view) is not None else EMPTY_LINE
-        return [clash, top if run.diagnosis else line(("rules ", "dim"), *top), head]
+        return [clash, line((diagnosis.summary, "dim" if diagnosis.is_over else "strong")), self.build_status()]
+
+
+def _build_severity(diagnosis: Diagnosis) -> Span:
+    return f" {diagnosis.severity} ", _SEVERITY_STYLES.get(diagnosis.severity, "badge")
+
+
+def build_story(diagnosis: Diagnosis, columns: int, *, is_of_rules: bool, is_beside_model: bool) -> list[Line]:
+    """Return the headline with its confidence, and the rest of the narrative. A model's first sentence may be
+    anything, so its headline is made of its fault and component."""
+    if not is_of_rules:
+        head = join_parts([line((diagnosis.summary, "strong")), line(_build_severity(diagnosis))], columns, ("  ", "t"))
+        return [head, *_wrap_paragraph(diagnosis.narrative, columns)]
+    first, _, rest = diagnosis.narrative.partition(". ")
+    headline = f"{first.removesuffix('.')} ({format_confidence(diagnosis.confidence)})."
+    label, indent = (line(("rules", "head")), 7) if is_beside_model else (EMPTY_LINE, 0)
+    rows = _wrap_paragraph(headline, columns, "strong", label, indent)
+    return rows + (_wrap_paragraph(rest, columns, indent=indent) if rest else [])
 
 
 def build_other_incidents(view: View, run: DiagnosisRun, columns: int) -> list[Line]:
-    """Return one line for each other open incident; the worst one fills the pane."""
-    open_incidents = [
-        i for i in view.incidents if i.ended is None and i.sure and i.id != run.incident and i.id in view.verdicts
+    """Return the headline of each other incident whose cause lasts; the worst one fills the pane."""
+    others = (view.verdicts.get(i.id) for i in view.incidents if i.ended is None and i.sure and i.id != run.incident)
+    headlines = [d.narrative.partition(". ")[0].removesuffix(".") for d in others if d is not None and not d.is_over]
+    label = line(("also", "warn"))
+    rows = [
+        r for h in headlines[-MAX_OTHER_INCIDENTS:] for r in _wrap_paragraph(f"{h}.", columns, "t", label, LABEL_WIDTH)
     ]
-    rows = []
-    for incident in open_incidents[-MAX_OTHER_INCIDENTS:]:
-        diagnosis = view.verdicts[incident.id]
-        what = line((f"{diagnosis.fault} {diagnosis.component}", "t"), (f" {diagnosis.confidence:.2f}", "dim"))
-        since = line((f"for {format_clock(view.now - incident.began)}", "dim"))
-        rows.append(join_parts([line(("also  ", "warn"), *what), since, line((incident.id, "dim"))], columns))
-    return rows
+    return [EMPTY_LINE, *rows] if rows else []
 
 
-def build_verdict(diagnosis: Diagnosis, columns: int) -> Line:
-    """Return the answer in one line: fault, component, confidence and severity."""
-    head = line(
-        (f"{diagnosis.fault} ", "strong"), (diagnosis.component, "strong"), (f"  {diagnosis.confidence:.2f}", "accent")
-    )
-    return join_parts(
-        [head, line((f" {diagnosis.severity} ", _SEVERITY_STYLES.get(diagnosis.severity, "badge")))],
-        columns,
-        ("  ", "t"),
-    )
-
-
-def build_answer(diagnosis: Diagnosis, columns: int) -> list[Line]:
-    """Return a finished answer: first action, commands and risks, then the hypotheses."""
-    rows: list[Line] = [EMPTY_LINE]
-    rows += _wrap_paragraph(diagnosis.action, columns, "strong", line(("action", "head")), LABEL_WIDTH)
-    for n, command in enumerate(diagnosis.commands):
-        lead = line(("commands", "head")) if n == 0 else EMPTY_LINE
-        rows += _wrap_paragraph(command, columns, "info", lead, LABEL_WIDTH)
-    if diagnosis.commands:
-        rows.append(
-            line((" " * LABEL_WIDTH, "t"), ("never run by the console; ", "dim"), ("c", "key"), (" copies", "dim"))
-        )
-    for n, suggested in enumerate(diagnosis.suggested):
-        lead = line(("model", "head")) if n == 0 else EMPTY_LINE
-        rows += _wrap_paragraph(f"suggests, unchecked: {suggested}", columns, "dim", lead, LABEL_WIDTH)
+def build_action(diagnosis: Diagnosis, cause: Injection | None, view: View, columns: int) -> list[Line]:
+    """Return action, commands and risks; for an injected fault the revert; nothing once the cause has ended."""
+    if diagnosis.is_over:
+        return []
+    label = line(("action", "head"))
+    if cause is not None:
+        left_s = cause.expires_wall - view.wall
+        expiry = f" It ends by itself in {left_s:.0f} s." if left_s >= 1 else ""
+        how = "where it was injected" if view.read_only else f"with :revert {cause.id}, or all with {KILL_KEY}"
+        rows = _wrap_paragraph(f"Revert this injected fault {how}.{expiry}", columns, "strong", label, LABEL_WIDTH)
+    else:
+        rows = _wrap_paragraph(diagnosis.action, columns, "strong", label, LABEL_WIDTH)
+        for n, command in enumerate(diagnosis.commands):
+            rows += _wrap_paragraph(command, columns, "info", line(("" if n else "commands", "head")), LABEL_WIDTH)
+        if diagnosis.commands:
+            hint = ("never run by the console; ", "dim"), ("c", "key"), (" copies", "dim")
+            rows.append(line((" " * LABEL_WIDTH, "t"), *hint))
+        for n, suggested in enumerate(diagnosis.suggested):
+            label = line(("" if n else "model", "head"))
+            rows += _wrap_paragraph(f"suggests, unchecked: {suggested}", columns, "dim", label, LABEL_WIDTH)
     for n, risk in enumerate(diagnosis.risks):
-        rows += _wrap_paragraph(risk, columns, "warn", line(("risks", "head")) if n == 0 else EMPTY_LINE, LABEL_WIDTH)
-    if _build_onset(diagnosis):
-        rows.append(line(*pad(line(("since", "head")), LABEL_WIDTH), *_build_onset(diagnosis)))
-    rows.append(EMPTY_LINE)
-    for rank, hypothesis in enumerate(diagnosis.hypotheses, 1):
-        rows += _build_hypothesis(rank, hypothesis, columns)
-    return rows
+        rows += _wrap_paragraph(risk, columns, "warn", line(("" if n else "risks", "head")), LABEL_WIDTH)
+    return [EMPTY_LINE, *rows]
 
 
-def _build_onset(diagnosis: Diagnosis) -> Line:
-    began = "" if diagnosis.onset is None else format_clock(diagnosis.onset)
-    affects = f"affects {', '.join(diagnosis.affected)}" if diagnosis.affected else ""
-    return line((" · ".join(filter(None, (began, affects))), "t"))
+def build_hypotheses(diagnosis: Diagnosis, columns: int) -> list[Line]:
+    """Return the best hypothesis and its plausible rivals."""
+    shown = (h for n, h in enumerate(diagnosis.hypotheses) if not n or h.confidence >= MIN_SHOWN_CONFIDENCE)
+    shown = (replace(h, test="") if diagnosis.is_over else h for h in shown)
+    return [EMPTY_LINE, *(row for rank, h in enumerate(shown, 1) for row in _build_hypothesis(rank, h, columns))]
 
 
 def _build_hypothesis(rank: int, h: Hypothesis, columns: int) -> list[Line]:
     """Return one hypothesis: its confidence as a bar, the evidence for and against it, and the deciding test."""
     tone = "accent" if rank == 1 else "dim"
     name = line((f"{rank} ", "dim"), (f"{h.fault} ", "strong"), (h.component, "strong"))
-    right = line(*draw_bar(h.confidence, BAR_WIDTH, tone), (f" {h.confidence:.2f}", tone))
+    right = line(*draw_bar(h.confidence, BAR_WIDTH, tone), (f" {100 * h.confidence:2.0f} %", tone))
     room = columns - measure_width(right) - 1
     rows = [line(*pad(name, room), " ", *right)]
     for text in h.supporting:
@@ -315,5 +331,5 @@ def _build_hypothesis(rank: int, h: Hypothesis, columns: int) -> list[Line]:
     for text in h.against:
         rows += _wrap_paragraph(text, columns - 2, "t", line("  ", ("− ", "bad")), 4)
     if h.test:
-        rows += _wrap_paragraph(h.test, columns - 2, "info", line("  ", ("test ", "head")), 7)
+        rows += _wrap_paragraph(h.test, columns - 2, "info", line("  ", ("To confirm ", "head")), 13)
     return rows

@@ -58,7 +58,7 @@ def build_summary_cell(ticket: Ticket | None) -> Cell:
 def build_ticket_lines(ticket: Ticket, entries: Sequence[TicketEntry], columns: int, *, evidence: bool) -> list[Line]:
     """Return a ticket's diagnosis, related objects and history; with `evidence` also its evidence."""
     rows = [*_build_labelled_lines("evidence", "\n".join(ticket.evidence), columns)] if evidence else []
-    rows += _build_labelled_lines("diagnosis", f"{ticket.diagnosis.get('narrative') or ''}", columns)
+    rows += _build_labelled_lines("diagnosis", ticket.narrative, columns)
     rows += _build_labelled_lines("injected", ticket.injection, columns)
     rows += _build_labelled_lines("run", ticket.run, columns)
     rows += _build_labelled_lines("record", ticket.record, columns)

@@ -11,7 +11,7 @@ from console.model.cluster import name_vantage
 from console.model.incident import Vantage
 from console.model.view import Timer, View
 from console.ui.formatting import format_clock, format_clock_tenths, format_seconds
-from console.ui.styled_text import EMPTY_LINE, Line, Span, count_cells, get_plain_text, join_parts, line, pad, wrap
+from console.ui.styled_text import EMPTY_LINE, Line, Span, count_cells, join_parts, line, pad, wrap
 from console.ui.widgets.digits import draw_large_digits
 from console.ui.widgets.listing import Row
 
@@ -26,12 +26,13 @@ MIN_WIDE_COLUMNS = (
 SAME_TIME_S = 0.05  # a smaller difference counts as the same time
 _TRACK_SCALES_S = (5, 10, 20, 30, 60, 120, 300, 600)
 LANE_NAMES = tuple(v.value for v in Vantage)
+PD_NOTICED = "PD noticed"
 
 
 def find_stop_time(timer: Timer) -> float:
     """Return the time when a timer stopped: its latest known event."""
     times = [timer.zero, timer.returned, *(t for _, t in timer.lanes), timer.first_token, timer.diagnosed,
-             timer.reverted, timer.recovered]  # fmt: skip
+             timer.pd_noticed, timer.reverted, timer.recovered]  # fmt: skip
     return max(t for t in times if t is not None)
 
 
@@ -51,7 +52,16 @@ def list_milestones(timer: Timer) -> list[tuple[str, float | None]]:
     """Return the events after detection, in seconds since the injection."""
     points = (("first token", timer.first_token), ("diagnosed", timer.diagnosed), ("reverted", timer.reverted),
               ("recovered", timer.recovered))  # fmt: skip
-    return [(name, None if t is None else max(0.0, t - timer.zero)) for name, t in points]
+    shown = points if timer.first_token is not None else points[1:]  # only a model has tokens
+    return [(name, None if t is None else max(0.0, t - timer.zero)) for name, t in shown]
+
+
+def find_late_notice(timer: Timer) -> float | None:
+    """Return the seconds until PD itself noticed, if its lane shows an earlier time: that of a sign in its figures."""
+    lane = dict(timer.lanes).get(Vantage.PD)
+    if timer.pd_noticed is None or lane is None or timer.pd_noticed - lane < SAME_TIME_S:
+        return None
+    return timer.pd_noticed - timer.zero
 
 
 def build_headline(timer: Timer, now: float) -> Line:
@@ -60,26 +70,25 @@ def build_headline(timer: Timer, now: float) -> Line:
         return line(("it began before this session", "dim"))
     times = {name: t for name, t in list_lanes(timer) if t is not None}
     own = {name: t for name, t in times.items() if name != Vantage.PD}
-    pd = times.get(Vantage.PD)
+    pd = None if timer.pd_noticed is None else timer.pd_noticed - timer.zero
     if not times:
         return line(("not detected yet" if timer.running else "not detected", "dim"))
-    if not own:
+    if not own and pd is not None:
         return line(("detected only by PD", "warn"))
-    first = min(own.values())
+    if not timer.pd_sees and pd is None:
+        return line(("PD does not see this kind", "dim"))
+    first = min((own or times).values())
     if pd is not None:
         if pd < first:
             return line((f"PD was {format_seconds(first - pd)} earlier", "warn"))
         if pd - first < SAME_TIME_S:
             return line(("detected at the same time as PD", "dim"))
         return line((f"detected {format_seconds(pd - first)} before PD", "accent"))
+    if timer.reverted is not None:  # PD may notice it afterwards
+        return line(("reverted before PD noticed", "dim"))
     if timer.running:
-        return line(
-            ("PD has not detected it, ", "accent"),
-            (f"{format_clock(measure_elapsed_s(timer, now) - first)} ahead", "accent"),
-        )
-    if timer.reverted is not None:  # PD may have noticed it afterwards
-        return line(("reverted before PD detected it", "accent"))
-    return line(("PD did not detect it", "accent"))
+        return line((f"PD has not noticed yet ({measure_elapsed_s(timer, now):.0f} s)", "t"))
+    return line(("PD did not notice it", "dim"))
 
 
 def _draw_clock(clock: str) -> list[Line]:
@@ -89,7 +98,7 @@ def _draw_clock(clock: str) -> list[Line]:
 
 
 class DetectionTimer(Pane):
-    """A clock in large digits, a lane for each vantage point and four milestones."""
+    """A clock in large digits, a lane for each vantage point and the milestones."""
 
     number = 4
     title = "Detection timer"
@@ -151,15 +160,17 @@ class DetectionTimer(Pane):
         points = list_lanes(timer) + list_milestones(timer) if tall else list_lanes(timer)
         right = [self._build_lane(name, t, timer, now, room) for name, t in points]
         if tall:
-            right.insert(len(LANE_NAMES), EMPTY_LINE)
+            notice_s = find_late_notice(timer)
+            between = EMPTY_LINE if notice_s is None else self._build_lane(PD_NOTICED, notice_s, timer, now, room)
+            right.insert(len(LANE_NAMES), between)
         left = [self._build_call_time(timer)]
         if tall:
-            headline = wrap(get_plain_text(build_headline(timer, now)), CLOCK_WIDTH - 3)
-            left += [EMPTY_LINE, *(line((r, "accent")) for r in headline)]
+            ((text, style),) = build_headline(timer, now)
+            left += [EMPTY_LINE, *(line((r, style)) for r in wrap(text, CLOCK_WIDTH - 3))]
         beside, below = right[:CLOCK_HEIGHT], right[CLOCK_HEIGHT:]
         out = [*beside, *(line(*pad(a, CLOCK_WIDTH), *b) for a, b in zip_longest(left, below, fillvalue=EMPTY_LINE))]
         if not tall:
-            out += [build_headline(timer, now), self._build_milestones(timer, columns)]
+            out += [_build_comparison(timer, now, columns), self._build_milestones(timer, columns)]
         return [Row(r) for r in out]
 
     def _build_narrow_rows(self, timer: Timer, present: float, columns: int) -> list[Line]:
@@ -169,7 +180,7 @@ class DetectionTimer(Pane):
             (format_clock_tenths(measure_elapsed_s(timer, present)), "strong"), "  ", *self._build_call_time(timer)
         )
         rows = [self._build_lane(name, t, timer, now, columns) for name, t in list_lanes(timer)]
-        return [clock, *rows, build_headline(timer, now), self._build_milestones(timer, columns)]
+        return [clock, *rows, _build_comparison(timer, now, columns), self._build_milestones(timer, columns)]
 
     @property
     def _has_milestone_lanes(self) -> bool:
@@ -233,6 +244,14 @@ class DetectionTimer(Pane):
             line((f"detected by {seen} of {len(LANE_NAMES)}", "t" if seen else "dim")),
             build_headline(timer, self.view.now),
         ]
+
+
+def _build_comparison(timer: Timer, now: float, columns: int) -> Line:
+    """Return the headline, and the time that its lead is measured to where no lane shows that."""
+    headline, notice_s = build_headline(timer, now), find_late_notice(timer)
+    if notice_s is None:
+        return headline
+    return join_parts([headline, line((f"{PD_NOTICED} ", "dim"), (format_seconds(notice_s), "strong"))], columns)
 
 
 def _build_value(t: float | None, timer: Timer, seen: str) -> Span:

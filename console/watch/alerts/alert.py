@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
@@ -67,7 +67,7 @@ class IncidentAlerts:
 
     def list_due_alerts(
         self,
-        judged: Iterable[JudgedIncident],
+        judged: Sequence[JudgedIncident],
         now: float,
         wall: float,
         injected: Sequence[str] = (),
@@ -91,7 +91,18 @@ class IncidentAlerts:
                 self._ended[incident.id] = None
             else:
                 self._register.record_alert(key, LastAlert(incident.component, verdict.severity, verdict.fault, wall))
-        return [*due_alerts, *self._end_earlier_alerts(now, wall, seeing)]
+        return [*due_alerts, *self._end_merged(judged, wall), *self._end_earlier_alerts(now, wall, seeing)]
+
+    def _end_merged(self, judged: Sequence[JudgedIncident], wall: float) -> list[Alert]:
+        """End the alerts of incidents that turned out to be part of another one."""
+        merged = self._keys.keys() - {j.incident.id for j in judged} - self._ended.keys()
+        self._ended.update(dict.fromkeys(merged))
+        sent = ((self._keys[name], self._register.get(self._keys[name])) for name in sorted(merged))
+        return [self._build_end(key, last, "It is part of another incident.", wall) for key, last in sent if last]
+
+    def _build_end(self, key: str, last: LastAlert, text: str, wall: float) -> Alert:
+        title = f"{self._place}ended: {last.fault} of {last.component}"
+        return Alert(key, Phase.OVER, last.severity, last.fault, last.component, title, text, wall)
 
     def _has_returned(self, incident: Incident, now: float) -> bool:
         """Return whether an incident whose end was reported has returned."""
@@ -129,24 +140,12 @@ class IncidentAlerts:
             return []
         earlier_alerts, self._earlier_alerts = self._earlier_alerts, {}
         text = "It has ended, at a time when no watch was running."
-        return [
-            Alert(
-                key,
-                Phase.OVER,
-                t.severity,
-                t.fault,
-                t.component,
-                f"{self._place}ended: {t.fault} of {t.component}",
-                text,
-                wall,
-            )
-            for key, t in earlier_alerts.items()
-        ]
+        return [self._build_end(key, last, text, wall) for key, last in earlier_alerts.items()]
 
     def _build_alert(self, key: str, j: JudgedIncident, phase: Phase, wall: float, injected: Sequence[str]) -> Alert:
         verdict, component = j.diagnosis, j.incident.component or "the cluster"
         prefix = {Phase.BEGAN: "", Phase.CHANGED: "now ", Phase.OVER: "ended: "}[phase]
-        lines = [verdict.narrative, f"Do: {verdict.action}" if phase is not Phase.OVER else ""]
+        lines = [verdict.narrative, f"Do: {verdict.action}" if phase is not Phase.OVER and not verdict.is_over else ""]
         return Alert(
             key=key,
             phase=phase,

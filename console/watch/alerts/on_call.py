@@ -70,10 +70,10 @@ class Escalation:
         if early or (last_alert is not None and route.name in last_alert.routes):
             return
         minutes = f"{route.unacknowledged:g} min"
-        narrative, action = (str(ticket.diagnosis.get(name) or "") for name in ("narrative", "action"))
+        advice = f"Do: {ticket.action}" if ticket.action else ""
         title = f"{ticket.id} not acknowledged for {minutes}: {_get_fault(ticket)} of {ticket.component}"
         acknowledge_hint = f"`chaos-console tickets ack {ticket.id}` tells the others that you are working on it."
-        text = build_text(narrative, f"Do: {action}" if action else "", acknowledge_hint, injected=self._injected())
+        text = build_text(ticket.narrative, advice, acknowledge_hint, injected=self._injected())
         alert = _build_alert(ticket, Phase.BEGAN, title, text, self._wall())
         if should_send(route, alert, datetime.now().astimezone()):
             await asyncio.to_thread(self._courier.queue_for_route, route.name, alert)

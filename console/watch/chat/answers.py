@@ -168,7 +168,8 @@ def _format_ticket(t: Ticket) -> str:
 
 def _format_diagnosis(author: str, diagnosis: Diagnosis) -> str:
     headline = f"{diagnosis.fault} of {diagnosis.component}, {diagnosis.confidence:.0%} ({author})"
-    return "\n".join((headline, diagnosis.narrative, f"Do: {diagnosis.action}"))
+    advice = () if diagnosis.is_over else (f"Do: {diagnosis.action}",)
+    return "\n".join((headline, diagnosis.narrative, *advice))
 
 
 def _format_result(f: SearchResult) -> str:

@@ -69,6 +69,32 @@ def test_what_is_no_news_wakes_nobody(j: JudgedIncident, now: float) -> None:
     assert IncidentAlerts("lab").list_due_alerts([j], now, 0.0) == []
 
 
+def test_the_alert_of_an_incident_that_merged_into_another_ends_once() -> None:
+    alerts, first = IncidentAlerts("lab"), build_judged_incident(fault="partition")
+    other = replace(build_judged_incident(), incident=replace(first.incident, id="i2"))
+    began, _ = alerts.list_due_alerts([first, other], 11.0, 0.0)
+    (ended,) = alerts.list_due_alerts([other], 12.0, 0.0)
+    assert (ended.key, ended.phase, ended.severity) == (began.key, Phase.OVER, "critical")
+    assert (ended.title, ended.text) == ("ended: partition of tikv1", "It is part of another incident.")
+    assert alerts.list_due_alerts([other], 13.0, 0.0) == []
+
+
+def test_an_incident_without_an_open_alert_merges_in_silence() -> None:
+    unsent, ended = IncidentAlerts("lab"), IncidentAlerts("lab")
+    unsent.list_due_alerts([build_judged_incident(sure=False)], 11.0, 0.0)
+    for over in (None, 12.0):
+        ended.list_due_alerts([build_judged_incident(over=over)], 13.0, 0.0)
+    assert unsent.list_due_alerts([], 14.0, 0.0) == ended.list_due_alerts([], 14.0, 0.0) == []
+
+
+@pytest.mark.parametrize("is_over", [False, True])
+def test_an_alert_offers_the_action_only_while_the_cause_lasts(is_over: bool) -> None:
+    judged = build_judged_incident()
+    judged = replace(judged, diagnosis=replace(judged.diagnosis, is_over=is_over))
+    (alert,) = IncidentAlerts("lab").list_due_alerts([judged], 11.0, 0.0)
+    assert ("Do: start it" in alert.text) is not is_over
+
+
 def test_who_reads_it_is_told_that_a_fault_is_injected() -> None:
     (told,) = IncidentAlerts("lab").list_due_alerts([build_judged_incident()], 11.0, 0.0, ["kill on tikv1"])
     assert "Currently injected faults: kill on tikv1." in told.text

@@ -54,6 +54,15 @@ async def test_status_says_how_it_stands() -> None:
     assert "\x1b" not in said
 
 
+async def test_a_diagnosis_offers_its_action_only_while_the_cause_lasts() -> None:
+    bench = Bench()
+    for view, has_action in ((fakes.build_explained(), True), (fakes.build_ended(), False)):
+        bench.session.set(view)
+        said = await bench.commands.run_command(build_request("diagnose", "inc-3"))
+        assert "tikv1 was killed" in said
+        assert ("Do: Start tikv1" in said) is has_action
+
+
 async def test_capacity_says_what_one_store_less_would_mean() -> None:
     bench, cluster = Bench(), fakes.build_view().cluster
     sized = {

@@ -1,0 +1,85 @@
+"""The one model of "unusual": a series is unusual while its latest values are far from the median of its past."""
+
+from __future__ import annotations
+
+from collections import deque
+from dataclasses import dataclass
+from statistics import median
+
+NEW_NORMAL_S = 600.0  # a level that has lasted for so long is how the cluster is run now
+REFRESHES_PER_WINDOW = 10  # the median of a long past hardly moves with one value
+
+
+@dataclass(frozen=True, slots=True)
+class Tuning:
+    """The limits beyond which one series is unusual.
+
+    A value deviates if it is `ratio` times the usual one (below 1: for a fall), and differs from it by `least`. The
+    series is unusual after `run` such values in a row, until most of the latest `run` values no longer deviate. The
+    usual value is the median of `window` earlier ones, and unknown before `warm_up` of them. `adapts`: a deviation
+    becomes the usual level after `NEW_NORMAL_S`.
+    """
+
+    ratio: float
+    least: float = 0.0
+    run: int = 1
+    warm_up: int = 3
+    window: int = 24
+    adapts: bool = False
+
+
+class Baseline:
+    """The past of one series. It learns nothing while the series is unusual, so `usual` is from before that."""
+
+    def __init__(self, tuning: Tuning) -> None:
+        self._tuning = tuning
+        self._past: deque[float] = deque(maxlen=tuning.window)
+        self._recent: deque[tuple[float, float]] = deque(maxlen=tuning.run)  # time, value
+        self._learned = 0
+        self.usual: float | None = None
+        self.is_unusual = False
+        self.since = 0.0  # time of the first value of the present state, unusual or not
+
+    @property
+    def values(self) -> list[float]:
+        """The latest `run` values, oldest first."""
+        return [value for _, value in self._recent]
+
+    @property
+    def level(self) -> float:
+        """The median of the latest values that deviate."""
+        return median([value for value in self.values if self.deviates(value)] or self.values)
+
+    @property
+    def is_extreme(self) -> bool:
+        """Whether the latest values deviate by the ratio twice over, which a busy host does not explain."""
+        return all(self.deviates(value, self._tuning.ratio) for value in self.values)
+
+    def deviates(self, value: float, factor: float = 1.0) -> bool:
+        """Return whether a value is far from the usual one; `factor` multiplies the ratio that it takes."""
+        if self.usual is None or abs(value - self.usual) < self._tuning.least:
+            return False
+        limit = self.usual * self._tuning.ratio * factor
+        return value > limit if self._tuning.ratio > 1 else value < limit
+
+    def add_value(self, t: float, value: float, *, learn: bool = True) -> bool:
+        """Add the value of time `t`, and return whether the series is unusual now."""
+        self._recent.append((t, value))
+        if self.is_unusual and self._tuning.adapts and t - self.since > NEW_NORMAL_S:
+            self._past.clear()
+            self.usual = None
+        ordinary = [at for at, earlier in self._recent if not self.deviates(earlier)]
+        if self.is_unusual and 2 * len(ordinary) > len(self._recent):
+            self.is_unusual, self.since = False, ordinary[0]
+        elif not self.is_unusual and not ordinary and len(self._recent) == self._tuning.run:
+            self.is_unusual, self.since = True, self._recent[0][0]
+        if learn and not self.is_unusual:
+            self._learn_value(value)
+        return self.is_unusual
+
+    def _learn_value(self, value: float) -> None:
+        self._past.append(value)
+        self._learned += 1
+        is_due = self.usual is None or self._learned * REFRESHES_PER_WINDOW >= len(self._past)
+        if is_due and len(self._past) >= self._tuning.warm_up:
+            self.usual, self._learned = median(self._past), 0

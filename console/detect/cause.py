@@ -1,0 +1,184 @@
+"""A cause while fusion builds it: the episodes that belong to it, and the three times that follow from them."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass, field, replace
+
+from console.model.component import Role
+from console.model.incident import Finding, Incident
+from console.model.vocabulary import Symptom
+
+from .symptoms import MOMENT_S, SYMPTOMS, Kind, Standing, SymptomRow, Witness
+
+MIN_CONFIRMED_S = 0.7  # each of two vantage points has to see its symptom for so long
+SHORT_S = 8.0  # an outage of at most this length may be one turn of a loop
+LOOP_GAP_S = 15.0  # between two turns
+MAX_TURNS = 8  # the latest episodes, in which a loop is looked for
+# A port stays closed while its process starts, which may take minutes: the aftermath begins when it answers.
+STARTING_SYMPTOMS = (Symptom.REFUSED, Symptom.CLOSED)
+
+
+@dataclass(eq=False)
+class Episode:
+    """One unbroken stretch of a finding. `is_rest`: it is what was left of the finding when its cause ended.
+    `is_own`: the cause lasts as long as this episode; else it is an effect."""
+
+    finding: Finding
+    role: Role | None  # of its component
+    is_rest: bool = False
+    cause: Cause | None = None
+    is_own: bool = False
+    is_aftermath: bool = False
+
+    @property
+    def row(self) -> SymptomRow:
+        """The row of its symptom."""
+        return SYMPTOMS[self.finding.symptom]
+
+    @property
+    def standing(self) -> Standing:
+        """The standing of its symptom, or that of a hint if the finding is weak."""
+        return self.row.standing if self.finding.alone else Standing.HINT
+
+    @property
+    def end(self) -> float:
+        """When it ended; infinite while it lasts."""
+        return math.inf if self.finding.cleared is None else self.finding.cleared
+
+    @property
+    def is_short(self) -> bool:
+        """Whether it has ended, and so soon that it may be one turn of a loop."""
+        return self.end - self.finding.onset <= SHORT_S
+
+
+@dataclass(eq=False)
+class Identity:
+    """The fields that an incident keeps when its findings are placed anew."""
+
+    id: str
+    opened: float
+    sure: bool = False
+    ended: float | None = None
+    restarted_before: tuple[str, ...] = ()
+
+
+@dataclass(eq=False)
+class Cause:
+    """The episodes of one cause. `founder`: the one that no other cause explained."""
+
+    founder: Episode
+    identity: Identity | None = None
+    episodes: list[Episode] = field(default_factory=list)
+    components: set[str] = field(default_factory=set)
+    kinds: Kind = field(default_factory=lambda: Kind(0))
+    until: float = -math.inf  # the end of its own episodes
+
+    @property
+    def is_stated(self) -> bool:
+        """Whether it is a fact."""
+        return self.founder.standing is Standing.FACT
+
+    @property
+    def own(self) -> list[Episode]:
+        """The episodes for which it lasts."""
+        return [e for e in self.episodes if e.is_own]
+
+    def add_episode(self, episode: Episode) -> None:
+        """Add an episode that fusion has placed here."""
+        self.episodes.append(episode)
+        episode.cause = self
+        if episode.is_own:
+            self.until, self.kinds = max(self.until, episode.end), self.kinds | episode.row.shows
+            self.components |= {episode.finding.component} if episode.finding.component else set()
+
+    def keep_episodes(self, kept: list[Episode], merged_until: float) -> None:
+        """Begin again with these episodes. Those that ended before `merged_until` are merged, so that they stay few."""
+        self.episodes, self.components, self.kinds, self.until = [], set(), Kind(0), -math.inf
+        first: dict[object, Episode] = {}
+        for episode in kept:
+            key = (episode.finding.key, episode.is_own) if episode.end < merged_until else episode
+            earlier = first.setdefault(key, episode)
+            if earlier is not episode:
+                earlier.finding = _merge_episode(earlier.finding, episode)
+        for episode in first.values():
+            self.add_episode(episode)
+
+    def find_beginning(self) -> float:
+        """Return when it began. A fact has its own time. Otherwise the earliest exact onset counts, unless a witness
+        that reports once a period saw the cause clearly before that."""
+        if self.is_stated:
+            return self.founder.finding.onset
+        is_logged = self.founder.row.witness is Witness.CLIENT  # a client complains long after it has stalled
+        dating = [e for e in self.episodes if e is self.founder or (e.finding.alone and (is_logged or not e.is_rest))]
+        first = min(e.finding.onset for e in dating if e.is_own)
+        exact = min((e.finding.onset for e in dating if e.row.timing.is_exact), default=math.inf)
+        return exact if exact - first <= SHORT_S else first
+
+    def find_end(self) -> float:
+        """Return when the cause itself ended; infinite while it lasts."""
+        return max(e.end for e in self.own if e.standing is Standing.FACT) if self.is_stated else self.until
+
+    def is_between_turns(self, t: float) -> bool:
+        """Return whether it has come and gone, and may come again in a moment."""
+        own = self.own if t - self.until < LOOP_GAP_S else []
+        return any(a.is_short and sum(b.finding.key == a.finding.key for b in own) > 1 for a in own[-MAX_TURNS:])
+
+    def find_recovery(self, t: float) -> float | None:
+        """Return when component and clients had recovered; None until that is certain.
+
+        PD reports a recovery up to a heartbeat later. That delays the certainty, and does not move the time.
+        """
+        strong = [e for e in self.episodes if e.finding.alone]
+        if t - self.until < MOMENT_S or self.is_between_turns(t) or any(e.finding.active for e in strong):
+            return None
+        return max([self.until, *(e.end for e in strong if e.row.timing.is_exact)])
+
+    def is_certain(self, t: float) -> bool:
+        """Return whether its findings are enough for an incident: what one vantage point sees for a second or two may
+        come from the host itself."""
+        strong = (e for e in self.episodes if e.finding.alone and (e is self.founder or not e.is_rest))
+        lasted = [(e, min(e.end, t) - e.finding.seen) for e in strong if not e.is_aftermath]
+        is_firm = any(e.is_own and max(seconds, 0.0) >= e.row.timing.needs_s for e, seconds in lasted)
+        return is_firm or len({e.finding.vantage for e, seconds in lasted if seconds >= MIN_CONFIRMED_S}) > 1
+
+    def build_incident(self, identity: Identity, t: float) -> Incident:
+        """Return the incident as it is now, with one finding for each symptom."""
+        findings: dict[object, Finding] = {}
+        for episode in sorted(self.episodes, key=lambda e: e.finding.onset):
+            finding = episode.finding
+            if (earlier := findings.get(finding.key)) is not None:
+                finding = _merge_episode(earlier, episode)
+            elif episode is not self.founder:
+                finding = replace(finding, is_aftermath=episode.is_aftermath, is_left_over=episode.is_rest)
+            findings[finding.key] = finding
+        end = math.inf if identity.ended is None and self.is_between_turns(t) else self.find_end()
+        return Incident(
+            id=identity.id,
+            began=self.find_beginning(),
+            opened=identity.opened,
+            findings=tuple(sorted(findings.values(), key=lambda f: (f.seen, f.vantage, f.symptom))),
+            components=tuple(sorted(self.components)),
+            ended=identity.ended,
+            sure=identity.sure,
+            cause_ended=None if end == math.inf else end,
+            restarted_before=identity.restarted_before,
+        )
+
+
+def _merge_episode(earlier: Finding, episode: Episode) -> Finding:
+    """Return one finding for both: it began as the earlier one, and has the end and the figures of the later one."""
+    later = episode.finding
+    if earlier.is_left_over and not episode.is_rest and not episode.is_aftermath:
+        return later
+    came_again = not episode.is_rest and not episode.is_aftermath
+    return replace(
+        later,
+        onset=earlier.onset,
+        seen=earlier.seen,
+        alone=earlier.alone or later.alone,
+        times=earlier.times + came_again * later.times,
+        again=(later.again or later.seen) if came_again else earlier.again,
+        is_aftermath=earlier.is_aftermath,
+        is_left_over=earlier.is_left_over,
+    )

@@ -1,0 +1,26 @@
+"""The table of detectors: a new one needs a line here, its symptoms in `symptoms.py`, and a test."""
+
+from console.detect.ledger import Detector
+
+from .clients import ClientLatencyDetector, ClientLogDetector, ThroughputDetector
+from .containers import ContainerDetector, LimitDetector
+from .load import CarrierDetector, ForeignLoadDetector
+from .metrics import MetricsDetector
+from .path import EgressDetector, PathDetector
+from .pd_config import PdConfigDetector
+from .pd_members import PdLeaderDetector, PdMemberDetector
+from .pd_stores import PdPeersDetector, PdStoreDetector
+from .ports import PatchyDetector, PortDetector
+from .round_trips import RoundTripDetector
+from .slow_score import SlowScoreDetector
+from .store_links import StoreLinksDetector
+
+DETECTORS: tuple[type[Detector], ...] = (
+    *(LimitDetector, ContainerDetector),
+    *(PortDetector, PatchyDetector, RoundTripDetector, EgressDetector, PathDetector),
+    *(MetricsDetector, StoreLinksDetector, SlowScoreDetector),
+    *(PdConfigDetector, PdMemberDetector, PdLeaderDetector, PdStoreDetector, PdPeersDetector),
+    *(ThroughputDetector, ClientLatencyDetector, ClientLogDetector, CarrierDetector, ForeignLoadDetector),
+)
+# These do not look at every store, so they run at every tick in a cluster of any size.
+PROMPT_DETECTORS = (PdMemberDetector, PdLeaderDetector, ThroughputDetector, ClientLatencyDetector, ClientLogDetector)

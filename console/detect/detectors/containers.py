@@ -1,0 +1,204 @@
+"""Detectors of what the platform states about containers: ends, pauses, lost networks, lowered limits, throttling."""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict, deque
+from collections.abc import Mapping
+
+from console.detect.baseline import NEW_NORMAL_S
+from console.detect.ledger import Detector, Ledger, Samples
+from console.detect.symptoms import EXIT_CODE_OF_KILL, EXIT_CODES_OF_STOP, MOMENT_S, format_figure
+from console.model.cluster import Cluster, Container, ContainerStats, EngineEvent
+from console.model.component import Role
+from console.model.component_health import MAX_EVENT_DELAY_S, is_leftover
+from console.model.vocabulary import FaultWord, Symptom
+
+RESTART_S = 6.0  # where a platform states no commands, an orderly exit and a start within this time are a restart
+MAX_STOPPING_S = 65.0  # from SIGTERM to the exit: a real store hands over its leaders first, for up to 25 s
+PD_FIRST_ANSWER_S = 5.0  # after the start of the session; by then PD has listed its stores, or it does not answer
+_DOWN_STATES = ("exited", "dead", "removed", "created")
+_WATCHED_ROLES = (Role.PD, Role.STORE, Role.LOAD)
+_EXIT_CODES_OF_ENDED_LOAD = (None, *EXIT_CODES_OF_STOP, 2, 130)  # it was removed, or go-ycsb got SIGINT
+
+
+class ContainerDetector(Detector):
+    """Detector over the states of containers, and the commands that changed them."""
+
+    raises = (Symptom.EXITED, Symptom.STOPPING, Symptom.RESTARTING, Symptom.OOM, Symptom.PAUSED, Symptom.NO_NETWORK)
+    reads = (Symptom.MEMORY_LIMITED,)
+
+    def __init__(self) -> None:
+        self._ran: set[str] = set()
+        self._deaths: dict[str, int] = {}  # by the engine's events
+        self._well: dict[str, Container] = {}  # as they were when they last had no finding
+        self._last_event: EngineEvent | None = None
+
+    def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
+        """Judge every watched container, unless it was well and has not changed."""
+        if cluster.events and cluster.events[-1] is not self._last_event:
+            self._last_event, self._well = cluster.events[-1], {}
+        for name, c in cluster.containers.items():
+            if c.role in _WATCHED_ROLES and self._well.get(name) is not c:
+                self._judge_container(c, cluster, ledger)
+                if c.state == "running" and not any(ledger.find(symptom, name) for symptom in self.raises):
+                    self._well[name] = c
+
+    def _judge_container(self, c: Container, cluster: Cluster, ledger: Ledger) -> None:
+        name, events = c.service, [e for e in cluster.events if e.service == c.service]
+        # Between two runs of a crash loop the container is restarting: it has not returned yet.
+        is_down = c.state in _DOWN_STATES or (c.state == "restarting" and c.died > 0)
+        if not is_down:
+            self._ran.add(name)
+        self._judge_stop_request(c, events, is_down, cluster.t, ledger)
+        self._judge_exit(c, events, is_down and not self._is_end_harmless(c, cluster), cluster.t, ledger)
+        is_cut = c.networks == () and c.state in ("running", "paused")
+        cut_at = _find_latest(events, "connect", "disconnect")
+        pause = FaultWord.CLIENT_PAUSED if c.role is Role.LOAD else FaultWord.PAUSE
+        for symptom, fault, is_present, t in (
+            (Symptom.PAUSED, pause, c.state == "paused", c.since),
+            (Symptom.RESTARTING, FaultWord.CRASH_LOOP, c.state == "restarting", c.since),
+            (Symptom.OOM, FaultWord.MEMORY, c.oom and is_down, c.since),
+            (Symptom.NO_NETWORK, FaultWord.PARTITION, is_cut, cut_at if cluster.t - cut_at < MOMENT_S else cluster.t),
+        ):  # fmt: skip
+            if is_present:
+                ledger.report(symptom, name, t, fault=fault)
+            else:
+                ledger.clear(symptom, name, t)
+
+    @staticmethod
+    def _judge_stop_request(c: Container, events: list[EngineEvent], is_down: bool, t: float, ledger: Ledger) -> None:
+        asked_at = _find_stop_request(events)
+        is_obeyed = c.died_at is not None and c.died_at >= asked_at
+        if c.role is not Role.LOAD and not is_down and not is_obeyed and t - asked_at < MAX_STOPPING_S:
+            ledger.report(Symptom.STOPPING, c.service, asked_at, fault=FaultWord.STOP)
+        else:
+            ledger.clear(Symptom.STOPPING, c.service, t)
+
+    def _judge_exit(self, c: Container, events: list[EngineEvent], is_down: bool, t: float, ledger: Ledger) -> None:
+        name, known = c.service, ledger.find(Symptom.EXITED, c.service)
+        has_died_again, self._deaths[name] = c.died > self._deaths.get(name, c.died), c.died
+        if known is not None and has_died_again and c.started_at is not None and c.started_at > known.onset:
+            ledger.clear(Symptom.EXITED, name, c.started_at)
+            known = None
+        if known is None and not is_down:
+            return
+        died_at = known.onset if known else c.died_at if has_died_again and c.died_at is not None else c.since
+        code = known.value if known and known.value is not None else c.exit_code
+        back_at = None if is_down else max(c.since, died_at)
+        fault = _name_exit(c, events, code, died_at, back_at, ledger)
+        how = "was removed" if code is None and c.state == "removed" else "exited"
+        other = how if code is None else f"{how} with code {code:.0f}"
+        ledger.report(Symptom.EXITED, name, died_at, value=code, other=other, fault=fault)
+        # That it was a restart, or that the container is a new one, is told only after the start.
+        if back_at is not None and t - back_at >= MAX_EVENT_DELAY_S:
+            ledger.clear(Symptom.EXITED, name, back_at)
+
+    def _is_end_harmless(self, c: Container, cluster: Cluster) -> bool:
+        """Return whether a container that does not run is a load that is off, or an old one that PD does not know."""
+        if c.role is Role.LOAD:
+            return c.service not in self._ran or c.exit_code in _EXIT_CODES_OF_ENDED_LOAD
+        is_unheard = cluster.t < PD_FIRST_ANSWER_S and not any(s.pd is not None for s in cluster.stores.values())
+        is_old = c.role is Role.STORE and c.service not in self._ran and not c.died
+        return is_old and (is_unheard or is_leftover(cluster, c.service))
+
+
+def _find_latest(events: list[EngineEvent], *actions: str) -> float:
+    return max((e.t for e in events if e.action in actions), default=-math.inf)
+
+
+def _find_stop_request(events: list[EngineEvent]) -> float:
+    return _find_latest([e for e in events if e.signal_name in ("15", "TERM")], "kill")
+
+
+def _name_exit(
+    c: Container, events: list[EngineEvent], code: float | None, died_at: float, back_at: float | None, ledger: Ledger
+) -> FaultWord:
+    """Return the name of a death, by the commands around it and its exit code."""
+    started_at = _find_latest([e for e in events if e.t < died_at], "start")
+    run = [e for e in events if e.t > max(started_at, died_at - MAX_STOPPING_S)]
+    was_asked, was_signalled = _find_stop_request(run) > -math.inf, any(e.action == "kill" for e in run)
+    is_at_limit = code == EXIT_CODE_OF_KILL and not was_signalled and ledger.find(Symptom.MEMORY_LIMITED, c.service)
+    if c.oom or is_at_limit or any(e.action == "oom" and abs(e.t - died_at) < MOMENT_S for e in run):
+        return FaultWord.MEMORY
+    if c.recreated_at is not None and c.recreated_at >= died_at and (was_asked or not was_signalled):
+        return FaultWord.PLANNED
+    if _find_latest(run, "restart") >= died_at:
+        return FaultWord.RESTART
+    if not was_asked and code not in EXIT_CODES_OF_STOP:
+        return FaultWord.KILL
+    is_back_soon = back_at is not None and back_at - died_at <= RESTART_S
+    return FaultWord.RESTART if is_back_soon and not was_signalled else FaultWord.STOP
+
+
+THROTTLING_WINDOW = 4  # samples: throttling comes in bursts
+MIN_THROTTLED_SAMPLES, MIN_THROTTLED_SHARE = 2, 0.3  # of the time in which the process ran or wanted to
+MIN_THROTTLED_PERCENT = 2.0  # of the time; an idle process is throttled for longer than it runs, and does not suffer
+DEFAULT_CPU_PERIOD_US = 100_000
+MAX_UPDATE_AGE_S = 10.0  # a container is listed and sampled at least so often
+
+
+class LimitDetector(Detector):
+    """Detector over the limits of containers, and over the engine's count of the time that a CPU limit takes away."""
+
+    raises = (Symptom.CPU_LIMITED, Symptom.MEMORY_LIMITED, Symptom.THROTTLED)
+
+    def __init__(self) -> None:
+        self._samples = Samples()
+        self._usual: dict[tuple[str, str, Symptom], float] = {}  # by component and container id
+        self._judged: dict[str, Mapping[str, int]] = {}
+        self._stats: dict[str, deque[ContainerStats]] = defaultdict(lambda: deque(maxlen=THROTTLING_WINDOW))
+
+    def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
+        """Judge the limits and the samples that are new."""
+        for name, c in cluster.containers.items():
+            if c.role not in _WATCHED_ROLES:
+                continue
+            if c.limits and c.limits is not self._judged.get(name):
+                self._judged[name] = c.limits
+                self._judge_limits(c, cluster, ledger)
+            if c.stats is None:
+                ledger.clear(Symptom.THROTTLED, name, cluster.t)
+            elif c.stats.throttled_pct is not None and self._samples.take(name, c.stats.at):
+                self._stats[name].append(c.stats)
+                self._judge_throttling(name, cluster, ledger)
+
+    def _judge_limits(self, c: Container, cluster: Cluster, ledger: Ledger) -> None:
+        """Report a limit that is lower than before. One that harms nobody becomes the usual one in time."""
+        limits, t = c.limits, _find_update(c.service, cluster, cluster.t)
+        quota = limits.get("CpuQuota", 0) / (limits.get("CpuPeriod") or DEFAULT_CPU_PERIOD_US)
+        cores, mebibytes = limits.get("NanoCpus", 0) / 1e9 or quota, limits.get("Memory", 0) / 2**20
+        for symptom, fault, limit in (
+            (Symptom.CPU_LIMITED, FaultWord.CPU, cores if cores > 0 else math.inf),
+            (Symptom.MEMORY_LIMITED, FaultWord.MEMORY, mebibytes if mebibytes > 0 else math.inf),
+        ):
+            key, known = (c.service, c.id, symptom), ledger.find(symptom, c.service)
+            is_borne = (
+                known and cluster.t - known.onset > NEW_NORMAL_S and not ledger.find(Symptom.THROTTLED, c.service)
+            )
+            is_raised = known is not None and limit > (known.value or limit)
+            if limit < self._usual.get(key, limit) and not is_borne and not is_raised:
+                other = f"{format_figure(limit)} {'core' if limit == 1 else 'cores'}"
+                ledger.report(symptom, c.service, t, value=limit, other=other, fault=fault)
+            else:
+                self._usual[key] = limit
+                ledger.clear(symptom, c.service, t)
+
+    def _judge_throttling(self, name: str, cluster: Cluster, ledger: Ledger) -> None:
+        samples = self._stats[name]
+        throttled = [s for s in samples if s.throttled_pct]
+        waited, ran = sum(s.throttled_pct or 0.0 for s in throttled), sum(s.cpu_pct or 0.0 for s in throttled)
+        if not any(s.throttled_pct for s in list(samples)[-MIN_THROTTLED_SAMPLES:]):
+            last_at = throttled[-1].at if throttled else cluster.t
+            ledger.clear(Symptom.THROTTLED, name, _find_update(name, cluster, last_at))
+        elif len(throttled) >= MIN_THROTTLED_SAMPLES and waited >= max(
+            MIN_THROTTLED_SHARE * (waited + ran), MIN_THROTTLED_PERCENT * len(throttled)
+        ):
+            onset = _find_update(name, cluster, throttled[0].at)
+            ledger.report(Symptom.THROTTLED, name, onset, value=100 * waited / (waited + ran))
+
+
+def _find_update(name: str, cluster: Cluster, t: float) -> float:
+    """Return the time of the command that changed a container's limits shortly before `t`; `t` if there was none."""
+    updates = (e.t for e in reversed(cluster.events) if e.service == name and e.action == "update")
+    return next((at for at in updates if 0 <= t - at < MAX_UPDATE_AGE_S), t)

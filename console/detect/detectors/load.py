@@ -1,0 +1,197 @@
+"""Detectors of where the load goes: other clients beside the watched one, and a store that serves nearly everything."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict, deque
+from collections.abc import Mapping
+from dataclasses import dataclass
+from statistics import median
+
+from console.detect.baseline import Baseline, Tuning
+from console.detect.ledger import WITHDRAWN, Detector, Ledger
+from console.detect.symptoms import MOMENT_S, Witness
+from console.model.cluster import Cluster
+from console.model.component import Role
+from console.model.vocabulary import Symptom
+
+from .clients import find_newer_intervals
+from .metrics import FRESH_SCRAPE_S, find_middle
+
+# TiKV publishes its counters in bursts, and containers are sampled at different moments: an excess has to last.
+REQUESTS_PER_OP = Tuning(ratio=1.5, run=2, adapts=True)
+BYTES_PER_BYTE = Tuning(ratio=1.6, run=3, window=40, adapts=True)
+MIN_TOTAL_GROWTH, MIN_INCREASE = 1.15, 20.0  # when the client is quiet, only the stores' own traffic remains
+SHARE_ROUNDS = 4  # PD moves leaders, so only the latest rounds tell the usual share of a store
+MAX_COLD_SHARE = 0.3  # of the additional load that the other stores would get from a general one
+MAX_SHARE = 0.85  # a store with more serves nearly all clients, and gets nearly all of any load
+
+
+@dataclass(frozen=True, slots=True)
+class _Round:
+    """One sample of every store. `own`: the load that the watched client offers; `served`: what each store gets."""
+
+    t: float  # the likeliest time of a change that this round shows first
+    ended: float
+    own: float
+    served: Mapping[str, float]
+
+    @property
+    def total(self) -> float:
+        return sum(self.served.values())
+
+
+class _Meter:
+    """One measure of the load: stores get a fixed amount for each unit that the watched client offers."""
+
+    def __init__(self, witness: Witness, tuning: Tuning) -> None:
+        self.witness, self.judged_at = witness, -1.0
+        self._ratios = Baseline(tuning)
+        self._usual: deque[_Round] = deque(maxlen=SHARE_ROUNDS)
+        self._votes: Counter[str] = Counter()  # the rounds of an excess by their hot store; "" for none
+
+    def judge_round(self, now: _Round, ledger: Ledger) -> None:
+        self.judged_at, ratios = now.ended, self._ratios
+        if ledger.noise.is_void(self.witness) and not ratios.is_unusual:
+            return
+        usual_total = median(r.total for r in self._usual) if self._usual else 0.0
+        has_grown = now.total >= max(
+            usual_total * (1 if ratios.is_unusual else MIN_TOTAL_GROWTH), usual_total + MIN_INCREASE
+        )
+        ratio = now.total / max(now.own, 1.0)
+        ratio = ratio if has_grown or not ratios.deviates(ratio) else ratios.usual or ratio
+        if not ratios.add_value(now.t, ratio):
+            ledger.clear(Symptom.FOREIGN_LOAD, None, ratios.since, self.witness)
+        elif ratios.usual:
+            growth = ratios.level / ratios.usual
+            ledger.report(Symptom.FOREIGN_LOAD, None, ratios.since, value=growth, witness=self.witness)
+        if ratios.deviates(ratio):
+            self._votes[self._find_hot_store(now)] += 1
+        elif not ratios.is_unusual and now.total:
+            self._usual.append(now)
+            self._votes.clear()
+
+    def report_spread(self, ledger: Ledger) -> None:
+        """Say where the additional load goes, unless one store served everything before."""
+        excess = ledger.find(Symptom.FOREIGN_LOAD, None, self.witness)
+        if excess is None or max(self._find_shares().values(), default=1.0) > MAX_SHARE:
+            for symptom in (Symptom.ONE_BUSY, Symptom.ALL_BUSY):
+                ledger.clear(symptom, None, self._ratios.since)
+        elif 2 * self._votes[""] < self._votes.total():
+            ledger.clear(Symptom.ALL_BUSY, None, WITHDRAWN)
+            ledger.report(Symptom.ONE_BUSY, None, excess.onset, other=self._votes.most_common(1)[0][0])
+        else:
+            ledger.clear(Symptom.ONE_BUSY, None, WITHDRAWN)
+            ledger.report(Symptom.ALL_BUSY, None, excess.onset)
+
+    def _find_shares(self) -> dict[str, float]:
+        names = self._usual[-1].served if self._usual else ()
+        return {n: median(r.served.get(n, 0.0) / r.total for r in self._usual) for n in names}
+
+    def _find_hot_store(self, now: _Round) -> str:
+        """Return the store that gets nearly all additional load, far beyond its usual share; else ""."""
+        shares = self._find_shares()
+        own = now.own * median(r.total / max(r.own, 1.0) for r in self._usual) if shares else 0.0
+        added = {name: max(0.0, rate - shares.get(name, 0.0) * own) for name, rate in now.served.items()}
+        first, total = max(added, key=added.__getitem__), sum(added.values())
+        return first if total - added[first] < MAX_COLD_SHARE * (1 - shares.get(first, 0.0)) * total else ""
+
+
+class ForeignLoadDetector(Detector):
+    """Detector of load from other clients, by the stores' counts of requests and by the engine's counts of bytes."""
+
+    raises = (Symptom.FOREIGN_LOAD, Symptom.ALL_BUSY, Symptom.ONE_BUSY)
+
+    def __init__(self) -> None:
+        self._run: int | None = None
+        self._meters: tuple[_Meter, ...] = ()
+
+    def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
+        """Judge each measure once every store has been sampled again."""
+        if cluster.workload.counters.restarts != self._run:
+            self._run = cluster.workload.counters.restarts
+            self._meters = _Meter(Witness.REQUESTS, REQUESTS_PER_OP), _Meter(Witness.TRAFFIC, BYTES_PER_BYTE)
+            ledger.clear_all(self.raises)
+        for meter, read_round in zip(self._meters, (_read_requests, _read_bytes), strict=True):
+            if (now := read_round(cluster, meter.judged_at)) is not None:
+                meter.judge_round(now, ledger)
+            elif cluster.t - meter.judged_at > 2 * FRESH_SCRAPE_S:
+                ledger.clear(Symptom.FOREIGN_LOAD, None, meter.judged_at, meter.witness)
+        self._meters[0].report_spread(
+            ledger
+        )  # bytes do not tell it: every store that keeps a copy gets those of a write
+
+
+def _read_requests(cluster: Cluster, after: float) -> _Round | None:
+    """Return the newest scrapes if all are later than `after` and the client has reported on their time."""
+    scrapes = {}
+    for name, store in cluster.stores.items():
+        if store.metrics is not None and cluster.t - store.metrics.at <= 2 * FRESH_SCRAPE_S:
+            if store.metrics.at <= after or "grpc_n" not in store.metrics.rates:
+                return None
+            scrapes[name] = store.metrics
+    if not scrapes or cluster.workload.by_stores:
+        return None
+    began, ended = min(m.at - m.seconds for m in scrapes.values()), max(m.at for m in scrapes.values())
+    intervals = find_newer_intervals(cluster.workload, began - MOMENT_S)  # a scrape counts requests a little late
+    seconds = sum(i.seconds for i in intervals)
+    if seconds <= 0 or intervals[-1].t < ended - 1.0:
+        return None
+    # The scrapes may cover only the client's faster seconds.
+    own = (sum(i.count for i in intervals) / seconds + max(i.ops for i in intervals)) / 2
+    served = {name: m.rates["grpc_n"] for name, m in scrapes.items()}
+    return _Round(find_middle(scrapes[max(served, key=served.__getitem__)]), ended, own, served)
+
+
+def _read_bytes(cluster: Cluster, after: float) -> _Round | None:
+    """Return what the stores receive, if the client has a sample that is later than `after`."""
+    client = next((c.stats for c in cluster.containers.values() if c.role is Role.LOAD and c.stats), None)
+    if client is None or client.at <= after or not client.tx_rate:
+        return None
+    received = {n: c.stats.rx_rate or 0.0 for n, c in cluster.containers.items() if c.role is Role.STORE and c.stats}
+    return _Round(client.at - 1.0, client.at, client.tx_rate, received) if received else None
+
+
+MIN_SENT_RATE = 20_000.0  # bytes a second of all stores; heartbeats and raft alone send less
+SENT_TUNING = Tuning(ratio=0.0)  # only the usual rate is of interest
+
+
+class CarrierDetector(Detector):
+    """Detector of a store that served nearly all clients before they slowed down: the cause is then on that store.
+
+    docs/facts/tikv.md 0.3: all keys of a small benchmark are in one region, whose leader serves every request.
+    """
+
+    raises = (Symptom.CARRIES_ALL,)
+    reads = (Symptom.FALLEN, Symptom.STALLED)
+
+    def __init__(self) -> None:
+        self._leaders: dict[str, float] = {}
+        self._sent: dict[str, Baseline] = defaultdict(lambda: Baseline(SENT_TUNING))
+        self._sampled_at = 0.0
+
+    def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
+        """Learn the shares of sent bytes, else of leaders, while all is well; report the store while clients suffer."""
+        suffering = next(filter(None, (ledger.find(symptom, None) for symptom in self.reads)), None)
+        if suffering is None:
+            ledger.clear(Symptom.CARRIES_ALL, None, cluster.t)
+            self._learn_shares(cluster)
+            return
+        sent = {name: series.usual for name, series in self._sent.items() if series.usual is not None}
+        is_sampled = len(sent) == len(cluster.stores)
+        shares = sent if is_sampled else self._leaders
+        whole = sum(shares.values())
+        if (
+            len(shares) > 1
+            and whole >= (MIN_SENT_RATE if is_sampled else 1)
+            and max(shares.values()) >= MAX_SHARE * whole
+        ):
+            ledger.report(Symptom.CARRIES_ALL, None, suffering.onset, other=max(shares, key=shares.__getitem__))
+
+    def _learn_shares(self, cluster: Cluster) -> None:
+        sampled_at, self._sampled_at = self._sampled_at, cluster.t
+        for name, store in cluster.stores.items():
+            if store.pd is not None and store.pd.leaders is not None:
+                self._leaders[name] = store.pd.leaders
+            stats = cluster.containers[name].stats if name in cluster.containers else None
+            if stats is not None and stats.tx_rate is not None and stats.at > sampled_at:
+                self._sent[name].add_value(stats.at, stats.tx_rate)

@@ -1,0 +1,98 @@
+"""Detector over the stores' own figures: how long they wait for disk, followers and CPU, their cores, and full disks.
+
+It uses rates between two scrapes. docs/facts/tikv.md 3.2 splits the write path: a slow append is the store's own disk;
+a slow commit with a normal append is its followers or the network; waits alone are CPU.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+
+from console.detect.baseline import Baseline, Tuning
+from console.detect.ledger import Detector, Ledger, Samples
+from console.model.cluster import Cluster, StoreMetrics
+from console.model.vocabulary import Symptom
+
+FRESH_SCRAPE_S = 16.0  # a store is scraped every five seconds, less often by an idle console
+# A real store in order waits up to 6 ms for a thread on a busy host, and a starved one 14 ms and more.
+WAIT_TUNING = Tuning(ratio=3.2, least=8.0)
+CORES_TUNING = Tuning(ratio=0.6, adapts=True)
+MIN_COUNTED, FEW_FACTOR = 2.0, 7.0  # a second; the mean of fewer has to deviate far more, as when a disk hangs
+MIN_HOST_S = 10.0  # all stores wait for so long before their host is named
+_MEASURE_BY_WAIT = {Symptom.DISK_WAITS: "append", Symptom.COMMIT_WAITS: "commit", Symptom.CPU_WAITS: "wait"}
+
+
+class MetricsDetector(Detector):
+    """Detector over the metrics at the stores' status ports.
+
+    Stores that all slow down together wait for the host that they share. Only a store that is slower than the others by
+    itself has a finding of its own.
+    """
+
+    raises = (*_MEASURE_BY_WAIT, Symptom.HOST_WAITS, Symptom.FEWER_CORES, Symptom.DISK_FULL)
+
+    def __init__(self) -> None:
+        self._samples = Samples()
+        self._waits: dict[tuple[Symptom, str], Baseline] = defaultdict(lambda: Baseline(WAIT_TUNING))
+        self._cores: dict[str, Baseline] = defaultdict(lambda: Baseline(CORES_TUNING))
+        # By symptom and store: the time of the scrape, and the wait as a multiple of the usual one.
+        self._slowdowns: dict[Symptom, dict[str, tuple[float, float]]] = defaultdict(dict)
+        self._host_slow_since: float | None = None
+
+    def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
+        """Judge every store with a new scrape."""
+        scraped = [(n, m) for n, s in cluster.stores.items() if (m := s.metrics) and self._samples.take(n, m.at)]
+        for name, m in scraped:
+            for symptom in _MEASURE_BY_WAIT:
+                self._judge_wait(symptom, name, m, ledger)
+            if (cores := m.values.get("cores")) is not None:
+                self._cores[name].add_value(find_middle(m), cores)
+                ledger.report_series(Symptom.FEWER_CORES, name, self._cores[name])
+            if m.rates.get("disk_full_errors") or (m.rates and m.values.get("available") == 0):
+                ledger.report(Symptom.DISK_FULL, name, find_middle(m))
+            else:
+                ledger.clear(Symptom.DISK_FULL, name, find_middle(m))
+        if scraped:
+            self._judge_host(cluster, ledger)
+
+    def _judge_wait(self, symptom: Symptom, name: str, m: StoreMetrics, ledger: Ledger) -> None:
+        measure, series, t = _MEASURE_BY_WAIT[symptom], self._waits[symptom, name], find_middle(m)
+        self._slowdowns[symptom].pop(name, None)
+        ms = calculate_mean_ms(m, f"{measure}_s", f"{measure}_n")
+        if ms is None:
+            if symptom is not Symptom.DISK_WAITS:  # only leaders count these; a disk that counts nothing may hang
+                ledger.clear(symptom, name, t)
+            return
+        common = min(self._list_slowdowns(symptom, m.at), default=1.0)
+        self._slowdowns[symptom][name] = m.at, ms / (series.usual or ms) if series.add_value(t, ms) else 1.0
+        factor = common * (1 if m.rates[f"{measure}_n"] >= MIN_COUNTED else FEW_FACTOR)
+        if series.deviates(ms, factor):
+            is_extreme = series.deviates(ms, common * WAIT_TUNING.ratio)
+            ledger.report(symptom, name, t, value=ms, usual=series.usual, is_extreme=is_extreme)
+        else:
+            ledger.clear(symptom, name, t)
+
+    def _list_slowdowns(self, symptom: Symptom, t: float) -> list[float]:
+        return [factor for at, factor in self._slowdowns[symptom].values() if t - at < FRESH_SCRAPE_S]
+
+    def _judge_host(self, cluster: Cluster, ledger: Ledger) -> None:
+        by_wait = (self._list_slowdowns(symptom, cluster.t) for symptom in _MEASURE_BY_WAIT)
+        slowest = max((min(factors) for factors in by_wait if len(factors) == len(cluster.stores) > 1), default=1.0)
+        if slowest <= 1:
+            self._host_slow_since = None
+            ledger.clear(Symptom.HOST_WAITS, None, cluster.t)
+            return
+        since = self._host_slow_since = self._host_slow_since or cluster.t
+        if cluster.t - since >= MIN_HOST_S:
+            ledger.report(Symptom.HOST_WAITS, None, since, value=slowest)
+
+
+def find_middle(m: StoreMetrics) -> float:
+    """Return the likeliest time of a change that a scrape shows first: it covers the time since the one before."""
+    return m.at - min(m.seconds, FRESH_SCRAPE_S) / 2
+
+
+def calculate_mean_ms(m: StoreMetrics, total: str, count: str) -> float | None:
+    """Return the mean in ms between two scrapes; None if nothing was counted."""
+    n = m.rates.get(count, 0.0)
+    return m.rates.get(total, 0.0) / n * 1000 if n > 0 else None

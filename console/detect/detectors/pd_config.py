@@ -1,0 +1,96 @@
+"""Detector of what PD was told: to schedule nothing, to spare a store, to evict leaders, to place too many."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping
+from typing import Any
+
+from console.detect.ledger import Detector, Ledger
+from console.model.cluster import Cluster
+from console.model.finite_number import parse_whole, read_finite
+from console.model.vocabulary import FaultWord, Symptom
+from console.tikv.selectors import WHOLE_PD
+
+SCHEDULE_LIMITS = ("leader-schedule-limit", "region-schedule-limit", "replica-schedule-limit")
+# PD's default is 15 peers a minute. Operators raise the rate for a while and set it back, which is no fault.
+MAX_CRAWL_RATE, MAX_CRAWL_SHARE = 5.0, 0.2  # peers a minute, and the share of the highest rate seen
+# The scheduler's operator as PD v8.5.5 describes it.
+_EVICTION_PATTERN = re.compile(r"^evict-leader-scheduler \{evict leader: from store (\d+)\b")
+
+
+class PdConfigDetector(Detector):
+    """Detector over PD's configuration, schedulers and placement rules."""
+
+    raises = (Symptom.SCHEDULING_STOPPED, Symptom.STORE_LIMITED, Symptom.EVICTED, Symptom.UNPLACED)
+
+    def __init__(self) -> None:
+        self._highest_rates: dict[tuple[int, str], float] = {}  # by store id, and add-peer or remove-peer
+        self._fewest_leaders: dict[int, int] = {}  # of the stores that PD's operators evict
+        self._was_placeable = False  # a lab that never had enough stores has no fault
+
+    def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
+        """Judge each part of the configuration that PD has told."""
+        # Temporary limits apply for a while, whatever the schedule says.
+        schedule = {**_read_part(cluster.config, "schedule"), **_read_part(cluster.config, "temporary")}
+        is_halted = str(schedule.get("halt-scheduling")).lower() == "true"
+        # One limit of zero may be how the cluster is run; with all three PD moves nothing.
+        if is_halted or all(read_finite(schedule.get(name)) == 0 for name in SCHEDULE_LIMITS):
+            other = "halt-scheduling was set" if is_halted else "three schedule limits were set to zero"
+            ledger.report(
+                Symptom.SCHEDULING_STOPPED, WHOLE_PD, cluster.t, other=other, fault=FaultWord.SCHEDULING_STOPPED
+            )
+        else:
+            ledger.clear(Symptom.SCHEDULING_STOPPED, WHOLE_PD, cluster.t)
+        limits, evicted = _read_part(schedule, "store-limit"), self._list_evicted(cluster)
+        for name, store in cluster.stores.items():
+            if store.pd is not None and store.pd.id in evicted:
+                ledger.report(Symptom.EVICTED, name, cluster.t, fault=FaultWord.EVICTION)
+            else:
+                ledger.clear(Symptom.EVICTED, name, cluster.t)
+            if store.pd is not None and (rates := _read_part(limits, str(store.pd.id))):
+                self._judge_store_limit(name, store.pd.id, rates, cluster.t, ledger)
+        self._judge_placement(cluster, ledger)
+
+    def _judge_store_limit(self, name: str, store_id: int, rates: Mapping[str, Any], t: float, ledger: Ledger) -> None:
+        for kind, value in rates.items():
+            if (rate := read_finite(value)) is None:
+                continue
+            usual = self._highest_rates[store_id, kind] = max(rate, self._highest_rates.get((store_id, kind), 0.0))
+            if rate < min(MAX_CRAWL_RATE, MAX_CRAWL_SHARE * usual):
+                ledger.report(Symptom.STORE_LIMITED, name, t, value=rate, usual=usual, fault=FaultWord.STORE_LIMIT)
+                return
+        ledger.clear(Symptom.STORE_LIMITED, name, t)
+
+    def _list_evicted(self, cluster: Cluster) -> Collection[Any]:
+        """Return the ids of the evicted stores: PD's own list, or in a record without it those that its operators name.
+        Operators last for a second, but the scheduler stays until leaders return."""
+        if "evicting" in cluster.config:
+            listed = _read_part(cluster.config, "evicting").get("stores")
+            return listed if isinstance(listed, (list, tuple)) else ()
+        named = {parse_whole(m[1]) for text in cluster.operators if (m := _EVICTION_PATTERN.match(text))}
+        for pd in (s.pd for s in cluster.stores.values() if s.pd is not None):
+            if pd.leaders is not None and (pd.id in named or pd.leaders <= self._fewest_leaders.get(pd.id, -1)):
+                self._fewest_leaders[pd.id] = pd.leaders
+            else:
+                self._fewest_leaders.pop(pd.id, None)
+        return self._fewest_leaders
+
+    def _judge_placement(self, cluster: Cluster, ledger: Ledger) -> None:
+        """Compare the rules themselves with the stores: PD counts a region that lacks a peer only with its next report
+        that changes something (v8.5.5). Down stores count, as a fault has taken their replicas, and not a rule."""
+        replicas = _read_part(cluster.config, "rules").get("replicas")
+        if not isinstance(replicas, int):
+            return
+        stores = sum(s.pd is not None and not s.pd.engine for s in cluster.stores.values())
+        if replicas <= stores:
+            self._was_placeable = True
+            ledger.clear(Symptom.UNPLACED, WHOLE_PD, cluster.t)
+        elif self._was_placeable:
+            fault = FaultWord.PLACEMENT_CONFLICT
+            ledger.report(Symptom.UNPLACED, WHOLE_PD, cluster.t, value=replicas, usual=stores, fault=fault)
+
+
+def _read_part(config: Mapping[str, Any], name: str) -> Mapping[str, Any]:
+    part = config.get(name)
+    return part if isinstance(part, Mapping) else {}

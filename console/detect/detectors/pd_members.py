@@ -1,0 +1,148 @@
+"""Detectors over PD's members: refusal, silence, their view of each other, and a leader that is lost or changes."""
+
+from __future__ import annotations
+
+from collections import deque
+
+from console.detect.ledger import Detector, Ledger
+from console.detect.symptoms import MOMENT_S, Witness
+from console.model.cluster import Cluster, Member, Probe
+from console.model.observation import Reach
+from console.model.text import join_words
+from console.model.vocabulary import Symptom
+from console.tikv.selectors import WHOLE_PD
+
+LEADER_LOST_S = 1.5  # without an answer that needs the leader; a transfer takes less
+UNHEALTHY_S = 1.0
+_MEMBER_ENDPOINTS = ("stores", "members", "health", "leader", "etcd")  # the others are asked at the leader alone
+_LEADER_ENDPOINTS = ("stores", "members")  # answered by the leader, even if another member was asked
+# A member answers with this message while it shuts down in order, and while it starts; a killed one cannot.
+_CLOSING_MESSAGE = "server not started"
+
+
+class PdMemberDetector(Detector):
+    """Detector over the answers of PD's members."""
+
+    raises = (Symptom.REFUSED, Symptom.SILENT, Symptom.CLOSING, Symptom.UNHEALTHY)
+
+    def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
+        """Judge each member."""
+        for name, member in cluster.members.items():
+            asked = [p for k, p in member.probes.items() if k in _MEMBER_ENDPOINTS]
+            if refused := [_find_down_since(p) for p in asked if p.reach is Reach.REFUSED]:
+                ledger.report(Symptom.REFUSED, name, min(refused), witness=Witness.MEMBERS)
+            elif answered := [p.at for p in asked if p.reach.answered]:
+                ledger.clear(Symptom.REFUSED, name, max(answered), Witness.MEMBERS)
+            if any(p.reach is Reach.ERROR and _CLOSING_MESSAGE in p.detail for p in asked):
+                ledger.report(Symptom.CLOSING, name, cluster.t)
+            else:
+                ledger.clear(Symptom.CLOSING, name, cluster.t)
+            _judge_silence(member, cluster, ledger)
+            _judge_health(name, cluster, ledger)
+
+
+def _judge_silence(m: Member, cluster: Cluster, ledger: Ledger) -> None:
+    """Judge the silence of a member while another one answers the same request: the leader is not the cause."""
+    probe = m.probes.get("stores", Probe())
+    since, ping = _find_down_since(probe), m.probes.get("ping", Probe())
+    if probe.reach.answered:
+        ledger.clear(Symptom.SILENT, m.name, probe.at, Witness.MEMBERS)
+    # A member that answers its ping is alive: the leader, to which it forwards the request, is silent.
+    if probe.reach not in (Reach.SILENT, Reach.UNREACHABLE) or (ping.reach.answered and ping.at > since):
+        return
+    # A sparse record holds a continuing silence once, and an old good answer in it may hide a pending one.
+    others = (o.probes["stores"] for o in cluster.members.values() if o is not m and "stores" in o.probes)
+    fine = [o.since for o in others if o.reach is Reach.OK and (not cluster.sparse or o.at > since)]
+    is_long = fine and (cluster.t if cluster.sparse else probe.at) - max(since, min(fine)) >= MOMENT_S
+    if is_long and not ledger.noise.is_void(Witness.TIMEOUT):
+        ledger.report(Symptom.SILENT, m.name, since, witness=Witness.MEMBERS)
+
+
+def _judge_health(name: str, cluster: Cluster, ledger: Ledger) -> None:
+    doubting = [m for m in cluster.members.values() if m.name != name and m.health.get(name) is False]
+    if not doubting:
+        ledger.clear(Symptom.UNHEALTHY, name, cluster.t)
+        return
+    since = min(m.health_since.get(name, 0.0) for m in doubting)
+    alone = len(doubting) > 1 or cluster.t - since >= UNHEALTHY_S
+    ledger.report(Symptom.UNHEALTHY, name, since, other=join_words(sorted(m.name for m in doubting)), alone=alone)
+
+
+def _find_down_since(probe: Probe) -> float:
+    return probe.down_since if probe.down_since is not None else probe.at
+
+
+SETTLED_S = 4.0  # a member that was frozen claims its old leadership for up to 3 s
+MAX_TRANSFER_S = 180.0  # leadership that goes back within this time ends its transfer; later it is another one
+MIN_CHANGES = 4  # a restart of three members in turn changes the leader up to three times
+CHANGES_WINDOW_S, CALM_S = 300.0, 120.0  # in which so many count; without one, after which the leader is stable again
+
+
+class PdLeaderDetector(Detector):
+    """Detector of a PD leader that does not answer, is replaced, or keeps changing (docs/facts/tikv.md 2.6)."""
+
+    raises = (Symptom.LEADER_LOST, Symptom.LEADER_GONE, Symptom.LEADER_MOVED, Symptom.LEADER_UNSTABLE)
+
+    def __init__(self) -> None:
+        self._leader: str | None = None  # the last one that has settled
+        self._failed_at: dict[str | None, float] = {}  # by member: when it last had a strong finding
+        self._transfers: deque[tuple[float, str, str]] = deque(maxlen=3 * MIN_CHANGES)  # when, from and to whom
+        self._way_back: tuple[str, str] | None = None
+
+    def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
+        """Judge whether the leader answers, and its changes."""
+        _judge_leader_loss(cluster, ledger)
+        failed = (f for f in ledger.active.values() if f.alone and f.component in cluster.members)
+        self._failed_at.update((f.component, cluster.t) for f in failed)
+        if cluster.leader and self._leader is None:
+            self._leader = cluster.leader
+        elif (
+            cluster.leader
+            and self._leader not in (None, cluster.leader)
+            and cluster.t - cluster.leader_since >= SETTLED_S
+        ):
+            self._judge_change(self._leader or "", cluster.leader, cluster.leader_since, ledger)
+        if self._transfers and cluster.t - self._transfers[-1][0] >= CALM_S:
+            ledger.clear(Symptom.LEADER_UNSTABLE, WHOLE_PD, self._transfers[-1][0])
+            self._transfers.clear()
+
+    def _judge_change(self, old: str, new: str, t: float, ledger: Ledger) -> None:
+        self._leader, way_back, self._way_back = new, self._way_back, None
+        is_unstable = ledger.find(Symptom.LEADER_UNSTABLE, WHOLE_PD) is not None
+        if (
+            (old, new) == way_back
+            and self._transfers
+            and t - self._transfers[-1][0] < MAX_TRANSFER_S
+            and not is_unstable
+        ):
+            return
+        failed = {name for name, at in self._failed_at.items() if at >= t - SETTLED_S}
+        if old not in failed:
+            self._transfers.append((t, old, new))
+            self._way_back = new, old
+        recent = [transfer for transfer in self._transfers if t - transfer[0] <= CHANGES_WINDOW_S]
+        if len(recent) >= MIN_CHANGES or is_unstable:
+            leaders = join_words([to for _, _, to in recent[-MIN_CHANGES:]])
+            ledger.report(Symptom.LEADER_UNSTABLE, WHOLE_PD, t, value=len(recent), other=leaders)
+        else:
+            is_election = old in failed and len(failed) > 1  # after a lost majority any member may win
+            ledger.report(Symptom.LEADER_MOVED, old, t, other=new, alone=not is_election)
+            ledger.clear(Symptom.LEADER_MOVED, old, t)
+
+
+def _judge_leader_loss(cluster: Cluster, ledger: Ledger) -> None:
+    asked = [m.probes[k] for m in cluster.members.values() for k in _LEADER_ENDPOINTS if k in m.probes]
+    symptoms = Symptom.LEADER_LOST, Symptom.LEADER_GONE
+    lost = [f.component for f in ledger.active.values() if f.symptom in symptoms]
+    if served := [p.since for p in asked if p.reach is Reach.OK]:
+        for name in lost:
+            for symptom in symptoms:
+                ledger.clear(symptom, name, max(served))
+    elif asked and not ledger.noise.is_void(Witness.TIMEOUT):
+        leader = lost[0] if lost else cluster.leader
+        onset = max([min(map(_find_down_since, asked)), *(p.last_ok for p in asked if p.last_ok is not None)])
+        ledger.report(
+            Symptom.LEADER_LOST, leader, onset, alone=cluster.t - max(p.since for p in asked) >= LEADER_LOST_S
+        )
+        if any(p.reach is Reach.ERROR for p in asked):
+            ledger.report(Symptom.LEADER_GONE, leader, onset)

@@ -1,0 +1,116 @@
+"""Detectors over PD's view of stores: late heartbeats, Disconnected, no space, leaders that leave, pending peers."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from console.detect.ledger import Detector, Ledger
+from console.detect.symptoms import Witness
+from console.model.cluster import Cluster, PdStore
+from console.model.component import natural_sort_key
+from console.model.component_health import MAX_BUSY_HEARTBEAT_AGE_S
+from console.model.standing_trouble import is_tombstone
+from console.model.text import join_words
+from console.model.vocabulary import Symptom
+
+HEARTBEAT_PERIOD_S = 10.0  # docs/facts/tikv.md 2.2
+LATE_HEARTBEAT_S = 12.5  # the period, the transport and the slack of a busy machine
+MIN_KNOWN_SHARE = 0.9  # of the leaders known before
+LEAVING_S = 20.0  # if no leader has left for this long, the remaining ones stay
+MAX_NAMED_HEIRS = 3
+
+
+class PdStoreDetector(Detector):
+    """Detector over PD's list of stores."""
+
+    raises = (Symptom.HEARTBEAT_LATE, Symptom.DISCONNECTED, Symptom.NO_SPACE, Symptom.LEADERS_LEFT)
+
+    def __init__(self) -> None:
+        self._leaders: Mapping[str, int] = {}  # by store, in the last answer
+        self._leaving: dict[str, tuple[float, Mapping[str, int]]] = {}  # when one last left, and all counts before that
+
+    def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
+        """Judge heartbeat ages, states, space and leader counts."""
+        if ledger.noise.is_void(Witness.PD):
+            return
+        described = {n: s.pd for n, s in cluster.stores.items() if s.pd is not None and not is_tombstone(s.pd)}
+        ledger.clear_all(self.raises, but=described)
+        late = {n for n, pd in described.items() if pd.beat_at is not None and pd.at - pd.beat_at > LATE_HEARTBEAT_S}
+        for name, pd in described.items():
+            _judge_heartbeats(name, pd, name in late, len(late) == len(described) > 1, ledger)
+            if pd.available is not None and pd.available.lower() in ("0", "0b", "0ib"):
+                ledger.report(Symptom.NO_SPACE, name, pd.at)
+            elif pd.available:
+                ledger.clear(Symptom.NO_SPACE, name, pd.at)
+        self._judge_leaders({n: pd.leaders for n, pd in described.items() if pd.leaders is not None}, cluster.t, ledger)
+
+    def _judge_leaders(self, leaders: Mapping[str, int], t: float, ledger: Ledger) -> None:
+        if sum(leaders.values()) < MIN_KNOWN_SHARE * sum(self._leaders.get(name, 0) for name in leaders):
+            return  # no other store has taken them: a new PD leader is still learning who leads which region
+        for name, count in leaders.items():
+            if count:
+                ledger.clear(Symptom.LEADERS_LEFT, name, t)
+            if count >= self._leaders.get(name, 0):
+                continue
+            # Leaders may leave over several answers, so they are counted from before the first one left.
+            left_at, before = self._leaving.get(name, (-LEAVING_S, {}))
+            before = before if t - left_at < LEAVING_S else self._leaders
+            self._leaving[name] = t, before
+            if not count:
+                heirs = sorted((n for n in leaders if leaders[n] > before.get(n, 0)), key=natural_sort_key)
+                other = join_words(heirs) if 0 < len(heirs) <= MAX_NAMED_HEIRS else "other stores"
+                ledger.report(Symptom.LEADERS_LEFT, name, t, value=before[name], other=other)
+        self._leaders = leaders
+
+
+def _judge_heartbeats(name: str, pd: PdStore, is_late: bool, are_all_late: bool, ledger: Ledger) -> None:
+    # The store may have failed, or come back, at any time between two heartbeats.
+    onset = pd.state_since if pd.beat_at is None else pd.beat_at + HEARTBEAT_PERIOD_S / 2
+    if not is_late:
+        ledger.clear(Symptom.HEARTBEAT_LATE, name, pd.at)
+    elif not are_all_late:
+        is_extreme = pd.at - (pd.beat_at or 0.0) > MAX_BUSY_HEARTBEAT_AGE_S
+        ledger.report(Symptom.HEARTBEAT_LATE, name, onset, is_extreme=is_extreme)
+    # If PD misses a store whose heartbeat was on time, PD's clock has jumped, and the next heartbeat decides.
+    is_clock_jump = pd.beat_at is not None and not is_late and pd.at - pd.state_since < LATE_HEARTBEAT_S
+    if pd.state not in ("Disconnected", "Down"):
+        ledger.clear(Symptom.DISCONNECTED, name, pd.at)
+    elif not is_clock_jump:
+        ledger.report(Symptom.DISCONNECTED, name, onset, other=pd.state or "", is_extreme=True)
+
+
+SAME_CAUSE_WINDOW_S = 12.0  # an election, and the new leader's first report of the peers it cannot reach
+MIN_PENDING_S = 5.0  # until PD's next count; a peer that only lags is not pending any more by then
+
+
+class PdPeersDetector(Detector):
+    """Detector of a store that is cut off from its peers, but not from PD: leaders leave it, and peers are pending."""
+
+    raises = (Symptom.PEERS_PENDING,)
+
+    def __init__(self) -> None:
+        self._leaders: dict[str, int] = {}
+        self._last_loser: tuple[str, float] | None = None  # the latest store that lost leaders, and when
+        self._pending_since: float | None = None
+
+    def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
+        """Follow leaders and pending peers."""
+        if ledger.noise.is_void(Witness.PD):
+            return
+        # PD's own transfers are in its list of operators; elections are not.
+        is_explained = any("leader" in text for text in cluster.operators) or ledger.noise.is_void(Witness.HEARTBEATS)
+        for name, store in cluster.stores.items():
+            if store.pd is not None and store.pd.leaders is not None:
+                if store.pd.leaders < self._leaders.get(name, 0) and not is_explained:
+                    self._last_loser = name, cluster.t
+                self._leaders[name] = store.pd.leaders
+        if not cluster.regions.counts.get("pending-peer"):
+            self._pending_since = None
+            ledger.clear_all(self.raises)
+            return
+        since = self._pending_since = self._pending_since or cluster.t
+        # A store that is cut off still claims its leaders, so others seem to lose theirs too: one cause, one finding.
+        if self._last_loser is not None and not any(symptom in self.raises for _, symptom, _ in ledger.active):
+            name, lost_at = self._last_loser
+            if abs(since - lost_at) <= SAME_CAUSE_WINDOW_S and cluster.t - since >= MIN_PENDING_S:
+                ledger.report(Symptom.PEERS_PENDING, name, min(lost_at, since))

@@ -1,0 +1,115 @@
+"""Detectors over the console's probes of each process: refusal, silence, a closed connection, patchy answers."""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from itertools import pairwise
+
+from console.detect.ledger import Detector, Ledger, Samples
+from console.detect.noise import find_direct_probe, list_published_probes
+from console.detect.symptoms import MOMENT_S, Witness
+from console.model.cluster import MISSES_UNTIL_LOST, Cluster, Probe, runs_in_pods
+from console.model.component_health import answers_directly
+from console.model.observation import Reach
+from console.model.vocabulary import Symptom
+
+MIN_SILENCE_S = 1.0
+MIN_SILENCE_ROUND_TRIPS = 25  # of the target's usual ones, if that is longer; a moment is enough on any host
+EVENT_SOURCE = "docker events"  # a source that ends at the same moment as the engine
+DIRECT_PROBE_GRACE_S = 1.5  # within this time a process is probed at its own address too
+_PUBLISHED_SYMPTOMS = (Symptom.REFUSED, Symptom.SILENT, Symptom.UNREACHABLE, Symptom.CLOSED)
+# A frozen process accepts at its own address too; one that is cut off does not (docs/facts/diagnosis.md 3.2).
+_SYMPTOM_BY_DIRECT_REACH = {Reach.SILENT: Symptom.HANGS, Reach.UNREACHABLE: Symptom.OUT_OF_REACH}
+
+
+class PortDetector(Detector):
+    """Detector over the console's requests to the stores' status ports and PD's ping."""
+
+    raises = (*_PUBLISHED_SYMPTOMS, *_SYMPTOM_BY_DIRECT_REACH.values())
+
+    def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
+        """Judge every probed process by its own consecutive misses."""
+        for name, probe in list_published_probes(cluster):
+            direct, symptom = find_direct_probe(cluster, name), _find_symptom(name, probe, cluster)
+            if symptom is not None and not _is_engine_down(direct, probe, cluster):
+                onset = probe.down_since if probe.down_since is not None else cluster.t
+                if symptom in (Symptom.REFUSED, Symptom.CLOSED):  # a silence before it may have had another cause
+                    onset = max(onset, probe.at - DIRECT_PROBE_GRACE_S)
+                ledger.report(symptom, name, onset)
+            if not ledger.active:
+                continue
+            if probe.reach.answered:
+                for ended in (s for s in self.raises if s is not symptom):
+                    ledger.clear(ended, name, probe.at)
+            elif direct.lost and direct.reach in _SYMPTOM_BY_DIRECT_REACH and ledger.find(Symptom.SILENT, name):
+                ledger.report(_SYMPTOM_BY_DIRECT_REACH[direct.reach], name, cluster.t)
+
+
+def _find_symptom(name: str, probe: Probe, cluster: Cluster) -> Symptom | None:
+    if probe.reach is Reach.REFUSED:
+        return Symptom.REFUSED
+    idle = cluster.stores[name].tcp if name in cluster.stores else cluster.members[name].probes.get("tcp")
+    is_idle_closed = idle and idle.reach is Reach.RESET and (probe.last_ok is None or idle.at >= probe.last_ok)
+    if is_idle_closed or (probe.reach is Reach.RESET and probe.misses >= MISSES_UNTIL_LOST):
+        return Symptom.CLOSED
+    if probe.reach not in (Reach.SILENT, Reach.UNREACHABLE) or probe.down_since is None:
+        return None
+    needed_s = max(MIN_SILENCE_S, MIN_SILENCE_ROUND_TRIPS * (probe.rtt_usual_ms or 0.0) / 1000)
+    if probe.at - probe.down_since < min(needed_s, MOMENT_S):
+        return None
+    # The console's own bridge to a pod accepts the connection, whatever the pod does.
+    return Symptom.SILENT if probe.reach is Reach.SILENT and not runs_in_pods(cluster) else Symptom.UNREACHABLE
+
+
+def _is_engine_down(direct: Probe, probe: Probe, cluster: Cluster) -> bool:
+    """Return whether the engine has closed a published port, while the process behind it still answers.
+
+    While the engine itself is silent, a closed port means nothing until the process was probed at its own address.
+    """
+    if direct.last_ok is None or probe.down_since is None:
+        return False
+    events = cluster.sources.get(EVENT_SOURCE)
+    is_unasked = direct.at <= probe.down_since and cluster.t - probe.down_since < DIRECT_PROBE_GRACE_S
+    return answers_directly(probe, direct) or (events is not None and not events.ok and is_unasked)
+
+
+PATCHY_WINDOW_S, PATCHY_CALM_S = 10.0, 6.0
+MIN_OUTCOMES = 4  # requests without an answer, and as many with one
+MIN_CHANGES = 5  # between the two
+
+
+class PatchyDetector(Detector):
+    """Detector of a process that answers some requests and not others. A silent one misses every request, and a
+    flapping link alternates between whole seconds with and without answers."""
+
+    raises = (Symptom.PATCHY,)
+
+    def __init__(self) -> None:
+        self._samples = Samples()
+        # Time and success of the latest requests, by address: two addresses together would look patchy in any silence.
+        self._outcomes: dict[tuple[str, bool], deque[tuple[float, bool]]] = defaultdict(deque)
+        self._missed_at: dict[str, float] = {}
+
+    def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
+        """Judge the new outcomes of every process."""
+        for name, published in list_published_probes(cluster):
+            for is_direct, probe in ((False, published), (True, find_direct_probe(cluster, name))):
+                if probe.at and self._samples.take((name, is_direct), probe.at):
+                    self._judge_outcome(name, self._outcomes[name, is_direct], probe, ledger)
+
+    def _judge_outcome(self, name: str, outcomes: deque[tuple[float, bool]], probe: Probe, ledger: Ledger) -> None:
+        if not probe.reach.answered:
+            if probe.reach is Reach.REFUSED or ledger.noise.is_void(Witness.TIMEOUT, name):
+                return
+            self._missed_at[name] = probe.at
+        outcomes.append((probe.at, probe.reach.answered))
+        while outcomes[0][0] < probe.at - PATCHY_WINDOW_S:
+            outcomes.popleft()
+        missed_at = self._missed_at.get(name)
+        if missed_at is None or probe.at - missed_at >= PATCHY_CALM_S:
+            ledger.clear(Symptom.PATCHY, name, missed_at or probe.at)
+            return
+        missed = [t for t, is_answered in outcomes if not is_answered]
+        is_mixed = min(len(missed), len(outcomes) - len(missed)) >= MIN_OUTCOMES
+        if is_mixed and sum(a[1] != b[1] for a, b in pairwise(outcomes)) >= MIN_CHANGES:
+            ledger.report(Symptom.PATCHY, name, missed[0], value=100 * len(missed) / len(outcomes))

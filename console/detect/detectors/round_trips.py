@@ -1,0 +1,117 @@
+"""Detector of a process that alone answers its probe more slowly than before: always by the same time, or often.
+
+On a busy host all processes are late at the same moments, so each is compared with the others too.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from dataclasses import dataclass, field
+from statistics import median
+
+from console.detect.baseline import Baseline, Tuning
+from console.detect.ledger import Detector, Ledger, Samples
+from console.detect.noise import MIN_PROBED, find_direct_probe, list_published_probes
+from console.detect.symptoms import Witness
+from console.model.cluster import MISSES_UNTIL_LOST, Cluster, Probe
+from console.model.observation import Reach
+from console.model.vocabulary import Symptom
+
+# Even on a noisy host one of twelve answers is fast; if all packets are delayed, none is.
+ROUND_TRIP = Tuning(ratio=2.0, least=12.0, run=12, warm_up=30, window=480)
+RECENT_S = 10.0
+MIN_LATE, MIN_LATE_SHARE = 6, 0.2  # of the recent answers
+MIN_LATE_EXCESS = 2.5  # times the share of any other process
+MAX_EVEN_SPREAD = 0.3  # of the median, down to the fastest answer; a busy host spreads only the slower half
+MAX_CPU_WAIT_MS = 115.0  # a throttled process answers in the next CPU period of 100 ms at the latest
+TIMEOUT_MS = 500.0  # a single time-out counts as an answer that is so late; several in a row are a silence
+
+
+@dataclass
+class _Target:
+    series: Baseline = field(default_factory=lambda: Baseline(ROUND_TRIP))
+    recent: deque[float] = field(default_factory=deque)  # the times of the recent answers
+    late: deque[tuple[float, float]] = field(default_factory=deque)  # time and ms of the late ones among them
+    late_at: float = 0.0
+
+    @property
+    def late_share(self) -> float:
+        return len(self.late) / len(self.recent) if self.late else 0.0
+
+    def add_answer(self, t: float, ms: float, *, learn: bool) -> None:
+        self.recent.append(t)
+        if self.series.deviates(ms):
+            self.late.append((t, ms))
+            self.late_at = t
+        self.series.add_value(t, ms, learn=learn)
+        while self.recent[0] < t - RECENT_S:
+            self.recent.popleft()
+        while self.late and self.late[0][0] < t - RECENT_S:
+            self.late.popleft()
+
+
+class RoundTripDetector(Detector):
+    """Detector over the round trips of the console's probes, if the stream holds them."""
+
+    raises = (Symptom.DELAYED, Symptom.SLOW, Symptom.LONG_TAIL, Symptom.ALL_LATE)
+
+    def __init__(self) -> None:
+        self._samples = Samples()
+        self._targets: dict[str, _Target] = defaultdict(_Target)
+
+    def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
+        """Judge every process with a new answer, and their host."""
+        answered = []
+        for name, probe in list_published_probes(cluster):
+            if self._samples.take(name, probe.at) and (ms := _read_delay(name, probe, ledger)) is not None:
+                is_calm = not ledger.noise.is_void(Witness.DELAY, name) and not ledger.find(Symptom.SLOW, name)
+                self._targets[name].add_answer(probe.at, ms, learn=is_calm)
+                answered.append(name)
+        if not answered:
+            return
+        fresh = (
+            target for target in self._targets.values() if target.recent and cluster.t - target.recent[-1] < RECENT_S
+        )
+        shares = sorted((target.late_share for target in fresh), reverse=True)
+        for name in answered:
+            target = self._targets[name]
+            if target.late or ledger.active:
+                _judge_delay(name, target, median(shares), cluster, ledger)
+                _judge_lateness(name, target, max(shares[target.late_share == shares[0] :], default=0.0), ledger)
+        if len(shares) > MIN_PROBED and median(shares) >= MIN_LATE_SHARE:
+            ledger.report(Symptom.ALL_LATE, None, cluster.t)
+        else:
+            ledger.clear(Symptom.ALL_LATE, None, cluster.t)
+
+
+def _read_delay(name: str, probe: Probe, ledger: Ledger) -> float | None:
+    if probe.reach is Reach.OK:
+        return probe.rtt_ms
+    is_single = probe.reach is Reach.SILENT and probe.misses <= MISSES_UNTIL_LOST and probe.rtt_usual_ms is not None
+    return TIMEOUT_MS if is_single and not ledger.noise.is_void(Witness.TIMEOUT, name) else None
+
+
+def _judge_delay(name: str, target: _Target, common_share: float, cluster: Cluster, ledger: Ledger) -> None:
+    """Report that every answer is late by the same time. Where the kernel measures the path, that is only a hint."""
+    series = target.series
+    if not series.is_unusual or not series.deviates(series.values[-1]):
+        ledger.clear(Symptom.DELAYED, name, target.recent[-1])
+    elif series.level - min(series.values) < MAX_EVEN_SPREAD * series.level and common_share < 1 - MIN_LATE_SHARE:
+        onset = max([series.since, *(t for t, ms in target.late if ms * ROUND_TRIP.ratio < series.level)])
+        alone = find_direct_probe(cluster, name).path_ms is None
+        ledger.report(Symptom.DELAYED, name, onset, value=series.level, usual=series.usual, alone=alone)
+    if ledger.find(Symptom.DELAYED, name):  # these late answers are explained
+        target.late.clear()
+
+
+def _judge_lateness(name: str, target: _Target, highest_share: float, ledger: Ledger) -> None:
+    """Report that many answers are late. `highest_share`: of any other process."""
+    delays = sorted(ms for _, ms in target.late)
+    if len(delays) >= MIN_LATE and target.late_share >= max(MIN_LATE_SHARE, MIN_LATE_EXCESS * highest_share):
+        onset = target.late[1][0]  # a single answer may be late at any time
+        ledger.report(Symptom.SLOW, name, onset, value=median(delays), usual=target.series.usual)
+        if delays[-2] > MAX_CPU_WAIT_MS:  # lost packets wait ever longer
+            ledger.report(Symptom.LONG_TAIL, name, onset, value=delays[-1])
+    elif target.late_share <= max(highest_share, MIN_LATE_SHARE / MIN_LATE_EXCESS):
+        for symptom in (Symptom.SLOW, Symptom.LONG_TAIL):
+            ledger.clear(symptom, name, target.late[0][0] if target.late else target.late_at)

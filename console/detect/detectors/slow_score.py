@@ -1,0 +1,90 @@
+"""Detector of slow disks and slow links by TiKV's slow scores, which PD shows for every store.
+
+A score doubles within seconds while a store's tests are late, and takes minutes to fall afterwards
+(docs/facts/tikv.md 2.5). So it dates a beginning and never tells the present: where the store's own figures do, a score
+is only a hint.
+"""
+
+from __future__ import annotations
+
+import math
+
+from console.detect.ledger import Detector, Ledger, Samples
+from console.detect.symptoms import Witness
+from console.model.cluster import Cluster, PdStore, Store
+from console.model.vocabulary import Symptom
+
+from .metrics import FRESH_SCRAPE_S
+from .pd_stores import HEARTBEAT_PERIOD_S
+from .store_links import Link, find_common_store
+
+MIN_SCORE, MAX_SCORE = 8, 100  # 1 is healthy
+RECENT_RISE_S = 25.0  # two heartbeats; a score that has not risen for longer comes from an earlier slowness
+MIN_APPENDS = 5.0  # a second; a store that appends so often without waiting has a healthy disk
+
+
+class SlowScoreDetector(Detector):
+    """Detector over the scores of the stores' disks, and those that they give their links to each other."""
+
+    raises = (Symptom.SLOW_SCORE, Symptom.NETWORK_SCORE)
+    reads = (Symptom.DISK_WAITS,)
+
+    def __init__(self) -> None:
+        self._samples = Samples()
+        self._scores: dict[
+            tuple[str, int | None], tuple[int, float]
+        ] = {}  # by store and peer: the score, its last rise
+        self._healthy_at: dict[str, float] = {}  # when the score of a disk was last low
+        self._slow_links: dict[str, set[Link]] = {}  # by the store that scores them
+
+    def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
+        """Judge the scores that rose a moment ago. If all disks' do, their host is slow, and no disk is the cause."""
+        if ledger.noise.is_void(Witness.PD):
+            return
+        described = {n: s.pd for n, s in cluster.stores.items() if s.pd is not None}
+        fresh = [(name, pd) for name, pd in described.items() if self._samples.take(name, pd.at)]
+        if not fresh:
+            return
+        rising = {n for n, pd in described.items() if self._has_risen((n, None), pd.slow_score or 0, pd.at)}
+        for name, pd in described.items():
+            self._judge_disk(cluster.stores[name], pd, name in rising and not len(rising) == len(described) > 1, ledger)
+        names = {pd.id: name for name, pd in described.items()}
+        for name, pd in fresh:
+            is_first = name not in self._slow_links
+            scores = {peer: score for peer, score in pd.network_scores.items() if names.get(peer, name) != name}
+            for peer in () if is_first else scores:  # PD lists no score for a link that is healthy
+                self._scores.setdefault((name, peer), (1, -math.inf))
+            slow = (p for p, score in scores.items() if self._has_risen((name, p), score, pd.at) and score >= MIN_SCORE)
+            self._slow_links[name] = {frozenset((name, names[peer])) for peer in slow}
+        links = set[Link]().union(*self._slow_links.values())
+        if (centre := find_common_store(links, cluster.stores)) is not None:
+            alone = not _is_scraped(cluster.stores[centre], cluster.t, "net_n/")
+            ledger.report(Symptom.NETWORK_SCORE, centre, cluster.t - HEARTBEAT_PERIOD_S, alone=alone)
+        ledger.clear_all((Symptom.NETWORK_SCORE,), but=frozenset[str]().union(*links))
+
+    def _has_risen(self, key: tuple[str, int | None], score: int, at: float) -> bool:
+        """Note a score, and return whether it rose within two heartbeats. The first one of a session may be old."""
+        before, rose_at = self._scores.get(key, (score, -math.inf))
+        self._scores[key] = score, at if score > before else rose_at
+        return at - self._scores[key][1] <= RECENT_RISE_S
+
+    def _judge_disk(self, store: Store, pd: PdStore, is_rising: bool, ledger: Ledger) -> None:
+        name, score, is_scraped = store.name, pd.slow_score or 0, _is_scraped(store, pd.at, "append_n")
+        if score < MIN_SCORE:
+            self._healthy_at[name] = pd.at
+        writes = store.metrics is not None and is_scraped and store.metrics.rates.get("append_n", 0.0) >= MIN_APPENDS
+        is_healthy = score < MIN_SCORE or (writes and not ledger.find(Symptom.DISK_WAITS, name))
+        if not is_healthy and (is_rising or (score >= MAX_SCORE and ledger.find(Symptom.SLOW_SCORE, name))):
+            # A score that is high already rises with every hiccup. A store that is not probed is on another host.
+            alone = not is_scraped or pd.at - self._healthy_at.get(name, -math.inf) <= RECENT_RISE_S
+            onset = pd.at - HEARTBEAT_PERIOD_S
+            ledger.report(Symptom.SLOW_SCORE, name, onset, value=score, alone=alone, is_extreme=not store.status.at)
+        else:
+            ledger.clear(Symptom.SLOW_SCORE, name, pd.at)
+
+
+def _is_scraped(store: Store, t: float, series: str) -> bool:
+    metrics = store.metrics
+    return (
+        metrics is not None and t - metrics.at <= FRESH_SCRAPE_S and any(n.startswith(series) for n in metrics.values)
+    )

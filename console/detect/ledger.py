@@ -1,0 +1,136 @@
+"""The ledger of active findings, and the interface of the detectors that write it."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Container
+from dataclasses import replace
+from typing import ClassVar, Protocol
+
+from console.model.cluster import Cluster
+from console.model.incident import Finding, Vantage
+from console.model.vocabulary import FaultWord, Symptom
+
+from .baseline import Baseline
+from .noise import Doubt, Noise
+from .symptoms import MOMENT_S, SYMPTOMS, Standing, Witness, describe_finding
+
+FindingKey = tuple[Vantage, Symptom, str | None]
+WITHDRAWN = -math.inf  # the end of a finding that turned out to be wrong
+FIGURE_PERIOD_S = 1.0  # between two updates of a finding's figures
+
+
+class Detector(Protocol):
+    """A detector checks the folded cluster after observations, and reports or clears findings. No clock, no I/O."""
+
+    raises: ClassVar[tuple[Symptom, ...]]  # all symptoms that it may report
+    reads: ClassVar[tuple[Symptom, ...]] = ()  # those of other detectors that it looks at, which run before it
+
+    def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
+        """Report and clear findings; called after every relevant observation and on every tick."""
+
+
+class Samples:
+    """Tells a detector which samples it has not judged yet."""
+
+    def __init__(self) -> None:
+        self._judged_at: dict[object, float] = {}
+
+    def take(self, key: object, at: float) -> bool:
+        """Return whether the sample of time `at` is new for this key, and note that it is judged."""
+        is_new = at > self._judged_at.get(key, -math.inf)
+        if is_new:
+            self._judged_at[key] = at
+        return is_new
+
+
+class Ledger:
+    """The findings that last, and their changes since fusion last read them.
+
+    The table of symptoms gives a finding its vantage point and its words, and `noise` decides how much it counts.
+    """
+
+    def __init__(self) -> None:
+        self.active: dict[FindingKey, Finding] = {}
+        self.noise = Noise(Cluster(), ())
+        self._t = 0.0
+        self._updated_at: dict[FindingKey, float] = {}
+        self._highest: dict[FindingKey, float] = {}
+        self._changed: list[Finding] = []
+
+    def begin_tick(self, cluster: Cluster) -> None:
+        """Judge the noise of this moment, before the detectors run."""
+        self._t, self.noise = cluster.t, Noise(cluster, self.active.values(), self.noise)
+
+    def report(
+        self,
+        symptom: Symptom,
+        component: str | None,
+        onset: float,
+        *,
+        value: float | None = None,
+        usual: float | None = None,
+        other: str = "",
+        fault: FaultWord | None = None,
+        witness: Witness | None = None,
+        alone: bool = True,
+        is_extreme: bool = False,
+    ) -> None:
+        """Add a finding, or update the details of an active one, which keeps its onset.
+
+        `witness`: if it is not the symptom's usual one. `alone` False: too weak for an incident. `is_extreme`: strong
+        enough for one even on a busy host. Nothing is reported by a witness that is void.
+        """
+        row = SYMPTOMS[symptom]
+        witness = witness or row.witness
+        doubt = None if row.standing is Standing.FACT else self.noise.find_doubt(witness, component)
+        if doubt not in (None, Doubt.BUSY_HOST):
+            return
+        alone = alone and row.standing is not Standing.HINT and (doubt is None or is_extreme)
+        key = witness.vantage, symptom, component
+        known = self.active.get(key) or Finding(*key, min(onset, self._t), self._t, "", alone=False)
+        is_news = key not in self.active or (alone > known.alone) or (other, fault) != (known.other, known.fault)
+        if alone > known.alone:  # what was weak for more than a moment may have been noise
+            seen = known.seen if self._t - known.seen <= MOMENT_S else self._t
+            known = replace(known, onset=max(known.onset, min(onset, self._t)), seen=seen)
+        if is_news or (value != known.value and self._t - self._updated_at[key] >= FIGURE_PERIOD_S):
+            finding = replace(known, alone=alone or known.alone, value=value, usual=usual, other=other, fault=fault)
+            self.active[key], self._updated_at[key] = self._note_change(finding), self._t
+            if value is not None and row.standing is not Standing.FACT and value > (usual or 0.0):
+                self._highest[key] = max(value, self._highest.get(key, value))
+
+    def report_series(self, symptom: Symptom, component: str | None, series: Baseline, *, alone: bool = True) -> None:
+        """Report a finding while a series is unusual, and clear it afterwards."""
+        if series.is_unusual:
+            level, usual, is_extreme = series.level, series.usual, series.is_extreme
+            self.report(symptom, component, series.since, value=level, usual=usual, alone=alone, is_extreme=is_extreme)
+        else:
+            self.clear(symptom, component, series.since)
+
+    def clear(self, symptom: Symptom, component: str | None, t: float, witness: Witness | None = None) -> None:
+        """End a finding at `t`, which may be in the past. Clearing one that is not active does nothing."""
+        if self.active and (finding := self.find(symptom, component, witness)) is not None:
+            self._end_finding(finding, t if t == WITHDRAWN else max(t, finding.onset))
+
+    def clear_all(self, symptoms: Container[Symptom], but: Container[str | None] = ()) -> None:
+        """End now every finding of these symptoms, except those of the components in `but`."""
+        for finding in [f for f in self.active.values() if f.symptom in symptoms and f.component not in but]:
+            self._end_finding(finding, self._t)
+
+    def find(self, symptom: Symptom, component: str | None, witness: Witness | None = None) -> Finding | None:
+        """Return an active finding."""
+        return self.active.get(((witness or SYMPTOMS[symptom].witness).vantage, symptom, component))
+
+    def take_changes(self) -> list[Finding]:
+        """Return the changes since the last call, in order."""
+        changed, self._changed = self._changed, []
+        return changed
+
+    def _end_finding(self, finding: Finding, t: float) -> None:
+        """End a finding. A figure that rose becomes its highest one: the last is that of the way back."""
+        del self.active[finding.key], self._updated_at[finding.key]
+        self._note_change(replace(finding, cleared=t, value=self._highest.pop(finding.key, finding.value)))
+
+    def _note_change(self, finding: Finding) -> Finding:
+        self._changed.append(replace(finding, text=describe_finding(finding, is_past=not finding.active)))
+        return self._changed[-1]

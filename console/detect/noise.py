@@ -1,0 +1,127 @@
+"""The one judgement of noise: how far a witness of a component can be trusted at this moment, and why."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from enum import Enum
+from functools import cached_property
+
+from console.cluster.pd import OLD_HEARTBEATS_S, is_pd_leader_known
+from console.model.cluster import Cluster, Probe
+from console.model.cluster_level import is_console_delayed, is_host_busy
+from console.model.component_health import is_waiting_for_scrape, may_wait_for_scrape
+from console.model.incident import Finding
+from console.model.observation import Reach
+from console.model.vocabulary import Symptom
+
+from .symptoms import MOMENT_S, SYMPTOMS, Kind, Standing, Witness
+
+RECENT_MISS_S = 4.0
+MIN_PROBED, MAX_MISSING_SHARE = 3, 0.6  # if more of the probed processes miss answers, none of them is the cause
+RETRYING_S = 10.0  # after a stall, clients repeat requests until they have found the new leaders
+CATCH_UP_S = 30.0  # after an outage, a store receives from its peers the data that it missed
+
+
+class Doubt(Enum):
+    """The reasons not to trust a witness. A busy host leaves it extreme findings; every other reason leaves none."""
+
+    CONSOLE_DELAYED = "the console itself is short of CPU time"
+    ALL_SILENT = "most processes miss answers, which points to their host or to the way there"
+    SCRAPE = "the one thread of the status port may be writing its page of metrics"
+    PD_AWAY = "PD's leader does not answer"
+    PD_NEW = "a new PD leader begins with old heartbeats"
+    RETRIES = "clients repeat requests, and stores catch up"
+    BUSY_HOST = "the host is short of CPU time, which slows every process"
+
+
+_TIMED_WITNESSES = (Witness.TIMEOUT, Witness.DELAY, Witness.PD, Witness.HEARTBEATS, Witness.PACE)
+_SLOWED_BY_HOST = (Witness.WAITS, Witness.SCORES, Witness.HEARTBEATS, Witness.PACE)
+_OF_NETWORK = (Witness.DELAY, Witness.LINKS)
+
+
+class Noise:
+    """The doubts of one tick. `active`: the findings that last; `before`: the tick before this one."""
+
+    def __init__(self, cluster: Cluster, active: Collection[Finding], before: Noise | None = None) -> None:
+        self._cluster = cluster
+        strong = [f for f in active if f.alone]
+        rows = [SYMPTOMS[f.symptom] for f in strong if f.component in cluster.stores]
+        is_out = any(row.standing <= Standing.ECHO and row.shows & (Kind.OUTAGE | Kind.PEER_LINK) for row in rows)
+        is_stalled = any(f.symptom is Symptom.STALLED for f in strong)
+        self._stalled_at: float = cluster.t if is_stalled else before._stalled_at if before else -RETRYING_S
+        self._out_at: float = cluster.t if is_out or is_stalled else before._out_at if before else -CATCH_UP_S
+        # A process that is stated to be out, or whose packets are lost, has a better reason for silence than a scrape.
+        self._suspects = {f.component for f in strong if f.symptom in (Symptom.PAUSED, Symptom.RESENDS)}
+        self._unlinked_at = {f.component: f.seen for f in strong if f.symptom is Symptom.PEERS_LOST}
+        self._is_busy = is_host_busy(cluster) or any(f.symptom is Symptom.ALL_LATE for f in active)
+
+    def find_doubt(self, witness: Witness, component: str | None = None) -> Doubt | None:
+        """Return the gravest reason not to trust a witness of a component; None if there is none."""
+        return next(self._list_doubts(witness, component or ""), None)
+
+    def is_void(self, witness: Witness, component: str | None = None) -> bool:
+        """Return whether the witness says nothing at all now, so that a detector must not learn from it either."""
+        return self.find_doubt(witness, component) not in (None, Doubt.BUSY_HOST)
+
+    def _list_doubts(self, witness: Witness, name: str) -> Iterator[Doubt]:
+        cluster = self._cluster
+        if witness in _TIMED_WITNESSES and is_console_delayed(cluster):
+            yield Doubt.CONSOLE_DELAYED
+        if witness is Witness.TIMEOUT and self._is_silence_common:
+            yield Doubt.ALL_SILENT
+        if witness is Witness.TIMEOUT and name not in self._suspects and self._is_scraped(name):
+            yield Doubt.SCRAPE
+        if witness in (Witness.PD, Witness.HEARTBEATS) and not self._is_pd_answering:
+            yield Doubt.PD_AWAY
+        changes = (cluster.leader_changed, cluster.pd_resumed)
+        if witness is Witness.HEARTBEATS and any(t is not None and cluster.t - t < OLD_HEARTBEATS_S for t in changes):
+            yield Doubt.PD_NEW
+        if witness is Witness.REQUESTS and cluster.t - self._stalled_at < RETRYING_S:
+            yield Doubt.RETRIES
+        if witness is Witness.TRAFFIC and cluster.t - self._out_at < CATCH_UP_S:
+            yield Doubt.RETRIES
+        # Where the kernel measures no path, delays are the only witness of the network, and have to do.
+        if self._is_busy and (witness in _SLOWED_BY_HOST or (witness in _OF_NETWORK and self._has_path(name))):
+            yield Doubt.BUSY_HOST
+
+    def _is_scraped(self, name: str) -> bool:
+        if not may_wait_for_scrape(name, self._cluster):
+            return False
+        status = self._cluster.stores[name].status
+        if status.reach is not Reach.SILENT or status.down_since is None:
+            return True
+        is_missed_by_peers = status.down_since < min(self._unlinked_at.get(name, 0.0), status.at - MOMENT_S)
+        return not is_missed_by_peers and is_waiting_for_scrape(name, status, self._cluster)
+
+    def _has_path(self, name: str) -> bool:
+        return find_direct_probe(self._cluster, name).path_ms is not None
+
+    @cached_property
+    def _is_silence_common(self) -> bool:
+        probes = [probe for _, probe in list_published_probes(self._cluster)]
+        missing = sum(p.missed_at is not None and self._cluster.t - p.missed_at <= RECENT_MISS_S for p in probes)
+        return len(probes) >= MIN_PROBED and missing > MAX_MISSING_SHARE * len(probes)
+
+    @cached_property
+    def _is_pd_answering(self) -> bool:
+        served = any(
+            (p := m.probes.get("stores")) is not None and p.reach.answered and m.error_code is None
+            for m in self._cluster.members.values()
+        )
+        return served and (not self._cluster.sparse or is_pd_leader_known(self._cluster))
+
+
+def list_published_probes(cluster: Cluster) -> Iterator[tuple[str, Probe]]:
+    """Yield each probed process with the probe of its published port."""
+    yield from ((name, s.status) for name, s in cluster.stores.items() if s.status.at or s.tcp.at)
+    yield from ((name, m.probes["ping"]) for name, m in cluster.members.items() if "ping" in m.probes)
+
+
+def find_direct_probe(cluster: Cluster, name: str) -> Probe:
+    """Return the probe of a process at its own address, which bypasses the engine's proxy."""
+    if (store := cluster.stores.get(name)) is not None:
+        return store.direct
+    return cluster.members[name].probes.get("direct", _NEVER_PROBED) if name in cluster.members else _NEVER_PROBED
+
+
+_NEVER_PROBED = Probe()

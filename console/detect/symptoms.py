@@ -1,0 +1,288 @@
+"""The table of symptoms: who sees each, what it says about its cause, how well it is dated, and its words."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from enum import Enum, Flag, IntEnum, auto
+from functools import partial
+
+from console.model.incident import Finding, Vantage
+from console.model.vocabulary import FaultWord, Symptom
+
+
+class Standing(IntEnum):
+    """The strength of a symptom as evidence of its cause. Fusion places findings in this order."""
+
+    FACT = auto()  # a platform or PD states the cause
+    LOAD = auto()  # more requests, which concern every store
+    SIGN = auto()  # the cause shows itself, and for as long as it lasts
+    ECHO = auto()  # it follows a cause on its component, and opens an incident only where there is none
+    SPREAD = auto()  # the same, and it also follows causes on other components of the same role
+    HINT = auto()  # evidence for a name; it never opens an incident
+
+
+class Kind(Flag):
+    """The kinds of causes, as far as their symptoms differ."""
+
+    OUTAGE = auto()  # the component serves nobody
+    PATH = auto()  # its packets are late or lost
+    PEER_LINK = auto()
+    PD_LINK = auto()
+    CLIENT_LINK = auto()
+    CPU = auto()
+    MEMORY = auto()
+    DISK = auto()
+    LOAD = auto()
+    SETTING = auto()  # of PD
+
+
+class Witness(Enum):
+    """The instruments of the vantage points. Each is present, and can be trusted, as a whole (`noise.py`)."""
+
+    STATE = auto()  # whether containers run, which data-plane mode sees too
+    ENGINE = auto()  # their flags, limits and statistics
+    TRAFFIC = auto()  # the bytes that stores receive
+    PORT = auto()  # connections that are refused or closed
+    TIMEOUT = auto()  # requests without an answer
+    DELAY = auto()  # the time that answers take
+    PATH = auto()  # this machine's kernel statistics of the network path
+    METRICS = auto()  # what a store states about itself
+    WAITS = auto()  # how long a store waits, by its own measures
+    LINKS = auto()  # how long its tests of the other stores take
+    REQUESTS = auto()  # the requests that stores count
+    MEMBERS = auto()  # the answers of PD's members, and their view of each other
+    PD = auto()  # what PD's leader says about stores and settings
+    HEARTBEATS = auto()
+    SCORES = auto()  # how slow the stores rate their disks
+    CLIENT = auto()  # its log, and whether it gets anything done
+    PACE = auto()  # its throughput and latency
+
+    @property
+    def vantage(self) -> Vantage:
+        """The vantage point that the instrument belongs to."""
+        return _VANTAGE_BY_WITNESS.get(self, Vantage.PROBE)
+
+
+_VANTAGE_BY_WITNESS = {
+    **dict.fromkeys((Witness.STATE, Witness.ENGINE, Witness.TRAFFIC), Vantage.DOCKER),
+    **dict.fromkeys((Witness.MEMBERS, Witness.PD, Witness.HEARTBEATS, Witness.SCORES), Vantage.PD),
+    **dict.fromkeys((Witness.CLIENT, Witness.PACE), Vantage.WORKLOAD),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Timing:
+    """How closely a symptom keeps to its cause, in seconds.
+
+    `slack_s`: the two may begin so far apart. `late_s`: the symptom may still begin so long after the cause has ended.
+    `needs_s`: without a second vantage point it has to last so long to be sure. `is_exact` is False for a witness that
+    reports once a period, whose times yield to those of an exact one.
+    """
+
+    slack_s: float
+    late_s: float = 0.0
+    needs_s: float = 3.5
+    is_exact: bool = True
+
+
+MOMENT_S = 3.0  # two witnesses of one event report it within this time
+_AS_STATED = Timing(MOMENT_S, needs_s=0.0)
+_BY_REFUSAL = Timing(15.0, MOMENT_S, needs_s=1.0)
+_BY_ANSWERS = Timing(10.0, 1.0)
+_BY_COUNT = Timing(10.0, 1.0, needs_s=0.0)  # a kernel's count needs no confirmation
+_BY_SAMPLE = Timing(15.0, MOMENT_S, is_exact=False)
+_TWO_SCRAPES = replace(_BY_SAMPLE, needs_s=8.0)  # any process of the host can make a store wait for one
+_DRAWN_OUT = replace(_TWO_SCRAPES, late_s=15.0)
+_CATCHING_UP = replace(_TWO_SCRAPES, late_s=45.0)  # a store that was away gets its leaders back
+_AFTER_RETRIES = replace(_BY_SAMPLE, slack_s=25.0)  # a load is told from the clients' retries only once those are over
+_BY_GAUGE = Timing(30.0, 15.0, is_exact=False)  # a store reads its quota every ten seconds
+_BY_ELECTION = Timing(15.0, 15.0, needs_s=0.0)
+_BY_COMPLAINT = Timing(15.0, MOMENT_S)
+_AS_FELT = Timing(MOMENT_S, MOMENT_S)
+_BY_TREND = Timing(10.0, MOMENT_S, needs_s=15.0, is_exact=False)
+_BY_THE_MINUTE = Timing(70.0, is_exact=False)  # a store looks at its disk once a minute
+
+_NO_KIND = Kind(0)
+_PROCESS_KINDS = Kind.OUTAGE | Kind.PATH | Kind.CPU | Kind.MEMORY  # these affect all that a process does
+_WORK_KINDS = _PROCESS_KINDS | Kind.DISK | Kind.LOAD
+_RAFT_KINDS = _PROCESS_KINDS | Kind.DISK | Kind.PEER_LINK
+_HARM_KINDS = ~Kind.SETTING
+
+
+@dataclass(frozen=True, slots=True)
+class SymptomRow:
+    """One symptom. `shows`: the kind of cause that it points to; `follows`: further kinds that can bring it about.
+
+    `words` is a template: `[is|was]` gives both tenses, and `{it}`, `{its}` and `{container}` name the component.
+    """
+
+    standing: Standing
+    witness: Witness
+    timing: Timing
+    shows: Kind
+    follows: Kind
+    words: str
+
+
+def _fact(witness: Witness, shows: Kind, words: str) -> SymptomRow:
+    return SymptomRow(Standing.FACT, witness, _AS_STATED, shows, _NO_KIND, words)
+
+
+def _hint(witness: Witness, follows: Kind, words: str, timing: Timing = _BY_SAMPLE) -> SymptomRow:
+    return SymptomRow(Standing.HINT, witness, timing, _NO_KIND, follows, words)
+
+
+def _complaint(words: str, standing: Standing = Standing.ECHO) -> SymptomRow:
+    return SymptomRow(
+        standing, Witness.CLIENT, _BY_COMPLAINT, Kind.CLIENT_LINK, _RAFT_KINDS | Kind.LOAD, f"the client {words}"
+    )
+
+
+_sign, _echo, _spread = (partial(SymptomRow, s) for s in (Standing.SIGN, Standing.ECHO, Standing.SPREAD))
+# fmt: off
+SYMPTOMS: Mapping[Symptom, SymptomRow] = {
+    Symptom.EXITED: _fact(Witness.STATE, Kind.OUTAGE, "{container} {other}"),
+    Symptom.RESTARTING: _fact(Witness.STATE, Kind.OUTAGE, "{container} [keeps|kept] being restarted"),
+    Symptom.STOPPING: _fact(Witness.ENGINE, Kind.OUTAGE, "{container} was asked to stop"),
+    Symptom.OOM: _fact(Witness.ENGINE, Kind.OUTAGE, "the kernel killed {it} at its memory limit"),
+    Symptom.PAUSED: _fact(Witness.ENGINE, Kind.OUTAGE, "{container} [is|was] paused"),
+    Symptom.NO_NETWORK: _fact(Witness.ENGINE, Kind.OUTAGE, "{container} [is|was] running without a network"),
+    Symptom.CPU_LIMITED: _fact(Witness.ENGINE, Kind.CPU, "{its} CPU limit was cut to {other}"),
+    Symptom.MEMORY_LIMITED: _fact(Witness.ENGINE, Kind.MEMORY, "{its} memory limit was cut to {value} MiB"),
+    Symptom.EVICTED: _fact(Witness.PD, Kind.SETTING, "a scheduler of PD [moves|moved] all leaders away from {it}"),
+    Symptom.STORE_LIMITED: _fact(
+        Witness.PD, Kind.SETTING, "{its} store limit was cut from {usual} peers a minute to {value}"),
+    Symptom.SCHEDULING_STOPPED: _fact(Witness.PD, Kind.SETTING, "PD's {other}"),
+    Symptom.UNPLACED: _fact(
+        Witness.PD, Kind.SETTING, "the rules [ask|asked] for {value} replicas of every region on {usual} stores"),
+
+    Symptom.FOREIGN_LOAD: SymptomRow(
+        Standing.LOAD, Witness.REQUESTS, _AFTER_RETRIES, Kind.LOAD, _NO_KIND,
+        "the stores [get|got] {value} times the load that our client explains"),
+
+    Symptom.REFUSED: _sign(Witness.PORT, _BY_REFUSAL, Kind.OUTAGE, _NO_KIND, "{it} [refuses|refused] connections"),
+    Symptom.CLOSED: _sign(Witness.PORT, _BY_REFUSAL, Kind.OUTAGE, _NO_KIND, "{it} closed an open connection"),
+    Symptom.SILENT: _sign(
+        Witness.TIMEOUT, _BY_ANSWERS, Kind.OUTAGE, _PROCESS_KINDS, "{its} port [does|did] not answer"),
+    Symptom.UNREACHABLE: _sign(
+        Witness.TIMEOUT, _BY_ANSWERS, Kind.OUTAGE, _PROCESS_KINDS, "{it} [cannot|could not] be reached"),
+    Symptom.NO_LINES: _sign(Witness.CLIENT, _BY_ANSWERS, Kind.OUTAGE, _NO_KIND, "{it} [prints|printed] nothing"),
+    Symptom.PATCHY: _sign(
+        Witness.TIMEOUT, _BY_ANSWERS, Kind.PATH, _WORK_KINDS, "{value} % of the requests to {it} [get|got] no answer"),
+    Symptom.DELAYED: _sign(
+        Witness.DELAY, _BY_ANSWERS, Kind.PATH, _WORK_KINDS,
+        "{it} [responds|responded] in {value} ms (normally {usual} ms)"),
+    Symptom.RESENDS: _sign(
+        Witness.PATH, _BY_COUNT, Kind.PATH, Kind.OUTAGE, "packets to {it} [have|had] to be sent again"),
+    Symptom.FAR: _sign(Witness.PATH, _BY_COUNT, Kind.PATH, Kind.OUTAGE, "a round trip to {it} [takes|took] {value} ms"),
+    Symptom.PEERS_SLOW: _sign(
+        Witness.LINKS, _BY_SAMPLE, Kind.PATH, _WORK_KINDS | _RAFT_KINDS,
+        "{its} links to the other stores [are|were] slow"),
+    Symptom.PEERS_LOST: _sign(
+        Witness.METRICS, _BY_SAMPLE, Kind.PEER_LINK, _PROCESS_KINDS,
+        "the other stores [report|reported] no link to {it}"),
+    Symptom.THROTTLED: _sign(
+        Witness.ENGINE, _BY_COUNT, Kind.CPU, _NO_KIND, "{it} [is|was] throttled for {value} % of its working time"),
+    Symptom.FEWER_CORES: _sign(
+        Witness.METRICS, _BY_GAUGE, Kind.CPU, _NO_KIND, "{its} CPU quota fell from {usual} cores to {value}"),
+    Symptom.DISK_WAITS: _sign(
+        Witness.WAITS, _TWO_SCRAPES, Kind.DISK, _WORK_KINDS & ~Kind.PATH,
+        "a write to {its} log [takes|took] {value} ms (normally {usual} ms)"),
+    Symptom.DISK_FULL: _sign(
+        Witness.METRICS, _BY_THE_MINUTE, Kind.DISK, _NO_KIND, "{it} [reports|reported] no space for writes"),
+    Symptom.NO_SPACE: _sign(Witness.PD, _BY_THE_MINUTE, Kind.DISK, _NO_KIND, "PD [sees|saw] no space left on {it}"),
+    Symptom.LEADER_UNSTABLE: _sign(
+        Witness.MEMBERS, _BY_ANSWERS, Kind.SETTING, _NO_KIND, "PD's leader changed {value} times, in turn to {other}"),
+
+    Symptom.HEARTBEAT_LATE: _echo(
+        Witness.HEARTBEATS, _BY_SAMPLE, Kind.PD_LINK | Kind.OUTAGE, _PROCESS_KINDS | Kind.DISK,
+        "PD [gets|got] no heartbeat from {it}"),
+    Symptom.DISCONNECTED: _echo(
+        Witness.HEARTBEATS, _BY_SAMPLE, Kind.PD_LINK | Kind.OUTAGE, _PROCESS_KINDS | Kind.DISK,
+        "PD [calls|called] {it} {other}"),
+    Symptom.LEADER_MOVED: _echo(
+        Witness.MEMBERS, _BY_ELECTION, Kind.SETTING, _RAFT_KINDS, "PD's leadership moved from {it} to {other}"),
+    Symptom.CLIENT_REFUSED: _complaint("[is|was] refused by {it}"),
+    Symptom.CLIENT_RESET: _complaint("had its connection reset by {it}"),
+    Symptom.CLIENT_NO_SUCH_HOST: _complaint("[finds|found] no address for {it}"),
+    Symptom.CLIENT_TIMED_OUT: _complaint("[times|timed] out connecting to {it}"),
+    Symptom.CLIENT_KEEPALIVE: _complaint("[gets|got] no keepalive answer from {it}"),
+
+    Symptom.CLIENT_DEADLINE: _complaint("[gets|got] no answer in time from {it}", Standing.SPREAD),
+    Symptom.SLOW: _spread(
+        Witness.DELAY, _BY_TREND, Kind.PATH | Kind.CPU, _WORK_KINDS,
+        "{it} often [responds|responded] in {value} ms (normally {usual} ms)"),
+    Symptom.CPU_WAITS: _spread(
+        Witness.WAITS, _DRAWN_OUT, Kind.CPU, _WORK_KINDS | _RAFT_KINDS,
+        "{its} requests [wait|waited] {value} ms for a thread (normally {usual} ms)"),
+    Symptom.COMMIT_WAITS: _spread(
+        Witness.WAITS, _CATCHING_UP, Kind.PATH | Kind.DISK, _WORK_KINDS | _RAFT_KINDS,
+        "{its} commits [take|took] {value} ms (normally {usual} ms)"),
+    Symptom.SLOW_SCORE: _spread(
+        Witness.SCORES, _BY_SAMPLE, Kind.DISK, _WORK_KINDS | _RAFT_KINDS,
+        "{its} slow score [is|was] {value} (1 is healthy)"),
+    Symptom.NETWORK_SCORE: _spread(
+        Witness.PD, _DRAWN_OUT, Kind.PEER_LINK | Kind.PATH, _PROCESS_KINDS,
+        "the other stores [rate|rated] their links to {it} as slow"),
+    Symptom.PEERS_PENDING: _spread(
+        Witness.PD, Timing(20.0, 25.0, is_exact=False), Kind.PEER_LINK, _RAFT_KINDS,
+        "leaders left {it} although its heartbeats [arrive|arrived], and replicas [lag|lagged] behind"),
+    Symptom.UNHEALTHY: _spread(
+        Witness.MEMBERS, _BY_COMPLAINT, Kind.OUTAGE, _RAFT_KINDS, "{other} [cannot|could not] reach {it}"),
+    Symptom.LEADER_LOST: _spread(
+        Witness.MEMBERS, _BY_COMPLAINT, Kind.OUTAGE, _RAFT_KINDS, "no PD member [gets|got] an answer from the leader"),
+    Symptom.HOST_WAITS: _spread(
+        Witness.METRICS, _DRAWN_OUT, Kind.LOAD, _HARM_KINDS,
+        "all stores [wait|waited] at least {value} times as long as usual"),
+    Symptom.STALLED: _spread(Witness.CLIENT, _AS_FELT, _HARM_KINDS, _NO_KIND, "the clients [get|got] nothing done"),
+    Symptom.FALLEN: _spread(
+        Witness.PACE, _AS_FELT, _HARM_KINDS, _NO_KIND, "throughput [is|was] {value} ops/s (normally {usual})"),
+    Symptom.CLIENT_SLOW: _spread(
+        Witness.PACE, _BY_TREND, _HARM_KINDS, _NO_KIND, "an operation [takes|took] {value} ms (normally {usual} ms)"),
+
+    Symptom.HANGS: _hint(Witness.TIMEOUT, _PROCESS_KINDS, "{it} [accepts|accepted] connections at its own address too"),
+    Symptom.OUT_OF_REACH: _hint(Witness.TIMEOUT, _PROCESS_KINDS, "packets to {its} own address [are|were] lost"),
+    Symptom.LONG_TAIL: _hint(Witness.DELAY, _WORK_KINDS | _RAFT_KINDS, "some of {its} answers [take|took] {value} ms"),
+    Symptom.ALL_LATE: _hint(Witness.DELAY, _NO_KIND, "most components [answer|answered] late in the same seconds"),
+    Symptom.QUEUED: _hint(Witness.PATH, _PROCESS_KINDS, "{its} packets [wait|waited] in a queue for up to {value} ms"),
+    Symptom.CAPPED: _hint(
+        Witness.ENGINE, _PROCESS_KINDS | Kind.CLIENT_LINK, "{it} [sends|sent] a constant {value} kB a second"),
+    Symptom.PD_LOST: _hint(Witness.METRICS, _PROCESS_KINDS | Kind.PD_LINK, "{its} own requests to PD [fail|failed]"),
+    Symptom.LEADERS_LEFT: _hint(
+        Witness.PD, _RAFT_KINDS | Kind.SETTING,
+        "{its} leaders moved to {other}", Timing(MOMENT_S, 15.0, is_exact=False)),
+    Symptom.LEADER_GONE: _hint(Witness.MEMBERS, Kind.OUTAGE, "the other members [are|were] refused by {it}"),
+    Symptom.CLOSING: _hint(Witness.MEMBERS, Kind.OUTAGE, "{it} said that it was shutting down"),
+    Symptom.ALL_BUSY: _hint(Witness.REQUESTS, Kind.LOAD, "the additional load [goes|went] to all stores that lead"),
+    Symptom.ONE_BUSY: _hint(Witness.REQUESTS, Kind.LOAD, "nearly all additional load [goes|went] to {other}"),
+    Symptom.CARRIES_ALL: _hint(Witness.CLIENT, _HARM_KINDS, "{other} served nearly all clients before"),
+    # A client notices a connection that broke long ago only when leaders move there, so this is no sign of a cause.
+    Symptom.CLIENT_NO_CONNECTION: _complaint("[has|had] no usable connection to {it}", Standing.HINT),
+    Symptom.CLIENT_BUSY: _complaint("[is|was] told to wait by {it}", Standing.HINT),
+    Symptom.CLIENT_PD_ERROR: _complaint("[gets|got] errors from {it}", Standing.HINT),
+}
+# fmt: on
+ORDERLY_ENDS = (FaultWord.STOP, FaultWord.RESTART, FaultWord.PLANNED)
+EXIT_CODE_OF_KILL, EXIT_CODES_OF_STOP = 137, (0, 143)
+_TENSES_PATTERN = re.compile(r"\[([^|]*)\|([^]]*)\]")
+
+
+def is_own_exit(finding: Finding) -> bool:
+    """Return whether a process left an exit code of its own, so that nobody killed or stopped it."""
+    return finding.symptom is Symptom.EXITED and finding.value not in (None, EXIT_CODE_OF_KILL, *EXIT_CODES_OF_STOP)
+
+
+def format_figure(value: float | None) -> str:
+    """Return a figure as one reads it aloud: whole from ten on, below that with two digits."""
+    return "" if value is None else f"{value:,.0f}" if abs(value) >= 10 else f"{value:.2g}"
+
+
+def describe_finding(finding: Finding, *, is_past: bool, by_pronoun: bool = False) -> str:
+    """Return what a finding shows, as a clause. `by_pronoun`: its component has just been named."""
+    name = finding.component
+    it, its, container = ("it", "its", "its container") if by_pronoun else (f"{name}", f"{name}'s", f"container {name}")
+    figures = {"value": format_figure(finding.value), "usual": format_figure(finding.usual)}
+    template = _TENSES_PATTERN.sub(r"\2" if is_past else r"\1", SYMPTOMS[finding.symptom].words)
+    return template.format(it=it, its=its, container=container, other=finding.other, **figures)

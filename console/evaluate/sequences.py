@@ -1,0 +1,203 @@
+"""Faults at a presenter's pace: seeded random sequences in a simulated world, and how truly they are told.
+
+A sequence has gaps of 0 to 30 s, pairs at once, the same component again, and a crash that no command announces.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import partial
+from random import Random
+from statistics import fmean, median
+from typing import Any
+
+from console.diagnose.confidence import SURE_CONFIDENCE
+from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident
+from console.model.cluster import Interval
+from console.model.observation import Observation
+from console.model.vocabulary import LOAD_FAULTS, FaultWord, is_correct_diagnosis
+from console.sim.physics.kernel.spec import ClusterSpec
+from console.sim.physics.world import World
+from console.tikv.selectors import WHOLE_PD
+
+from .flight import AFTER_REVERT_S, BEFORE_FAULT_S, WARMUP_S
+from .simulated_observer import SimObserver
+from .staged_faults import ACT_BY_NAME
+
+FAULTS_PER_SEQUENCE = 6
+GAPS_S, LASTS_S, PAIR_DELAYS_S = (0.0, 30.0), (15.0, 30.0), (0.0, 10.0)
+PAIR_SHARE, SAME_COMPONENT_SHARE = 0.25, 0.4
+START_S = 2.0  # a container that was started takes another fault only after this time
+MAX_START_ERROR_S = 1.0  # of a fact that the engine reports
+MAX_POLLED_ERROR_S = 5.5  # of a setting of PD, which is read every 5 s while all is calm
+MAX_GREY_ERROR_S = 12.0  # an incident that is dated further from a fault's beginning is not that of the fault
+FELT_THROUGHPUT, FELT_SLOWDOWN = 0.8, 2.0  # of the usual throughput and latency
+
+_END_ACTS = ("crash", FaultWord.KILL, FaultWord.STOP, FaultWord.RESTART)
+_OUTAGE_ACTS = (*_END_ACTS, FaultWord.PAUSE, FaultWord.PARTITION)
+_SETTING_ACTS = (FaultWord.EVICTION, FaultWord.STORE_LIMIT)
+_STATED_ACTS = (*_OUTAGE_ACTS, FaultWord.CPU, *_SETTING_ACTS)
+_CUT_ACTS = (FaultWord.ISOLATE_PD, FaultWord.ISOLATE_PEERS, FaultWord.ISOLATE_CLIENTS, FaultWord.FLAPPING)
+_SLOWDOWN_ACTS = (FaultWord.LATENCY, FaultWord.LOSS, FaultWord.BANDWIDTH, FaultWord.DISK_SLOW)
+_ALL_ACTS = (*_STATED_ACTS, *_CUT_ACTS, *_SLOWDOWN_ACTS, *LOAD_FAULTS)
+
+
+@dataclass(frozen=True, slots=True)
+class SequenceStep:
+    """One fault of a sequence, in seconds on the observer's clock."""
+
+    act: str
+    component: str
+    began: float
+    until: float
+
+    @property
+    def fault(self) -> str:
+        """The word of a right diagnosis."""
+        return FaultWord.KILL if self.act == "crash" else self.act
+
+    def __str__(self) -> str:
+        return f"{self.act} {self.component} from {self.began:.0f} to {self.until:.0f} s"
+
+
+@dataclass(frozen=True, slots=True)
+class SequenceResult:
+    """The score of one sequence. `counts`: faults by `stated`, `stated_right`, `felt`, `felt_right`, `unfelt`, and
+    incidents by `without_cause` and `renamed`; `mistakes`: one line for each."""
+
+    seed: int
+    counts: Counter[str]
+    mistakes: tuple[str, ...]
+    simulated_s: float
+
+
+def plan_sequence(seed: int, stores: Sequence[str], members: Sequence[str], client: str) -> list[SequenceStep]:
+    """Draw the faults of one sequence. No two at once take a majority away, as the guard would refuse that."""
+    chance = Random(f"sequence/{seed}")
+    steps: list[SequenceStep] = []
+    t = chance.uniform(*BEFORE_FAULT_S)
+    while len(steps) < FAULTS_PER_SEQUENCE:
+        act, last = chance.choice(_ALL_ACTS), steps[-1].component if steps else ""
+        allowed = [client] if act in LOAD_FAULTS else [*stores, *members] if act in _OUTAGE_ACTS else stores
+        name = last if last in allowed and chance.random() < SAME_COMPONENT_SHARE else chance.choice(allowed)
+        group = [SequenceStep(act, name, t, t + chance.uniform(*LASTS_S))]
+        if chance.random() < PAIR_SHARE:
+            second = chance.choice(list(_list_partners(group[0], stores, members)))
+            began = t + chance.uniform(*PAIR_DELAYS_S)
+            group.append(SequenceStep(*second, began, began + chance.uniform(*LASTS_S)))
+        steps += group
+        is_starting = any(step.act in _END_ACTS for step in group)
+        t = max(step.until for step in group) + max(chance.uniform(*GAPS_S), START_S * is_starting)
+    return steps
+
+
+def _list_partners(first: SequenceStep, stores: Sequence[str], members: Sequence[str]) -> Iterator[tuple[str, str]]:
+    """Yield the acts and components that may come on top of a fault."""
+    if first.component in members:
+        yield from ((act, name) for act in (*_OUTAGE_ACTS, *_SLOWDOWN_ACTS) for name in stores)
+        return
+    yield from ((act, name) for act in (FaultWord.KILL, FaultWord.PAUSE) for name in members)
+    if first.act in (FaultWord.CPU, FaultWord.LATENCY, FaultWord.DISK_SLOW, *_SETTING_ACTS):
+        yield from ((act, name) for act in (FaultWord.PAUSE, FaultWord.CPU) if act != first.act for name in stores)
+
+
+class _Run:
+    """A world, its observer and the pipeline, with the names that were sure at any time."""
+
+    def __init__(self, seed: int) -> None:
+        self.world = World(ClusterSpec(seed=seed, stores=3, regions=12, target=(3000, None)[seed % 2]))
+        self.world.advance(WARMUP_S)
+        self.pipeline = DiagnosisPipeline()
+        self.sure_names: dict[str, set[tuple[str, str]]] = {}
+        self.observer = SimObserver(self.world, self._feed, style="session")
+
+    def _feed(self, obs: Observation) -> None:
+        if self.pipeline.feed(obs) and obs.t > 0:  # at zero the observer is still being created
+            self.observer.note_input()
+            for j in self.pipeline.judged:
+                if j.diagnosis.confidence >= SURE_CONFIDENCE:
+                    self.sure_names.setdefault(j.incident.id, set()).add((j.diagnosis.fault, j.diagnosis.component))
+
+    def stage_step(self, step: SequenceStep) -> None:
+        target = next(c for c in self.world.engine.containers.values() if c.service == step.component)
+        undo = ACT_BY_NAME[step.act](self.world, [target], 1.0)
+        self.world.kernel.call_later(step.until - step.began, undo)
+
+
+def play_sequence(seed: int) -> tuple[list[SequenceStep], _Run]:
+    """Stage the sequence of a seed under observation, and return its faults and the finished run."""
+    run = _Run(seed)
+    stores = sorted(node.name for node in run.world.stores.values())
+    steps = plan_sequence(seed, stores, sorted(run.world.pd.members), run.world.load.container.service)
+    for step in steps:
+        run.world.kernel.call_later(step.began - run.observer.t, partial(run.stage_step, step))
+    run.world.advance(run.world.now + max(step.until for step in steps) + 2 * AFTER_REVERT_S)
+    return steps, run
+
+
+def run_sequence(seed: int) -> SequenceResult:
+    """Play and score one sequence. The result depends on the seed alone."""
+    steps, run = play_sequence(seed)
+    left = [j for j in run.pipeline.judged if not j.incident.flicker]
+    counts, mistakes = Counter[str](), []
+    for step in sorted(steps, key=lambda step: step.act not in _STATED_ACTS):
+        near = [j for j in left if _is_about(j, step)]
+        told = next((j for j in near if is_correct_diagnosis(j.diagnosis.fault, step.fault)), near[0] if near else None)
+        left = [j for j in left if j is not told]
+        is_named = told is not None and is_correct_diagnosis(told.diagnosis.fault, step.fault)
+        if step.act in _STATED_ACTS:
+            limit_s = MAX_POLLED_ERROR_S if step.act in _SETTING_ACTS else MAX_START_ERROR_S
+            kind, is_right = (
+                "stated",
+                is_named and told is not None and abs(told.incident.began - step.began) <= limit_s,
+            )
+        else:
+            is_felt = _is_felt(step, steps[0].began, run.pipeline.cluster.workload.intervals)
+            kind, is_right = "felt" if is_felt else "unfelt", is_named
+        counts.update((kind, f"{kind}_right") if is_right else (kind,))
+        if not is_right and kind != "unfelt":
+            mistakes.append(f"{step}: {_describe_incident(told) if told else 'no incident'}")
+    renamed = [names for names in run.sure_names.values() if len(names) > 1]
+    counts.update(without_cause=len(left), renamed=len(renamed))
+    mistakes += [f"without a cause: {_describe_incident(j)}" for j in left]
+    mistakes += [f"renamed although sure: {sorted(map(' '.join, names))}" for names in renamed]
+    return SequenceResult(seed, counts, tuple(mistakes), run.observer.t)
+
+
+def _is_about(judged: JudgedIncident, step: SequenceStep) -> bool:
+    is_there = judged.diagnosis.component in (step.component, "cluster", WHOLE_PD)
+    return is_there and abs(judged.incident.began - step.began) <= MAX_GREY_ERROR_S
+
+
+def _describe_incident(judged: JudgedIncident) -> str:
+    d = judged.diagnosis
+    return f"{d.fault} {d.component} ({d.confidence:.2f}) from {judged.incident.began:.1f} s"
+
+
+def _is_felt(step: SequenceStep, first_fault_t: float, intervals: Sequence[Interval]) -> bool:
+    """Return whether the clients got less or waited longer in the second half of a fault than before any fault."""
+    before = [i for i in intervals if i.t < first_fault_t]
+    during = [i for i in intervals if (step.began + step.until) / 2 < i.t <= step.until]
+    is_fewer = fmean(i.ops for i in during) < FELT_THROUGHPUT * median(i.ops for i in before)
+    return is_fewer or median(i.mean_us or 0.0 for i in during) > FELT_SLOWDOWN * median(
+        i.mean_us or 0.0 for i in before
+    )
+
+
+def summarize_sequences(results: Sequence[SequenceResult]) -> dict[str, Any]:
+    """Return the figures of all sequences. Grey faults that no client felt are counted apart from `felt_named`."""
+    counts = sum((r.counts for r in results), Counter[str]())
+    return {
+        "sequences": len(results),
+        "stated": counts["stated"],
+        "stated_right": round(counts["stated_right"] / max(1, counts["stated"]), 4),
+        "felt": counts["felt"],
+        "felt_named": round(counts["felt_right"] / max(1, counts["felt"]), 4),
+        "left_out": {"no client felt them": counts["unfelt"]},
+        "left_out_named": counts["unfelt_right"],
+        "without_cause": counts["without_cause"],
+        "renamed": counts["renamed"],
+        "mistakes": [f"seed {r.seed}: {line}" for r in results for line in r.mistakes],
+    }

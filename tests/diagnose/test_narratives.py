@@ -1,0 +1,111 @@
+"""Test the words of every kind of fault, during and after it, against `narratives.txt`.
+
+A change of that file is reviewed by reading it aloud. `pytest --snapshot-update` writes it anew.
+"""
+
+from __future__ import annotations
+
+import re
+import textwrap
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+from console.diagnose.pipeline import DiagnosisPipeline
+from console.diagnose.signatures import load_signatures
+from console.evaluate.flight import WARMUP_S
+from console.evaluate.simulated_observer import SimObserver
+from console.evaluate.staged_faults import ACT_BY_NAME
+from console.model.diagnosis import Diagnosis
+from console.sim.physics.kernel.spec import ClusterSpec
+from console.sim.physics.world import World
+
+SNAPSHOT = Path(__file__).with_name("narratives.txt")
+MAX_FIRST_WORDS = 16
+QUIET_S, DURING_S, AFTER_S = 40.0, 28.0, 35.0
+ON_STORE = """kill crash stop restart pause crash-loop memory memory-tight partition isolate-pd isolate-peers
+    isolate-clients loss latency bandwidth flapping cpu disk-slow disk-full eviction store-limit"""
+CASES = (
+    *((act, "tikv1") for act in ON_STORE.split()),
+    *((act, "pd-leader") for act in ("kill", "pause", "latency", "leader-transfer", "scheduling-stopped")),
+    ("placement-conflict", "pd-leader"),
+    ("kill", "pd-follower"),
+    *((act, "ycsb") for act in ("client-paused", "overload", "hot-keys")),
+    ("quorum-loss", "tikv0,tikv1"),
+    ("kill", "pd0,pd1"),
+    ("rolling-restart", "tikv0,tikv1,tikv2"),
+)
+
+
+@cache
+def tell_fault(act: str, target: str) -> tuple[Diagnosis, Diagnosis]:
+    """Stage a fault in the simulator, and return its diagnosis shortly before the revert and after the recovery."""
+    world, pipeline = World(ClusterSpec(seed=1, stores=3, regions=12, target=3000)), DiagnosisPipeline()
+    world.advance(WARMUP_S)
+    observer = SimObserver(world, pipeline.feed, style="session")
+    world.advance(world.now + QUIET_S)
+    leader = pipeline.cluster.leader
+    names = {"pd-leader": leader, "pd-follower": min(pipeline.cluster.members.keys() - {leader})}.get(target, target)
+    observer.note_input()
+    undo = ACT_BY_NAME[act](world, [c for c in world.engine.containers.values() if c.service in names.split(",")], 1.0)
+    world.advance(world.now + DURING_S * (3 if act in ("disk-full", "rolling-restart") else 1))
+    during = pipeline.judged[-1].diagnosis
+    undo()
+    world.advance(world.now + AFTER_S * (3 if act == "disk-full" else 1))
+    return during, pipeline.judged[-1].diagnosis
+
+
+def format_text(title: str, narrative: str, *advice: str) -> str:
+    lines = (textwrap.fill(text, 116, initial_indent="    ", subsequent_indent="    ") for text in (narrative, *advice))
+    return "\n".join((title, *lines))
+
+
+def format_case(act: str, target: str) -> str:
+    during, after = tell_fault(act, target)
+    advice = (f"Action: {during.action}", *(f"$ {c}" for c in during.commands), *(f"Risk: {r}" for r in during.risks))
+    advice = () if during.is_over else (*advice, f"To confirm: {during.hypotheses[0].test}")
+    first = format_text(f"{act} on {target}, during", during.narrative, *advice)
+    return f"{first}\n{format_text(f'{act} on {target}, after', after.narrative)}\n"
+
+
+def format_unstaged() -> str:
+    """Return the first sentences of the kinds that the simulator does not stage, or tells by another word."""
+    told = {diagnosis.fault for case in CASES for diagnosis in tell_fault(*case)}
+    words = {"c": "tikv1", "has": "has", "was": "was", "age": "28 s", "lasted": "28 s"}
+    return "\n".join(
+        format_text(
+            f"{s.fault}, from its table", *(t.format(**words) for t in (s.during, s.after, f"Action: {s.action}"))
+        )
+        for s in load_signatures().values()
+        if s.fault not in told
+    )
+
+
+def test_the_texts_are_those_that_were_reviewed(request: pytest.FixtureRequest) -> None:
+    text = "\n".join((*(format_case(*case) for case in CASES), format_unstaged())) + "\n"
+    if request.config.getoption("--snapshot-update"):
+        SNAPSHOT.write_text(text)
+    assert text == SNAPSHOT.read_text()
+
+
+@pytest.mark.parametrize(("act", "target"), CASES)
+def test_a_narrative_can_be_read_aloud(act: str, target: str) -> None:
+    during, after = tell_fault(act, target)
+    assert (after.fault, after.is_over) == (during.fault, True)
+    for diagnosis in (during, after):
+        assert len(diagnosis.narrative.partition(". ")[0].split()) <= MAX_FIRST_WORDS
+        assert not re.search(r"[:;{}]|\d\.\d+ s\b", diagnosis.narrative), "no colon, and whole seconds"
+        assert not re.search(r"\b[A-Z_]{5,}\b", " ".join(diagnosis.commands)), "no blanks"
+        assert not (target.startswith("pd-") and re.search(r"[Ii]ts \d* ?leader|leads no region", diagnosis.narrative))
+
+
+@pytest.mark.parametrize("fault", load_signatures())
+def test_every_first_sentence_is_short_with_three_names(fault: str) -> None:
+    signature = load_signatures()[fault]
+    words = {"c": "a, b and c", "has": "have", "was": "were", "age": "28 s", "lasted": "28 s"}
+    for adapted in (signature, *(signature.adapt_to([clue]) for clue in signature.when)):
+        for sentence in (adapted.during.format(**words), adapted.after.format(**words)):
+            assert len(sentence.split()) <= MAX_FIRST_WORDS
+            assert ":" not in sentence
+            assert sentence.index(".") == len(sentence) - 1
