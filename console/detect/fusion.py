@@ -201,7 +201,7 @@ def _can_found(episode: Episode) -> bool:
 
 def _choose_cause(episode: Episode, causes: Iterable[Cause], t: float) -> tuple[Verdict, Cause | None]:
     """Return the cause of an episode with its verdict. A cause that had begun by then comes first, then the best
-    verdict, the same component, one that may have begun with the episode, a store before PD, and the closest in time."""
+    verdict, the same component, one that may have begun with the episode, a store before PD, and the nearest start."""
     finding = episode.finding
     verdicts = {cause: judge_episode(episode, cause, t) for cause in dict.fromkeys(causes)}
 
