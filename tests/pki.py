@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ssl
 import subprocess
 from pathlib import Path
 
@@ -10,7 +11,10 @@ KEY_FILES = {"server": "server.key", "cert": "key.pem"}  # the docker CLI's file
 
 
 def create_certificates(folder: Path, server: str = "IP:127.0.0.1") -> None:
-    """Create a CA, a certificate for the address `server` and a client certificate."""
+    """Create a CA, a certificate for the address `server` and a client certificate.
+
+    The CA names no key usage, as those of older clusters and of Docker's manual.
+    """
 
     def run_openssl(*words: str) -> None:
         subprocess.run([OPENSSL, *words], cwd=folder, check=True, capture_output=True)
@@ -61,3 +65,12 @@ def create_certificates(folder: Path, server: str = "IP:127.0.0.1") -> None:
             "-extfile",
             f"{name}.ext",
         )
+
+
+def build_server_context(folder: Path, *, mutual: bool = True) -> ssl.SSLContext:
+    """Return the context of a server that accepts a client's certificate by the rules of Go and TiKV."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_verify_locations(folder / "ca.pem")
+    context.verify_mode = ssl.CERT_REQUIRED if mutual else ssl.CERT_NONE
+    context.load_cert_chain(folder / "server.pem", folder / "server.key")
+    return context

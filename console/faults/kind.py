@@ -132,12 +132,13 @@ async def finish_despite_cancel(work: Coroutine[Any, Any, T] | asyncio.Task[T]) 
     """
     task = asyncio.ensure_future(work)
     try:
-        return await asyncio.shield(task)
+        await asyncio.wait({task})
     except asyncio.CancelledError:
         await asyncio.wait({task})
         if not task.cancelled() and (error := task.exception()) is not None:
             raise error from None  # the error says more than the cancellation
         raise
+    return task.result()
 
 
 async def require_container(lab: Lab, undo: Undo) -> ContainerFacts:

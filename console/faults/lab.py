@@ -141,7 +141,9 @@ class Lab(ABC):
             task = asyncio.create_task(ask(), name=question)
             self._answers[question] = (time.monotonic(), task)
             task.add_done_callback(partial(self._forget_error, question))
-        return await asyncio.shield(task)
+        await asyncio.wait({task})  # `shield` would log the error of a task whose caller has gone
+        answer: T = task.result()
+        return answer
 
     def _forget_error(self, question: str, task: asyncio.Task[Any]) -> None:
         """Drop an error at once, also where every caller has gone meanwhile."""

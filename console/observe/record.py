@@ -25,6 +25,7 @@ FORMAT_VERSION = 1
 TIME_DIGITS = 3  # after the point
 MAX_TIME_S = 1e8  # three years, longer than any session
 ENCODING_BYTES = 400  # of the beginning, by which UTF-16 is known
+UNPACKED_PIECE_BYTES = 8192
 MAX_SKIPPED = 20  # messages kept about skipped lines
 MAX_UNREADABLE_LINES = 1000  # unreadable lines at the beginning after which the file counts as another kind of file
 
@@ -71,6 +72,25 @@ class FlightRecord:
             self.skipped.append(why)
 
 
+class _UnpackedBytes(io.RawIOBase):
+    """The content of a gzip file in small pieces: the piece in which the data is damaged is lost as a whole."""
+
+    def __init__(self, packed: io.BufferedReader) -> None:
+        self._packed, self._content = packed, gzip.GzipFile(fileobj=packed)
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        piece = self._content.read1(min(len(buffer), UNPACKED_PIECE_BYTES))
+        buffer[: len(piece)] = piece
+        return len(piece)
+
+    def close(self) -> None:
+        self._packed.close()
+        super().close()
+
+
 def _open_file(path: Path) -> io.BufferedReader:
     if not stat.S_ISREG(path.stat().st_mode):  # reading a device may never end, and reading a pipe may never begin
         raise RecordError(f"{path}: not a file")
@@ -78,7 +98,7 @@ def _open_file(path: Path) -> io.BufferedReader:
     magic = raw.read(2)
     raw.seek(0)
     if magic == b"\x1f\x8b":
-        return io.BufferedReader(gzip.GzipFile(fileobj=raw))
+        return io.BufferedReader(_UnpackedBytes(raw))
     return raw
 
 

@@ -82,10 +82,21 @@ class TlsAccess:
         raise first
 
 
+def build_client_context(*, cafile: str | None = None, cadata: str | None = None) -> ssl.SSLContext:
+    """Return a context that trusts these authorities, or the system's, as programs in Go do.
+
+    From 3.13 on Python refuses an authority without a key usage, which pd-ctl, docker and kubectl accept. They also
+    accept an intermediate authority without its root. Raises OSError.
+    """
+    context = ssl.create_default_context(cafile=cafile, cadata=cadata)
+    context.verify_flags = context.verify_flags & ~ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
+    return context
+
+
 @cache
 def _load_system_trust() -> ssl.SSLContext:
     """Return the system's trust store; cached, since it holds some hundred certificates and ports are probed often."""
-    return ssl.create_default_context()
+    return build_client_context()
 
 
 def is_name_mismatch(error: BaseException | None) -> bool:
@@ -107,7 +118,7 @@ def load_tls(ca: str | None, cert: str | None, key: str | None, server_name: str
         return NO_TLS
     file = ca or ""
     try:
-        context = ssl.create_default_context(cafile=ca)
+        context = build_client_context(cafile=ca)
         if cert and key:
             file = cert
             context.load_cert_chain(cert, key)

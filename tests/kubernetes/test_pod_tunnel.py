@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import ssl
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -26,6 +25,7 @@ from console.sim.wire.kubernetes.kube_server import KubeServer
 from console.tikv.ports import PD_PORT
 from tests.observe.conftest import pki  # noqa: F401  (a fixture)
 from tests.observe.test_cluster_tls import serve_tls
+from tests.pki import build_server_context
 
 from ..faults.journal_file import kill_watchdog
 from .conftest import ADDRESS, PATIENCE_S
@@ -80,9 +80,7 @@ async def test_a_closed_port_hangs_up(lab: KubeLab, server: SimServer) -> None:
 
 async def start_tls_front(pki: Path, port: int) -> asyncio.Server:  # noqa: F811
     """Serve a plain port over TLS, to clients with a certificate."""
-    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=str(pki / "ca.pem"))
-    context.verify_mode = ssl.CERT_REQUIRED
-    context.load_cert_chain(pki / "server.pem", pki / "server.key")
+    context = build_server_context(pki)
 
     async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(OSError):

@@ -16,7 +16,7 @@ from console.observe import probe
 from console.observe.tls_check import TlsCheck, is_tls_port
 from console.tikv.pd_client import PdClient, use_fixed_members
 from console.tikv.tls import NO_TLS, SPEAKS_TLS, TlsAccess, TlsError, load_tls
-from tests.pki import OPENSSL, create_certificates
+from tests.pki import OPENSSL, build_server_context, create_certificates
 
 needs_openssl = pytest.mark.skipif(shutil.which(OPENSSL) is None, reason="no openssl on this machine")
 
@@ -24,9 +24,7 @@ needs_openssl = pytest.mark.skipif(shutil.which(OPENSSL) is None, reason="no ope
 @asynccontextmanager
 async def serve_tls(pki: Path, *, mutual: bool = False) -> AsyncIterator[int]:
     """Serve an empty object over TLS for every request, and yield the port."""
-    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=str(pki / "ca.pem"))
-    context.verify_mode = ssl.CERT_REQUIRED if mutual else ssl.CERT_NONE
-    context.load_cert_chain(pki / "server.pem", pki / "server.key")
+    context = build_server_context(pki, mutual=mutual)
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(ConnectionError, ssl.SSLError, asyncio.IncompleteReadError):

@@ -13,6 +13,7 @@ import pytest
 
 from console.observe.engine import Engine, EngineError, find_endpoint
 from console.sim.server import SimServer
+from tests.pki import build_server_context
 
 
 @pytest.fixture
@@ -25,9 +26,7 @@ def socket_path() -> Iterator[str]:
 @asynccontextmanager
 async def run_tls_proxy(pki: Path, upstream: str) -> AsyncIterator[int]:
     """Serve TLS on the loopback in front of a unix socket, for clients of this CA only; yield the port."""
-    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=str(pki / "ca.pem"))
-    context.verify_mode = ssl.CERT_REQUIRED
-    context.load_cert_chain(pki / "server.pem", pki / "server.key")
+    context = build_server_context(pki)
 
     async def copy_stream(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(ConnectionError, ssl.SSLError, asyncio.CancelledError):

@@ -61,7 +61,7 @@ class Engine:
 
     def _connect(self, timeout: float) -> docker.APIClient:
         """Return a client for the chosen API version; the first client asks the engine for it. Blocks."""
-        from .sdk import docker, load_ssh_support
+        from .sdk import TlsAdapter, docker, load_ssh_support
 
         behind_ssh = self.where.url.startswith("ssh://")
         if behind_ssh:
@@ -78,10 +78,9 @@ class Engine:
         )
         client.hooks["response"].append(build_response_hook(timeout))
         client.headers.update(PLAIN_ONLY)
-        # Otherwise REQUESTS_CA_BUNDLE and CURL_CA_BUNDLE would replace the context's own CA.
-        client.trust_env = False
-        if client.verify is None:  # the context says SkipTLSVerify, but `requests` takes None for "verify"
-            client.verify = False
+        client.trust_env = False  # the environment's proxies are not for the engine
+        if self.where.tls:
+            client.mount("https://", TlsAdapter(client.verify, client.cert))
         if not self._api_version:
             self._api_version = choose_version(client.version(api_version=False))
             client._version = self._api_version  # the SDK has no public way to set the version later

@@ -24,6 +24,7 @@ from typing import Any
 from console.boundary import caps, file_bytes, json_text, text_file, yaml_text
 from console.boundary.shapes import read_list, read_mapping
 from console.model.platform_error import PlatformError
+from console.tikv.tls import build_client_context
 
 SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 PLUGIN_TIMEOUT_S = 30.0  # it may wait for a person
@@ -145,7 +146,7 @@ def _load_service_account(namespace: str) -> KubeAccess:
         context="in-cluster",
         server=f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}",
         namespace=namespace or _read_file(SERVICE_ACCOUNT / "namespace").decode().strip(),
-        tls=ssl.create_default_context(cafile=str(SERVICE_ACCOUNT / "ca.crt")),
+        tls=build_client_context(cafile=str(SERVICE_ACCOUNT / "ca.crt")),
         user={"tokenFile": "token"},
         folder=SERVICE_ACCOUNT,
     )
@@ -154,7 +155,7 @@ def _load_service_account(namespace: str) -> KubeAccess:
 def _build_tls(cluster: Mapping[str, Any], folder: Path, user: Mapping[str, Any], user_folder: Path) -> ssl.SSLContext:
     try:
         authority = _read_data(cluster, "certificate-authority", folder)
-        context = ssl.create_default_context(cadata=authority.decode("ascii") if authority else None)
+        context = build_client_context(cadata=authority.decode("ascii") if authority else None)
         if cluster.get("insecure-skip-tls-verify") is True:
             context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         if certificate := _read_data(user, "client-certificate", user_folder):
