@@ -305,9 +305,11 @@ class SimServer:
         sock = socket.socket(socket.AF_UNIX)
         before = os.umask(0o177)
         try:
-            sock.bind(path)
+            sock.bind(f"{path}~")
         finally:
             os.umask(before)
+        sock.listen()
+        os.rename(f"{path}~", path)  # another simulator removes a socket of this name on which nobody listens
         os.chmod(path, 0o600)
         server = web.Server(api.handle, keepalive_timeout=75.0, access_log=None, logger=LOG, handler_cancellation=True)
         servers.append(server)

@@ -97,7 +97,7 @@ class _Tree:
 
     def add_file(self, source: str, place: str, mode: int | None = None) -> None:
         """Add a file, following links."""
-        place = place.lstrip("/")
+        place = os.path.normpath(place).lstrip("/")  # the libraries of a Python from conda are found by `../lib`
         if place in self._there:
             return
         self._there.add(place)

@@ -207,7 +207,7 @@ class Engine:
         del labels  # network events carry no labels, so the caller filters by container
 
         def produce(api: docker.APIClient) -> Iterator[dict[str, Any]]:
-            for line in split_lines(api.events(filters={"type": ["container", "network"]})):
+            for line in _read_lines(api.events(filters={"type": ["container", "network"]})):
                 event = json_text.decode_json(line, caps.EVENT_LINE) if line.strip() else None
                 if isinstance(event, dict):
                     yield event
@@ -221,7 +221,7 @@ class Engine:
 
         def produce(api: docker.APIClient) -> Iterator[str]:
             pieces = api.logs(container, stdout=True, stderr=True, stream=True, follow=True, tail=tail)
-            yield from (line.decode("utf-8", "replace") for line in split_lines(pieces))
+            yield from (line.decode("utf-8", "replace") for line in _read_lines(pieces))
 
         async for line in self._stream(f"logs {shorten_id(container)}", produce):
             yield line
@@ -419,3 +419,12 @@ def _wait_for_exit_code(api: docker.APIClient, made: str) -> int:
             raise EngineError("the command did not end in time")
         time.sleep(0.02)
     return int(code)
+
+
+def _read_lines(stream: Any) -> Iterator[bytes]:
+    """Yield the lines of a stream of the SDK, and close its answer: Python reports an error if it collects an open
+    one."""
+    try:
+        yield from split_lines(stream)
+    finally:
+        stream._response.close()
