@@ -295,6 +295,7 @@ def list_source_errors(cluster: Cluster) -> list[str]:
 def _list_unobserved_stores(session: Session) -> list[str]:
     """List the stores that PD has not named yet, or whose status port has not been probed."""
     from console.model.component_health import has_votes, is_leftover
+    from console.model.observation import Reach
 
     cluster = session.view().cluster
     return [
@@ -302,7 +303,7 @@ def _list_unobserved_stores(session: Session) -> list[str]:
         for name, store in cluster.stores.items()
         if has_votes(store.pd)
         and not is_leftover(cluster, name)
-        and (store.pd is None or (store.status.at <= 0 and session.is_probed(name)))
+        and (store.pd is None or (store.status.reach is Reach.UNKNOWN and session.is_probed(name)))
     ]
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from console.model.exit_codes import ExitCode
@@ -15,6 +16,7 @@ from .screen_settings import check_screen_settings
 
 if TYPE_CHECKING:
     from console.model.drill_sheet import DrillEntry
+    from console.ui.app import ConsoleApp
 
 
 def require_terminal() -> None:
@@ -54,6 +56,7 @@ def show_console(
     """Run the screen and return the exit code. `open_drill` opens the drill that was chosen on the screen, if any, once
     the console has closed."""
     with pause_garbage_collection():
+        from console.observe.kubernetes.login_prompts import show_prompts_by
         from console.settings import get_state_dir
         from console.ui.app import ConsoleApp
         from console.ui.app_runner import run_app
@@ -73,12 +76,27 @@ def show_console(
         notify=settings.screen.notify,
         read_drills=read_drills,
     )
-    code = run_app(app, mouse=settings.screen.mouse and not no_mouse)
+    with show_prompts_by(partial(_show_prompt, app)):
+        code = run_app(app, mouse=settings.screen.mouse and not no_mouse)
     if settings.alerts and app.view.unsent_alert and code == ExitCode.OK and not app.chosen_drill:
         raise Failure(app.view.unsent_alert, ExitCode.UNREACHABLE)
     if app.chosen_drill and code == ExitCode.OK and open_drill is not None:
         return open_drill(app.chosen_drill)
     return code
+
+
+def _show_prompt(app: ConsoleApp, text: str) -> None:
+    """Show what a credential plugin prints: in the footer, and in the timeline, which has room for all of it."""
+    from console.model.session_events import Noted
+    from console.model.text import clean_line
+    from console.session.live import Session
+
+    lines = [clean_line(line.strip()) for line in text.splitlines() if line.strip()]
+    if lines and app.is_running:
+        app.show_notice(f"login: {' '.join(lines)}", "warn", keep=app.session is None)
+    if isinstance(app.session, Session):
+        for line in lines:
+            app.session.tell(Noted(app.view.now, "login", line, "warn"))
 
 
 def _spawn_revert() -> None:

@@ -82,12 +82,15 @@ async def _check_kubernetes(address: str) -> list[DoctorCheck]:
     from console.faults.kubernetes.preconditions import check_all
     from console.model.platform_error import PlatformError
     from console.observe.kubernetes.kube_pods import KubePods
-    from console.settings import Settings
+    from console.settings import SettingsError, load_settings
+    from console.tikv.tls import TlsError
 
     try:
-        lab = KubeLab.create(KubePods.find(address), Settings())
-    except PlatformError as error:
+        lab = KubeLab.create(KubePods.find(address), load_settings())
+    except (PlatformError, SettingsError) as error:
         return [DoctorCheck("kubernetes", False, str(error))]
+    except TlsError as error:
+        return [DoctorCheck("tls", False, str(error), "correct [tls] in the settings")]
     try:
         return [DoctorCheck(p.name, p.met, p.message, p.remedy) for p in await check_all(lab)]
     except PlatformError as error:

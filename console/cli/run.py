@@ -12,13 +12,14 @@ from console.model.exit_codes import ExitCode
 from console.model.module_loading import pause_garbage_collection
 from console.model.theme_names import THEME_NAMES
 
-from .common import Failure, Number, build_options, cluster_options
+from .common import Failure, Number, build_options, cluster_options, run_async
 from .console_screen import require_terminal, show_console
 from .route_choice import send_run_report
 from .screen_settings import check_screen_settings
 
 if TYPE_CHECKING:
     from console.model.session_api import SessionApi
+    from console.session.options import Options
 
 
 @click.command()
@@ -44,6 +45,8 @@ def run(read_only: bool, theme: str | None, no_mouse: bool, fps: float, web: boo
         return _serve_browser(port)
     require_terminal()
     options = build_options(**given, read_only=read_only, simulate=True)
+    if (options.docker_host or "").startswith("kube:") or options.settings.kube.namespace:
+        _log_in_before_screen(options)
 
     async def connect() -> SessionApi:
         await asyncio.to_thread(_import_session)
@@ -67,6 +70,20 @@ def run(read_only: bool, theme: str | None, no_mouse: bool, fps: float, web: boo
         read_drills=list_drill_entries,
         open_drill=open_drill,
     )
+
+
+def _log_in_before_screen(options: Options) -> None:
+    """Let a kubeconfig's plugin ask its questions while the terminal is free. Raises Failure."""
+    from console.model.platform_error import PlatformError
+    from console.observe.kubernetes.kube_login import log_in_ahead
+    from console.observe.kubernetes.kube_pods import parse_kube_address
+    from console.session.cluster_search import find_kube_address
+
+    if sys.stdin.isatty() and not options.sim and not options.pd and (address := find_kube_address(options)):
+        try:
+            run_async(log_in_ahead(parse_kube_address(address)[0]))
+        except PlatformError as error:
+            raise Failure(f"Kubernetes: {error}", ExitCode.UNREACHABLE) from error
 
 
 def _import_session() -> None:

@@ -17,6 +17,10 @@ def build_own_command(module: str, *words: str) -> list[str]:
 
 
 def build_own_environment() -> dict[str, str]:
-    """Return this process's environment with a path at which the package is found, installed or not."""
+    """Return this process's environment with a path at which the package is found, installed or not.
+
+    The other process has another working directory, so the paths in KUBECONFIG are made absolute."""
     python_path = os.environ.get("PYTHONPATH", "")
-    return {**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, (PACKAGE_ROOT, python_path)))}
+    kubeconfigs = [os.path.abspath(path) for path in os.environ.get("KUBECONFIG", "").split(os.pathsep) if path]
+    kubeconfig = {"KUBECONFIG": os.pathsep.join(kubeconfigs)} if kubeconfigs else {}
+    return {**os.environ, **kubeconfig, "PYTHONPATH": os.pathsep.join(filter(None, (PACKAGE_ROOT, python_path)))}

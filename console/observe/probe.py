@@ -133,7 +133,7 @@ def _describe_failure(error: Exception, phase: str, url: str) -> dict[str, Any]:
     if isinstance(error, TimeoutError):  # of the deadline, or of the system
         return {"error": phase, "msg": ""}
     if isinstance(error, ssl.SSLError):
-        return {"error": BAD_TLS, "msg": _describe_tls_error(error)}
+        return {"error": BAD_TLS, "msg": describe_tls_error(error)}
     if isinstance(error, ConnectionRefusedError):
         return {"error": "ConnectError", "msg": "Connection refused"}
     if isinstance(error, ConnectionError):
@@ -191,7 +191,8 @@ async def _open_streams(url: str, tls: TlsAccess) -> Streams:
     return await tls.connect_by_name(url, connect)
 
 
-def _describe_tls_error(error: ssl.SSLError) -> str:
+def describe_tls_error(error: ssl.SSLError) -> str:
+    """Return why TLS to a component failed, and the setting that helps."""
     if isinstance(error, ssl.SSLCertVerificationError):
         if is_name_mismatch(error):
             return f"TLS: {error.verify_message} [tls] server_name in the settings gives the expected name"

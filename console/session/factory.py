@@ -274,7 +274,7 @@ async def _open_pd_only(options: Options) -> Session:
 
 def _build_simulated_lab(lab_id: str, addresses: SimAddresses) -> tuple[Lab, ComposeProject | KubePods, BuildSource]:
     if addresses.kubeconfig:
-        pods = KubePods(KubeApi(load_access(file=Path(addresses.kubeconfig))), addresses.project)
+        pods = KubePods(KubeApi(load_access(files=[Path(addresses.kubeconfig)])), addresses.project)
         return KubeLab(lab_id, pods), pods, partial(PodSource, pods)
     compose = ComposeProject(addresses.project, map(Engine, find_endpoints(addresses.docker_host)))
     return DockerLab(lab_id, compose), compose, partial(DockerSource, compose)

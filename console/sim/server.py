@@ -17,6 +17,7 @@ import os
 import re
 import shutil
 import socket
+import ssl
 import stat
 import tempfile
 import threading
@@ -96,7 +97,7 @@ class SimServer:
     on the clock). Other arguments as in `ClusterSpec`. `model`: the behaviour of the Anthropic endpoint. `engine`: the
     version of the simulated engine, a name of `ENGINE_PROFILES`. `hosts`: number of machines with an engine each, among
     which the containers are spread. `kube`: the containers are pods, which are started again when they end, and a
-    simulated API server is served with Chaos Mesh; the engine is served too.
+    simulated API server is served with Chaos Mesh; the engine is served too. `tls`: of the ports of PD and the stores.
     """
 
     def __init__(
@@ -117,6 +118,7 @@ class SimServer:
         engine: str = "20.10",
         hosts: int = 1,
         kube: bool = False,
+        tls: ssl.SSLContext | None = None,
         **more: Any,
     ) -> None:
         if speed <= 0:
@@ -125,7 +127,7 @@ class SimServer:
             raise ValueError("warmup: not below 0")
         self._speed, self._profile = speed, ENGINE_PROFILES[engine]
         self._hosts = [f"host{n}" for n in range(1, hosts + 1)] if hosts > 1 else [""]
-        self._has_kube = kube
+        self._has_kube, self._tls = kube, tls
         self.kube: KubeServer | None = None
         self._warmup = warmup
         self._subnet = "" if "subnet" in more else find_free_subnet()
@@ -245,7 +247,7 @@ class SimServer:
         if self._began is not None:  # the building took time: from here on the world's wall clock shows the real time
             world.advance(self._warmup + time.time() - self._began)
         clock = self._clock = SimClock(world, self._speed)
-        ports = Ports(world, clock, direct=bool(self._subnet))
+        ports = Ports(world, clock, direct=bool(self._subnet), tls=self._tls)
         doors: list[PortListener] = []
         servers: list[web.Server] = []
         keeper: asyncio.Task[None] | None = None

@@ -15,6 +15,8 @@ from console.sim.server import SimServer
 from console.sim.wire.kubernetes.kube_server import KubeServer
 
 from ..faults.journal_file import kill_watchdog
+from ..observe.conftest import pki  # noqa: F401  (a fixture)
+from .login_server import LoginServer
 
 PATIENCE_S = 60
 ADDRESS = "kube:///tidb/"
@@ -42,3 +44,11 @@ async def session(server: SimServer, tmp_path: Path) -> AsyncIterator[Session]:
     yield opened
     await opened.close("the test is over")
     kill_watchdog(tmp_path / "state" / "console.db")
+
+
+@pytest_asyncio.fixture
+async def front(pki: Path, tmp_path: Path) -> AsyncIterator[LoginServer]:  # noqa: F811
+    started = LoginServer(pki, tmp_path)
+    await started.start()
+    yield started
+    await started.close()

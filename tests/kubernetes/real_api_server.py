@@ -48,9 +48,9 @@ class RealApiServer:
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
         self._cleanup = contextlib.AsyncExitStack()
         create_certificates(folder)
-        self.admin = KubeApi(load_access(file=self._add_user("admin", "system:masters")))
+        self.admin = KubeApi(load_access(files=[self._add_user("admin", "system:masters")]))
         self.kubeconfig = self._add_user(USER, "people")
-        self._simulated = KubeApi(load_access(file=simulated))
+        self._simulated = KubeApi(load_access(files=[simulated]))
 
     def _add_user(self, name: str, group: str) -> Path:
         token, path = os.urandom(16).hex(), self._folder / f"{name}.kubeconfig"
@@ -98,8 +98,8 @@ class RealApiServer:
         async def is_ready() -> bool:
             for name, process in self._processes.items():
                 assert process.poll() is None, (self._folder / f"{name}.log").read_text()[-2000:]
-            await self.admin.ask("GET", "/readyz")
-            return True
+            async with self.admin.open("GET", "/readyz") as answer:
+                return answer.status == 200
 
         await wait_until(is_ready)
 

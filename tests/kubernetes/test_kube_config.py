@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
-import asyncio
-import json
 import os
+import time
+from itertools import count
 from pathlib import Path
 
 import pytest
 
+from console.model.own_process import build_own_environment
 from console.model.platform_error import PlatformError
-from console.observe.kubernetes.kube_config import load_access
+from console.observe.kubernetes import kube_config
+from console.observe.kubernetes.kube_config import UserEntry, load_access
+from console.observe.kubernetes.kube_credentials import FILE_CACHE_S
+from console.observe.kubernetes.kube_login import KubeLogin
+from console.observe.kubernetes.kube_proxy import choose_proxy
 
 LAB = """
 current-context: lab
@@ -28,33 +33,69 @@ def config(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / "config"
 
 
-async def test_the_current_context_counts(config: Path) -> None:
+def test_the_current_context_counts(config: Path) -> None:
     access = load_access()
     assert (access.context, access.server, access.namespace) == ("lab", "http://127.0.0.1:1", "tidb")
-    assert await access.build_headers() == {"Authorization": "Bearer first"}
     assert load_access(namespace="other").namespace == "other"
 
 
-async def test_of_several_files_the_first_entry_counts(config: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    first = config.with_name("first")
-    first.write_text("users: [{name: me, user: {token: second}}]\r\n")
-    monkeypatch.setenv("KUBECONFIG", os.pathsep.join((str(first), "/nowhere/at/all", str(config))))
-    assert await load_access().build_headers() == {"Authorization": "Bearer second"}
-
-
-def test_a_plugin_says_who_asks(config: Path) -> None:
-    status = {"token": "from the plugin", "expirationTimestamp": "2001-01-01T00:00:00Z"}
-    plugin = config.with_name("plugin")
-    answer = {"apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential", "status": status}
-    plugin.write_text(f"#!/bin/sh\necho \"$NAME\" >> {config}.asked\necho '{json.dumps(answer)}'\n")
-    plugin.chmod(0o755)
-    version = "client.authentication.k8s.io/v1"
-    given = {"command": "./plugin", "apiVersion": version, "env": [{"name": "NAME", "value": "a value"}]}
-    config.write_text(LAB.replace("{token: first}", json.dumps({"exec": given})))
+def test_of_several_files_the_first_entry_counts(config: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    first = config.parent / "more" / "first"
+    first.parent.mkdir()
+    first.write_text("\ufeffclusters: null\r\nusers: [{name: me, user: {tokenFile: t, exec: null}}]\r\n---\r\n")
+    monkeypatch.chdir(config.parent)
+    monkeypatch.setenv("KUBECONFIG", os.pathsep.join(("more/first", "/nowhere/at/all", "", str(config))))
     access = load_access()
-    for _ in range(2):  # the token has run out each time
-        assert asyncio.run(access.build_headers()) == {"Authorization": "Bearer from the plugin"}
-    assert Path(f"{config}.asked").read_text() == "a value\n" * 2
+    assert (access.user, access.user_folder) == (UserEntry(token_file="t"), first.parent)
+    assert access.cluster_folder == config.parent
+    assert build_own_environment()["KUBECONFIG"].startswith(str(first))  # the watchdog has another working directory
+
+
+@pytest.mark.parametrize(
+    ("server", "no_proxy", "is_proxied"),
+    [
+        ("https://api.lab.test", "", True),
+        ("http://api.lab.test", "", False),
+        ("https://localhost:6443", "", False),
+        ("https://127.0.0.2", "", False),
+        ("https://api.lab.test", "*", False),
+        ("https://api.lab.test", "other.test, lab.test", False),
+        ("https://lab.test", ".lab.test", True),
+        ("https://api.lab.test", "*.lab.test", False),
+        ("https://mylab.test", "lab.test", True),
+        ("https://lab.test:6443", "lab.test:443", True),
+        ("https://lab.test:6443", "lab.test:6443", False),
+        ("https://192.0.2.7", "192.0.2.0/24", False),
+        ("https://[2001:db8::1]", "[2001:db8::1]:443", False),
+    ],
+)
+def test_the_environment_names_a_proxy(
+    server: str, no_proxy: str, is_proxied: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("HTTPS_PROXY", "HTTP_PROXY", "http_proxy", "NO_PROXY"):
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.setenv("https_proxy", "proxy.test:3128")
+    monkeypatch.setenv("no_proxy", no_proxy)
+    assert choose_proxy(server, "") == ("http://proxy.test:3128" if is_proxied else None)
+    assert choose_proxy(server, "socks5://own.test") == "socks5://own.test"
+
+
+async def test_a_pod_uses_its_service_account(config: Path, pki: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    config.with_name("config").write_text("")
+    for name, content in (("token", "first"), ("namespace", "tidb\n"), ("ca.crt", (pki / "ca.pem").read_text())):
+        config.with_name(name).write_text(content)
+    monkeypatch.setattr(kube_config, "SERVICE_ACCOUNT", config.parent)
+    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
+    login = KubeLogin(load_access())
+    assert (login.access.context, login.access.namespace) == ("in-cluster", "tidb")
+    config.with_name("token").write_text("rotated")
+    later = time.time() + FILE_CACHE_S
+    monkeypatch.setattr(time, "time", lambda: later)
+    assert (await login.wait_for_credentials()).headers == (("Authorization", "Bearer rotated"),)
+
+
+def with_user(user: str) -> str:
+    return SECURE.replace(", AUTHORITY", "").replace("{token: first}", user)
 
 
 @pytest.mark.parametrize(
@@ -70,13 +111,35 @@ def test_a_plugin_says_who_asks(config: Path) -> None:
             "certificate-authority-data is not base64",
         ),
         (SECURE.replace("AUTHORITY", "certificate-authority: no.crt"), "", r"no\.crt: No such file"),
+        (SECURE.replace("AUTHORITY", "certificate-authority: config"), "", "certificate-authority cannot be used"),
+        (SECURE.replace("AUTHORITY", "certificate-authority: a, insecure-skip-tls-verify: true"), "", "exclude each"),
+        (SECURE.replace("AUTHORITY", "insecure-skip-tls-verify: 'no'"), "", "at `insecure-skip-tls-verify`"),
+        (SECURE.replace("AUTHORITY", "proxy-url: 'ftp://me:hidden@a'"), "", "proxy-url must be .* not 'ftp://a'"),
+        (LAB.replace(":1/", ":port"), "", "server must have the form"),
+        (LAB.replace("//", "//me:hidden@"), "", "a login in the URL of server"),
+        (LAB.replace("tidb", "../x"), "", "is not the name of a namespace"),
+        (LAB.replace("name: other", "name: lab"), "", "two contexts have the name 'lab'"),
+        ("users: {me: {}}", "", "users must be a list"),
+        ("a text", "", "it is no kubeconfig"),
+        (with_user("{}").replace("user: me", "user: you"), "", "names the user 'you', which no file has"),
+        (with_user('{token: "a\\nb"}'), "", "line break .* inside the kubeconfig's token"),
+        (with_user('{as: "a\\nb"}'), "", "has a line break"),
+        (with_user("{as: a, as-groups: b}"), "", "at `as-groups`"),
+        (with_user("{as-groups: [b]}"), "", "need a user in `as`"),
+        (with_user("{token: a, username: b}"), "", "token and username exclude"),
+        (with_user("{tokenFile: none}"), "", "tokenFile .*none: No such file"),
+        (with_user("{client-certificate: config}"), "", "needs a client-key"),
+        (with_user("{client-certificate: config, client-key: config}"), "", "client-certificate and its key cannot"),
+        (with_user("{exec: {command: a, apiVersion: v1alpha1}}"), "", "'v1alpha1' of exec is not supported"),
+        (with_user("{auth-provider: {name: gcp}}"), "", "auth-provider 'gcp' is not supported"),
+        (with_user("{auth-provider: {name: oidc}}"), "", "lacks the id-token"),
     ],
-    ids=range(6),
+    ids=count(),
 )
 def test_what_is_wrong_is_one_line(config: Path, text: str, context: str, said: str) -> None:
     config.write_text(text)
     with pytest.raises(PlatformError, match=said) as refused:
-        load_access(context)
+        KubeLogin(load_access(context))
     assert "\n" not in str(refused.value)
 
 

@@ -1,114 +1,171 @@
-"""Test PD of a cluster that uses TLS inside: it is reached by port-forward, with the client certificate."""
+"""Test a cluster that uses TLS inside: it is reached by kept port-forwards, and its ports stay free for others."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator
+from collections import Counter
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 import pytest_asyncio
 
+from console.cli.doctor import _check_kubernetes
 from console.faults.kubernetes.kube_lab import KubeLab
-from console.faults.kubernetes.preconditions import TUNNEL_RIGHTS, check_all
+from console.faults.kubernetes.preconditions import TUNNEL_RIGHTS
 from console.model.component import Role
 from console.model.component_health import judge_components
 from console.model.fault import InjectionRequest, Outcome, Refusal
+from console.model.observation import HttpAnswer, Reach
 from console.observe import probe
+from console.observe.kubernetes import tunnel_pool
 from console.observe.kubernetes.kube_pods import KubePods
 from console.session.factory import open_session
 from console.session.options import Options
 from console.settings import Settings, TlsSettings
 from console.sim.server import SimServer
+from console.sim.wire.kubernetes import pod_ports
 from console.sim.wire.kubernetes.kube_server import KubeServer
-from console.tikv.ports import PD_PORT
-from tests.observe.conftest import pki  # noqa: F401  (a fixture)
-from tests.observe.test_cluster_tls import serve_tls
+from console.tikv.tls import SPEAKS_TLS
 from tests.pki import build_server_context
 
 from ..faults.journal_file import kill_watchdog
 from .conftest import ADDRESS, PATIENCE_S
 
 
-def build_settings(pki: Path) -> Settings:  # noqa: F811
+def build_settings(pki: Path) -> Settings:
     return Settings(tls=TlsSettings(ca=str(pki / "ca.pem"), cert=str(pki / "cert.pem"), key=str(pki / "key.pem")))
 
 
+@pytest.fixture
+def server(pki: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[SimServer]:
+    with SimServer(seed=3, speed=10.0, warmup=30.0, kube=True, tls=build_server_context(pki)) as started:
+        monkeypatch.setenv("KUBECONFIG", started.addresses.kubeconfig)
+        yield started
+
+
+@pytest.fixture
+def forwards(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
+    """The numbers of port-forwards that were `opened` and have `ended`, as the API server sees them."""
+    counted, carry = Counter[str](), pod_ports.carry_bytes
+
+    async def count(*given: Any) -> Any:
+        counted["opened"] += 1
+        try:
+            return await carry(*given)
+        finally:
+            counted["ended"] += 1
+
+    monkeypatch.setattr(pod_ports, "carry_bytes", count)
+    return counted
+
+
 @pytest_asyncio.fixture
-async def lab(server: SimServer, pki: Path) -> AsyncIterator[KubeLab]:  # noqa: F811
+async def lab(server: SimServer, pki: Path) -> AsyncIterator[KubeLab]:
     opened = KubeLab.create(KubePods.find(ADDRESS), build_settings(pki))
     yield opened
     await opened.disconnect()
 
 
-async def find_member(lab: KubeLab) -> str:
-    """Return the address of a PD member as the console asks it."""
-    member = next(c for c in await lab.list_containers() if c.role is Role.PD)
-    return member.build_url(PD_PORT, lab.pd.tls.scheme) or ""
+async def find_store(lab: KubeLab) -> str:
+    """Return the address of tikv1 as the console asks it."""
+    store = await lab.pods.find_pod("tikv1")
+    assert store is not None
+    return str(store.build_url("20180/tcp"))
 
 
-def set_port(server: SimServer, port: int) -> None:
-    """Let another server answer for the PD members."""
-
-    def change(world: object) -> None:
-        assert server.kube is not None
-        for name in ("pd0", "pd1", "pd2"):
-            server.kube.state.find_container(name).ports[2379] = port  # type: ignore[union-attr]
-
-    server.call(change)
+async def read_reach(url: str, deadline_s: float = PATIENCE_S) -> Reach:
+    return HttpAnswer.parse(await probe.get(url, "/status", deadline_s)).reach
 
 
-async def test_a_member_that_wants_a_client_certificate_answers(
-    lab: KubeLab,
-    server: SimServer,
-    pki: Path,  # noqa: F811
+async def wait_for_verdict(url: str) -> Reach:
+    """Return the first answer that says something about the store."""
+    async with asyncio.timeout(PATIENCE_S):
+        while (reach := await read_reach(url)) is Reach.UNKNOWN:  # noqa: ASYNC110
+            await asyncio.sleep(0.02)
+    return reach
+
+
+async def wait_for_count(forwards: Counter[str], name: str, number: int) -> None:
+    async with asyncio.timeout(PATIENCE_S):
+        while forwards[name] < number:  # noqa: ASYNC110  (another thread counts)
+            await asyncio.sleep(0.02)
+
+
+@contextlib.asynccontextmanager
+async def hold_handshake(server: SimServer) -> AsyncIterator[None]:
+    """Begin a handshake with the status port of tikv1, and leave it open until the end of the block."""
+    _, writer = await asyncio.open_connection(*probe.parse_address(server.addresses.status["tikv1"]))
+    with contextlib.closing(writer):
+        writer.write(b"\x16")
+        yield
+
+
+async def test_one_tunnel_serves_all_probes_and_ends_with_the_console(lab: KubeLab, forwards: Counter[str]) -> None:
+    url = await find_store(lab)
+    assert await wait_for_verdict(url) is Reach.OK
+    for deadline_s in (0.001, 0.002, 0.004) * 5:  # these give up before or during their answer
+        await read_reach(url, deadline_s)
+        assert await read_reach(url) is Reach.OK
+    assert forwards == {"opened": 1}
+    await lab.disconnect()
+    await wait_for_count(forwards, "ended", 1)
+
+
+async def test_a_slow_handshake_is_not_judged(
+    lab: KubeLab, server: SimServer, forwards: Counter[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    url = await find_member(lab)
-    async with serve_tls(pki, mutual=True) as port:
-        set_port(server, port)
-        assert (await probe.get(url, "/x", 10.0, lab.pd.tls))["status"] == 200
-        assert (await lab.pd.ask_any("GET", "/x")).body == {}
+    monkeypatch.setattr(tunnel_pool, "HANDSHAKE_DEADLINE_S", PATIENCE_S)
+    url = await find_store(lab)
+    async with hold_handshake(server):
+        await read_reach(url)
+        await wait_for_count(forwards, "opened", 1)
+        assert [await read_reach(url) for _ in range(3)] == [Reach.UNKNOWN] * 3
+    assert await wait_for_verdict(url) is Reach.OK
+    assert forwards == {"opened": 1}
 
 
-async def test_a_closed_port_hangs_up(lab: KubeLab, server: SimServer) -> None:
-    url = await find_member(lab)
-    set_port(server, 1)
-    answer = await probe.get(url, "/x", 10.0, lab.pd.tls)
-    assert answer["error"] not in (None, "ReadTimeout", "ConnectTimeout"), answer
-
-
-async def start_tls_front(pki: Path, port: int) -> asyncio.Server:  # noqa: F811
-    """Serve a plain port over TLS, to clients with a certificate."""
-    context = build_server_context(pki)
-
-    async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with contextlib.suppress(OSError):
-            while piece := await reader.read(65536):
-                writer.write(piece)
-                await writer.drain()
-        writer.close()
-
-    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        behind, to_behind = await asyncio.open_connection("127.0.0.1", port)
-        await asyncio.gather(copy(reader, to_behind), copy(behind, writer))
-
-    return await asyncio.start_server(serve, "127.0.0.1", 0, ssl=context)
-
-
-async def test_the_console_sees_such_a_cluster_and_gives_pd_orders(
-    server: SimServer,
-    pki: Path,  # noqa: F811
-    tmp_path: Path,
+async def test_a_handshake_without_end_is_closed_and_counts_as_silence(
+    lab: KubeLab, server: SimServer, forwards: Counter[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert server.kube is not None
-    fronts = []
-    for name in ("pd0", "pd1", "pd2", "tikv0", "tikv1", "tikv2"):
-        container = server.kube.state.find_container(name)
-        assert container is not None
-        for port, local in [*container.ports.items()]:
-            fronts.append(await start_tls_front(pki, local))
-            container.ports[port] = fronts[-1].sockets[0].getsockname()[1]
+    monkeypatch.setattr(tunnel_pool, "HANDSHAKE_DEADLINE_S", 1.0)
+    url = await find_store(lab)
+    async with hold_handshake(server), asyncio.timeout(PATIENCE_S):
+        while await read_reach(url, 0.3) is Reach.UNKNOWN or not forwards["ended"]:
+            continue
+        assert await read_reach(url, 0.3) is not Reach.OK
+    assert await wait_for_verdict(url) is Reach.OK
+
+
+async def test_a_dead_store_hangs_up_and_a_dead_server_tells_nothing(lab: KubeLab, server: SimServer) -> None:
+    url = await find_store(lab)
+    assert await wait_for_verdict(url) is Reach.OK
+    server.call(lambda world: world.calls.kill(world.find_container("tikv1")))
+    for expected in (Reach.RESET, Reach.OK):  # the kubelet starts it again
+        async with asyncio.timeout(PATIENCE_S):
+            while await wait_for_verdict(url) is not expected:  # noqa: ASYNC110
+                await asyncio.sleep(0.01)
+    server.close()
+    assert await read_reach(url) is Reach.UNKNOWN
+
+
+@pytest.mark.parametrize(("flaw", "said"), [("ca", "cannot be verified"), ("right", "portforward")])
+async def test_a_refusal_is_no_failure_of_a_pod(kube: KubeServer, pki: Path, flaw: str, said: str) -> None:
+    kube.denied.update(f"{right.verb} {right.resource}" for right in TUNNEL_RIGHTS if flaw == "right")
+    lab = KubeLab.create(KubePods.find(ADDRESS), Settings(tls=TlsSettings(ca=str(pki / "cert.pem"))))
+    try:
+        async with asyncio.timeout(PATIENCE_S):
+            while "being opened" in (answer := await lab.pd.ask_any("GET", "/stores")).text:
+                continue
+        assert said in answer.text
+        assert await read_reach(await find_store(lab)) is Reach.UNKNOWN
+    finally:
+        await lab.disconnect()
+
+
+async def test_the_console_sees_the_cluster_and_gives_pd_orders(server: SimServer, pki: Path, tmp_path: Path) -> None:
     session = await open_session(Options(docker_host=ADDRESS, home=tmp_path, settings=build_settings(pki)))
     try:
         await session.start()
@@ -124,12 +181,23 @@ async def test_the_console_sees_such_a_cluster_and_gives_pd_orders(
     finally:
         await session.close("the test is over")
         kill_watchdog(tmp_path / "console.db")
-        for front in fronts:
-            front.close()
 
 
-@pytest.mark.parametrize("right", TUNNEL_RIGHTS, ids=lambda r: r.verb)
-async def test_the_right_to_it_is_asked_for(lab: KubeLab, server: SimServer, kube: KubeServer, right: object) -> None:
-    server.call(lambda _: kube.denied.add(f"{right.verb} {right.resource}"))  # type: ignore[attr-defined]
-    (missing,) = [p for p in await check_all(lab) if p.name == "rights"]
-    assert f"resources: [pods/portforward], verbs: [{right.verb}]" in missing.remedy  # type: ignore[attr-defined]
+async def test_the_doctor_asks_for_the_rights_of_tls(
+    kube: KubeServer, pki: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("console.settings.load_settings", lambda: build_settings(pki))
+    kube.denied.update({"get pods/proxy", *(f"{right.verb} {right.resource}" for right in TUNNEL_RIGHTS)})
+    (missing,) = [check for check in await _check_kubernetes(ADDRESS) if check.name == "rights"]
+    assert "resources: [pods/portforward], verbs: [get, create]" in missing.remedy
+
+
+async def test_without_settings_a_port_is_said_to_speak_tls(server: SimServer) -> None:
+    lab = KubeLab.create(KubePods.find(ADDRESS), Settings())
+    try:
+        url = await find_store(lab)
+        async with asyncio.timeout(PATIENCE_S):
+            while (await probe.get(url, "/status", PATIENCE_S))["error"] != SPEAKS_TLS:
+                continue
+    finally:
+        await lab.disconnect()

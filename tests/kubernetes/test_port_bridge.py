@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 
+import aiohttp
+import pytest
 import pytest_asyncio
 
 from console.model.observation import KUBE, HttpAnswer, Reach
 from console.model.view import Level
 from console.observe import probe
+from console.observe.kubernetes import port_bridge
 from console.observe.kubernetes.kube_pods import KubePods
 from console.session.live import Session
 from console.sim.server import SimServer
@@ -61,3 +64,11 @@ async def test_a_busy_server_makes_the_console_blind(session: Session, server: S
     server.call(lambda world: world.calls.kill(world.find_container("tikv2")))
     kube.is_busy = False
     assert await session.wait_until(lambda: any("tikv2 exited" in e.text for e in session.timeline.events), PATIENCE_S)
+
+
+async def test_the_bridge_serves_no_other_user_and_no_web_page(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with aiohttp.ClientSession() as browser:
+        for headers in ({"Origin": "https://page.test"}, {"Host": "page.test"}):
+            assert (await browser.get(f"{url}/status", headers=headers)).status == 403
+    monkeypatch.setattr(port_bridge, "is_foreign_user", lambda _: True)
+    assert await read_reach(url) is Reach.RESET

@@ -12,7 +12,7 @@ from console.observe.kubernetes.kube_pods import KubePods
 from console.observe.kubernetes.pods import to_kube_label
 from console.observe.own_labels import ALLOW_LABEL
 from console.settings import Settings
-from console.tikv.tls import NO_TLS, TlsAccess
+from console.tikv.tls import NO_TLS
 
 from .chaos_objects import list_objects
 
@@ -28,14 +28,15 @@ class KubeLab(Lab):
         f"its namespace has no label {to_kube_label(ALLOW_LABEL)}=true, or the pod refuses"
     )
 
-    def __init__(self, lab_id: str, pods: KubePods, tls: TlsAccess = NO_TLS) -> None:
-        super().__init__(lab_id, pods.address, pods.cluster or pods.namespace, tls)
+    def __init__(self, lab_id: str, pods: KubePods) -> None:
+        super().__init__(lab_id, pods.address, pods.cluster or pods.namespace, NO_TLS)  # the bridge speaks TLS
         self.pods = pods
 
     @staticmethod
     def create(pods: KubePods, settings: Settings) -> KubeLab:
         """Return the lab of these pods. Raises TlsError."""
-        return KubeLab(f"{pods.api.access.server}/{pods.namespace}/{pods.cluster}", pods, build_tls(settings))
+        pods.bridge.tls = build_tls(settings)
+        return KubeLab(f"{pods.api.access.server}/{pods.namespace}/{pods.cluster}", pods)
 
     async def list_containers(self) -> list[ContainerFacts]:
         return await self.pods.list_containers()

@@ -74,7 +74,7 @@ async def check_all(lab: KubeLab) -> list[Precondition]:
     """Check rights, permission and every kind of fault. Raises PlatformError if the API server does not answer."""
     version = read_mapping(await lab.pods.api.ask("GET", "/version"))
     served = f"{version.get('gitVersion')} at {lab.pods.api.access.server}, context {lab.pods.api.access.context}"
-    rights = (*NEEDED_RIGHTS, *(PROXY_RIGHTS if lab.pd.tls.context is None else TUNNEL_RIGHTS))
+    rights = (*NEEDED_RIGHTS, *(PROXY_RIGHTS if lab.pods.bridge.tls.context is None else TUNNEL_RIGHTS))
     missing = [r for r, allowed in zip(rights, await _review(lab, rights), strict=True) if not allowed]
     all_there = Precondition("rights", True, f"all {len(rights)} that the console uses")
     found = [Precondition("kubernetes", True, served), *(_describe_rights(missing) or [all_there])]

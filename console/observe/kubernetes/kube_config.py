@@ -1,238 +1,276 @@
-"""The kubeconfig: which API server, as whom, in which namespace. It is found and merged as kubectl does it.
+"""The kubeconfig: which API server, as whom, in which namespace. It is found, merged and read as kubectl does it.
 
-The client libraries at hand refuse plugins of today's version, or files that kubectl merges, and need many times the
-time for a list of pods; what is needed of the file is little.
+The client libraries at hand ignore `as`, and need many times the time for a list of pods. docs/kubeconfig.md has the
+meaning of each field.
 """
 
 from __future__ import annotations
 
-import asyncio
-import base64
-import binascii
-import contextlib
-import json
 import os
-import ssl
-import tempfile
-import time
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
-from datetime import datetime
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal, TypeVar
+from urllib.parse import urlsplit
+
+import msgspec
+from msgspec import Struct, field
 
 from console.boundary import caps, file_bytes, json_text, text_file, yaml_text
-from console.boundary.shapes import read_list, read_mapping
+from console.boundary.shapes import read_mapping
 from console.model.platform_error import PlatformError
-from console.tikv.tls import build_client_context
+from console.model.text import clean_line
 
+from .kube_proxy import choose_proxy
+
+T = TypeVar("T")
 SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
-PLUGIN_TIMEOUT_S = 30.0  # it may wait for a person
-TOKEN_FILE_CACHE_S = 60.0  # the kubelet renews the token of a pod
-EXPIRY_MARGIN_S = 30.0
+PLUGIN_VERSIONS = ("client.authentication.k8s.io/v1", "client.authentication.k8s.io/v1beta1")
+_NAMESPACE = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 
 
-@dataclass
+class Extension(Struct, frozen=True):
+    """A value that a cluster's entry holds for another program."""
+
+    name: str = ""
+    extension: Any = None
+
+
+class ClusterEntry(Struct, frozen=True, rename="kebab"):
+    """An entry of `clusters`."""
+
+    server: str = ""
+    tls_server_name: str = ""
+    insecure_skip_tls_verify: bool = False
+    certificate_authority: str = ""
+    certificate_authority_data: str = ""
+    proxy_url: str = ""
+    disable_compression: bool = False  # only a plugin is told: the console never asks for compression
+    extensions: tuple[Extension, ...] = ()
+
+
+class Variable(Struct, frozen=True):
+    """A variable of a plugin's environment."""
+
+    name: str
+    value: str = ""
+
+
+class PluginEntry(Struct, frozen=True, rename="camel"):
+    """The field `exec` of a user."""
+
+    command: str = ""
+    api_version: str = ""
+    args: tuple[str, ...] = ()
+    env: tuple[Variable, ...] = ()
+    install_hint: str = ""
+    provide_cluster_info: bool = False
+    interactive_mode: Literal["", "Never", "IfAvailable", "Always"] = ""
+
+
+class ProviderEntry(Struct, frozen=True):
+    """The field `auth-provider` of a user."""
+
+    name: str = ""
+    config: dict[str, Any] = {}
+
+
+class UserEntry(Struct, frozen=True, rename="kebab"):
+    """An entry of `users`."""
+
+    client_certificate: str = ""
+    client_certificate_data: str = ""
+    client_key: str = ""
+    client_key_data: str = ""
+    token: str = ""
+    token_file: str = field(default="", name="tokenFile")
+    username: str = ""
+    password: str = ""
+    as_user: str = field(default="", name="as")
+    as_uid: str = ""
+    as_groups: tuple[str, ...] = ()
+    as_user_extra: dict[str, tuple[str, ...]] = {}
+    auth_provider: ProviderEntry | None = None
+    exec: PluginEntry | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class KubeAccess:
-    """The way to one API server. `tls` None: a server without TLS. `server_name`: the name in its certificate, if that
-    is not its address."""
+    """The way to one API server. The paths in `cluster` and `user` are relative to their folders. `files`: the files
+    from which all this can be read again; none for a service account."""
 
     context: str
     server: str
     namespace: str
-    tls: ssl.SSLContext | None
-    user: Mapping[str, Any] = field(default_factory=dict)
-    folder: Path = field(default_factory=Path)
-    server_name: str | None = None
-    proxy: str | None = None
-    _token: str = ""
-    _token_until: float = 0.0
-
-    async def build_headers(self, *, renew: bool = False) -> dict[str, str]:
-        """Return the headers that say who asks. `renew`: the last ones were refused. Raises PlatformError."""
-        if "token" in self.user:
-            return {"Authorization": f"Bearer {self.user['token']}"}
-        if self.user.get("username"):
-            pair = f"{self.user['username']}:{self.user.get('password', '')}".encode()
-            return {"Authorization": f"Basic {base64.b64encode(pair).decode()}"}
-        if renew or time.monotonic() >= self._token_until:
-            await self._renew_token()
-        return {"Authorization": f"Bearer {self._token}"} if self._token else {}
-
-    async def _renew_token(self) -> None:
-        if file := self.user.get("tokenFile"):
-            self._token = _read_file(self.folder / str(file)).decode("ascii", "replace").strip()
-            self._token_until = time.monotonic() + TOKEN_FILE_CACHE_S
-        elif plugin := read_mapping(self.user.get("exec")):
-            status = await _run_plugin(plugin, self.folder)
-            self._token = str(status.get("token") or "")
-            self._token_until = time.monotonic() + _count_seconds_until(str(status.get("expirationTimestamp") or ""))
-            if self.tls is not None and status.get("clientCertificateData"):
-                _load_certificate(
-                    self.tls, str(status["clientCertificateData"]).encode(), str(status.get("clientKeyData")).encode()
-                )
-        else:
-            self._token_until = float("inf")
+    proxy: str | None
+    cluster: ClusterEntry
+    cluster_folder: Path
+    user: UserEntry
+    user_folder: Path
+    files: tuple[Path, ...] = ()
 
 
-def load_access(context: str = "", namespace: str = "", file: Path | None = None) -> KubeAccess:
+def load_access(context: str = "", namespace: str = "", files: Sequence[Path] = ()) -> KubeAccess:
     """Return the access of a context, or of the current one; in a pod without a kubeconfig, that of its service
-    account. `file`: instead of the ones that kubectl reads. Raises PlatformError with one line that names file and
+    account. `files`: instead of the ones that kubectl reads. Raises PlatformError with one line that names file and
     field."""
-    files = [file] if file else _list_files()
+    files = files or list_files()
+    merged = _MergedFiles(files)
+    if not merged.entries and (own := _load_service_account(namespace)):
+        return own
     if not files:
-        return _load_service_account(namespace)
-    merged, folders = _merge(files)
-    chosen = context or str(merged["current-context"] or "")
-    if not chosen:
-        raise PlatformError(f"{files[0]}: current-context is not set; name a context: --kube CONTEXT")
-    found = merged["contexts"].get(chosen)
-    if found is None:
-        known = ", ".join(sorted(merged["contexts"])) or "none"
-        raise PlatformError(f"{files[0]}: there is no context {chosen!r} (there are: {known})")
-    cluster_name, user_name = str(found.get("cluster", "")), str(found.get("user", ""))
-    cluster = merged["clusters"].get(cluster_name)
-    if cluster is None or not cluster.get("server"):
-        raise PlatformError(
-            f"{files[0]}: the context {chosen!r} names the cluster {cluster_name!r}, which has no server"
-        )
-    user, folder = merged["users"].get(user_name, {}), folders.get(("users", user_name), Path())
-    server = str(cluster["server"]).rstrip("/")
-    return KubeAccess(
-        context=chosen,
-        server=server,
-        namespace=namespace or str(found.get("namespace") or "default"),
-        tls=_build_tls(cluster, folders[("clusters", cluster_name)], user, folder) if server[:5] == "https" else None,
-        user=user,
-        folder=folder,
-        server_name=str(cluster["tls-server-name"]) if cluster.get("tls-server-name") else None,
-        proxy=str(cluster["proxy-url"]) if cluster.get("proxy-url") else None,
-    )
+        raise PlatformError("there is no kubeconfig: neither KUBECONFIG nor ~/.kube/config names a file")
+    try:
+        return _choose_access(merged, context or merged.current_context, namespace)
+    except ValueError as error:
+        raise PlatformError(f"{os.pathsep.join(map(str, files))}: {clean_line(error, 400)}") from error
 
 
-def _list_files() -> list[Path]:
+def list_files() -> list[Path]:
+    """Return the files that kubectl reads."""
     named = [Path(p) for p in os.environ.get("KUBECONFIG", "").split(os.pathsep) if p]
-    return [p for p in (named or [Path.home() / ".kube" / "config"]) if file_bytes.has_file(p)]
+    return [p.absolute() for p in (named or [Path.home() / ".kube" / "config"]) if file_bytes.has_file(p)]
 
 
-def _merge(files: list[Path]) -> tuple[dict[str, Any], dict[tuple[str, str], Path]]:
-    """Return the files as one, where the first entry of a name counts, and the folder of each entry, to which its paths
-    are relative."""
-    merged: dict[str, Any] = {"current-context": "", "contexts": {}, "clusters": {}, "users": {}}
-    folders: dict[tuple[str, str], Path] = {}
-    for file in files:
-        try:
-            content, _ = yaml_text.decode_yaml(
-                text_file.decode_text(_read_file(file), caps.KUBECONFIG), caps.KUBECONFIG
-            )
-        except ValueError as error:
-            raise PlatformError(f"{file}: {error}") from error
-        table = read_mapping(content)
-        merged["current-context"] = merged["current-context"] or table.get("current-context")
-        for kind in ("contexts", "clusters", "users"):
-            for entry in map(read_mapping, read_list(table.get(kind))):
+class _MergedFiles:
+    """Several files as one: the first that has a name, or a current context, counts. Raises PlatformError."""
+
+    def __init__(self, files: Sequence[Path]) -> None:
+        self.files, self.current_context = tuple(files), ""
+        self.entries: dict[tuple[str, str], tuple[Any, Path]] = {}  # by kind and name, each with its folder
+        for file in files:
+            try:
+                self._add_file(file)
+            except ValueError as error:
+                line = f"line {error.line}: " if isinstance(error, yaml_text.NoYaml) else ""
+                raise PlatformError(f"{file}: {line}{clean_line(error, 300)}") from error
+
+    def _add_file(self, file: Path) -> None:
+        content = decode_document(text_file.decode_text(read_file(file), caps.KUBECONFIG)) or {}
+        if not isinstance(content, dict):
+            raise ValueError("it is no kubeconfig, which has clusters, users and contexts")
+        self.current_context = self.current_context or str(content.get("current-context") or "")
+        found: dict[tuple[str, str], tuple[Any, Path]] = {}
+        for kind in ("context", "cluster", "user"):
+            listed = content.get(f"{kind}s") or []
+            if not isinstance(listed, list):
+                raise ValueError(f"{kind}s must be a list")
+            for entry in map(read_mapping, listed):
                 name = str(entry.get("name", ""))
-                if name not in merged[kind]:
-                    merged[kind][name] = dict(read_mapping(entry.get(kind[:-1])))
-                    folders[kind, name] = file.parent
-    return merged, folders
+                if (kind, name) in found:
+                    raise ValueError(f"two {kind}s have the name {name!r}")
+                found[kind, name] = entry.get(kind) or {}, file.parent
+        self.entries = found | self.entries
+
+    def read_entry(self, kind: str, name: str, shape: type[T]) -> tuple[T, Path]:
+        """Return an entry and its folder; an empty entry for an unknown name. Raises ValueError."""
+        entry, folder = self.entries.get((kind, name), ({}, Path()))
+        try:
+            return msgspec.convert(_drop_nulls(entry), shape), folder
+        except msgspec.ValidationError as error:
+            raise ValueError(f"the {kind} {name!r}: {str(error).replace('`$.', '`')}") from error
 
 
-def _load_service_account(namespace: str) -> KubeAccess:
+def decode_document(text: str) -> Any:
+    """Return the first document of JSON or YAML; PyYAML does not read all JSON. Raises ValueError."""
+    try:
+        return json_text.decode_json(text.encode(), caps.KUBECONFIG)
+    except ValueError:
+        return next((value for value, _ in yaml_text.decode_yaml_documents(text, caps.KUBECONFIG)), None)
+
+
+def _drop_nulls(value: Any) -> Any:
+    if isinstance(value, Mapping):
+        return {name: _drop_nulls(item) for name, item in value.items() if item is not None}
+    return [_drop_nulls(item) for item in value] if isinstance(value, list) else value
+
+
+def _choose_access(merged: _MergedFiles, chosen: str, namespace: str) -> KubeAccess:
+    """Return the access of a context. Raises ValueError."""
+    if not chosen:
+        raise ValueError("current-context is not set; name a context: --kube CONTEXT")
+    if ("context", chosen) not in merged.entries:
+        known = ", ".join(sorted(name for kind, name in merged.entries if kind == "context")) or "none"
+        raise ValueError(f"there is no context {chosen!r} (there are: {known})")
+    context = read_mapping(merged.entries["context", chosen][0])
+    cluster_name, user_name = str(context.get("cluster") or ""), str(context.get("user") or "")
+    cluster, cluster_folder = merged.read_entry("cluster", cluster_name, ClusterEntry)
+    user, user_folder = merged.read_entry("user", user_name, UserEntry)
+    if not cluster.server:
+        raise ValueError(f"the context {chosen!r} names the cluster {cluster_name!r}, which has no server")
+    server = _parse_server(cluster.server)
+    if server.startswith("https:"):
+        if user_name and ("user", user_name) not in merged.entries:
+            raise ValueError(f"the context {chosen!r} names the user {user_name!r}, which no file has")
+        if cluster.insecure_skip_tls_verify and (cluster.certificate_authority or cluster.certificate_authority_data):
+            raise ValueError("insecure-skip-tls-verify and certificate-authority exclude each other")
+    if flaw := _find_flaw(user):
+        raise ValueError(f"the user {user_name!r}: {flaw}")
+    namespace = namespace or str(context.get("namespace") or "default")
+    if not _NAMESPACE.fullmatch(namespace):
+        raise ValueError(f"{namespace!r} is not the name of a namespace")
+    proxy = choose_proxy(server, cluster.proxy_url)
+    return KubeAccess(chosen, server, namespace, proxy, cluster, cluster_folder, user, user_folder, merged.files)
+
+
+def _parse_server(text: str) -> str:
+    """Return the URL that comes before `/api`. Without a scheme kubectl speaks plain HTTP. Raises ValueError."""
+    try:
+        parts = urlsplit(text.strip() if "://" in text else f"http://{text.strip()}")
+        is_valid = parts.scheme in ("http", "https") and bool((parts.hostname or "").encode("idna")) and parts.port != 0
+    except ValueError:
+        is_valid = False
+    if not is_valid or " " in parts.netloc or not text.strip().isprintable():
+        raise ValueError(f"server must have the form https://HOST:PORT, not {text.rpartition('@')[2]!r}")
+    if "@" in parts.netloc:
+        raise ValueError("a login in the URL of server is not supported; use username and password")
+    return f"{parts.scheme}://{parts.netloc}{parts.path.rstrip('/')}"
+
+
+def _find_flaw(user: UserEntry) -> str:
+    """Return why kubectl or the console cannot act as this user, or an empty text."""
+    plugin, provider = user.exec, user.auth_provider
+    has_certificate = user.client_certificate or user.client_certificate_data
+    flaws = (
+        ((user.token or user.token_file) and user.username, "token and username exclude each other"),
+        (has_certificate and not (user.client_key or user.client_key_data), "client-certificate needs a client-key"),
+        (
+            (user.as_uid or user.as_groups or user.as_user_extra) and not user.as_user,
+            "as-uid, as-groups and as-user-extra need a user in `as`",
+        ),
+        (plugin and provider, "exec and auth-provider exclude each other"),
+        (plugin and not plugin.command, "exec has no command"),
+        (
+            plugin and plugin.api_version not in PLUGIN_VERSIONS,
+            f"the apiVersion {plugin and plugin.api_version!r} of exec is not supported; use {PLUGIN_VERSIONS[0]}",
+        ),
+        (
+            provider and provider.name != "oidc",
+            f"the auth-provider {provider and provider.name!r} is not supported, nor by kubectl; use its exec plugin",
+        ),
+    )
+    return next((message for is_found, message in flaws if is_found), "")
+
+
+def _load_service_account(namespace: str) -> KubeAccess | None:
     host, port = os.environ.get("KUBERNETES_SERVICE_HOST", ""), os.environ.get("KUBERNETES_SERVICE_PORT", "443")
     if not host or not file_bytes.has_file(SERVICE_ACCOUNT / "token"):
-        raise PlatformError("there is no kubeconfig: neither KUBECONFIG nor ~/.kube/config names a file")
-    return KubeAccess(
-        context="in-cluster",
-        server=f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}",
-        namespace=namespace or _read_file(SERVICE_ACCOUNT / "namespace").decode().strip(),
-        tls=build_client_context(cafile=str(SERVICE_ACCOUNT / "ca.crt")),
-        user={"tokenFile": "token"},
-        folder=SERVICE_ACCOUNT,
-    )
-
-
-def _build_tls(cluster: Mapping[str, Any], folder: Path, user: Mapping[str, Any], user_folder: Path) -> ssl.SSLContext:
+        return None
     try:
-        authority = _read_data(cluster, "certificate-authority", folder)
-        context = build_client_context(cadata=authority.decode("ascii") if authority else None)
-        if cluster.get("insecure-skip-tls-verify") is True:
-            context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-        if certificate := _read_data(user, "client-certificate", user_folder):
-            _load_certificate(context, certificate, _read_data(user, "client-key", user_folder) or b"")
-    except (ssl.SSLError, ValueError) as error:
-        raise PlatformError(f"a certificate of the kubeconfig cannot be used: {error}") from error
-    return context
+        server = _parse_server(f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}")
+        proxy = choose_proxy(server, "")
+        namespace = namespace or os.environ.get("POD_NAMESPACE") or read_file(SERVICE_ACCOUNT / "namespace").decode()
+    except ValueError as error:
+        raise PlatformError(f"the pod's service account: {error}") from error
+    cluster, user = ClusterEntry(server, certificate_authority="ca.crt"), UserEntry(token_file="token")  # noqa: S106
+    return KubeAccess("in-cluster", server, namespace.strip(), proxy, cluster, SERVICE_ACCOUNT, user, SERVICE_ACCOUNT)
 
 
-def _read_data(entry: Mapping[str, Any], name: str, folder: Path) -> bytes | None:
-    """Return a certificate or key that an entry holds as base64, or names as a file."""
-    if data := entry.get(f"{name}-data"):
-        try:
-            return base64.b64decode("".join(str(data).split()), validate=True)
-        except binascii.Error as error:
-            raise PlatformError(f"the kubeconfig's {name}-data is not base64") from error
-    return _read_file(folder / str(entry[name])) if entry.get(name) else None
-
-
-def _load_certificate(context: ssl.SSLContext, certificate: bytes, key: bytes) -> None:
-    """Load a client certificate: Python reads it from files only, so it is in one for a moment, for this user alone."""
-    with _write_private(certificate) as certificate_file, _write_private(key) as key_file:
-        context.load_cert_chain(certificate_file, key_file)
-
-
-@contextlib.contextmanager
-def _write_private(content: bytes) -> Iterator[str]:
-    with tempfile.NamedTemporaryFile() as file:  # 0600
-        file.write(content)
-        file.flush()
-        yield file.name
-
-
-def _read_file(path: Path) -> bytes:
+def read_file(path: Path, named_by: str = "") -> bytes:
+    """Return a kubeconfig, or the file of its field `named_by`. Raises PlatformError."""
     try:
         return file_bytes.read_file(path, caps.KUBECONFIG)
-    except OSError as error:
-        raise PlatformError(f"{path}: {error.strerror}") from error
-    except caps.Excess as error:
-        raise PlatformError(f"{path}: {error}") from error
-
-
-async def _run_plugin(plugin: Mapping[str, Any], folder: Path) -> Mapping[str, Any]:
-    """Run a credential plugin and return the `status` of its answer. Raises PlatformError."""
-    command, version = str(plugin.get("command", "")), str(plugin.get("apiVersion", ""))
-    if "/" in command:
-        command = str(folder / command)
-    given = {str(v.get("name")): str(v.get("value")) for v in map(read_mapping, read_list(plugin.get("env")))}
-    asked = {"apiVersion": version, "kind": "ExecCredential", "spec": {"interactive": False}}
-    environment = {**os.environ, **given, "KUBERNETES_EXEC_INFO": json.dumps(asked)}
-    words = [str(w) for w in read_list(plugin.get("args"))]
-    try:
-        process = await asyncio.create_subprocess_exec(
-            command, *words, env=environment, stdin=asyncio.subprocess.DEVNULL,
-            stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE,
-        )  # fmt: skip
-    except OSError as error:
-        hint = f"; {plugin['installHint']}" if plugin.get("installHint") else ""
-        raise PlatformError(f"the kubeconfig's plugin {command} cannot be run: {error.strerror}{hint}") from error
-    try:
-        async with asyncio.timeout(PLUGIN_TIMEOUT_S):
-            output, errors = await process.communicate()
-    except TimeoutError as error:
-        process.kill()
-        raise PlatformError(f"the plugin {command} gave no credentials within {PLUGIN_TIMEOUT_S:g} s") from error
-    if process.returncode:
-        said = errors.decode("utf-8", "replace").strip().splitlines()
-        raise PlatformError(f"the plugin {command} failed: {said[-1] if said else f'exit code {process.returncode}'}")
-    try:
-        return read_mapping(read_mapping(json_text.decode_json(output, caps.KUBECONFIG)).get("status"))
-    except ValueError as error:
-        raise PlatformError(f"the plugin {command} gave no credentials: {error}") from error
-
-
-def _count_seconds_until(expiry: str) -> float:
-    """Return for how long credentials hold; for ever if they do not say."""
-    try:
-        return datetime.fromisoformat(expiry).timestamp() - time.time() - EXPIRY_MARGIN_S
-    except ValueError:
-        return float("inf")
+    except (OSError, ValueError) as error:
+        origin = f"the kubeconfig's {named_by} " if named_by else ""
+        raise PlatformError(clean_line(f"{origin}{path}: {getattr(error, 'strerror', error)}")) from error

@@ -30,6 +30,12 @@ def format_kube_address(context: str, namespace: str, cluster: str) -> str:
     return f"{KUBE_SCHEME}{quote(context, safe='')}/{namespace}/{cluster}"
 
 
+def parse_kube_address(address: str) -> tuple[str, str, str]:
+    """Return context, namespace and cluster of an address."""
+    context, namespace, cluster = (*address.removeprefix(KUBE_SCHEME).split("/"), "", "")[:3]
+    return unquote(context), namespace, cluster
+
+
 class KubePods:
     """The pods of one namespace that belong to one cluster. `cluster` empty: all PD members, stores and load
     clients."""
@@ -41,7 +47,7 @@ class KubePods:
         self._zone_by_node: dict[str, str] = {}
         self.watched: list[ContainerFacts] = []  # the cluster's pods, as long as a watch keeps them up to date
         self.last_list: tuple[list[Mapping[str, Any]], str] | None = None  # the last answer of `list_pods`
-        self._bridge = PortBridge(api)
+        self.bridge = PortBridge(api)
         self._pods: dict[str, Mapping[str, Any]] = {}  # by uid, as listed last
         self._facts: dict[tuple[str, ...], ContainerFacts] = {}  # of these, by `_get_key`
 
@@ -49,8 +55,8 @@ class KubePods:
     def find(address: str) -> KubePods:
         """Return the pods at an address `kube://CONTEXT/NAMESPACE/CLUSTER`, of which each part may be empty. Raises
         PlatformError."""
-        context, namespace, cluster = (*address.removeprefix(KUBE_SCHEME).split("/"), "", "")[:3]
-        return KubePods(KubeApi(load_access(unquote(context), namespace)), cluster)
+        context, namespace, cluster = parse_kube_address(address)
+        return KubePods(KubeApi(load_access(context, namespace)), cluster)
 
     @property
     def address(self) -> str:
@@ -109,8 +115,9 @@ class KubePods:
         return str(metadata.get("uid")), str(metadata.get("resourceVersion")), *self.permissions.values()
 
     async def _publish(self, facts: ContainerFacts) -> ContainerFacts:
+        path = f"{self.path}/{facts.name}"
         ports = {
-            port: ("127.0.0.1", await self._bridge.open(f"{self.path}/{facts.name}", int(port.partition("/")[0])))
+            port: ("127.0.0.1", await self.bridge.open(path, int(port.partition("/")[0]), facts.addresses))
             for port in list_ports(facts.role)
         }
         return replace(facts, published=ports, zone=facts.zone or self._zone_by_node.get(facts.host, ""))
@@ -181,7 +188,7 @@ class KubePods:
 
     async def close(self) -> None:
         """Close the ports and the connections to the API server."""
-        await self._bridge.close()
+        await self.bridge.close()
         await self.api.close()
 
 

@@ -17,7 +17,8 @@ from console.observe.container_rows import build_row
 from console.observe.pace import Pace
 from console.observe.supervised_source import Emit, HealthReporter, supervise
 
-from .kube_api import TOO_MANY_REQUESTS, read_status_message, wait_as_asked
+from .kube_api import TOO_MANY_REQUESTS, wait_as_asked
+from .kube_failures import read_status_message
 from .kube_pods import KubePods
 
 WATCH_S = 60  # then the server ends the watch, and it is asked for again

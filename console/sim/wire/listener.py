@@ -10,14 +10,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
+import ssl
 import sys
 from collections.abc import Callable
 from enum import StrEnum
 
-from .peer_owner import is_foreign_user
+from console.boundary.peer_owner import is_foreign_user
 
 MAX_BACKLOG = 1024
 MAX_CONNECTIONS = 512
+ENDLESS_S = 86_400.0
 CAN_DROP_SYNS = sys.platform == "linux"
 
 
@@ -32,10 +34,23 @@ class PortState(StrEnum):
 
 
 class PortListener:
-    """A listening address. `factory` creates the protocol of an accepted connection."""
+    """A listening address. `factory` creates the protocol of an accepted connection.
 
-    def __init__(self, factory: Callable[[], asyncio.BaseProtocol], host: str, port: int = 0) -> None:
-        self._factory = factory
+    `tls`: of a port that speaks it. `is_serial`: it does one handshake at a time and waits for its end without a limit,
+    as TiKV's status port does.
+    """
+
+    def __init__(
+        self,
+        factory: Callable[[], asyncio.BaseProtocol],
+        host: str,
+        port: int = 0,
+        tls: ssl.SSLContext | None = None,
+        *,
+        is_serial: bool = False,
+    ) -> None:
+        self._factory, self._tls = factory, tls
+        self._handshakes = asyncio.Semaphore(1 if is_serial else MAX_CONNECTIONS)
         self._loop = asyncio.get_running_loop()
         self._reserving_socket = _create_socket()
         self._reserving_socket.bind((host, port))
@@ -146,7 +161,10 @@ class PortListener:
             conn.close()
             return
         try:
-            transport, _ = await self._loop.connect_accepted_socket(self._factory, conn)
+            async with self._handshakes if self._tls else contextlib.nullcontext():
+                transport, _ = await self._loop.connect_accepted_socket(
+                    self._factory, conn, ssl=self._tls, ssl_handshake_timeout=ENDLESS_S if self._tls else None
+                )
         except OSError:
             conn.close()
             return

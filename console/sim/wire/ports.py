@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import logging
+import ssl
 from collections.abc import Awaitable, Callable
 from random import SystemRandom
 
@@ -65,11 +66,11 @@ class _SilentProtocol(asyncio.Protocol):
 class Ports:
     """Opens every port, and keeps its state as that of the world."""
 
-    def __init__(self, world: World, clock: SimClock, direct: bool) -> None:
+    def __init__(self, world: World, clock: SimClock, direct: bool, tls: ssl.SSLContext | None = None) -> None:
         self.world = world
         self.clock = clock
         self.updater = PortUpdater(world, clock.speed)
-        self._direct = direct
+        self._direct, self._tls = direct, tls
         self._servers: list[web.Server] = []
 
     def open_all(self) -> None:
@@ -110,7 +111,7 @@ class Ports:
             handle_request, keepalive_timeout=KEEPALIVE_S, access_log=None, logger=LOG, handler_cancellation=True
         )
         self._servers.append(server)
-        listener = PortListener(server, host, port)
+        listener = PortListener(server, host, port, self._tls, is_serial=inner == STATUS_PORT)
         listeners.append(listener)
         self.updater.add_port(listener, container, inner, published=host == "127.0.0.1")
         return listener

@@ -24,8 +24,8 @@ ANSWER_TIMEOUT_S = 0.2
 def is_foreign_user(connection: socket.socket) -> bool:
     """Return whether the connection may belong to another user, root excepted.
 
-    The simulator takes orders only from the user who started it. Return False if the kernel reports nothing about
-    connections.
+    The simulator and the bridge to pods take orders only from the user who started them. Return False if the kernel
+    reports nothing about connections.
     """
     return _is_supported() and _find_owner(connection) not in (0, os.getuid())
 

@@ -1,0 +1,59 @@
+"""The proxy before an API server: the one of `proxy-url`, else the one that Go takes from the environment."""
+
+from __future__ import annotations
+
+import ipaddress
+import os
+from urllib.parse import urlsplit
+
+from console.model.text import register_credentials
+
+SOCKS_SCHEMES = ("socks5", "socks5h")  # Go lets the proxy resolve the name with both
+
+
+def choose_proxy(server: str, proxy_url: str) -> str | None:
+    """Return the URL of the proxy that leads to a server, or None. Raises ValueError for one that cannot be used."""
+    origin, proxy = "proxy-url", proxy_url
+    if not proxy:
+        origin = f"{urlsplit(server).scheme}_proxy"
+        proxy = _read_variable(origin)
+        if not proxy or _is_exempt(server):
+            return None
+        proxy = proxy if "://" in proxy else f"http://{proxy}"
+    try:
+        parts = urlsplit(register_credentials(proxy))
+        is_valid = parts.scheme in ("http", "https", *SOCKS_SCHEMES) and bool(parts.hostname) and parts.port != 0
+    except ValueError:
+        is_valid = False
+    if not is_valid:
+        raise ValueError(f"{origin} must be a URL with http, https or socks5, not {describe_proxy(proxy)!r}")
+    return parts.geturl()
+
+
+def describe_proxy(proxy: str) -> str:
+    """Return the URL without its login."""
+    scheme, separator, rest = proxy.rpartition("://")
+    return scheme + separator + rest.rpartition("@")[2]
+
+
+def _read_variable(name: str) -> str:
+    return (os.environ.get(name.upper()) or os.environ.get(name, "")).strip()
+
+
+def _is_exempt(server: str) -> bool:
+    """Return whether the server is on the loopback, or `no_proxy` lists it."""
+    parts = urlsplit(server)
+    host, port = parts.hostname or "", parts.port or (443 if parts.scheme == "https" else 80)
+    entries = ("127.0.0.0/8", "::1", *_read_variable("no_proxy").lower().split(","))
+    return host == "localhost" or any(_is_listed(host, port, entry.strip()) for entry in entries)
+
+
+def _is_listed(host: str, port: int, entry: str) -> bool:
+    """Return whether an entry names the host: as `*`, a network, an address, a domain, or `.domain` for the names
+    below it."""
+    entry = entry.removesuffix(f":{port}").strip("[]")
+    try:
+        return ipaddress.ip_address(host) in ipaddress.ip_network(entry, strict=False)
+    except ValueError:
+        domain = entry.removeprefix("*")
+        return entry in ("*", host) or (bool(domain) and host.endswith(f".{domain.removeprefix('.')}"))

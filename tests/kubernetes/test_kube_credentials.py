@@ -1,0 +1,115 @@
+"""Test what a kubeconfig makes a request show. Where kubectl is installed, it has to show the same."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import json
+import os
+import shutil
+from typing import Any
+
+import pytest
+
+from .login_server import CERTIFICATE, LoginServer, format_answer
+
+TOKEN, BEARER = {"token": "own"}, "authorization: Bearer own"
+IMPERSONATION = {"as": "viewer", "as-uid": "7", "as-groups": ["a", "b"], "as-user-extra": {"lab.test/why": ["x", "y"]}}
+IMPERSONATED = [
+    *("impersonate-extra-lab.test%2fwhy: x", "impersonate-extra-lab.test%2fwhy: y"),
+    *("impersonate-group: a", "impersonate-group: b", "impersonate-uid: 7", "impersonate-user: viewer"),
+]
+LASTING_JWT = "e30.eyJleHAiOjQxMDI0NDQ4MDB9.x"  # until the year 2100
+OIDC = {"name": "oidc", "config": {"idp-issuer-url": "https://lab.test", "client-id": "c", "id-token": LASTING_JWT}}
+
+
+@pytest.fixture(params=["console", "kubectl"])
+def client(request: pytest.FixtureRequest) -> str:
+    if request.param == "kubectl" and not shutil.which("kubectl"):
+        pytest.skip("no kubectl to compare with; .ci/kube installs one")
+    return str(request.param)
+
+
+async def send(client: str, front: LoginServer, user: dict[str, Any], cluster: dict[str, Any] | None = None) -> Any:
+    """Send one request, and return its headers of identity and whether it had a certificate."""
+    api = front.open_api(user, cluster)
+    if client == "console":
+        await api.ask("GET", "/version")
+    else:
+        environment = {"PATH": os.environ["PATH"], "HOME": str(front.folder), "KUBECONFIG": str(front.config)}
+        await (await asyncio.create_subprocess_exec("kubectl", "version", env=environment)).wait()
+    return front.seen[-1][1:]
+
+
+@pytest.mark.parametrize(
+    ("user", "headers", "has_certificate"),
+    [
+        ({**TOKEN, **IMPERSONATION}, [BEARER, *IMPERSONATED], False),
+        ({"token": "", **CERTIFICATE}, [], True),
+        ({**TOKEN, **CERTIFICATE}, [BEARER], True),
+        ({**TOKEN, "tokenFile": "token"}, ["authorization: Bearer filed"], False),
+        ({**TOKEN, "tokenFile": "missing"}, [BEARER], False),
+        ({"username": "me", "password": "pw"}, ["authorization: Basic bWU6cHc="], False),
+        ({"auth-provider": OIDC}, [f"authorization: Bearer {LASTING_JWT}"], False),
+    ],
+)
+async def test_a_user_is_shown(
+    client: str, front: LoginServer, user: dict[str, Any], headers: list[str], has_certificate: bool
+) -> None:
+    (front.folder / "token").write_text("filed\n")
+    assert await send(client, front, user) == (headers, has_certificate)
+
+
+async def test_a_server_without_tls_gets_no_credentials(client: str, front: LoginServer) -> None:
+    shown = await send(client, front, {**TOKEN, "as": "viewer"}, {"server": front.plain_address})
+    assert shown == (["impersonate-user: viewer"], False)
+
+
+async def test_a_server_may_have_a_path_and_no_check(client: str, front: LoginServer) -> None:
+    cluster = {"server": f"{front.url}/k8s/c-1/", "insecure-skip-tls-verify": True, "certificate-authority": None}
+    await send(client, front, TOKEN, cluster)
+    assert front.seen[-1][0] == "/k8s/c-1/version"
+
+
+async def test_an_authority_may_have_comments_and_line_breaks(client: str, front: LoginServer) -> None:
+    bundle = "# Autorité\r\n".encode() + (front.folder / "ca.pem").read_bytes().replace(b"\n", b"\r\n")
+    cluster = {"certificate-authority": "", "certificate-authority-data": base64.encodebytes(bundle).decode()}
+    assert await send(client, front, TOKEN, cluster) == ([BEARER], False)
+
+
+@pytest.mark.parametrize("scheme", ["http", "https", "socks5"])
+async def test_a_proxy_gets_its_login(client: str, front: LoginServer, scheme: str) -> None:
+    assert await send(client, front, TOKEN, {"proxy-url": await front.start_proxy(scheme)}) == ([BEARER], False)
+    told = b"".join(front.proxied)
+    assert (b"\2me\x09pass@word" if scheme == "socks5" else base64.b64encode(b"me:pass@word")) in told
+    assert b"Bearer" not in told
+
+
+async def test_the_certificate_is_checked_for_another_name(client: str, front: LoginServer) -> None:
+    cluster = {"server": f"https://localhost:{front.port}", "tls-server-name": "127.0.0.1"}
+    assert await send(client, front, TOKEN, cluster) == ([BEARER], False)
+
+
+async def test_a_plugin_is_told_about_its_cluster(client: str, front: LoginServer) -> None:
+    script = f'echo "[\\"$1\\", \\"$NAME\\", $KUBERNETES_EXEC_INFO]" > told; {format_answer(token="own")}'
+    user = front.write_plugin(script, args=["a b"], env=[{"name": "NAME", "value": "c"}], provideClusterInfo=True)
+    extensions = [{"name": "client.authentication.k8s.io/exec", "extension": {"audience": "lab"}}]
+    assert await send(client, front, user, {"extensions": extensions, "disable-compression": True}) == ([BEARER], False)
+    argument, variable, info = json.loads((front.folder / "told").read_text())
+    cluster = {
+        "server": front.url,
+        "certificate-authority-data": base64.b64encode((front.folder / "ca.pem").read_bytes()).decode(),
+        "disable-compression": True,
+        "config": {"audience": "lab"},
+    }
+    assert (argument, variable, info["spec"]) == ("a b", "c", {"interactive": False, "cluster": cluster})
+
+
+async def test_a_plugin_gives_a_certificate(client: str, front: LoginServer) -> None:
+    certificate, key = ((front.folder / name).read_text() for name in CERTIFICATE.values())
+    user = front.write_plugin(format_answer(clientCertificateData=certificate, clientKeyData=key))
+    assert await send(client, front, user) == ([], True)
+
+
+async def test_a_plugin_is_not_run_beside_a_token(client: str, front: LoginServer) -> None:
+    assert await send(client, front, {**TOKEN, **front.write_plugin("exit 1")}) == ([BEARER], False)

@@ -1,0 +1,185 @@
+"""Test the renewal of credentials, and that a failure names its party."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import time
+from types import SimpleNamespace
+
+import pytest
+from aiohttp import web
+
+from console.model.platform_error import PlatformError
+from console.observe.kubernetes import credential_plugin, kube_login
+from console.observe.kubernetes.kube_api import KubeApi
+from console.observe.kubernetes.kube_login import log_in_ahead
+from console.observe.kubernetes.login_prompts import show_prompts_by
+
+from .login_server import CERTIFICATE, LoginServer, format_answer
+
+
+@pytest.fixture
+def clock(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
+    """The login's clock, which stands still until `now` is changed."""
+    clock = SimpleNamespace(now=float(int(time.time())))
+    clock.time = clock.monotonic = lambda: clock.now
+    monkeypatch.setattr(kube_login, "time", clock)
+    return clock
+
+
+async def ask_many(api: KubeApi) -> list[str]:
+    """Send many requests at once, and return the different errors."""
+    answers = await asyncio.gather(*(api.ask("GET", "/version") for _ in range(20)), return_exceptions=True)
+    return sorted({str(answer) for answer in answers if answer != {}})
+
+
+def format_token(expiry: float) -> str:
+    return format_answer(token="a", expirationTimestamp=time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(expiry)))
+
+
+async def test_one_run_serves_all_requests_until_the_expiry(front: LoginServer, clock: SimpleNamespace) -> None:
+    api = front.open_api(front.write_plugin(format_token(clock.now + 25)))
+    for step_s, runs in ((0, 1), (20, 1), (6, 2), (1, 2)):  # the second run gives a token that has expired
+        clock.now += step_s
+        assert (await ask_many(api), front.count_runs()) == ([], runs)
+
+
+async def test_the_old_token_serves_during_an_early_renewal(front: LoginServer, clock: SimpleNamespace) -> None:
+    api = front.open_api(front.write_plugin(format_token(clock.now + 60)))
+    await ask_many(api)
+    front.write_plugin("echo waiting >&2; exec sleep 600")
+    clock.now += 59
+    has_begun = asyncio.Event()
+    with show_prompts_by(lambda _: has_begun.set()):
+        assert await ask_many(api) == []
+        await has_begun.wait()
+        assert (await ask_many(api), front.count_runs()) == ([], 2)
+
+
+async def test_a_refusal_renews_once_and_then_after_pauses(front: LoginServer, clock: SimpleNamespace) -> None:
+    api = front.open_api(front.write_plugin(format_answer(token="a")))
+    await ask_many(api)
+    front.token, said = "b", "the API server refuses the credentials of the plugin ./plugin (HTTP 401, Unauthorized)"
+    for step_s, runs in ((0, 2), (0.5, 2), (0.5, 3), (1, 3), (1, 4)):
+        clock.now += step_s
+        assert await ask_many(api) == [said]
+        assert front.count_runs() == runs
+    front.write_plugin(format_answer(token="b"))
+    clock.now += 4
+    assert await ask_many(api) == []
+
+
+async def test_a_failing_plugin_is_quoted_and_paused(front: LoginServer, clock: SimpleNamespace) -> None:
+    api = front.open_api(front.write_plugin("printf 'log in first\\nusage: x\\n  -h  help\\n' >&2; exit 3"))
+    for step_s, runs in ((0, 1), (0, 1), (1, 2), (1, 2), (1, 3), (3, 3)):
+        clock.now += step_s
+        (said,) = await ask_many(api)
+        assert said == "the kubeconfig's plugin ./plugin failed with exit code 3: log in first … -h  help"
+        assert front.count_runs() == runs
+
+
+async def test_a_refusal_reads_the_kubeconfig_again(front: LoginServer, clock: SimpleNamespace) -> None:
+    api, front.token = front.open_api({"token": "a\n"}), "b"
+    front.write_config({"token": "b"}, {"server": f"{front.url}/another"})
+    assert "leads to another server" in (await ask_many(api))[0]
+    front.write_config({"token": "b", **CERTIFICATE})
+    clock.now += 1
+    assert await ask_many(api) == []
+    assert front.seen[-1] == ("/version", ["authorization: Bearer b"], True)
+
+
+async def test_a_login_is_shown_and_has_no_deadline(front: LoginServer, capfd: pytest.CaptureFixture) -> None:
+    api = front.open_api(front.write_plugin("printf 'code AB-12: \\033[2J' >&2; sleep 0.2; exit 1"))
+    with pytest.raises(PlatformError, match="plugin failed"):
+        await api.ask("GET", "/version", deadline_s=0.05)
+    assert capfd.readouterr().err == "code AB-12: "
+
+
+async def test_a_login_before_the_screen_is_kept(front: LoginServer, monkeypatch: pytest.MonkeyPatch) -> None:
+    user = front.write_plugin(format_answer(token="a"))
+    front.write_config(user)
+    monkeypatch.setenv("KUBECONFIG", str(front.config))
+    await log_in_ahead("")
+    assert (await ask_many(front.open_api(user)), front.count_runs()) == ([], 1)
+
+
+@pytest.mark.parametrize(
+    ("script", "fields", "said"),
+    [
+        ("", {"command": "./none", "installHint": "Install\n  it."}, "cannot be run: No such file .*; Install it."),
+        ("", {"interactiveMode": "Always"}, r"needs a terminal \(interactiveMode: Always\)"),
+        ("exec yes", {}, "printed more than"),
+        ("echo Please log in", {}, "printed no ExecCredential object: Please log in"),
+        ("echo 0123456789abcdef0123", {}, "printed no ExecCredential object$"),
+        (format_answer(), {}, "neither a token nor a certificate"),
+        (format_answer(token="a", expirationTimestamp="soon"), {}, "at `expirationTimestamp`"),
+        (format_answer(clientCertificateData="a"), {}, "only one of"),
+        (format_answer(clientCertificateData="a", clientKeyData="b"), {}, "clientCertificateData and its key cannot"),
+        (format_answer(token="a"), {"apiVersion": "client.authentication.k8s.io/v1beta1"}, "answered with the apiV"),
+    ],
+)
+async def test_a_wrong_plugin_is_named(front: LoginServer, script: str, fields: dict[str, str], said: str) -> None:
+    with pytest.raises(PlatformError, match=said):
+        await front.open_api(front.write_plugin(script, **fields)).ask("GET", "/version")
+
+
+async def test_a_silent_plugin_is_ended(front: LoginServer, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("SILENT_TIMEOUT_S", "ATTENDED_TIMEOUT_S"):
+        monkeypatch.setattr(credential_plugin, name, 0.1)
+    with pytest.raises(PlatformError, match="gave no credentials within"):
+        await front.open_api(front.write_plugin("exec sleep 600")).ask("GET", "/version")
+
+
+PAGE = {"text": "<html><head><title>Sign in</title></head><body><h1>VPN &amp; SSO</h1>", "content_type": "text/html"}
+
+
+@pytest.mark.parametrize(
+    ("answer", "said"),
+    [
+        ({"status": 302, "headers": {"Location": "/login?state=1"}}, "HTTP 302: a redirect to /login, which"),
+        (PAGE, "HTTP 200: Sign in: VPN & SSO$"),
+        ({**PAGE, "status": 404}, "HTTP 404: Sign in"),
+        ({"status": 502, "text": "no upstream"}, "HTTP 502: no upstream"),
+        ({"status": 403, "text": "not from here"}, "HTTP 403: not from here"),
+        ({"text": "welcome"}, "HTTP 200: welcome"),
+    ],
+)
+async def test_a_gateway_is_named(front: LoginServer, answer: dict, said: str) -> None:
+    front.answer = lambda: web.Response(**answer)
+    with pytest.raises(PlatformError, match=f"^a gateway at {front.url} .*{said}") as failed:
+        await front.open_api({}).ask("GET", "/version")
+    assert failed.value.away
+    assert not failed.value.missing  # a revert would take its object for gone
+
+
+async def test_a_websocket_follows_no_redirect(front: LoginServer) -> None:
+    front.answer = lambda: web.Response(status=302, headers={"Location": "/login"})
+    with pytest.raises(PlatformError, match="a redirect to /login"):
+        await front.open_api({}).connect("/forward", {}, "v4").__aenter__()
+    assert len(front.seen) == 1
+
+
+@pytest.mark.parametrize(
+    ("scheme", "refusal", "said"),
+    [
+        ("http", b"HTTP/1.1 407 Who are you\r\n\r\n", "refuses to connect to .*: HTTP 407 Who are you"),
+        ("socks5", b"\5\xff", "cannot be used: it demands a login"),
+        ("http", b"", "cannot be used: connection refused"),
+        ("socks5", b"", "cannot be used: connection refused"),
+    ],
+)
+async def test_a_proxy_is_named(front: LoginServer, scheme: str, refusal: bytes, said: str) -> None:
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        proxy = (
+            await front.start_proxy(scheme, refusal) if refusal else f"{scheme}://127.0.0.1:{closed.getsockname()[1]}"
+        )
+        with pytest.raises(PlatformError, match=rf"^the proxy {scheme}://127.0.0.1:\d+ {said}"):
+            await front.open_api({}, {"proxy-url": proxy}).ask("GET", "/version")
+
+
+@pytest.mark.parametrize(("field", "value"), [("tls-server-name", "other.test"), ("certificate-authority", "cert.pem")])
+async def test_a_wrong_certificate_names_the_field(front: LoginServer, field: str, value: str) -> None:
+    with pytest.raises(PlatformError, match=f"certificate is not accepted .* the kubeconfig's {field}"):
+        await front.open_api({}, {field: value}).ask("GET", "/version")
