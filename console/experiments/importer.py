@@ -6,9 +6,12 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from console.boundary.shapes import read_mapping
+from console.model.text import clean_line
+
 from . import parser
-from .other_tools.recognition import describe_content
-from .parser import ExperimentDocument, ReadingError
+from .other_tools.recognition import describe_content, list_objects
+from .parser import ExperimentDocument, FileDocument, ReadingError
 from .validation import EXTENSION_NAME, FILL_IN, REQUIRED_FIELDS
 
 
@@ -17,10 +20,36 @@ def import_file(path: Path) -> tuple[str, Sequence[str]]:
     fault of another tool's file could be converted. Raises ReadingError."""
     documents = parser.read_documents(path)
     if not any(describe_content(d.data) for d in documents):
-        return convert_experiment(parser.select_experiment(documents)), ()
+        _refuse_unknown_content(documents)
+        document = parser.select_experiment(documents)
+        return convert_experiment(document), _list_differences(document)
     from .other_tools.converter import convert_documents
 
     return convert_documents(documents)
+
+
+def _refuse_unknown_content(documents: Sequence[FileDocument]) -> None:
+    """Raise ReadingError with the kind of a file that is no experiment of Chaos Toolkit either."""
+    contents = [read_mapping(thing) for d in documents for _, thing in list_objects(d.data)]
+    if any(data.keys() & {"method", "steady-state-hypothesis", "rollbacks"} for data in contents):
+        return
+    kinds = dict.fromkeys(f"{data['kind']} ({data.get('apiVersion')})" for data in contents if "kind" in data)
+    fields = ", ".join(str(name) for data in contents for name in data) or "none"
+    found = (
+        f"the kind {', '.join(kinds)}" if kinds else f"a file without `method` (its fields: {clean_line(fields, 100)})"
+    )
+    raise ReadingError(
+        f"{documents[0].source}: {clean_line(found, 300)} cannot be converted; files of Chaos Toolkit, Chaos Mesh, "
+        "LitmusChaos and Toxiproxy can. Save an object that is embedded in another as a file of its own"
+    )
+
+
+def _list_differences(document: ExperimentDocument) -> list[str]:
+    """Return how a file of Chaos Toolkit runs differently once it is imported."""
+    if not document.data.get("rollbacks") or "rollbacks" in read_mapping(document.data.get("runtime")):
+        return []
+    message = "they always run here, also after an interruption or a hypothesis that fails at the start"
+    return [f"{document.locate_field('rollbacks')}: rollbacks: {message}"]
 
 
 def convert_experiment(document: ExperimentDocument) -> str:

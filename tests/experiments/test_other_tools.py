@@ -24,7 +24,7 @@ def build_chaos(kind: str, name: str = "mine", **spec: Any) -> dict[str, Any]:
 def build_engine(experiment: str, label: str = "app=tikv", **variables: str) -> dict[str, Any]:
     env = [{"name": name, "value": value} for name, value in variables.items()]
     entry = {"name": experiment, "spec": {"components": {"env": env}}}
-    spec = {"appinfo": {"applabel": label, "appns": "db"}, "engineState": "active", "experiments": [entry]}
+    spec = {"appinfo": {"applabel": label}, "engineState": "active", "experiments": [entry]}
     return {"apiVersion": "litmuschaos.io/v1alpha1", "kind": "ChaosEngine", "metadata": {"name": "mine"}, "spec": spec}
 
 
@@ -68,11 +68,13 @@ def convert_single(folder: Path, *documents: Any) -> Step:
     ("kind", "spec", "fault", "params"),
     [
         ("PodChaos", {"action": "pod-failure"}, "kill", {}),
-        ("PodChaos", {"action": "pod-kill", "gracePeriod": 5}, "restart", {"grace": 5}),
+        ("PodChaos", {"action": "container-kill"}, "restart", {"grace": 0}),
+        ("TimeChaos", {"timeOffset": "-1m30s500ns"}, "clock-skew", {"offset": -90}),
+        ("NetworkChaos", {"action": "netem", "rate": {"rate": "2Mbps"}}, "bandwidth", {"rate": 16000}),
         ("NetworkChaos", {"action": "delay", "delay": {"latency": "90ms"}}, "latency", {"delay": 90, "jitter": 0}),
         (
             "NetworkChaos",
-            {"action": "delay", "delay": {"latency": "20ms", "reorder": {"reorder": "40", "gap": 5}}},
+            {"action": "delay", "delay": {"latency": "20ms", "reorder": {"reorder": "40"}}},
             "reorder",
             {"delay": 20, "percent": 40},
         ),
@@ -133,10 +135,11 @@ def test_a_partition_is_the_cut_between_two_roles(
 def test_an_experiment_begins_with_one_target(
     label: str, mode: str, value: str, target: str, later: str, tmp_path: Path
 ) -> None:
-    spec = {"selector": {"labelSelectors": {"app": label}}, "mode": mode, "value": value, "action": "pod-kill"}
+    spec = {"selector": {"labelSelectors": {"app": label}}, "mode": mode, "value": value, "action": "container-kill"}
     experiment, lines = convert(tmp_path, build_chaos("PodChaos", **spec))
     assert (experiment.target, experiment.max_targets) == (target, 1)
-    assert [f"`target: {later}`" in line for line in lines] == ([True] if later else [])
+    assert [f"`target: {later}`" in line for line in lines if "spec/mode" in line] == ([True] if later else [])
+    assert any("rounded down" in line for line in lines) == (label == "tikv" and "percent" in mode)
 
 
 def test_each_field_that_is_not_carried_over_has_its_line(tmp_path: Path) -> None:
@@ -145,14 +148,16 @@ def test_each_field_that_is_not_carried_over_has_its_line(tmp_path: Path) -> Non
     spec = {"action": "delay", "mode": "one", "selector": selector, "delay": delay, "device": "eth1", "novelty": 1}
     _, lines = convert(tmp_path, build_chaos("NetworkChaos", **spec))
     assert lines == [
-        "8: spec/selector: 'shop' is no part of a TiKV cluster; any store or PD member is the target instead",
-        "9: spec/selector/namespaces: choose the namespace with `--kube --namespace NAME` when you run the experiment",
-        "13: spec/selector/nodes: targets are chosen by role here; to choose one, write its name as `target`",
-        "15: spec/delay: delay = 5000 ms is outside 1 to 2000 ms; 2000 instead",
+        "9: spec/selector/namespaces: ['db']: choose the namespace with `--kube --namespace NAME` when you run the "
+        "experiment",
+        "12: spec/selector/labelSelectors/app: `app in (shop)` is no part of a TiKV cluster; any store or PD member is "
+        "the target instead",
+        "13: spec/selector/nodes: ['a']: to choose by host, write `target: host:NAME`",
         "15: spec/delay: the fault has no end there; here it is reverted after 60 s",
-        "17: spec/delay/correlation: each packet is chosen by itself here",
-        "18: spec/device: the fault affects all connections of its target",
-        "19: spec/novelty: it has no counterpart here and is left out",
+        "16: spec/delay/latency: delay = 5000 ms is outside 1 to 2000 ms; 2000 instead",
+        "17: spec/delay/correlation: '25': each packet is chosen by itself here",
+        "18: spec/device: 'eth1': the fault affects all connections of its target",
+        "19: spec/novelty: 1: it has no counterpart here and is left out",
     ]
 
 
@@ -191,8 +196,8 @@ def test_a_schedule_runs_once_and_says_how_to_repeat_it(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("name", "variables", "fault", "params"),
     [
-        ("pod-delete", {"TOTAL_CHAOS_DURATION": "30", "CHAOS_INTERVAL": "10"}, "crash-loop", {"times": 3, "every": 10}),
-        ("pod-delete", {"TOTAL_CHAOS_DURATION": "30", "FORCE": "false"}, "restart", {"grace": 30}),
+        ("container-kill", {"TOTAL_CHAOS_DURATION": "30", "CHAOS_INTERVAL": "10"}, "crash-loop",
+         {"times": 3, "every": 10}),
         ("pod-network-latency", {"NETWORK_LATENCY": "300", "TOTAL_CHAOS_DURATION": "30"}, "latency",
          {"delay": 300, "jitter": 0}),
         ("pod-network-rate-limit", {"NETWORK_BANDWIDTH": "2mbit", "TOTAL_CHAOS_DURATION": "30"}, "bandwidth",

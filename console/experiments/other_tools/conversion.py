@@ -21,6 +21,7 @@ MAX_FAULTS = 50
 CRASH_LOOP_MARGIN_S = 30.0  # a busy engine takes longer for the same deaths
 LIST_OF_FAULTS = "`chaos-console faults` lists those that there are"
 MAX_RECOVERY_S = 120
+MAX_REPEATS = 20  # of a kill
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +44,11 @@ class Conversion:
     faults: list[ConvertedFault] = field(default_factory=list)
     pause_s: float = 0.0  # before the next fault
 
+    @property
+    def total_s(self) -> float:
+        """The time of all faults and pauses."""
+        return sum(f.duration_s + f.pause_s for f in self.faults) + self.pause_s
+
     def add_fault(
         self, fields: ForeignFields, kind: FaultWord, target: str, duration_s: float | None, params: Mapping[str, float]
     ) -> None:
@@ -57,13 +63,16 @@ class Conversion:
             if not fault.momentary:
                 fields.report("", f"the fault has no end there; here it is reverted after {duration_s:g} s")
         elif duration_s > MAX_DURATION_S:
-            fields.report("", f"{duration_s:g} s are too long; the fault is reverted after {MAX_DURATION_S:g} s")
+            message = f"a duration of {duration_s:g} s is too long; the fault is reverted after {MAX_DURATION_S:g} s"
+            fields.report(fields.find_name(duration_s), message)
+        elif duration_s < 1:
+            fields.report("", f"a duration of {duration_s:g} s is too short; 1 s instead")
         allowed = {}
         for parameter in fault.params:
             if (value := params.get(parameter.name)) is not None:
                 allowed[parameter.name] = nearest = min(parameter.high, max(parameter.low, value))
                 if said := parameter.check(value):
-                    fields.report("", f"{said}; {nearest:g} instead")
+                    fields.report(fields.find_name(value), f"{said}; {nearest:g} instead")
         name = f"{kind}-{len(self.faults) + 1}"
         duration_s = max(1.0, min(MAX_DURATION_S, duration_s))
         self.faults.append(ConvertedFault(name, str(kind), target, duration_s, allowed, self.pause_s))
@@ -79,10 +88,14 @@ class Conversion:
             if fault.params:
                 arguments["params"] = {name: _simplify(value) for name, value in fault.params.items()}
             pauses = {"before": _simplify(fault.pause_s)} if fault.pause_s else {}
-            if len(self.faults) > 1:
+            if len(self.faults) > 1 or self.pause_s:
                 pauses["after"] = _simplify(fault.params.get("every", fault.duration_s))  # `crash-loop` lasts by itself
             method.append(build_action(fault.name, "inject", arguments) | ({"pauses": pauses} if pauses else {}))
-        total_s = min(MAX_DURATION_S, sum(f.duration_s + f.pause_s for f in self.faults))
+        if self.pause_s:
+            method.append(
+                build_action("wait-at-the-end", "revert_all") | {"pauses": {"after": _simplify(self.pause_s)}}
+            )
+        total_s = min(MAX_DURATION_S, self.total_s)
         words = ", then ".join(dict.fromkeys(f"{f.kind} on {f.target}" for f in self.faults))
         own_block = {
             "name": EXTENSION_NAME,
@@ -111,31 +124,39 @@ class Conversion:
 
 @dataclass(frozen=True, slots=True)
 class ForeignFault:
-    """One fault of another tool's file: where it is described, its targets, its end (None if it has none), and the time
-    from one beginning to the next (0 if it happens once)."""
+    """One fault of another tool's file: where it is described, its targets, its end (None if it has none), and for
+    a kill that is repeated the time from one to the next and their number."""
 
     conversion: Conversion
     fields: ForeignFields
     choice: TargetChoice
     duration_s: float | None
     every_s: float = 0.0
+    times: int = 1
 
     def convert_to(self, kind: FaultWord, fields: ForeignFields | None = None, **params: float) -> None:
         """Add a fault of this console for it. `fields`: the mapping that describes it, if it is a nested one."""
+        if self.choice.is_empty:
+            self.fields.report("", f"{kind} is left out: its selector excludes every store and PD member")
+            return
         target = choose_selector(self.fields, kind, self.choice)
         self.conversion.add_fault(fields or self.fields, kind, target, self.duration_s, params)
 
     def convert_kill(self, grace_s: float) -> None:
         """Add the end of a process that comes back by itself, once or again and again."""
-        total_s = self.duration_s or DEFAULT_DURATION_S
-        times = total_s // self.every_s if can_repeat_kill(self.every_s) else 1
-        if times > 1:
-            longer = replace(self, duration_s=total_s + CRASH_LOOP_MARGIN_S)
+        times = min(MAX_REPEATS, self.times)
+        if times < self.times:
+            self.fields.report("", f"{self.times} kills are too many; {times} instead")
+        if times <= 1:
+            if self.every_s:
+                self.fields.report("", f"an interval of {self.every_s:g} s leaves time for one kill only")
+            self.convert_to(FaultWord.RESTART, grace=grace_s)
+        elif not grace_s and can_repeat_kill(self.every_s):
+            longer = replace(self, duration_s=max(self.duration_s or 0, times * self.every_s) + CRASH_LOOP_MARGIN_S)
             longer.convert_to(FaultWord.CRASH_LOOP, times=times, every=self.every_s)
-            return
-        if self.every_s:
-            self.fields.report("", f"every {self.every_s:g} s for {total_s:g} s is no `crash-loop`; it happens once")
-        self.convert_to(FaultWord.RESTART, grace=grace_s)
+        else:  # `crash-loop` gives no grace
+            for _ in range(times):
+                replace(self, duration_s=self.every_s).convert_to(FaultWord.RESTART, grace=grace_s)
 
 
 def can_repeat_kill(every_s: float) -> bool:
@@ -145,4 +166,5 @@ def can_repeat_kill(every_s: float) -> bool:
 
 def _simplify(number: float) -> float:
     """Return a whole number as such: `30` reads better in a file than `30.0`."""
-    return int(number) if number == int(number) else round(number, 3)
+    rounded = round(number, 3)
+    return int(rounded) if rounded == int(rounded) else rounded

@@ -1,67 +1,122 @@
-"""Reads the fields of another tool's file, and notes each one that an experiment cannot carry over."""
+"""Reads the fields of another tool's file, and accounts for each: converted, without influence, or a difference."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from typing import Any
+import re
+from collections.abc import Collection, Iterator, Mapping
+from typing import Any, NamedTuple
 
-from console.boundary.shapes import read_mapping
+from console.boundary.shapes import read_list, read_mapping
 from console.experiments.parser import FileDocument
 from console.model.quantity import parse_quantity
-from console.model.text import clean_line
+from console.model.text import clean_line, clean_structure
+
+from .field_reasons import NEUTRAL_VALUES, NO_COUNTERPART, REASON_BY_FIELD
 
 MAX_DIFFERENCES = 100  # lines; a file with more is no experiment any more
-_WITHOUT_EFFECT: tuple[Any, ...] = (None, "", [], {}, 0, "0")  # values of an unread field that need no word
+DEFAULT_KBIT = 1000.0
+_EMPTY_VALUES: tuple[Any, ...] = (None, "", [], {})
+_NANOSECONDS = re.compile(r"(?<![\d.])(\d{1,20}(?:\.\d{1,20})?)ns")  # Go's durations have them
+_RATE_PATTERN = re.compile(r"(\d{1,20}(?:\.\d+)?)\s*(?:([kmgt])(i?))?(bit|bps)?")
 
 
-class DifferenceList:
-    """One line for each thing that is not the same in the experiment: place, what, and what happens instead."""
+class FieldPlace(NamedTuple):
+    """The place of a field."""
+
+    document: FileDocument
+    path: str
+
+
+def _format_value(name: str, value: Any) -> str:
+    return clean_line(repr(clean_structure({"name": name, "value": value})["value"]), 200)
+
+
+class FieldLedger:
+    """Knows which fields of a file were accounted for, and holds one line for each difference."""
 
     def __init__(self) -> None:
-        self._entries: set[tuple[int, str]] = set()
+        self.ignored_names: dict[str, None] = {}  # of fields without influence on the faults, in their order
+        self._lines: set[tuple[int, str]] = set()
+        self._settled: set[tuple[int, str]] = set()
+        self._opened: set[tuple[int, str]] = set()
 
-    def add(self, document: FileDocument, path: str, field: str, said: str) -> None:
-        """Add what is different about the field at a path, which the line calls `field`."""
-        where = document.locate_field(path)
-        line = clean_line(f"{where}: {field}: {said}" if field else f"{where}: {said}", 400)
-        self._entries.add((int(where.rpartition(":")[2]), line))
+    def mark_opened(self, place: FieldPlace) -> None:
+        """Note that the fields in a mapping or list are accounted for one by one."""
+        self._opened.add((id(place.document), place.path))
+
+    def mark_settled(self, place: FieldPlace) -> None:
+        """Note that a field is accounted for, with all that it contains."""
+        self._settled.add((id(place.document), place.path))
+
+    def add_difference(self, place: FieldPlace, label: str, message: str) -> None:
+        """Add what is different about a field, which the line calls `label`."""
+        where = place.document.locate_field(place.path)
+        line = clean_line(f"{where}: {label}: {message}" if label else f"{where}: {message}", 500)
+        self._lines.add((int(where.rpartition(":")[2]), line))
+
+    def report_unsettled(self, place: FieldPlace, value: Any, name: str = "", label: str = "") -> None:
+        """Add a difference for each field in a value that no converter has accounted for."""
+        key = (id(place.document), place.path)
+        if key in self._settled or value in _EMPTY_VALUES:
+            return
+        if key in self._opened and isinstance(value, (Mapping, list)):
+            for inner, item in value.items() if isinstance(value, Mapping) else enumerate(value):
+                self.report_unsettled(FieldPlace(place.document, f"{place.path}/{inner}".lstrip("/")), item, str(inner))
+        elif str(value).lower() in NEUTRAL_VALUES.get(name, ()):
+            self.ignored_names[name] = None
+        else:
+            reason = REASON_BY_FIELD.get(name, NO_COUNTERPART)
+            self.add_difference(place, label or place.path, f"{_format_value(name, value)}: {reason}")
+        self.mark_settled(place)
 
     def list_lines(self) -> list[str]:
-        """Return the lines in the order of the file."""
-        return [line for _, line in sorted(self._entries)[:MAX_DIFFERENCES]]
+        """Return the differences in the order of the file."""
+        lines = [line for _, line in sorted(self._lines)]
+        more = len(lines) - MAX_DIFFERENCES
+        return [*lines[:MAX_DIFFERENCES], f"and {more:,} more differences"] if more > 0 else lines
 
 
 class ForeignFields:
-    """The fields of one mapping. `report_unread` notes those that nothing has read, so that none is lost silently.
+    """The fields of one mapping. A field that is read counts as converted, so it is read only where it is used; `data`
+    shows the fields without that effect.
 
-    `places`: the path of each field, where the mapping was made from a list of names and values.
+    `places`: the place of each field, where the mapping was made from lists of names and values.
     """
 
     def __init__(
-        self,
-        document: FileDocument,
-        differences: DifferenceList,
-        data: Any,
-        path: str = "",
-        places: Mapping[str, str] | None = None,
+        self, ledger: FieldLedger, place: FieldPlace, data: Any, places: Mapping[str, FieldPlace] | None = None
     ) -> None:
-        self.document, self.differences, self.path = document, differences, path
+        self.ledger, self.place = ledger, place
         self.data = read_mapping(data)
         self._places = places or {}
-        self._read: set[str] = set()
+        self._name_by_number: dict[float, str] = {}
+        if isinstance(data, Mapping):
+            ledger.mark_opened(place)
 
     def __iter__(self) -> Iterator[str]:
         return iter(self.data)
 
+    def has_value(self, name: str) -> bool:
+        """Return whether a field is there and not empty."""
+        return self.data.get(name) not in _EMPTY_VALUES
+
     def get_value(self, name: str) -> Any:
         """Return a field's value as it is; None if it is absent."""
-        self._read.add(name)
+        self.ledger.mark_settled(self.locate(name))
         return self.data.get(name)
 
     def get_text(self, name: str, default: str = "") -> str:
         """Return a field as text; `default` if it is absent or empty."""
         value = self.get_value(name)
-        return default if value in (None, "") else clean_line(value, 200).strip()
+        return default if value in _EMPTY_VALUES else clean_line(value, 200).strip()
+
+    def get_word(self, name: str, words: Collection[str], default: str) -> str:
+        """Return a field that is one of the words. Any other value is noted, and replaced by `default`."""
+        text = self.get_text(name, default)
+        if text.lower() not in words:
+            self.report(name, f"{text!r} is none of {', '.join(words)}; {default} instead")
+            return default
+        return text.lower()
 
     def get_number(self, name: str, unit: str, default: float) -> float:
         """Return a number in `unit`. One that cannot be read is noted, and replaced by `default`."""
@@ -69,29 +124,74 @@ class ForeignFields:
         if not text:
             return default
         try:
-            return parse_quantity(text, unit)
+            number = parse_quantity(_NANOSECONDS.sub(lambda part: f"{float(part[1]) / 1000:f}us", text), unit)
         except ValueError:
             self.report(name, f"{text!r} is no number{f' of {unit}' if unit else ''}; {default:g} instead")
             return default
+        self._name_by_number[number] = name
+        return number
+
+    def find_name(self, number: float) -> str:
+        """Return the field from which a number was read; empty for a default."""
+        return self._name_by_number.get(number, "")
+
+    def get_seconds(self, name: str) -> float | None:
+        """Return a length of time; None if there is none. A value that is not one is noted."""
+        seconds = self.get_number(name, "s", 0)
+        if seconds < 0:
+            self.report(name, f"{seconds:g} s is no length of time, and is left out")
+        return seconds if seconds > 0 else None
+
+    def get_rate(self, name: str, default: str = "") -> float:
+        """Return a rate of Linux' tc in kbit/s; its `bps` are bytes (docs/facts/other-tools.md 1.3)."""
+        text = self.get_text(name, default)
+        match = _RATE_PATTERN.fullmatch(text.lower())
+        if match is None:
+            self.report(name, f"{text!r} is no rate such as 10mbit; {DEFAULT_KBIT:g} kbit/s instead")
+            return DEFAULT_KBIT
+        factor: int = (1024 if match[3] else 1000) ** " kmgt".index(match[2] or " ")
+        return float(match[1]) * factor * (8 if match[4] == "bps" else 1) / 1000
 
     def open_fields(self, name: str) -> ForeignFields:
         """Return the fields of a nested mapping; none if it is absent."""
-        return ForeignFields(self.document, self.differences, self.get_value(name), self.locate(name))
+        return ForeignFields(self.ledger, self.locate(name), self.data.get(name))
 
-    def locate(self, name: str) -> str:
-        """Return the path of a field in the document."""
-        return self._places.get(name) or f"{self.path}/{name}".strip("/")
+    def open_list(self, name: str) -> list[ForeignFields]:
+        """Return the fields of each mapping in a nested list."""
+        document, path = place = self.locate(name)
+        items = read_list(self.data.get(name))
+        if items:
+            self.ledger.mark_opened(place)
+        return [ForeignFields(self.ledger, FieldPlace(document, f"{path}/{n}"), item) for n, item in enumerate(items)]
 
-    def report(self, name: str, said: str) -> None:
-        """Note what is different about a field; `name`: empty for the mapping itself."""
-        path = self.locate(name) if name else self.path
-        self.differences.add(self.document, path, name if name in self._places else path, said)
+    def locate(self, name: str) -> FieldPlace:
+        """Return the place of a field."""
+        return self._places.get(name) or FieldPlace(self.place.document, f"{self.place.path}/{name}".lstrip("/"))
 
-    def report_unread(self, reasons: Mapping[str, str]) -> None:
-        """Note each field that has a value and was not read. `reasons`: what happens instead, by name; an empty one for
-        a field without influence on the fault."""
-        for name, value in self.data.items():
-            if name in self._read or value in _WITHOUT_EFFECT:
-                continue
-            if reason := reasons.get(str(name), "it has no counterpart here and is left out"):
-                self.report(str(name), reason)
+    def ignore(self, *names: str) -> None:
+        """Account for fields that have no influence on the faults."""
+        for name in filter(self.has_value, names):
+            self.get_value(name)
+            self.ledger.ignored_names[name] = None
+
+    def report(self, name: str, message: str) -> None:
+        """Note what is different about a field, and so account for it; `name`: empty for a note on the mapping."""
+        place = self.locate(name) if name else self.place
+        self.ledger.add_difference(place, name if name in self._places else place.path, message)
+        if name:
+            self.get_value(name)
+
+    def report_value(self, name: str, message: str) -> None:
+        """Note a field that is not converted, with its value."""
+        self.report(name, f"{_format_value(name, self.data.get(name))}: {message}")
+
+    def leave_out(self, message: str) -> None:
+        """Note why the whole mapping is not converted."""
+        self.report("", message)
+        for place in (self.place, *self._places.values()):
+            self.ledger.mark_settled(place)
+
+    def report_unread_variables(self) -> None:
+        """Note each unread field of `places` by its name, which its path does not tell."""
+        for name, place in self._places.items():
+            self.ledger.report_unsettled(place, self.data[name], name, name)

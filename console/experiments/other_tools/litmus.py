@@ -2,124 +2,154 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+import math
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import partial
-from typing import Any
 
-from console.boundary.shapes import read_list, read_mapping
 from console.faults.fault_catalogue import STOP_GRACE_S
-from console.model.component import Role
 from console.model.vocabulary import FaultWord
 
-from .conversion import LIST_OF_FAULTS, Conversion, ForeignFault
-from .foreign_fields import ForeignFields
-from .foreign_rate import read_rate
-from .target_choice import TargetChoice, guess_role
+from .conversion import DEFAULT_DURATION_S, LIST_OF_FAULTS, Conversion, ForeignFault
+from .field_reasons import RUNS_ONCE
+from .foreign_fields import FieldPlace, ForeignFields
+from .target_choice import POD_NAME_KEY, PodCondition, TargetChoice, choose_targets, parse_label_selector
 
-_ALL_TRAFFIC = "the fault affects all connections of its target"
-_OWN_BUCKET = "the console sizes the token bucket itself"
-_WITHOUT_INFLUENCE = (
-    "CONTAINER_RUNTIME", "SOCKET_PATH", "LIB", "LIB_IMAGE", "STRESS_IMAGE", "TC_IMAGE", "SEQUENCE", "NETWORK_INTERFACE",
-    "DEFAULT_HEALTH_CHECK", "NUMBER_OF_WORKERS", "DATA_BLOCK_SIZE",
+DEFAULT_INTERVAL_S = 10
+_DURATION_BY_EXPERIMENT = {"pod-delete": 30, "container-kill": 20, "pod-network-partition": 30}
+_TRUE_WORDS, _FALSE_WORDS = ("true", "t", "1"), ("false", "f", "0")
+# These variables and fields concern Litmus' own pods.
+_RUNNER_VARIABLES = (
+    "CONTAINER_RUNTIME", "SOCKET_PATH", "LIB", "LIB_IMAGE", "LIB_IMAGE_PULL_POLICY", "STRESS_IMAGE", "TC_IMAGE",
+    "DATA_BLOCK_SIZE", "SET_HELPER_DATA", "INSTANCE_ID",
 )  # fmt: skip
-_REASON_BY_VARIABLE = {
-    **dict.fromkeys(_WITHOUT_INFLUENCE, ""),
-    **dict.fromkeys(("DESTINATION_IPS", "DESTINATION_HOSTS", "POD_SELECTOR", "NAMESPACE_SELECTOR", "PORTS"),
-                    _ALL_TRAFFIC),
-    **dict.fromkeys(("BURST", "LIMIT", "MIN_BURST", "PEAK_RATE"), _OWN_BUCKET),
-    "POLICY_TYPES": "packets are dropped in both directions",
-    "TARGET_PODS": "targets are chosen by role here; to choose one, write its name as `target`",
-    "TARGET_CONTAINER": "the fault affects the container of TiKV or PD",
-    "NODE_LABEL": "to choose by host, write `target: host:NAME`",
-    "CPU_LOAD": "each busy loop uses a whole core",
-    "RANDOMNESS": "the intervals are even here",
-    "CHAOS_INTERVAL": "it happens once",
-    "TARGET_HOSTNAMES": "every name fails",
-    "MATCH_SCHEME": "",
-}  # fmt: skip
+_RUNNER_FIELDS = ("chaosServiceAccount", "jobCleanUpPolicy", "monitoring", "components")
+_DEFINITION_FIELDS = ("scope", "permissions", "image", "imagePullPolicy", "command", "args", "labels")
 
 
 def convert_litmus(conversion: Conversion, objects: Sequence[ForeignFields]) -> None:
     """Add the faults of the engines. Experiments of the same file are their defaults; without engines they stand
     alone."""
-    definitions = {
-        thing.open_fields("metadata").get_text("name"): thing.open_fields("spec").open_fields("definition")
-        for thing in objects
-        if thing.data.get("kind") == "ChaosExperiment"
-    }
-    engines = [thing for thing in objects if thing.data.get("kind") == "ChaosEngine"]
+    definitions: dict[str, ForeignFields] = {}
+    engines = []
+    for thing in objects:
+        kind, spec, metadata = thing.get_text("kind"), thing.open_fields("spec"), thing.open_fields("metadata")
+        metadata.ignore("namespace")
+        if kind == "ChaosExperiment":
+            definitions[metadata.get_text("name")] = definition = spec.open_fields("definition")
+            definition.ignore(*_DEFINITION_FIELDS)
+        elif kind == "ChaosEngine":
+            engines.append(spec)
+        elif kind == "ChaosSchedule":
+            spec.report_value("schedule", RUNS_ONCE)
+            engines.append(spec.open_fields("engineTemplateSpec"))
+        else:
+            thing.leave_out(f"{kind} is left out: it describes no fault")
+    used = set()
     for engine in engines:
-        spec = engine.open_fields("spec")
-        for n, data in enumerate(read_list(spec.get_value("experiments"))):
-            path = spec.locate(f"experiments/{n}")
-            experiment = ForeignFields(spec.document, spec.differences, data, path)
+        engine.ignore(*_RUNNER_FIELDS)
+        for experiment in engine.open_list("experiments"):
             name, attributes = experiment.get_text("name"), experiment.open_fields("spec")
-            default = definitions.get(name)
-            variables = _read_variables(
-                attributes.open_fields("components"), _list_variables(default.get_value("env")) if default else {}
-            )
-            _add_experiment(conversion, name, variables, spec)
-            for number, probe in enumerate(read_list(attributes.get_value("probe"))):
-                attributes.report(
-                    f"probe/{number}",
-                    f"{read_mapping(probe).get('name')!r} is left out; write it under `steady-state-hypothesis`",
-                )
-    for name, definition in definitions.items() if not engines else ():
-        _add_experiment(conversion, name, _read_variables(definition, {}), None)
+            used.add(name)
+            defaults = [definitions[name]] if name in definitions else []
+            _add_experiment(conversion, name, _read_variables(*defaults, attributes.open_fields("components")), engine)
+            for probe in attributes.open_list("probe"):
+                probe.leave_out(f"{probe.get_text('name')!r} is left out; write it under `steady-state-hypothesis`")
+    for name, definition in definitions.items():
+        if not engines:
+            _add_experiment(conversion, name, _read_variables(definition), None)
+        elif name not in used:
+            definition.leave_out(f"{name} is left out: no engine of the file runs it")
 
 
-def _list_variables(env: Any) -> dict[str, Any]:
-    return {str(v.get("name")): v.get("value") for v in map(read_mapping, read_list(env)) if v.get("name")}
+def _read_variables(*owners: ForeignFields) -> ForeignFields:
+    """Return the environment variables as fields; those of a later owner replace those of an earlier one."""
+    ledger, values, places = owners[-1].ledger, dict[str, object](), dict[str, FieldPlace]()
+    for entry in (entry for owner in owners for entry in owner.open_list("env") if entry.has_value("name")):
+        name = entry.get_text("name")
+        field = "valueFrom" if entry.has_value("valueFrom") else "value"
+        if entry.has_value(field):
+            if name in places:
+                ledger.mark_settled(places[name])
+            values[name], places[name] = entry.data[field], entry.locate(field)
+    return ForeignFields(ledger, owners[-1].place, values, places)
 
 
-def _read_variables(fields: ForeignFields, defaults: Mapping[str, Any]) -> ForeignFields:
-    """Return the environment variables as fields. `defaults`: those of the experiment's definition."""
-    env = fields.get_value("env")
-    places = {
-        str(v.get("name")): fields.locate(f"env/{n}/value") for n, v in enumerate(map(read_mapping, read_list(env)))
-    }
-    values = {**defaults, **{name: v for name, v in _list_variables(env).items() if v not in (None, "")}}
-    return ForeignFields(fields.document, fields.differences, values, fields.path, places)
-
-
-def _add_experiment(conversion: Conversion, name: str, variables: ForeignFields, spec: ForeignFields | None) -> None:
-    """Add the fault of an experiment. `spec`: that of the engine, which names the application under test."""
+def _add_experiment(conversion: Conversion, name: str, variables: ForeignFields, engine: ForeignFields | None) -> None:
+    """Add the fault of an experiment. `engine`: the specification that names the application under test."""
     convert = _CONVERTERS.get(name)
     if convert is None:
         instead = "a fault can target `host:NAME`" if name.startswith("node-") else LIST_OF_FAULTS
-        variables.report("", f"no fault here is like {name}; {instead}")
+        variables.leave_out(f"no fault here is like {name}; {instead}")
         return
-    conversion.pause_s += variables.get_number("RAMP_TIME", "s", 0)
-    duration_s = variables.get_number("TOTAL_CHAOS_DURATION", "s", 0) or None
-    percent = variables.get_number("PODS_AFFECTED_PERC", "%", 0)
-    choice = TargetChoice(_find_role(variables, spec), percent=percent)
-    convert(ForeignFault(conversion, variables, choice, duration_s, variables.get_number("CHAOS_INTERVAL", "s", 0)))
-    variables.report_unread(_REASON_BY_VARIABLE)
+    ramp_s = variables.get_seconds("RAMP_TIME") or 0.0
+    default_s = _DURATION_BY_EXPERIMENT.get(name, DEFAULT_DURATION_S)
+    _report_assumed(variables, "TOTAL_CHAOS_DURATION", f"{default_s:g} s")
+    duration_s = variables.get_number("TOTAL_CHAOS_DURATION", "s", default_s)
+    conversion.pause_s += ramp_s
+    convert(ForeignFault(conversion, variables, _read_choice(variables, engine), duration_s))
+    conversion.pause_s += ramp_s
+    variables.ignore(*_RUNNER_VARIABLES)
+    variables.report_unread_variables()
 
 
-def _find_role(variables: ForeignFields, spec: ForeignFields | None) -> Role | None:
-    """Return the role of the application under test: by its label, or by the names of pods."""
-    pods = str(variables.data.get("TARGET_PODS") or "")
-    if spec is None:
-        return guess_role(variables, [pods])
-    application, selectors = spec.open_fields("appinfo"), read_mapping(spec.get_value("selectors"))
-    texts = [*_list_label_values(application.get_text("applabel")), pods]
-    for chosen in map(read_mapping, (*read_list(selectors.get("workloads")), *read_list(selectors.get("pods")))):
-        texts += [*_list_label_values(str(chosen.get("labels") or "")), str(chosen.get("names") or "")]
-    return guess_role(application, texts)
+def _report_assumed(variables: ForeignFields, name: str, assumed: str) -> None:
+    if not variables.has_value(name):
+        variables.report("", f"{name} is left to the ChaosExperiment in the cluster; {assumed} is assumed")
 
 
-def _list_label_values(labels: str) -> list[str]:
-    """Return the values of `key=value,key=value`."""
-    return [label.rpartition("=")[2] for label in labels.split(",")]
+def _read_choice(variables: ForeignFields, engine: ForeignFields | None) -> TargetChoice:
+    """Return the pods that the variables and the engine choose. Litmus takes all pods that are named."""
+    conditions = _list_pod_names(variables, "TARGET_PODS")
+    if engine is not None:
+        selectors = engine.open_fields("selectors")
+        pods, workloads = selectors.open_list("pods"), selectors.open_list("workloads")
+        for other in (*pods, *workloads)[1:]:
+            other.leave_out("only the first entry of `selectors` chooses the target")
+        if pods:
+            conditions += _list_pod_names(pods[0], "names")
+        elif workloads:
+            conditions += _list_pod_names(workloads[0], "names", "workload")
+            conditions += parse_label_selector(workloads[0], "labels")
+        else:
+            conditions += parse_label_selector(engine.open_fields("appinfo"), "applabel")
+    if variables.data.get("TARGET_CONTAINER") in ("tikv", "pd"):
+        conditions += _list_pod_names(variables, "TARGET_CONTAINER", "container")
+    choice = choose_targets(conditions)
+    if choice.pods:
+        choice = replace(choice, count=0)
+    else:
+        choice = replace(choice, percent=max(0.0, variables.get_number("PODS_AFFECTED_PERC", "%", 0)))
+    if not choice.percent and len(choice.pods) < 2:
+        variables.ignore("SEQUENCE")
+    return choice
+
+
+def _list_pod_names(fields: ForeignFields, name: str, key: str = POD_NAME_KEY) -> list[PodCondition]:
+    names = [part.strip() for part in str(fields.get_value(name) or "").split(",") if part.strip()]
+    return [PodCondition(fields, name, key, names)] if names else []
+
+
+def _repeat_kill(fault: ForeignFault, grace_s: float) -> None:
+    """Add a kill at the beginning of each interval."""
+    _report_assumed(fault.fields, "CHAOS_INTERVAL", f"{DEFAULT_INTERVAL_S} s")
+    every_s = fault.fields.get_number("CHAOS_INTERVAL", "s", DEFAULT_INTERVAL_S)
+    if every_s < 1:
+        fault.fields.report("CHAOS_INTERVAL", f"{every_s:g} s is too short; 1 s instead")
+        every_s = 1
+    replace(fault, every_s=every_s, times=math.ceil((fault.duration_s or 0) / every_s)).convert_kill(grace_s)
 
 
 def _convert_pod_delete(fault: ForeignFault) -> None:
-    fault.convert_kill(STOP_GRACE_S if fault.fields.get_text("FORCE", "true") == "false" else 0.0)
+    _report_assumed(fault.fields, "FORCE", "true")
+    is_forced = fault.fields.get_word("FORCE", (*_TRUE_WORDS, *_FALSE_WORDS), "true") in _TRUE_WORDS
+    fault.fields.report("", "the process ends and starts again; its pod is not deleted")
+    _repeat_kill(fault, 0.0 if is_forced else STOP_GRACE_S)
 
 
 def _convert_container_kill(fault: ForeignFault) -> None:
-    fault.convert_kill(0.0 if fault.fields.get_text("SIGNAL", "SIGKILL") == "SIGKILL" else STOP_GRACE_S)
+    signal = fault.fields.get_word("SIGNAL", ("sigkill", "sigterm"), "sigkill")
+    _repeat_kill(fault, 0.0 if signal == "sigkill" else STOP_GRACE_S)
 
 
 def _convert_latency(fault: ForeignFault) -> None:
@@ -132,35 +162,32 @@ def _convert_share(kind: FaultWord, variable: str, fault: ForeignFault) -> None:
 
 
 def _convert_rate_limit(fault: ForeignFault) -> None:
-    fault.convert_to(FaultWord.BANDWIDTH, rate=read_rate(fault.fields, "NETWORK_BANDWIDTH"))
+    fault.convert_to(FaultWord.BANDWIDTH, rate=fault.fields.get_rate("NETWORK_BANDWIDTH", "1mbit"))
 
 
 def _convert_cpu_hog(fault: ForeignFault) -> None:
-    if fault.fields.data.get("CPU_LOAD") in ("100", 100):
-        fault.fields.get_value("CPU_LOAD")
+    _report_assumed(fault.fields, "CPU_CORES", "1")
     fault.convert_to(FaultWord.CPU_STRESS, workers=fault.fields.get_number("CPU_CORES", "", 1))
 
 
 def _convert_memory_hog(fault: ForeignFault) -> None:
-    fault.fields.get_value("MEMORY_CONSUMPTION")
-    fault.fields.report("MEMORY_CONSUMPTION", "instead of filling the memory, the limit of the container is lowered")
+    fault.fields.report("", "instead of filling the memory, the limit of the container is lowered")
     fault.convert_to(FaultWord.MEMORY)
 
 
 def _convert_io_stress(fault: ForeignFault) -> None:
-    for name in ("FILESYSTEM_UTILIZATION_PERCENTAGE", "FILESYSTEM_UTILIZATION_BYTES", "VOLUME_MOUNT_PATH"):
-        fault.fields.get_value(name)
     fault.fields.report("", "instead of a load on the disk, the rate of writes is limited")
     fault.convert_to(FaultWord.DISK_SLOW)
 
 
 def _convert_disk_fill(fault: ForeignFault) -> None:
-    megabytes = fault.fields.get_number("EPHEMERAL_STORAGE_MEBIBYTES", "MB", 0)
-    if megabytes and not fault.fields.data.get("FILL_PERCENTAGE"):
-        fault.convert_to(FaultWord.DISK_FULL, megabytes=megabytes)
+    if fault.fields.has_value("EPHEMERAL_STORAGE_MEBIBYTES") and not fault.fields.has_value("FILL_PERCENTAGE"):
+        fault.convert_to(FaultWord.DISK_FULL, megabytes=fault.fields.get_number("EPHEMERAL_STORAGE_MEBIBYTES", "MB", 0))
         return
-    fault.fields.get_value("FILL_PERCENTAGE")
-    fault.fields.report("FILL_PERCENTAGE", "a file of a fixed size is written; `megabytes` sets it")
+    share = fault.fields.get_text("FILL_PERCENTAGE", "80")
+    fault.fields.report(
+        "FILL_PERCENTAGE", f"instead of {share} %, a file of a fixed size is written; `megabytes` sets it"
+    )
     fault.convert_to(FaultWord.DISK_FULL)
 
 

@@ -32,9 +32,9 @@ def find_tool_of_object(thing: Any) -> str:
 
 def list_objects(data: Any) -> list[tuple[str, Any]]:
     """Return the Kubernetes objects of a document with their paths: itself, or the items of a `List`."""
-    if read_mapping(data).get("kind") == "List":
-        return [(f"items/{n}", read_mapping(item)) for n, item in enumerate(read_list(data.get("items")))]
-    return [("", read_mapping(data))]
+    if str(read_mapping(data).get("kind")).endswith("List"):
+        return [(f"items/{n}", item) for n, item in enumerate(read_list(data.get("items")))]
+    return [("", data)]
 
 
 def list_proxies(data: Any) -> list[tuple[str, Any]]:

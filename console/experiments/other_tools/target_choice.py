@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from console.faults.fault_catalogue import FAULTS
@@ -11,33 +11,113 @@ from console.model.component import Role
 from console.tikv import names
 from console.tikv.selectors import ROLE_BY_TARGET_KIND
 
+from .field_reasons import BY_ROLE
 from .foreign_fields import ForeignFields
 
 _ONE_BY_ROLE = {Role.STORE: "random:store", Role.PD: "random:pd", Role.LOAD: "load", None: "random"}
 _ALL_BY_ROLE = {Role.STORE: "all-stores", Role.PD: "all-pd", Role.LOAD: "load", None: "all"}
 MAX_SHARE = 50  # percent; a larger share is more than one store of three
+POD_NAME_KEY = "metadata.name"
+_NAME_KEYS = (POD_NAME_KEY, "statefulset.kubernetes.io/pod-name")
+_CLUSTER_KEYS = ("app.kubernetes.io/instance", "pingcap.com/cluster", "release", "app.kubernetes.io/part-of")
+_POD_NAME = re.compile(r"[a-z0-9][a-z0-9.-]{0,252}")
+_LABEL_TERM = re.compile(r"([\w./-]++)\s*(?:(!=|==?)\s*([\w.-]*)|(in|notin)\s*\(([^()]*)\))")
+_TERM_SEPARATOR = re.compile(r",(?![^()]{0,1000}\))")
+_ANY_MEMBER = "any store or PD member is the target instead"
+
+
+@dataclass(frozen=True, slots=True)
+class PodCondition:
+    """A condition on pods: the label `key` has one of the values, or with `excludes` none. `fields` and `name` are its
+    place in the file; a condition that is not understood has no values."""
+
+    fields: ForeignFields
+    name: str
+    key: str
+    values: Sequence[str]
+    excludes: bool = False
+
+    def report(self, message: str) -> None:
+        """Note what is different about the condition."""
+        values = f" {'notin' if self.excludes else 'in'} ({', '.join(self.values)})" if self.values else ""
+        self.fields.report(self.name, f"`{self.key}{values}` {message}")
 
 
 @dataclass(frozen=True, slots=True)
 class TargetChoice:
-    """The components that a file chooses: of a role (None: of any), and how many."""
+    """The components that a file chooses: of a role (None: of any) or by their names, and how many."""
 
     role: Role | None = None
+    pods: tuple[str, ...] = ()
     count: int = 1  # 0: all of them
     percent: float = 0.0  # of them; 0: `count` says how many
+    is_empty: bool = False  # the file excludes every component
 
 
-def guess_role(fields: ForeignFields, texts: Iterable[str]) -> Role | None:
-    """Return the role that the first fitting text suggests, such as `basic-tikv-0`. If none does, return None and note
-    that at `fields`."""
-    given = [text for text in texts if text]
-    for text in given:
-        for word in (names.extract_service_name(text), *reversed(re.split(r"[^a-z0-9]+", text.lower()))):
-            if (role := names.guess_role(word)) is not Role.OTHER:
-                return role
-    if given:
-        fields.report("", f"{given[0]!r} is no part of a TiKV cluster; any store or PD member is the target instead")
-    return None
+def parse_label_selector(fields: ForeignFields, name: str) -> list[PodCondition]:
+    """Return the conditions of a field in Kubernetes' notation, such as `a=b,c!=d,e in (f,g)`."""
+    conditions = []
+    for term in filter(None, map(str.strip, _TERM_SEPARATOR.split(str(fields.get_value(name) or "")))):
+        if match := _LABEL_TERM.fullmatch(term):
+            values = [value.strip() for value in (match[3] or match[5] or "").split(",")]
+            conditions.append(PodCondition(fields, name, match[1], values, (match[2] or match[4]) in ("!=", "notin")))
+        else:
+            conditions.append(PodCondition(fields, name, term, ()))
+    return conditions
+
+
+def guess_role(text: str) -> Role | None:
+    """Return the role that a name such as `basic-tikv-0` suggests."""
+    words = (text, names.extract_service_name(text), *reversed(re.split(r"[^a-z0-9]+", text.lower())))
+    return next((role for word in words if (role := names.guess_role(word)) is not Role.OTHER), None)
+
+
+def choose_targets(conditions: Sequence[PodCondition]) -> TargetChoice:
+    """Return the components that meet all conditions, and note each condition that the choice does not keep.
+
+    Names of pods decide first, then the label of the component, then any other label whose value names a role.
+    """
+    roles, pods, is_decided = {Role.STORE, Role.PD}, list[str](), False
+    for condition in sorted(conditions, key=_rank_condition):
+        rank = _rank_condition(condition)
+        found = {role for value in condition.values if (role := guess_role(value))}
+        if condition.key in _CLUSTER_KEYS:
+            condition.report("is not compared; choose the cluster with `--kube --cluster NAME`")
+        elif not condition.values or (condition.excludes and (rank == 0 or not _are_role_names(condition))):
+            condition.report(f"is not compared: {BY_ROLE}")
+        elif condition.excludes:
+            roles -= found
+            condition.report("leaves only stores and PD members here, and no other pods")
+        elif is_decided and (rank == 0 or not found & roles or not _are_role_names(condition)):
+            condition.report(f"is not compared: {BY_ROLE}")
+        elif not found:
+            is_last = not any(guess_role(v) for c in conditions if c.key not in _CLUSTER_KEYS for v in c.values)
+            condition.report(f"is no part of a TiKV cluster; {_ANY_MEMBER}" if is_last else "is not compared")
+        else:
+            roles, is_decided = found & roles if is_decided or found != {Role.LOAD} else found, True
+            pods = pods or _read_values(condition)
+    pods = [pod for pod in pods if guess_role(pod) in roles]
+    return TargetChoice(next(iter(roles)) if len(roles) == 1 else None, tuple(pods), is_empty=not roles)
+
+
+def _rank_condition(condition: PodCondition) -> int:
+    return 0 if condition.key in _NAME_KEYS else 1 if condition.key.endswith("component") else 2
+
+
+def _are_role_names(condition: PodCondition) -> bool:
+    return all(names.guess_role(value) is not Role.OTHER or not guess_role(value) for value in condition.values)
+
+
+def _read_values(condition: PodCondition) -> list[str]:
+    """Return the pods that a condition names, and note values that name no component or only hint at a role."""
+    known = [value for value in condition.values if guess_role(value)]
+    if others := [value for value in condition.values if value not in known]:
+        condition.report(f"names {', '.join(others)}, which is no part of a TiKV cluster and is left out")
+    if condition.key in _NAME_KEYS and all(map(_POD_NAME.fullmatch, known)):
+        return known
+    if condition.key in _NAME_KEYS or not _are_role_names(condition):
+        condition.report(f"is taken for a role by its words: {BY_ROLE}")
+    return []
 
 
 def choose_selector(fields: ForeignFields, kind: str, choice: TargetChoice) -> str:
@@ -46,22 +126,32 @@ def choose_selector(fields: ForeignFields, kind: str, choice: TargetChoice) -> s
     An experiment begins with one target, because more need a confirmed run with fewer.
     """
     roles = [ROLE_BY_TARGET_KIND[k] for k in FAULTS[kind].targets]
-    role = choice.role
+    role, pods = choice.role, choice.pods
+    field = next((name for name in ("mode", "PODS_AFFECTED_PERC") if fields.has_value(name)), "")
     if role is not None and role not in roles:
-        role = roles[0]
+        role, pods = roles[0], ()
         fields.report("", f"{kind} does not work on a {choice.role}; the target is `{_ONE_BY_ROLE[role]}` instead")
-    one = _ONE_BY_ROLE[role]
-    if role is Role.LOAD or (choice.count == 1 and not choice.percent):
+    one = pods[0] if pods else _ONE_BY_ROLE[role]
+    if role is Role.LOAD or len(pods) == 1:
+        if choice.count > 1:
+            fields.report(field, f"{choice.count} pods are asked for, and `{one}` is only one")
         return one
-    if choice.percent and role is not Role.PD:  # a share is one of stores
+    if choice.count == 1 and not choice.percent:
+        if pods:
+            fields.report(field, f"the target is the first of {', '.join(pods)}, and not a random one")
+        return one
+    if pods:
+        several = ",".join(pods[: choice.count if choice.count > 1 else None])
+    elif choice.percent and role is Role.STORE:  # a share is one of stores
         several = f"{min(100, max(1, choice.percent)):g}%"
         if choice.percent <= MAX_SHARE:
             return several
     else:
         several = f"{one}:{choice.count}" if choice.count and not choice.percent else _ALL_BY_ROLE[role]
+    wanted = f"{choice.percent:g} %" if choice.percent else choice.count or "all"
     fields.report(
-        "mode" if "mode" in fields else "",
-        f"the experiment begins with one target; once that is confirmed, write `target: {several}`, raise "
-        "`max_targets` and run it with `--limit`",
+        field,
+        f"the experiment begins with one target instead of {wanted}; once that is confirmed, write "
+        f"`target: {several}`, raise `max_targets` and run it with `--limit`",
     )
     return one

@@ -2,68 +2,65 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
-from console.boundary.shapes import read_list
 from console.model.component import Role
 from console.model.vocabulary import FaultWord
 from console.tikv.address import split_address
 from console.tikv.ports import PD_PORT, STORE_PORT
 
 from .conversion import LIST_OF_FAULTS, Conversion, ForeignFault
+from .field_reasons import IN_TURN
 from .foreign_fields import ForeignFields
 from .target_choice import TargetChoice, guess_role
 
 _ROLE_BY_PORT = {STORE_PORT: Role.STORE, int(PD_PORT.partition("/")[0]): Role.PD}
 
 
-def convert_proxy(conversion: Conversion, proxy: ForeignFields) -> None:
-    """Add the faults that clients of the proxy notice. They are injected into the component behind it."""
-    host, port = split_address(proxy.get_text("upstream"))
-    role = _ROLE_BY_PORT.get(port or 0) or guess_role(proxy, [host, proxy.get_text("name")])
-    if role is not None:
-        proxy.report("upstream", f"any {role} may be the target; write `target: {host}` if it has this name here")
+def convert_proxies(conversion: Conversion, proxies: Sequence[ForeignFields]) -> None:
+    """Add the faults that clients of the proxies notice. They are injected into the component behind each."""
+    for proxy in proxies:
+        _add_proxy(conversion, proxy)
+
+
+def _add_proxy(conversion: Conversion, proxy: ForeignFields) -> None:
+    upstream = proxy.get_text("upstream")
+    host, port = split_address(upstream)
+    role = _ROLE_BY_PORT.get(port or 0) or guess_role(host) or guess_role(proxy.get_text("name"))
+    proxy.ignore("name", "listen")
+    anybody = f"any {role or 'store or PD member'} may be the target instead of {upstream}"
+    proxy.report("upstream", f"{anybody}; write `target: {host}` if it has this name here")
     choice = TargetChoice(role)
-    if proxy.get_value("enabled") is False:
+    if proxy.data.get("enabled") is False:
         proxy.report("enabled", "clients get no answer, instead of a refused connection")
         ForeignFault(conversion, proxy, choice, None).convert_to(FaultWord.ISOLATE_CLIENTS)
-    for n, data in enumerate(read_list(proxy.get_value("toxics"))):
-        toxic = ForeignFields(proxy.document, proxy.differences, data, proxy.locate(f"toxics/{n}"))
-        _add_toxic(ForeignFault(conversion, toxic, choice, None))
-
-
-def _add_toxic(fault: ForeignFault) -> None:
-    toxic, kind = fault.fields, fault.fields.get_text("type")
-    convert = _CONVERTERS.get(kind)
-    if convert is None:
-        toxic.report("type", f"no fault here is like {kind}; {LIST_OF_FAULTS}")
-        return
-    attributes = toxic.open_fields("attributes")
-    convert(fault, attributes)
-    attributes.report_unread({})
-    if toxic.get_number("toxicity", "", 1) < 1:
-        toxic.report("toxicity", "every connection is affected")
-    if toxic.get_text("stream") == "upstream":
-        toxic.report("stream", "the fault affects what its target sends, not what it receives")
+    for toxic in proxy.open_list("toxics"):
+        kind = toxic.get_text("type")
+        if kind not in _CONVERTERS:
+            toxic.leave_out(f"no fault here is like {kind}; {LIST_OF_FAULTS}")
+            continue
+        if conversion.faults:
+            toxic.report("", f"toxics act at once: {IN_TURN}")
+        toxic.ignore("name")
+        _CONVERTERS[kind](ForeignFault(conversion, toxic, choice, None), toxic.open_fields("attributes"))
 
 
 def _convert_latency(fault: ForeignFault, attributes: ForeignFields) -> None:
-    delay, jitter = attributes.get_number("latency", "ms", 50), attributes.get_number("jitter", "ms", 0)
+    delay, jitter = attributes.get_number("latency", "ms", 0), attributes.get_number("jitter", "ms", 0)
     fault.convert_to(FaultWord.LATENCY, delay=delay, jitter=jitter)
 
 
 def _convert_bandwidth(fault: ForeignFault, attributes: ForeignFields) -> None:
-    fault.convert_to(FaultWord.BANDWIDTH, rate=8 * attributes.get_number("rate", "", 125))  # from kB/s
+    fault.convert_to(FaultWord.BANDWIDTH, rate=8 * attributes.get_number("rate", "", 0))  # from kB/s
 
 
 def _convert_timeout(fault: ForeignFault, attributes: ForeignFields) -> None:
     if attributes.get_number("timeout", "", 0):
-        attributes.report("timeout", "connections stay open until the fault is reverted")
+        attributes.report_value("timeout", "connections stay open until the fault is reverted")
     fault.convert_to(FaultWord.ISOLATE_CLIENTS)
 
 
-def _convert_reset(fault: ForeignFault, attributes: ForeignFields) -> None:
-    attributes.get_value("timeout")
+def _convert_reset(fault: ForeignFault, _attributes: ForeignFields) -> None:
     fault.fields.report("type", "clients get no answer, instead of a reset connection")
     fault.convert_to(FaultWord.ISOLATE_CLIENTS)
 
