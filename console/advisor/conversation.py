@@ -5,7 +5,8 @@ from __future__ import annotations
 import logging
 import time
 
-from console.diagnose.llm.model_client import PRICE_BY_MODEL, estimate_cost
+from console.diagnose.llm.model_client import HIGHEST_PRICE, estimate_cost
+from console.diagnose.llm.stream import TokenUsage
 from console.model.advice import Advice
 from console.storage import Database, StorageError
 from console.storage.advice import Turn, add_advice, list_turns, read_cost_today
@@ -32,7 +33,7 @@ class Conversations:
 
     async def save_answer(self, advice: Advice) -> None:
         """Store an answer. An error is only logged."""
-        usd = 0.0 if advice.cost_usd == 0 else calculate_price(advice.author, advice.tokens_in, advice.tokens_out)
+        usd = calculate_price(advice)
         self._turns.append(_build_turn(advice, usd))
         if self._db is None:
             return
@@ -51,10 +52,11 @@ class Conversations:
         return sum(t.usd for t in self._turns)
 
 
-def calculate_price(author: str, tokens_in: int, tokens_out: int) -> float:
+def calculate_price(advice: Advice) -> float:
     """Return the cost in USD. A model with an unknown price counts as the most expensive one, to keep the budget."""
-    known = estimate_cost(author, tokens_in, tokens_out)
-    return known if known is not None else max(estimate_cost(m, tokens_in, tokens_out) or 0.0 for m in PRICE_BY_MODEL)
+    if advice.cost_usd is not None:
+        return advice.cost_usd
+    return estimate_cost(advice.author, TokenUsage(advice.tokens_in, advice.tokens_out), HIGHEST_PRICE) or 0.0
 
 
 def _build_turn(advice: Advice, usd: float) -> Turn:

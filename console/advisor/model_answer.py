@@ -81,16 +81,16 @@ class ModelAuthor:
         if isinstance(chunk, (NarrativeText, Thinking)):
             text = answer.text + (chunk.text if isinstance(chunk, NarrativeText) else "")
             out = max(answer.tokens_out, int(measure_size(text) / CHARS_PER_TOKEN))
-            return self._add_cost(replace(answer, text=text, tokens_in=answer.tokens_in or size, tokens_out=out))
+            return self._add_cost(replace(answer, text=text), TokenUsage(answer.tokens_in or size, out))
         if isinstance(chunk, TokenUsage):
-            return self._add_cost(replace(answer, tokens_in=chunk.tokens_in, tokens_out=chunk.tokens_out))
+            return self._add_cost(answer, chunk)
         if isinstance(chunk, ModelLook):
             return replace(answer, sources=(*answer.sources, f"looked: {clean_line(chunk.line, 120)}"))
         return answer
 
-    def _add_cost(self, answer: Advice) -> Advice:
-        cost = estimate_cost(self.settings.model, answer.tokens_in, answer.tokens_out)
-        return replace(answer, cost_usd=0.0 if self.settings.is_free else cost)
+    def _add_cost(self, answer: Advice, usage: TokenUsage) -> Advice:
+        cost = 0.0 if self.settings.is_free else estimate_cost(self.settings.model, usage)
+        return replace(answer, tokens_in=usage.tokens_in, tokens_out=usage.tokens_out, cost_usd=cost)
 
 
 def _build_failed_answer(by_rules: Advice, answer: Advice, why: str) -> Advice:

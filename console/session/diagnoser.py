@@ -12,6 +12,7 @@ import msgspec
 
 from console.boundary import caps, file_bytes, json_text
 from console.diagnose.llm.bundle import Bundle
+from console.diagnose.llm.model_client import estimate_cost
 from console.diagnose.llm.stream import (
     Chunk,
     DiagnosisAnswer,
@@ -143,7 +144,8 @@ class Diagnoser:
             first = run.first_text if run.first_text is not None else now
             self._set_run(replace(run, text=run.text + chunk.text, first_text=first))
         elif isinstance(chunk, TokenUsage):
-            self._set_run(replace(run, tokens_in=chunk.tokens_in, tokens_out=chunk.tokens_out))
+            cost = estimate_cost(run.author, chunk)
+            self._set_run(replace(run, tokens_in=chunk.tokens_in, tokens_out=chunk.tokens_out, cost_usd=cost))
         elif isinstance(chunk, ModelLook):
             self._set_run(replace(run, text=f"{run.text}{clean_line(chunk.line, 200)}\n"))
         elif isinstance(chunk, DiagnosisAnswer):

@@ -10,11 +10,13 @@ from pathlib import Path
 
 import pytest
 
+from console.advisor.conversation import calculate_price
 from console.diagnose.llm.bundle import TOKEN_BUDGET, Bundle, build_bundle
-from console.diagnose.llm.model_client import ModelClient, ModelSettings
+from console.diagnose.llm.model_client import ModelClient, ModelSettings, estimate_cost
 from console.diagnose.llm.stream import Chunk, DiagnosisAnswer, DiagnosisFailed, NarrativeText, Thinking, TokenUsage
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.faults.fault_catalogue import FAULTS
+from console.model.advice import Advice
 from console.model.diagnosis import DiagnosisStatus
 from console.model.observation import Observation
 from console.session.diagnoser import Diagnoser, save_prompt
@@ -249,3 +251,30 @@ def test_the_sdk_still_takes_what_is_sent() -> None:
     names = set(inspect.signature(AsyncMessages.stream).parameters)
     assert set(ModelClient(ModelSettings()).build_request(build_kill_bundle(), FAULTS)) <= names
     assert "extra_headers" in names
+
+
+def test_effort_is_left_out_for_a_model_that_refuses_it() -> None:
+    for model, has_effort in (("claude-haiku-4-5", False), ("claude-haiku-5-5", True)):
+        client = ModelClient(ModelSettings(model=model))
+        config = client.to_wire_format(client.build_request(build_kill_bundle(), FAULTS))["output_config"]
+        assert ("effort" in config, "format" in config) == (has_effort, True)
+
+
+async def test_cached_tokens_count_and_silent_thinking_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
+    usage = {"input_tokens": 900, "cache_creation_input_tokens": 100, "cache_read_input_tokens": 1000}
+
+    async def read_events(_sent: object) -> AsyncIterator[str]:
+        yield json.dumps({"message": {"usage": usage}})
+        yield json.dumps({"index": 0, "content_block": {"type": "thinking"}})
+        await asyncio.sleep(0.05)
+        yield json.dumps({"index": 1, "content_block": {"type": "text", "text": "x"}})
+        yield json.dumps({"delta": {"stop_reason": "end_turn"}, "usage": {"output_tokens": 10}})
+
+    monkeypatch.setenv("ANTHROPIC_API_KEY", API_KEY)
+    client = ModelClient(ModelSettings(gap_s=0.01))
+    monkeypatch.setattr(client, "_read_messages", read_events)
+    (used,) = [c async for c in client.stream_conversation({"model": "m"}, "") if isinstance(c, TokenUsage)]
+    await client.close()
+    assert used.tokens_in == 2000
+    assert estimate_cost("claude-sonnet-5-5", used) == pytest.approx(((900 + 125 + 100) * 2 + 10 * 10) / 1e6)
+    assert calculate_price(Advice("", "", "new-model", tokens_in=10**6, tokens_out=10**6)) == 60

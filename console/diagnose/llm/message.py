@@ -40,6 +40,8 @@ class _Delta(msgspec.Struct):
 class _Usage(msgspec.Struct):
     input_tokens: int | None = None
     output_tokens: int | None = None
+    cache_creation_input_tokens: int | None = None
+    cache_read_input_tokens: int | None = None
 
 
 class _MessageStart(msgspec.Struct):
@@ -148,7 +150,7 @@ class Message:
     def __init__(self) -> None:
         self.blocks: dict[int, Block] = {}
         self.stop_reason: str | None = None
-        self.tokens_in = self.tokens_out = 0
+        self.tokens_in = self.tokens_out = self.cache_written = self.cache_read = 0  # `tokens_in`: beside the cache
         self._narrative = Narrative()
         self._written = 0
         self._thinking = self._has_text = False
@@ -162,6 +164,11 @@ class Message:
     def calls(self) -> list[Block]:
         """The tool calls of the model."""
         return [b for b in self.blocks.values() if b.kind == "tool_use"]
+
+    @property
+    def is_thinking(self) -> bool:
+        """Whether the newest block is one of thinking, which the API may send without any text."""
+        return bool(self.blocks) and next(reversed(self.blocks.values())).kind.endswith("thinking")
 
     def add_event(self, data: str) -> list[Chunk]:
         """Add one event, as JSON, and return the chunks to be shown. Raises DiagnosisFailed with one line."""
@@ -192,6 +199,8 @@ class Message:
         if usage is not None:
             self.tokens_in = max(self.tokens_in, usage.input_tokens or 0)
             self.tokens_out = max(self.tokens_out, usage.output_tokens or 0)
+            self.cache_written = max(self.cache_written, usage.cache_creation_input_tokens or 0)
+            self.cache_read = max(self.cache_read, usage.cache_read_input_tokens or 0)
 
     def _begin_block(self, index: int, begun: _Block) -> None:
         if len(self.blocks) >= MAX_BLOCKS:

@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import importlib
 import os
+import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -45,6 +46,9 @@ PRICE_BY_MODEL: dict[str, tuple[float, float]] = {
     "claude-sonnet-5-5": (2.0, 10.0),
     "claude-opus-5-5": (4.0, 20.0),
 }
+HIGHEST_PRICE = (10.0, 50.0)  # of any of Anthropic's models
+CACHE_WRITE_FACTOR, CACHE_READ_FACTOR = 1.25, 0.1  # of the price of input
+_MODEL_WITHOUT_EFFORT = re.compile(r"claude-(3|haiku-4|sonnet-4-(0|5|2025)|opus-4-(0|1|2025))")  # they refuse the field
 MODEL_BY_TIER = {name.split("-")[1]: name for name in PRICE_BY_MODEL}
 
 
@@ -93,10 +97,11 @@ def build_model_settings(settings: DiagnoseSettings, environ: Mapping[str, str] 
     )
 
 
-def estimate_cost(model: str, tokens_in: int, tokens_out: int) -> float | None:
-    """Return the estimated cost in USD; None for a model whose price is unknown."""
-    price = PRICE_BY_MODEL.get(model)
-    return None if price is None else (tokens_in * price[0] + tokens_out * price[1]) / 1e6
+def estimate_cost(model: str, usage: TokenUsage, unknown_price: tuple[float, float] | None = None) -> float | None:
+    """Return the estimated cost in USD; None for a model whose price is unknown, unless `unknown_price` gives one."""
+    price = PRICE_BY_MODEL.get(model, unknown_price)
+    surcharge = usage.cache_written * (CACHE_WRITE_FACTOR - 1) + usage.cache_read * (CACHE_READ_FACTOR - 1)
+    return None if price is None else ((usage.tokens_in + surcharge) * price[0] + usage.tokens_out * price[1]) / 1e6
 
 
 class ModelClient:
@@ -129,7 +134,11 @@ class ModelClient:
     def to_wire_format(self, asked: Mapping[str, Any]) -> dict[str, Any]:
         """Return a request exactly as it is sent."""
         if not self.settings.is_local:
-            return {**asked, "stream": True}
+            sent = {**asked, "stream": True}
+            if _MODEL_WITHOUT_EFFORT.search(asked["model"]):
+                output_format = sent.pop("output_config").get("format")
+                sent |= {"output_config": {"format": output_format}} if output_format else {}
+            return sent
         sent = {
             "model": asked["model"],
             "max_tokens": asked["max_tokens"],
@@ -183,15 +192,20 @@ class ModelClient:
         self, asked: dict[str, Any], fence: str, look: Looker | None
     ) -> AsyncIterator[Chunk | Message]:
         """Send the request; after each tool call of the model send another one, up to the limit."""
-        looked, read, written = 0, 0, 0
+        looked, usage = 0, TokenUsage(0, 0)
         if look is None:
             asked.pop("tools", None)
         while True:
             message = Message()
             async for chunk in self._stream_request(self.to_wire_format(asked), message):
                 yield chunk
-            read, written = read + message.tokens_in, written + message.tokens_out
-            yield TokenUsage(read, written)
+            usage = TokenUsage(
+                usage.tokens_in + message.tokens_in + message.cache_written + message.cache_read,
+                usage.tokens_out + message.tokens_out,
+                usage.cache_written + message.cache_written,
+                usage.cache_read + message.cache_read,
+            )
+            yield usage
             if look is None or message.stop_reason != "tool_use":
                 break
             results = []
@@ -218,8 +232,10 @@ class ModelClient:
         async with contextlib.aclosing((self._read_chat if is_local else self._read_messages)(sent)) as events:
             while True:
                 try:
-                    # A local server is silent while it reads the request, which can take minutes on a CPU.
-                    async with asyncio.timeout(None if is_local and not message.blocks else gap_s):
+                    # A local server is silent while it reads the request, which can take minutes on a CPU, and
+                    # Anthropic's API while the model thinks.
+                    may_be_silent = not message.blocks if is_local else message.is_thinking
+                    async with asyncio.timeout(None if may_be_silent else gap_s):
                         event = await anext(events)
                 except StopAsyncIteration:
                     return

@@ -22,10 +22,12 @@ class Thinking:
 
 @dataclass(frozen=True, slots=True)
 class TokenUsage:
-    """Tokens used so far."""
+    """Tokens used so far. `cache_written` and `cache_read` are parts of `tokens_in`, with prices of their own."""
 
     tokens_in: int
     tokens_out: int
+    cache_written: int = 0
+    cache_read: int = 0
 
 
 @dataclass(frozen=True, slots=True)
