@@ -7,7 +7,6 @@ from contextlib import aclosing
 from dataclasses import replace
 from pathlib import Path
 
-from console.boundary import caps, text_file
 from console.boundary.file_bytes import has_file
 from console.diagnose.llm.prompt import Looker
 from console.model.advice import Advice, AttachedFile
@@ -19,8 +18,10 @@ from console.settings import Settings
 from console.storage.advice import Turn
 
 from . import recorded, rule_answer
+from .attachment import LOG_MODE, read_attachment
 from .conversation import Conversations
 from .fact import AdviceRequest, FactSources
+from .file_facts import UnreadableFile, decode_material
 from .model_answer import FactsBySection, ModelAuthor
 from .topic_choice import choose_topic
 from .topics import SECTION_TOPICS
@@ -61,7 +62,7 @@ class Advisor:
         """
         try:
             advice_mode = _find_mode(mode)
-            request = self._build_request(question, advice_mode, material)
+            request = await self._build_request(question, advice_mode, material)
         except BadQuestion as bad:
             yield Advice(clean_line(question), mode, status=DiagnosisStatus.FAILED, error=str(bad))
             return
@@ -82,7 +83,7 @@ class Advisor:
         finally:  # a cancelled answer has cost something, too
             await self._conversations.save_answer(answer)
 
-    def _build_request(self, text: str, mode: AdviceMode, material: AttachedFile | None) -> AdviceRequest:
+    async def _build_request(self, text: str, mode: AdviceMode, material: AttachedFile | None) -> AdviceRequest:
         """Parse the question, and read the file it names if the mode takes one. Raises BadQuestion."""
         if self._remote and mode.takes == "file":
             raise BadQuestion(f"{mode.name} reads a local file, which works only on the console's own machine")
@@ -96,9 +97,14 @@ class Advisor:
             if (number := first.removeprefix("#")).isdecimal() and not has_file(Path(first)):
                 pipe = f"gh pr diff {clean_line(number, 12)} | chaos-console ask --mode {mode.name} -"
                 raise BadQuestion(f"{mode.name} reads a file and fetches no pull request; use `{pipe}`")
-            material, text = _read_file(first), rest
+            material, text = await _read_file(first, mode.name), rest
         elif not text.strip() and not mode.section:
             raise BadQuestion("a question is required")
+        if material is not None and mode.name != LOG_MODE:
+            try:
+                decode_material(material)
+            except UnreadableFile as error:
+                raise BadQuestion(str(error)) from error
         view = self._sources.get_view()
         return AdviceRequest(parse_question(text, view), self._sources, view, material)
 
@@ -150,12 +156,13 @@ def _find_mode(name: str) -> AdviceMode:
     raise BadQuestion(f"there is no mode {clean_line(name, 40)}{hint} (there are: {', '.join(known)})")
 
 
-def _read_file(name: str) -> AttachedFile:
-    path = Path(name).expanduser()
+async def _read_file(name: str, mode: str) -> AttachedFile:
+    path = Path(name).expanduser()  # noqa: ASYNC240 - it reads only the environment
     try:
         if path.exists() and not path.is_file():  # reading a pipe or a device might never end
             raise BadQuestion(f"{clean_line(name, 200)} is not a regular file")
-        return AttachedFile(name, text_file.read_text_file(path, caps.EXPERIMENT_FILE))
+        with path.open("rb") as stream:
+            return await read_attachment(stream, name, mode)
     except (OSError, ValueError) as error:
         raise BadQuestion(f"{clean_line(name, 200)}: {getattr(error, 'strerror', None) or error}") from error
 

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from console.boundary import caps, text_file, toml_text, yaml_text
+from console.boundary import caps, json_text, text_file, toml_text, yaml_text
+from console.boundary.shapes import read_mapping
 from console.model.advice import AttachedFile
 from console.model.text import clean_line
 from console.observe.engine.labels import CONFIG_FILES_LABEL
@@ -18,18 +21,39 @@ from .checks.weakness import Weakness, format_weaknesses
 from .fact import AdviceRequest, Fact
 
 MAX_CONTAINERS = 20  # containers that are inspected
+KNOWN_KINDS = "a diff, a Compose file, an experiment, settings, a post-mortem"
+_FORMAT_BY_SUFFIX = {".yml": "yaml", ".yaml": "yaml", ".json": "yaml", ".toml": "toml"}
+_FORMAT_START = re.compile(r"^(?:(?P<yaml>(?:services|method):)|(?P<toml>\[(?:safety|diagnose|observe|tls)\]))", re.M)
+
+
+class UnreadableFile(ValueError):
+    """A file breaks its format; the message is one line with the place and the reason."""
 
 
 def check_file(request: AdviceRequest) -> list[Fact]:
-    """Return the weaknesses of the file, the most serious first; for a log, a summary."""
+    """Return the weaknesses of the file, the most serious first."""
     if request.material is None:
         return [Fact("No file was named.", "what was asked")]
     if not request.material.text.strip():
         return [Fact("The input is empty, so nothing was checked.", clean_line(request.material.name, 120))]
-    kind, found, checked = check_material(request.material)
-    if kind == "log":
-        return [Fact(log_text.summarize_log(request.material.text), clean_line(request.material.name, 120))]
-    return [Fact(format_weaknesses(found, checked), f"{clean_line(request.material.name, 120)}, checked as {kind}")]
+    name = clean_line(request.material.name, 120)
+    try:
+        kind, found, checked = check_material(request.material)
+    except UnreadableFile as error:
+        return [Fact(f"Nothing was checked: {error}.", name)]
+    if kind:
+        return [Fact(format_weaknesses(found, checked), f"{name}, checked as {kind}")]
+    unchecked = f"Nothing was checked: {checked} is none of the kinds that the rules know ({KNOWN_KINDS})."
+    summary = log_text.LogSummary.from_text(request.material.text)
+    return [Fact(f"{unchecked}\n\nRead as a log: {summary.format()}" if summary.is_log else unchecked, name)]
+
+
+def summarize_log_file(request: AdviceRequest) -> list[Fact]:
+    """Return the summary of the file as a log."""
+    log = request.material
+    if log is None or not (log.summary or log.text.strip()):
+        return check_file(request)
+    return [Fact(log.summary or log_text.summarize_log(log.text), clean_line(log.name, 120))]
 
 
 def plan_change(request: AdviceRequest) -> list[Fact]:
@@ -41,35 +65,53 @@ def plan_change(request: AdviceRequest) -> list[Fact]:
 
 
 def check_material(material: AttachedFile) -> tuple[str, list[Weakness], str]:
-    """Return the kind of the file, judged by its content, its weaknesses, and what was checked."""
+    """Return the kind of the file, judged by its content, its weaknesses, and what was checked. For any other content
+    the kind is empty, and the last item names the content. Raises UnreadableFile."""
     text = material.text
     if diff_file.is_diff(text):
-        return "a change", diff_file.find_weaknesses(text), diff_file.CHECKED_POINTS
+        return "a change", [*diff_file.find_weaknesses(text), *diff_file.list_unread(text)], diff_file.CHECKED_POINTS
+    documents = decode_material(material)
+    data = documents[0] if documents else {}
+    if any(map(compose_file.is_compose, documents)):
+        found = [w for document in documents for w in compose_file.find_weaknesses(document)]
+        return "a Compose file", found, compose_file.CHECKED_POINTS
     if postmortem_text.is_postmortem(text):
         return "a post-mortem", postmortem_text.find_weaknesses(text), postmortem_text.CHECKED_POINTS
-    data = _decode_file(text)
-    if "services" in data:
-        return "a Compose file", compose_file.find_weaknesses(data), compose_file.CHECKED_POINTS
     if "method" in data or "steady-state-hypothesis" in data:
         return "an experiment", experiment_file.find_weaknesses(text, material.name), experiment_file.CHECKED_POINTS
     if data.keys() & {"observe", "safety", "diagnose", "alerts", "tls", "map", "screen", "record", "advisor"}:
         return "settings", settings_file.find_weaknesses(data), settings_file.CHECKED_POINTS
-    return "log", [], ""
+    kinds = ", ".join(dict.fromkeys(str(d["kind"]) for d in documents if "kind" in d))
+    return "", [], f"an object of Kubernetes ({clean_line(kinds, 100)})" if kinds else "this file"
 
 
-def _decode_file(text: str) -> Mapping[str, Any]:
-    """Return the file decoded as YAML, JSON or TOML, or an empty mapping if it is none of them."""
-    for read in (
-        lambda: yaml_text.decode_yaml(text, caps.EXPERIMENT_FILE)[0],
-        lambda: toml_text.decode_toml(text.encode(), caps.EXPERIMENT_FILE),
-    ):
-        try:
-            data = read()
-        except ValueError:
-            continue
-        if isinstance(data, Mapping):
-            return data
-    return {}
+def decode_material(material: AttachedFile) -> list[Mapping[str, Any]]:
+    """Return the mappings of a file of YAML, JSON or TOML; none for any other text.
+
+    Raises UnreadableFile if the name or the content promises one of these formats, and the text breaks it.
+    """
+    text, reasons = material.text, {}
+    try:
+        documents = yaml_text.decode_yaml_documents(text, caps.EXPERIMENT_FILE, as_compose=True)
+        if mappings := [data for data, _ in documents if isinstance(data, Mapping)]:
+            return mappings
+    except ValueError as error:
+        line = f"line {error.line} " if isinstance(error, yaml_text.NoYaml) else "it "
+        reasons["yaml"] = f"{line}cannot be read as YAML or JSON: {error}"
+    with suppress(ValueError):  # JSON that is indented by tabs is no YAML
+        return [read_mapping(json_text.decode_json(text, caps.EXPERIMENT_FILE))]
+    try:
+        return [toml_text.decode_toml(text.encode(errors="replace"), caps.EXPERIMENT_FILE)]
+    except ValueError as error:
+        reasons["toml"] = str(error)
+    if diff_file.is_diff(text):
+        return []
+    promised = _FORMAT_BY_SUFFIX.get(Path(material.name).suffix.lower())
+    if promised is None and (start := _FORMAT_START.search(text)) and not postmortem_text.is_postmortem(text):
+        promised = start.lastgroup
+    if promised in reasons:
+        raise UnreadableFile(clean_line(f"{material.name}: {reasons[promised]}", 400))
+    return []
 
 
 async def describe_exposure(request: AdviceRequest) -> list[Fact]:
@@ -90,20 +132,22 @@ async def describe_exposure(request: AdviceRequest) -> list[Fact]:
 
 
 def check_compose_file(request: AdviceRequest) -> list[Fact]:
-    """Check the Compose file from which the running project was started, if it is on this machine."""
+    """Check the Compose files from which the running project was started, if they are on this machine."""
     if request.material is not None:
         return check_file(request)
     containers = request.picture.cluster.containers.values() if request.picture is not None else ()
-    path = next((c.labels[CONFIG_FILES_LABEL] for c in containers if c.labels.get(CONFIG_FILES_LABEL)), "").partition(
-        ","
-    )[0]
-    try:
-        text = text_file.read_text_file(Path(path), caps.EXPERIMENT_FILE) if path else ""
-    except (OSError, ValueError):
-        text = ""
-    if not text:
+    paths = next((c.labels[CONFIG_FILES_LABEL] for c in containers if c.labels.get(CONFIG_FILES_LABEL)), "")
+    if not paths:
         return [Fact("The Compose file of this cluster is not known; name one.", "labels")]
-    return check_file(replace(request, material=AttachedFile(path, text)))
+    facts = []
+    for path in paths.split(",")[:MAX_CONTAINERS]:
+        try:
+            material = AttachedFile(path, text_file.read_text_file(Path(path), caps.EXPERIMENT_FILE))
+        except (OSError, ValueError):
+            facts.append(Fact(f"The Compose file {clean_line(path, 200)} cannot be read here; name one.", "labels"))
+        else:
+            facts += check_file(replace(request, material=material))
+    return facts
 
 
 def check_own_settings(request: AdviceRequest) -> list[Fact]:  # noqa: ARG001 - the file is that of this machine for every question

@@ -109,8 +109,9 @@ def _build_material(request: AdviceRequest, facts: NumberedFacts, earlier: Seque
         parts += ["SAID BEFORE, oldest first"]
         parts += [f"asked: {clean_line(t.question, 400)}\nanswered: {clean_block(t.text, 1200)}" for t in earlier]
     if request.material is not None:
+        cut = ", only its beginning; say so" if len(request.material.text) > MAX_MATERIAL_LENGTH else ""
         parts += [
-            f"FILE {clean_line(request.material.name, 120)}",
+            f"FILE {clean_line(request.material.name, 120)}{cut}",
             clean_block(request.material.text, MAX_MATERIAL_LENGTH),
         ]
     return "\n".join(parts)

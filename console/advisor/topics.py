@@ -153,6 +153,7 @@ _OFFLINE_SECTIONS: dict[str, FactGatherer] = {
     "method": progress_facts.describe_method,
     "options": design_facts.describe_options,
     "peak": capacity_facts.compare_with_peak,
+    "log-file": file_facts.summarize_log_file,
     "plan": file_facts.plan_change,
     "progress": progress_facts.describe_progress,
     "runs": kept_facts.describe_runs,

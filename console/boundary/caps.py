@@ -49,13 +49,15 @@ SECRET_FILE = Cap(64_000)  # a key, a token, an address
 KUBECONFIG = Cap(2_000_000, 100_000)  # all contexts of a large company; also what its plugins answer
 KUBE_ANSWER = Cap(64_000_000, 5_000_000)  # a list of a thousand pods is 4 to 10 MB
 KUBE_OBJECT = Cap(4_000_000, 200_000)  # one object of a watch; the API server stores 1.5 MB at most
-WEB_API = Cap(1_000_000, 50_000)  # an answer of PagerDuty, Discord, GitHub or Vault
+WEB_API = Cap(1_000_000, 50_000)  # an answer of PagerDuty, Discord or Vault
+GITHUB_ANSWER = Cap(8_000_000)  # a page of changed files with their patches; a file of 1 MB in Base64
 WEBHOOK_BODY = Cap(1_000_000, 100_000)  # a request from a chat
 GITHUB_DELIVERY = Cap(26_300_000, 3_000_000)  # GitHub sends up to 25 MB (docs/facts/platforms.md 2.1)
 EXPERIMENT_FILE = Cap(1_000_000, 100_000)  # a file of YAML or JSON, with its aliases expanded
 OWN_FILE = Cap(
     32_000_000, 2_000_000
 )  # a report, notes, a theme: written by the console, but anybody may have changed it
+LOG_FILE = Cap(10_000_000_000)  # unpacked; it is read in blocks, so this limits only the time
 COMMAND_OUTPUT = Cap(1_000_000)  # the output of a command in a container, mostly of the console's own helper
 MAX_LINE_LENGTH = 64_000  # characters of one line of a log
 MAX_TEXT_LENGTH = 16_000  # characters of one text in an observation; go-ycsb prints all operations as one JSON list

@@ -19,7 +19,7 @@ _ENCODING_MARKS = (  # UTF-32 first: its mark begins with the one of UTF-16
     (codecs.BOM_UTF16_LE, "utf-16"),
     (codecs.BOM_UTF16_BE, "utf-16"),
 )
-_GZIP_MARK = b"\x1f\x8b"
+GZIP_MARK = b"\x1f\x8b"
 _LOOKED_AT = 400  # bytes, for UTF-16 without a mark
 
 
@@ -30,7 +30,7 @@ def read_text_file(path: Path, cap: Cap) -> str:
 
 def decode_text(raw: bytes, cap: Cap) -> str:
     """Return the text of a file's bytes. Raises Excess, and ValueError with the encoding and the remedy."""
-    if raw.startswith(_GZIP_MARK):
+    if raw.startswith(GZIP_MARK):
         raw = _decompress(raw, cap)
     cap.check_size(len(raw))
     encoding = find_encoding(raw)
@@ -66,7 +66,7 @@ def _guess_without_mark(raw: bytes) -> str:
 
 def _decompress(raw: bytes, cap: Cap) -> bytes:
     content = b""
-    while raw.startswith(_GZIP_MARK):  # files that were compressed one by one and then joined are one text
+    while raw.startswith(GZIP_MARK):  # files that were compressed one by one and then joined are one text
         unpacker = zlib.decompressobj(wbits=31)
         try:
             content += unpacker.decompress(raw, cap.most_bytes + 1 - len(content))

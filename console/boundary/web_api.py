@@ -31,6 +31,7 @@ def call_api(
     headers: Mapping[str, str] | None = None,
     *,
     deadline_s: float = DEADLINE_S,
+    cap: caps.Cap = caps.WEB_API,
 ) -> Any:
     """Send one request and return the decoded answer; None for an empty one and for text that is not JSON. Raises
     ApiError."""
@@ -47,7 +48,7 @@ def call_api(
             parts, size = [], 0
             for part in response.iter_raw():
                 size += len(part)
-                caps.WEB_API.check_size(size)
+                cap.check_size(size)
                 if time.monotonic() > end:
                     raise ApiError(f"no complete answer within {deadline_s:g} s")
                 parts.append(part)
@@ -59,7 +60,7 @@ def call_api(
     if response.status_code >= 300:
         raise _build_error(response.status_code, response.headers, raw)
     try:
-        return json_text.decode_json(raw, caps.WEB_API) if raw.strip() else None
+        return json_text.decode_json(raw, cap) if raw.strip() else None
     except ValueError:
         return None
 

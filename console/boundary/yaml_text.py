@@ -14,6 +14,8 @@ from .json_text import check_value
 
 # Errors of PyYAML's constructors for `!!int x`, `!!bool x`, an invalid date and similar values.
 _CONSTRUCTION_ERRORS = (ValueError, LookupError, AttributeError, TypeError, ArithmeticError, RecursionError)
+_TAG_PREFIX = "tag:yaml.org,2002:"
+_TAG_BY_NODE = {"scalar": "str", "sequence": "seq", "mapping": "map"}
 
 
 class NoYaml(ValueError):
@@ -33,8 +35,8 @@ def decode_yaml(text: str, cap: Cap) -> tuple[Any, Any]:
     return documents[0] if documents else (None, None)
 
 
-def decode_yaml_documents(text: str, cap: Cap) -> list[tuple[Any, Any]]:
-    """Return each document of the text as `decode_yaml` returns one."""
+def decode_yaml_documents(text: str, cap: Cap, *, as_compose: bool = False) -> list[tuple[Any, Any]]:
+    """Return each document of the text as `decode_yaml` returns one. `as_compose`: read it as Docker Compose does."""
     import yaml
 
     cap.check_size(len(text))
@@ -46,16 +48,37 @@ def decode_yaml_documents(text: str, cap: Cap) -> list[tuple[Any, Any]]:
         try:
             while loader.check_node():
                 node = loader.get_node()
+                if as_compose:
+                    _adapt_to_compose(node, set())
                 documents.append((loader.construct_document(node), node))
         finally:
             loader.dispose()
-    except Excess:
+    except (Excess, NoYaml):
         raise
     except yaml.MarkedYAMLError as error:
         raise NoYaml(str(error.problem), error.problem_mark.line + 1 if error.problem_mark else 1) from error
     except (yaml.YAMLError, *_CONSTRUCTION_ERRORS) as error:
         raise NoYaml(" ".join(str(error).split())[:300] or type(error).__name__) from error
     return [(check_value(value), node) for value, node in documents]
+
+
+def _adapt_to_compose(node: Any, seen: set[int]) -> None:
+    """Give nodes Compose's meaning: `!override` keeps a value, `!reset` removes it, and `2222:22` is no number to the
+    base 60. Raises NoYaml for a key that is there twice, of which PyYAML would drop the first."""
+    if id(node) in seen:
+        return
+    seen.add(id(node))
+    if node.tag == "!reset":
+        node.tag, node.value = f"{_TAG_PREFIX}{_TAG_BY_NODE[node.id]}", node.value[:0]
+    elif node.tag == "!override" or (node.id == "scalar" and ":" in node.value and node.tag.startswith(_TAG_PREFIX)):
+        node.tag = f"{_TAG_PREFIX}{_TAG_BY_NODE[node.id]}"
+    keys: set[str] = set()
+    for item in node.value if node.id != "scalar" else ():
+        if node.id == "mapping" and item[0].id == "scalar":
+            if item[0].value in keys:
+                raise NoYaml(f"the key {item[0].value[:80]!r} is there twice", item[0].start_mark.line + 1)
+            keys.add(item[0].value)
+        _adapt_to_compose(item[1] if node.id == "mapping" else item, seen)
 
 
 def _check_events(events: Iterable[Any], cap: Cap) -> None:

@@ -125,7 +125,7 @@ def _print_modes(as_json: bool) -> int:
 
 async def _stream_answer(options: Options, request: AskRequest, write: Callable[[str], None]) -> Advice:
     """Return the finished answer; `write` is given each piece of its text as it arrives."""
-    material = _read_standard_input() if request.question.split()[:1] == ["-"] else None
+    material = await _read_standard_input(request.mode) if request.question.split()[:1] == ["-"] else None
     question = request.question.strip().removeprefix("-").strip() if material is not None else request.question
     written = ""
     async with (
@@ -139,11 +139,13 @@ async def _stream_answer(options: Options, request: AskRequest, write: Callable[
     return answer
 
 
-def _read_standard_input() -> AttachedFile:
-    from console.boundary import caps
-    from console.model.advice import AttachedFile
+async def _read_standard_input(mode: str) -> AttachedFile:
+    from console.advisor.attachment import read_attachment
 
-    return AttachedFile("standard input", sys.stdin.read(caps.EXPERIMENT_FILE.most_bytes))
+    try:
+        return await read_attachment(sys.stdin.buffer, "standard input", mode)
+    except (OSError, ValueError) as error:
+        raise Failure(f"standard input: {error}", ExitCode.USAGE) from error
 
 
 @asynccontextmanager

@@ -19,10 +19,12 @@ class Proposal:
 
 @dataclass(frozen=True, slots=True)
 class AttachedFile:
-    """A file that a question is about. `text`: the whole file as it was read."""
+    """A file that a question is about. `text`: the whole file; of a log only the beginning, and `summary` describes
+    all of it."""
 
     name: str
     text: str
+    summary: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,139 +1,212 @@
-"""Check a Compose file for open ports, privileges on the host, plain secrets and settings that invite mistakes."""
+"""Check a Compose file for open ports, privileges on the host, plain secrets and settings that invite mistakes.
+
+A field that the checks do not know, or whose value is outside the file, is reported as not read.
+"""
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-from console.model.secret_names import is_secret_name
+from console.boundary.shapes import read_list, read_mapping
 from console.observe.own_labels import ALLOW_LABEL
 
-from .weakness import CRITICAL, NOTE, WARNING, Weakness
+from .compose_ports import check_port
+from .compose_secrets import find_secrets
+from .compose_values import UNKNOWN_VALUE, interpolate, is_true, read_pairs
+from .weakness import CRITICAL, NOTE, UNREAD, WARNING, Weakness
 
 CHECKED_POINTS = (
     "ports open to everybody, the Docker socket, privileges, host namespaces, secrets written out, production labels, "
     "images without a version, missing limits"
 )
-KNOWN_PORTS = {
-    2379: "PD",
-    2380: "PD's peers",
-    20160: "TiKV",
-    20180: "TiKV's status",
-    9090: "Prometheus",
-    3000: "Grafana",
-}
-_SOCKET_PATTERN = re.compile(r"(docker|podman|containerd)\.sock")
-_HOST_PATH = re.compile(r"/(etc|root|proc|sys|dev|var/lib/docker)?/?(:|$)")
-_STRONG_CAPABILITIES = {"ALL", "SYS_ADMIN", "NET_ADMIN", "SYS_PTRACE", "SYS_MODULE", "DAC_READ_SEARCH"}
-_LOOPBACK_PREFIXES = ("127.", "::1", "[::1]", "localhost")
+MAX_EXTENDS = 20  # services that extend each other in a row
+_SOCKET_PATH = re.compile(
+    r"(docker|podman|containerd|crio)\.sock|docker_engine|^(/var)?/run(/(docker|podman|containerd))?$"
+)
+_HOST_PATH = re.compile(
+    r"/(etc|proc|sys|dev|boot|usr|var|var/lib|home(/[^/]+)?)|~|/(root|etc/(shadow|sudoers|ssh|kubernetes)|"
+    r"var/lib/(docker|kubelet))(/.*)?|.*/\.(ssh|kube|aws|docker|gnupg)(/.*)?"
+)
+_MEMBER_IMAGE = re.compile(r"(^|/)(pd|tikv)(-arm64)?(:|@|$)")
+_OPEN_LISTENER = re.compile(r"(?:0\.0\.0\.0|\[::\]):(\d+)")
+_STRONG_CAPABILITIES = {
+    "ALL", "SYS_ADMIN", "NET_ADMIN", "SYS_PTRACE", "SYS_MODULE", "DAC_READ_SEARCH", "SYS_RAWIO", "SYS_BOOT", "SYS_TIME",
+    "BPF", "PERFMON", "MAC_ADMIN", "MAC_OVERRIDE",
+}  # fmt: skip
+_NAMESPACE_FIELDS = ("network_mode", "pid", "ipc", "uts", "userns_mode", "cgroup")
+_LIST_FIELDS = ("ports", "volumes", "cap_add", "security_opt", "devices", "device_cgroup_rules", "volumes_from")
+_FILE_FIELDS = ("env_file", "label_file")
+_KNOWN_FIELD = re.compile(  # the other fields of a service in the Compose specification
+    r"x-.*|annotations|attach|blkio_config|build|cap_drop|cgroup_parent|command|configs|container_name|cpu_\w+|cpus|cpuset"
+    r"|credential_spec|depends_on|deploy|develop|dns(_opt|_search)?|domainname|entrypoint|environment|expose|extends"
+    r"|external_links|extra_hosts|gpus|group_add|healthcheck|hostname|image|init|isolation|labels|links|logging"
+    r"|mac_address|mem_(limit|reservation|swappiness)|memswap_limit|models|networks|oom_(kill_disable|score_adj)|pids_limit"
+    r"|platform|post_start|pre_stop|privileged|profiles|pull_policy|read_only|restart|runtime|scale|secrets|shm_size"
+    r"|stdin_open|stop_(grace_period|signal)|storage_opt|sysctls|tmpfs|tty|ulimits|use_api_socket|user|working_dir"
+)
+_TOP_FIELDS = ("version", "name", "services", "networks", "volumes", "configs", "secrets", "models")
 ComposeService = Mapping[str, Any]
 
 
+def is_compose(data: Mapping[str, Any]) -> bool:
+    """Return whether a document is a Compose file; in the first version its services stand at the top."""
+    return "services" in data or isinstance(data.get("include"), list) or _is_first_version(data)
+
+
+def _is_first_version(data: Mapping[str, Any]) -> bool:
+    return (
+        "services" not in data
+        and bool(data)
+        and all(read_mapping(s).keys() & {"image", "build"} for s in data.values())
+    )
+
+
 def find_weaknesses(data: Mapping[str, Any]) -> list[Weakness]:
-    """Return the weaknesses of all services, in the order of the file."""
-    services = data.get("services")
-    if not isinstance(services, Mapping):
-        return []
-    found = []
-    for name, service in services.items():
-        if isinstance(service, Mapping):
-            found += [w for check in _SERVICE_CHECKS for w in check(f"services.{name}", service)]
-    return found
+    """Return the weaknesses of all services and of the parts beside them, in the order of the file."""
+    data = {"services": data} if _is_first_version(data) else data
+    services, found = read_mapping(data.get("services")), []
+    if not services:
+        found.append(Weakness(UNREAD, "services", "there is no mapping of services"))
+    for name, own in services.items():
+        where = f"services.{name}"
+        if not isinstance(own, Mapping):
+            found.append(Weakness(UNREAD, where, "it is no mapping of fields"))
+            continue
+        service = _extend_service(own, services)
+        found += [w for check in _SERVICE_CHECKS for w in check(where, service)]
+    return [*found, *_check_other_parts(data)]
+
+
+def _extend_service(service: ComposeService, services: Mapping[str, Any]) -> ComposeService:
+    """Return a service with the single values that it inherits within the file. Lists and mappings are checked at the
+    service that has them. `extends` stays where it cannot be followed."""
+    for _ in range(MAX_EXTENDS):
+        extends = service.get("extends")
+        name = extends.get("service") if isinstance(extends, Mapping) and "file" not in extends else extends
+        if not isinstance(name, str) or not isinstance(services.get(name), Mapping):
+            break
+        inherited = {
+            k: v for k, v in services[name].items() if k in ("extends", "image", "mem_limit", "deploy", "privileged")
+        }
+        service = {**inherited, **{k: v for k, v in service.items() if k != "extends"}}
+    return service
+
+
+def _check_other_parts(data: Mapping[str, Any]) -> Iterator[Weakness]:
+    for field, value in data.items():
+        if field == "include":
+            yield Weakness(UNREAD, "include", f"the services of {value} are in other files", "Review those too.")
+        elif field not in _TOP_FIELDS and not str(field).startswith("x-"):
+            yield Weakness(UNREAD, str(field), "it is no part of a Compose file that the checks know")
+        elif field in ("configs", "volumes", "secrets"):
+            for name, part in read_mapping(value).items():
+                options = read_mapping(read_mapping(part).get("driver_opts"))
+                yield from find_secrets(f"{field}.{name}", read_mapping(part))
+                yield from _check_host_path(f"{field}.{name}", interpolate(options.get("device")))
+
+
+def _check_form(where: str, service: ComposeService) -> Iterator[Weakness]:
+    for field, value in service.items():
+        place = f"{where}.{field}"
+        if value in (None, "", [], {}):
+            continue
+        if field in _FILE_FIELDS or field == "extends":
+            yield Weakness(UNREAD, place, f"`{value}` is not in this file", "Review it too.")
+        elif field in (*_LIST_FIELDS, "environment", "labels"):
+            if not isinstance(value, list if field in _LIST_FIELDS else (list, Mapping)):
+                yield Weakness(UNREAD, place, "it is no list")
+            elif field in ("cap_add", "security_opt") and UNKNOWN_VALUE in interpolate(value):
+                yield Weakness(UNREAD, place, "it has a variable without a default")
+            elif field == "volumes_from" and "container:" in str(value):
+                yield Weakness(UNREAD, place, "the mounts of another container are not in this file")
+        elif field in (*_NAMESPACE_FIELDS, "privileged"):
+            if interpolate(value) == UNKNOWN_VALUE:
+                yield Weakness(UNREAD, place, "it is a variable without a default")
+        elif not _KNOWN_FIELD.fullmatch(str(field)):
+            yield Weakness(UNREAD, place, "it is no field of a service that the checks know")
 
 
 def _check_ports(where: str, service: ComposeService) -> Iterator[Weakness]:
-    for port in _read_list(service.get("ports")):
-        host, inner = _parse_port(port)
-        if inner is None or host.startswith(_LOOPBACK_PREFIXES):
-            continue
-        known = KNOWN_PORTS.get(inner)
-        what = f"port {inner}{f' ({known})' if known else ''} is open to every address of this machine"
-        gravity = CRITICAL if inner in (2379, 2380, 20160, 20180) else WARNING
-        yield Weakness(
-            gravity, f"{where}.ports", what, f"Bind it to 127.0.0.1, or protect it with TLS: `127.0.0.1:…:{inner}`."
-        )
-
-
-def _parse_port(port: Any) -> tuple[str, int | None]:
-    """Return the host address (empty for all) and the container port; the port is None if it is not published."""
-    if isinstance(port, Mapping):
-        target = port.get("target")
-        return str(port.get("host_ip") or ""), target if isinstance(target, int) and port.get("published") else None
-    text = re.sub(r"\$\{[^}]*\}", "0", str(port)).partition("/")[0]
-    head, colon, inner = text.rpartition(":")
-    host = head.rpartition(":")[0] if ":" in head else ""
-    return host, int(inner) if colon and inner.isdecimal() else None
+    is_member = _MEMBER_IMAGE.search(interpolate(service.get("image"))) is not None
+    if interpolate(service.get("network_mode")) == "host":
+        for port in _OPEN_LISTENER.findall(interpolate([service.get("entrypoint"), service.get("command")])):
+            yield from check_port(f"{where}.network_mode", port, is_member=is_member)
+    for port in read_list(service.get("ports")):
+        yield from check_port(f"{where}.ports", port, is_member=is_member)
 
 
 def _check_mounts(where: str, service: ComposeService) -> Iterator[Weakness]:
-    for volume in _read_list(service.get("volumes")):
-        source = str(volume.get("source") if isinstance(volume, Mapping) else volume).partition(":")[0]
-        if _SOCKET_PATTERN.search(source):
-            what = "the engine's socket is mounted: a process in this container can become root on the host"
-            yield Weakness(CRITICAL, f"{where}.volumes", what, "Remove it, or use a proxy that only allows reading.")
-        elif source.startswith("/") and _HOST_PATH.match(source):
+    if is_true(service.get("use_api_socket")):
+        yield from _check_host_path(f"{where}.use_api_socket", "/run/docker.sock")
+    for volume in read_list(service.get("volumes")):
+        if isinstance(volume, Mapping):
+            source, target = interpolate(volume.get("source")), interpolate(volume.get("target"))
+        else:
+            source, _, target = interpolate(re.sub(r"^\$(\{HOME\}|HOME\b)", "~", str(volume))).partition(":")
+        if source == UNKNOWN_VALUE and not _SOCKET_PATH.search(target):
             yield Weakness(
-                WARNING, f"{where}.volumes", f"{source} of the host is mounted", "Mount only the folder that it needs."
+                UNREAD, f"{where}.volumes", f"a variable without a default names what is mounted at {target}"
             )
+        elif target:  # a path alone is a new, empty volume
+            yield from _check_host_path(f"{where}.volumes", target if source == UNKNOWN_VALUE else source)
+
+
+def _check_host_path(where: str, source: str) -> Iterator[Weakness]:
+    path = posixpath.normpath(source)
+    if _SOCKET_PATH.search(path):
+        what = "the engine's socket is mounted: a process in this container can become root on the host"
+        yield Weakness(CRITICAL, where, what, "Remove it, or use a proxy that only allows reading.")
+    elif path in ("/", "//") or _HOST_PATH.fullmatch(path):
+        gravity = WARNING if path.strip("/") else CRITICAL
+        yield Weakness(gravity, where, f"{path} of the host is mounted", "Mount only the folder that it needs.")
 
 
 def _check_privileges(where: str, service: ComposeService) -> Iterator[Weakness]:
-    if service.get("privileged") is True:
-        yield Weakness(
-            CRITICAL,
-            f"{where}.privileged",
-            "the container has all rights of the host's root",
-            "Add only the capability that it needs.",
-        )
-    strong = sorted(
-        _STRONG_CAPABILITIES & {str(c).upper().removeprefix("CAP_") for c in _read_list(service.get("cap_add"))}
-    )
-    if strong:
+    parts = {where: service, f"{where}.build": read_mapping(service.get("build"))}
+    for hook in ("post_start", "pre_stop"):
+        parts |= {f"{where}.{hook}.{n}": read_mapping(step) for n, step in enumerate(read_list(service.get(hook)))}
+    for place, part in parts.items():
+        if is_true(part.get("privileged")):
+            what = "the container has all rights of the host's root"
+            yield Weakness(CRITICAL, f"{place}.privileged", what, "Add only the capability that it needs.")
+    added = {interpolate(c).upper().removeprefix("CAP_") for c in read_list(service.get("cap_add"))}
+    if strong := sorted(_STRONG_CAPABILITIES & added):
         yield Weakness(WARNING, f"{where}.cap_add", f"{', '.join(strong)} gives rights outside the container")
-    for space in ("network_mode", "pid", "ipc"):
-        if service.get(space) == "host":
-            yield Weakness(
-                WARNING, f"{where}.{space}", "it shares the host's namespace", "Network faults would hit the host."
+    for space in _NAMESPACE_FIELDS:
+        if interpolate(service.get(space)) == "host":
+            remedy = (
+                "Its ports are the host's, and network faults would hit the host." if space == "network_mode" else ""
             )
-    for option in _read_list(service.get("security_opt")):
-        if "unconfined" in str(option):
+            yield Weakness(WARNING, f"{where}.{space}", "it shares the host's namespace", remedy)
+    for option in map(interpolate, read_list(service.get("security_opt"))):
+        if re.search(r"unconfined|label[:=]disable", option):
             yield Weakness(WARNING, f"{where}.security_opt", f"{option} disables a protection")
-
-
-def _check_secrets(where: str, service: ComposeService) -> Iterator[Weakness]:
-    environment = service.get("environment")
-    pairs = (
-        environment.items()
-        if isinstance(environment, Mapping)
-        else (str(e).partition("=")[::2] for e in _read_list(environment))
-    )
-    for name, value in pairs:
-        if value and is_secret_name(str(name)) and not str(value).startswith("$"):
-            what = f"the value of {name} is in the file in plain text"
-            yield Weakness(
-                CRITICAL, f"{where}.environment", what, "Use `secrets:`, or a variable of the shell: `${NAME:?}`."
-            )
+    for field in ("devices", "device_cgroup_rules"):
+        if service.get(field):
+            yield Weakness(WARNING, f"{where}.{field}", "the container can use devices of the host")
 
 
 def _check_labels(where: str, service: ComposeService) -> Iterator[Weakness]:
-    labels = service.get("labels")
-    said = labels if isinstance(labels, Mapping) else dict(str(e).partition("=")[::2] for e in _read_list(labels))
-    allowed = str(said.get(ALLOW_LABEL, "")).lower() == "true"
-    production = any(str(v).lower() in ("production", "prod") for k, v in said.items() if "env" in str(k).lower())
-    if allowed and production:
+    labels = {name: interpolate(value).lower() for name, value in read_pairs(service.get("labels")).items()}
+    production = any(value in ("production", "prod") for name, value in labels.items() if "env" in name.lower())
+    if labels.get(ALLOW_LABEL) == "true" and production:
         yield Weakness(CRITICAL, f"{where}.labels", f"it is labelled production, and {ALLOW_LABEL}=true allows faults",
                        "The guard refuses them; remove the label.")  # fmt: skip
 
 
 def _check_image_and_memory(where: str, service: ComposeService) -> Iterator[Weakness]:
-    image = str(service.get("image") or "")
-    name = re.sub(r"\$\{\w+:?-?([^}]*)\}", r"\1", image)
-    if name and "@" not in name and (":" not in name.rpartition("/")[2] or name.endswith(":latest")):
+    name = interpolate(service.get("image"))
+    if name.endswith(UNKNOWN_VALUE):
+        yield Weakness(UNREAD, f"{where}.image", "a variable without a default gives its version")
+    elif name and "@" not in name and (":" not in name.rpartition("/")[2] or name.endswith(":latest")):
         yield Weakness(
             NOTE, f"{where}.image", f"{name} has no fixed version, so the next start may run another one", "Pin it."
         )
-    if not (service.get("mem_limit") or "deploy" in service):
+    limits = read_mapping(read_mapping(read_mapping(service.get("deploy")).get("resources")).get("limits"))
+    if not (service.get("mem_limit") or limits.get("memory") or service.get("extends")):
         yield Weakness(
             NOTE,
             f"{where}.mem_limit",
@@ -141,10 +214,6 @@ def _check_image_and_memory(where: str, service: ComposeService) -> Iterator[Wea
         )
 
 
-def _read_list(value: Any) -> list[Any]:
-    return value if isinstance(value, list) else []
-
-
 _SERVICE_CHECKS: tuple[Callable[[str, ComposeService], Iterator[Weakness]], ...] = (
-    _check_ports, _check_mounts, _check_privileges, _check_secrets, _check_labels, _check_image_and_memory,
+    _check_ports, _check_mounts, _check_privileges, find_secrets, _check_labels, _check_image_and_memory, _check_form,
 )  # fmt: skip

@@ -8,7 +8,8 @@ from dataclasses import dataclass
 
 from console.model.text import redact_secrets
 
-from .weakness import CRITICAL, NOTE, WARNING, Weakness
+from .compose_ports import check_port
+from .weakness import CRITICAL, NOTE, UNREAD, WARNING, Weakness
 
 CHECKED_POINTS = (
     "secrets, checks that are switched off, shells and eval, SQL put together by hand, "
@@ -21,6 +22,8 @@ _HUNK_LINE = re.compile(r"^@@ -\d+(?:,\d+)? \+(\d+)")
 _TEST_PATH = re.compile(r"(^|/)tests?/|test_[^/]*$|[^/]*_test\.[a-z]+$")
 _PLAIN_ASSIGNMENT = re.compile(r"[\w.]+\s*[:=]\s*[A-Za-z_][A-Za-z_.]*(?:\([^'\"]*\))?(?=[\s,)\]}]|$)")
 _CODE_PATH = re.compile(r"\.(py|go|rs|ts|js|java|sh)$")
+_COMPOSE_PATH = re.compile(r"compose[^/]*\.ya?ml$")
+_BINARY_LINE = re.compile(r"^Binary files .{1,500}? and (?:b/)?(.+) differ$", re.MULTILINE)
 _SQL_START = r"\s*(select\b.{1,200}\bfrom|insert into|update \S+ set|delete from)\b"
 # Gravity, pattern in an added line, meaning, remedy.
 _LINE_PATTERNS: tuple[tuple[str, str, str, str], ...] = (
@@ -101,8 +104,19 @@ def find_weaknesses(text: str) -> list[Weakness]:
     return [*found, *_check_change(lines)]
 
 
+def list_unread(text: str) -> list[Weakness]:
+    """Return the parts of a diff that its lines do not show enough of."""
+    files = dict.fromkeys(c.file for c in parse_changes(text))
+    reason = "of a Compose file only the added lines were checked"
+    unread = [Weakness(UNREAD, f, reason, "Review the whole file too.") for f in files if _COMPOSE_PATH.search(f)]
+    unread += [Weakness(UNREAD, name, "the file is binary") for name in _BINARY_LINE.findall(text)]
+    return unread or ([] if files else [Weakness(UNREAD, "the change", "it has no added or removed line")])
+
+
 def _check_line(changed: ChangedLine) -> Iterator[Weakness]:
     where = f"{changed.file}:{changed.line}"
+    if changed.list_key == "ports:" and _COMPOSE_PATH.search(changed.file):
+        yield from check_port(where, changed.text.partition(" #")[0].strip("-\"' \t"))
     literal = _PLAIN_ASSIGNMENT.sub("", changed.text)  # `token=token` passes a value on and contains no secret
     if redact_secrets(literal) != literal:
         yield Weakness(

@@ -1,35 +1,214 @@
-"""Summarize a log or another text of many lines: how many lines complain, about what, and since when."""
+"""Summarize a log of any length in bounded memory: its lines by level, its complaints, and starts after a crash."""
 
 from __future__ import annotations
 
 import re
 from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass
 
-from console.model.text import clean_line
+from console.model.text import clean_line, pluralize
 
-_LEVEL_PATTERN = re.compile(r"\b(FATAL|PANIC|ERROR|WARN(?:ING)?|INFO|DEBUG|TRACE)\b", re.IGNORECASE)
-_COMPLAINT_LEVELS = ("FATAL", "PANIC", "ERROR", "WARN")
-_NUMBER_PATTERN = re.compile(r"0x[0-9a-f]+|\d+(?:\.\d+)*")
-_TIMESTAMP_PATTERN = re.compile(r"^\W*\d{4}\D\d\d\D\d\d[T ]?[\d:.,]*\W*(?:[+-]\d\d:?\d\d\W*|Z\W*)?")
-MAX_COMPLAINTS = 6
+from .log_line import (
+    BACKTRACE,
+    ERROR,
+    FATAL,
+    PANIC,
+    WARN,
+    ParsedLogLine,
+    format_entry,
+    get_message_kind,
+    get_writer,
+    is_panic,
+    parse_log_line,
+)
+
+MAX_KINDS = 2000  # of messages of one gravity that are kept; twice as many are held for a while
+MAX_PROCESSES = 200
+MAX_SHOWN_PROCESSES = 5
+MAX_EARLIER_LINES = 200  # that are searched for a process which ran before the first start in the log
+START_UP_S = 2  # a program may log so long before its welcome
+MAX_KEPT_LENGTH = 1200  # characters of an example; a secret that is cut is not recognised
+MAX_SHOWN_LENGTH = 240
+_SHOWN_KINDS = {FATAL: 10, ERROR: 14, WARN: 6}
+_GRAVITY_BY_LEVEL = {FATAL: FATAL, PANIC: FATAL, ERROR: ERROR, WARN: WARN}
+_LEVEL_ORDER = (FATAL, PANIC, ERROR, WARN, "INFO", "DEBUG", "TRACE", BACKTRACE)
+_COLOUR_CODE = re.compile(rb"(?:\x1b|\\u001b|#033)\[[0-9;]{0,30}[mK]")
+_NUMBERED_LEVEL = re.compile(rb'level(\\?"): ?([1-6])0\b')  # of pino and bunyan
+_PRIORITY_FIELD = re.compile(rb'PRIORITY" ?: ?"([0-4])"')  # of journald
+_WORD_BY_NUMBER = dict(zip(b"123456", (b"trace", b"debug", b"info", b"warn", b"error", b"fatal"), strict=True))
+_CLOCK_TIME = re.compile(r"(\d\d):(\d\d):(\d\d)")
+_START_TEXT = re.compile(r"Welcome to (TiKV|TiDB|Placement Driver|PD)")
+_ORDERLY_END = re.compile(r"receive[ds]? signal.{0,30}stopping server|[Gg]ot signal to exit")
+
+
+@dataclass(slots=True)
+class _Complaint:
+    """One kind of message, with its first line and the numbers of that line and of its repeats."""
+
+    line_number: int
+    example: str
+    count: int = 0
+
+
+@dataclass(slots=True)
+class _Process:
+    """The starts of one program. `abrupt_line`: the first start that no orderly end came before."""
+
+    starts: int = 0
+    abrupt_starts: int = 0
+    abrupt_line: int = 0
+    is_running: bool = False
+
+
+class LogSummary:
+    """The summary of the blocks that were added."""
+
+    def __init__(self) -> None:
+        self._line_count = 0
+        self._levels = Counter[str]()
+        self._complaints: dict[str, dict[str, _Complaint]] = {gravity: {} for gravity in _SHOWN_KINDS}
+        self._processes: dict[str, dict[str, _Process]] = {}  # by writer and program
+        self._gaps: dict[str, None] = {}
+
+    @classmethod
+    def from_text(cls, text: str) -> LogSummary:
+        """Return the summary of a text."""
+        summary = cls()
+        summary.add_block(text.encode(errors="replace"))
+        return summary
+
+    @property
+    def is_log(self) -> bool:
+        """Whether at least a fifth of the lines have a level."""
+        return self._levels[""] <= 0.8 * self._levels.total()
+
+    def add_block(self, block: bytes) -> None:
+        """Add whole lines. Lines that differ only in their digits are read once, which makes a long log quick."""
+        block = _spell_levels(block).removesuffix(b"\n")
+        lines = block.decode(errors="replace").split("\n")
+        shapes = block.translate(None, b"0123456789").split(b"\n")
+        first_index = dict(zip(reversed(shapes), range(len(shapes) - 1, -1, -1), strict=True))
+        for shape, count in Counter(shapes).items():
+            index = first_index[shape]
+            if lines[index].strip():
+                entry = parse_log_line(lines[index])
+                self._levels[entry.level] += count
+                if entry.level in _GRAVITY_BY_LEVEL:
+                    self._add_complaint(entry, lines, index, count)
+        if b"Welcome to" in block or b"signal" in block:
+            self._follow_processes(lines)
+        self._line_count += len(lines)
+
+    def _add_complaint(self, entry: ParsedLogLine, lines: list[str], index: int, count: int) -> None:
+        gravity = FATAL if entry.level == ERROR and is_panic(entry) else _GRAVITY_BY_LEVEL[entry.level]
+        complaints, kind = self._complaints[gravity], get_message_kind(entry)
+        if kind not in complaints:
+            if len(complaints) >= 2 * MAX_KINDS:
+                frequent = sorted(complaints.items(), key=lambda item: -item[1].count)[:MAX_KINDS]
+                complaints = self._complaints[gravity] = dict(frequent)
+                self._gaps["There are too many kinds of messages to count each exactly."] = None
+            example = format_entry(lines[index], entry)[:MAX_KEPT_LENGTH]
+            if gravity == FATAL and example.endswith(":") and index + 1 < len(lines):  # Rust's reason follows
+                example += f" {lines[index + 1][len(entry.prefix) :][:MAX_KEPT_LENGTH]}"
+            complaints[kind] = _Complaint(self._line_count + index + 1, example)
+        complaints[kind].count += count
+
+    def _follow_processes(self, lines: list[str]) -> None:
+        """Count the starts of each program, and those that no orderly end came before."""
+        for index, line in enumerate(lines):
+            start = _START_TEXT.search(line) if "Welcome to" in line else None
+            if not start and not ("signal" in line and _ORDERLY_END.search(line)):
+                continue
+            writer = get_writer(parse_log_line(line))
+            is_new = writer not in self._processes
+            if is_new and len(self._processes) >= MAX_PROCESSES:
+                self._gaps[f"Starts were counted for the first {MAX_PROCESSES} components only."] = None
+                continue
+            processes = self._processes.setdefault(writer, {})
+            if not start:
+                for process in processes.values():
+                    process.is_running = False
+                continue
+            process = processes.setdefault(start[1].replace("Placement Driver", "PD"), _Process())
+            if process.is_running or (is_new and _was_running(writer, lines, index)):
+                process.abrupt_starts += 1
+                process.abrupt_line = process.abrupt_line or self._line_count + index + 1
+            process.starts, process.is_running = process.starts + 1, True
+
+    def format(self, gaps: Iterable[str] = ()) -> str:
+        """Return the lines by level, what could not be read, and the complaints, the gravest first."""
+        counts = [f"{self._levels[level]:,} {level}" for level in _LEVEL_ORDER if self._levels[level]]
+        if counts and self._levels[""]:
+            counts.append(f"{self._levels['']:,} without a level, which were not judged")
+        counted = f": {', '.join(counts)}." if counts else ", none with a level that is known, so none was judged."
+        head = " ".join((f"{pluralize(self._line_count, 'line')}{counted}", *gaps, *self._gaps))
+        rows = [*self._list_rows(FATAL), *self._list_restarts(), *self._list_rows(ERROR), *self._list_rows(WARN)]
+        return "\n".join([head, *(["", "The gravest first:", "", *rows] if rows else [])])
+
+    def _list_rows(self, gravity: str) -> list[str]:
+        """Return fatal messages in their order, with the last of them; of other ones the most frequent."""
+        limit, found = _SHOWN_KINDS[gravity], list(self._complaints[gravity].values())
+        found.sort(key=lambda c: (0 if gravity == FATAL else -c.count, c.line_number))
+        shown = found[:limit]
+        if gravity == FATAL and len(found) > limit:
+            shown[-1] = found[-1]
+        rows = [
+            f"- {pluralize(c.count, 'time')}, first in line {c.line_number:,}: "
+            f"{clean_line(c.example, MAX_SHOWN_LENGTH)}"
+            for c in shown
+        ]
+        if len(found) > limit:
+            lines = pluralize(sum(c.count for c in found) - sum(c.count for c in shown), "line")
+            rows.append(f"- and {pluralize(len(found) - limit, 'more kind')} of {gravity}, in {lines}")
+        return rows
+
+    def _list_restarts(self) -> list[str]:
+        found = [(w, name, p) for w, named in self._processes.items() for name, p in named.items()]
+        found = [(w, name, p) for w, name, p in found if p.starts > 1 or p.abrupt_starts]
+        found.sort(key=lambda item: -item[2].abrupt_starts)
+        rows = []
+        for writer, program, process in found[:MAX_SHOWN_PROCESSES]:
+            who = f"{program} ({clean_line(writer, 80)})" if writer else program
+            abrupt = f"{process.abrupt_starts:,} of them without an orderly end before, as after a kill or a crash"
+            ends = (
+                f"{abrupt}; first in line {process.abrupt_line:,}"
+                if process.abrupt_starts
+                else "each after an orderly end"
+            )
+            rows.append(f"- {pluralize(process.starts, 'start')} of {who}, {ends}")
+        more = len(found) - MAX_SHOWN_PROCESSES
+        return [*rows, f"- and {more:,} more that started again"] if more > 0 else rows
+
+
+def _was_running(writer: str, lines: list[str], index: int) -> bool:
+    """Return whether a writer has logged before its first start, and earlier than the lines of starting up."""
+    started = _read_day_seconds(lines[index])
+    for line in lines[max(0, index - MAX_EARLIER_LINES) : index] if started is not None else ():
+        entry, written = parse_log_line(line), _read_day_seconds(line)
+        if (
+            entry.level
+            and written is not None
+            and get_writer(entry) == writer
+            and abs((started or 0) - written) > START_UP_S
+        ):
+            return True
+    return False
+
+
+def _read_day_seconds(line: str) -> int | None:
+    match = _CLOCK_TIME.search(line, 0, MAX_KEPT_LENGTH)
+    return int(match[1]) * 3600 + int(match[2]) * 60 + int(match[3]) if match else None
+
+
+def _spell_levels(block: bytes) -> bytes:
+    """Return lines without colours, in which numbered levels differ in more than their digits."""
+    if b"\x1b" in block or b"\\u001b" in block or b"#033" in block:
+        block = _COLOUR_CODE.sub(b"", block)
+    block = _NUMBERED_LEVEL.sub(lambda m: b"level%b:%b%b%b" % (m[1], m[1], _WORD_BY_NUMBER[m[2][0]], m[1]), block)
+    return _PRIORITY_FIELD.sub(lambda m: m[0] + b" " * (1 + int(m[1])), block)
 
 
 def summarize_log(text: str) -> str:
-    """Return the number of lines by level, then the most frequent complaints, each with its first line."""
-    levels, complaints, first = Counter[str](), Counter[str](), dict[str, tuple[int, str]]()
-    lines = text.splitlines()
-    for number, line in enumerate(lines, 1):
-        found = _LEVEL_PATTERN.search(line[:200])
-        level = found[1].upper()[:5].removesuffix("I") if found else "-"
-        levels[level] += 1
-        if level in _COMPLAINT_LEVELS:
-            kind = _NUMBER_PATTERN.sub("#", _TIMESTAMP_PATTERN.sub("", line))[:160]
-            complaints[kind] += 1
-            first.setdefault(kind, (number, line))
-    counted = ", ".join(f"{n:,} {level}" for level, n in levels.most_common() if level != "-")
-    head = f"{len(lines):,} lines{f': {counted}' if counted else ', none with a level'}."
-    rows = [
-        f"- {n:,} times, first in line {first[k][0]:,}: {clean_line(first[k][1], 200)}"
-        for k, n in complaints.most_common(MAX_COMPLAINTS)
-    ]
-    return "\n".join([head, *(["", "The most frequent complaints:", "", *rows] if rows else [])])
+    """Return the summary of a text that is in memory."""
+    return LogSummary.from_text(text).format()

@@ -5,20 +5,29 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any
-from urllib.parse import urlsplit
 
+from console.boundary.toml_text import convert_tables
 from console.model.secret_names import is_secret_name
+from console.settings import Settings
 
-from .weakness import CRITICAL, NOTE, WARNING, Weakness
+from .weakness import CRITICAL, NOTE, UNREAD, WARNING, Weakness
 
 CHECKED_POINTS = "secrets written out, blast radius, missing abort conditions, an unencrypted model address, TLS"
 _REFERENCE_PREFIXES = ("env:", "secret:", "file:")
+_REMOTE_HTTP = re.compile(r"http://(?:[^/@]*+@)?+(?!(127\.0\.0\.1|localhost|\[::1\])(:\d+)?(/|$))", re.IGNORECASE)
 _ROUTE_WITH_KEY = re.compile(r"^(pagerduty|discord|slack|tgram|mailtos?|msteams)[:/]", re.IGNORECASE)
 
 
 def find_weaknesses(data: Mapping[str, Any]) -> list[Weakness]:
     """Return the weaknesses of the decoded settings."""
-    return [*_check_secrets(data), *_check_safety(data), *_check_connections(data)]
+    return [*_check_secrets(data), *_check_safety(data), *_check_connections(data), *_check_form(data)]
+
+
+def _check_form(data: Mapping[str, Any]) -> Iterator[Weakness]:
+    try:
+        convert_tables(dict(data), Settings)
+    except (ValueError, TypeError) as error:  # YAML may have keys that are no texts
+        yield Weakness(UNREAD, "the settings", str(error).rstrip("."))
 
 
 def _read_table(data: Mapping[str, Any], name: str) -> Mapping[str, Any]:
@@ -54,8 +63,7 @@ def _check_safety(data: Mapping[str, Any]) -> Iterator[Weakness]:
 
 
 def _check_connections(data: Mapping[str, Any]) -> Iterator[Weakness]:
-    url = urlsplit(str(_read_table(data, "diagnose").get("base_url") or ""))
-    if url.scheme == "http" and url.hostname not in ("127.0.0.1", "localhost", "::1"):
+    if _REMOTE_HTTP.match(str(_read_table(data, "diagnose").get("base_url") or "")):
         yield Weakness(CRITICAL, "diagnose.base_url", "all evidence and any key are sent unencrypted", "Use https.")
     if not _read_table(data, "tls"):
         yield Weakness(

@@ -7,6 +7,7 @@ commits are added.
 from __future__ import annotations
 
 import base64
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -16,21 +17,23 @@ from console.advisor.checks import change_plan, diff_file
 from console.advisor.checks.weakness import format_weaknesses
 from console.advisor.file_facts import check_material
 from console.boundary import caps
-from console.boundary.shapes import read_list, read_mapping
+from console.boundary.shapes import read_mapping
 from console.boundary.text_file import decode_text
 from console.boundary.web_api import ApiError
 from console.model.advice import AttachedFile
 from console.model.finite_number import parse_whole
-from console.model.text import clean_line
+from console.model.text import clean_line, escape_markdown
 from console.settings import GitHubSettings
 
-from .github_api import ask_github, prepare_text
+from .github_api import ask_github, list_items, prepare_text
 
 REVIEWED_ACTIONS = ("opened", "reopened", "ready_for_review", "synchronize")
 COMPOSE_KIND = "a Compose file"
 REVIEWED_KINDS = (COMPOSE_KIND, "an experiment", "settings")
 REVIEWED_SUFFIXES = (".yml", ".yaml", ".json", ".toml")
-MAX_FILES = 20  # files that are read
+MAX_FILES, MAX_REVIEWS = 200, 20  # files that are read; files of a reviewed kind
+_LIKELY_NAME = re.compile(r"compose|experiment|chaos")
+_LIKELY_CHANGE = re.compile(r"^.(services:|method:|\[safety\]| +(privileged|mem_limit):)", re.MULTILINE)
 COMMENT_MARK = "<!-- chaos-console: review -->"
 
 
@@ -54,16 +57,23 @@ def find_pull_request(body: Mapping[str, Any]) -> PullRequest | None:
 def review_pull_request(settings: GitHubSettings, token: str, pull: PullRequest) -> str:
     """Comment on a pull request and return the comment's address; an empty text if it changes none of these files.
     Blocks. Raises ApiError."""
-    changed = read_list(ask_github(settings, token, "GET", f"pulls/{pull.number}/files?per_page=100"))
-    readable = [f for f in map(read_mapping, changed) if _is_readable(f)]
-    parts = [part for file in readable[:MAX_FILES] for part in _review_file(settings, token, pull, file)]
-    if not parts:
+    readable = list(filter(_is_readable, list_items(settings, token, f"pulls/{pull.number}/files")))
+    readable.sort(key=lambda file: not _is_likely_reviewed(file))
+    reviews, unread = list[str](), list[str]()
+    for number, file in enumerate(readable):
+        if len(reviews) >= MAX_REVIEWS or number >= MAX_FILES:
+            unread.append(f"{len(readable) - number:,} more files were not read.")
+            break
+        try:
+            review = "\n\n".join(_review_file(settings, token, pull, file))
+        except (ApiError, ValueError) as error:
+            unread.append(f"{_format_name(file)} was not read: {escape_markdown(str(error), 300)}.")
+            review = unread.pop() if _is_likely_reviewed(file) else ""
+        reviews += filter(None, [review])
+    if not reviews:
         return ""
-    left_out = len(readable) - MAX_FILES
-    more = [f"{left_out} more files were not read."] if left_out > 0 else []
-    text = "\n\n".join(
-        (COMMENT_MARK, "**Chaos Console** checked the files that the cluster is run with.", *parts, *more)
-    )
+    head = "**Chaos Console** checked the files that the cluster is run with."
+    text = "\n\n".join((COMMENT_MARK, head, *unread[-MAX_REVIEWS:], *reviews))
     answer = read_mapping(_write_comment(settings, token, pull, prepare_text(text)))
     return clean_line(answer.get("html_url") or "", 300)
 
@@ -72,21 +82,30 @@ def _is_readable(file: Mapping[str, Any]) -> bool:
     return file.get("status") != "removed" and str(file.get("filename", "")).endswith(REVIEWED_SUFFIXES)
 
 
+def _is_likely_reviewed(file: Mapping[str, Any]) -> bool:
+    """Return whether the name or the change of a file suggests a kind that is reviewed."""
+    return bool(_LIKELY_NAME.search(str(file["filename"])) or _LIKELY_CHANGE.search(str(file.get("patch"))))
+
+
+def _format_name(file: Mapping[str, Any]) -> str:
+    return f"`{clean_line(file['filename'], 200).replace('`', '')}`"
+
+
 def _review_file(settings: GitHubSettings, token: str, pull: PullRequest, file: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the findings in one file and in its change, if it is of a kind that the console knows."""
+    """Yield the findings in one file and in its change, if it is of a kind that the console knows. Raises ApiError, and
+    ValueError for a file that cannot be read."""
     name = str(file["filename"])
     answer = read_mapping(ask_github(settings, token, "GET", f"contents/{quote(name)}?ref={pull.head}"))
-    try:
-        text = decode_text(base64.b64decode(str(answer.get("content", ""))), caps.GITHUB_DELIVERY)
-    except ValueError:
-        return
+    if answer.get("encoding") == "none" or "content" not in answer:
+        raise ValueError("GitHub sent no content, as for a file of more than 1 MB")
+    text = decode_text(base64.b64decode(str(answer["content"])), caps.GITHUB_ANSWER)
     kind, found, checked = check_material(AttachedFile(name, text))
     if kind not in REVIEWED_KINDS:
         return
     change = f"--- a/{name}\n+++ b/{name}\n{file.get('patch') or ''}\n"
     known = {(w.what, w.gravity) for w in found}
     found = [*found, *(w for w in diff_file.find_weaknesses(change) if (w.what, w.gravity) not in known)]
-    yield f"`{clean_line(name, 200).replace('`', '')}`, {kind}:\n{format_weaknesses(found, checked)}"
+    yield f"{_format_name(file)}, {kind}:\n{format_weaknesses(found, checked)}"
     if kind == COMPOSE_KIND and (plan := change_plan.format_plan(change)):
         yield plan
 
@@ -94,7 +113,7 @@ def _review_file(settings: GitHubSettings, token: str, pull: PullRequest, file: 
 def _write_comment(settings: GitHubSettings, token: str, pull: PullRequest, text: str) -> Any:
     """Change the console's comment on the pull request, or add it."""
     comments = f"issues/{pull.number}/comments"
-    earlier = map(read_mapping, read_list(ask_github(settings, token, "GET", f"{comments}?per_page=100")))
+    earlier = list_items(settings, token, comments)
     own = next((parse_whole(c.get("id")) for c in earlier if str(c.get("body", "")).startswith(COMMENT_MARK)), None)
     if own:
         try:

@@ -45,7 +45,7 @@ def test_a_compose_file_is_reviewed_in_one_comment() -> None:
     with serve_http(api) as url:
         assert review_pull_request(GitHubSettings("ann/shop", api=url), "t", PULL) == COMMENT_URL
     files, content, _, comment = api.asked
-    assert files.path == "/repos/ann/shop/pulls/7/files?per_page=100"
+    assert files.path == "/repos/ann/shop/pulls/7/files?per_page=100&page=1"
     assert content.path == "/repos/ann/shop/contents/deploy/docker-compose.yaml?ref=c0ffee"
     assert (comment.method, comment.path) == ("POST", "/repos/ann/shop/issues/7/comments")
     text = comment.body["body"]
@@ -60,6 +60,29 @@ def test_new_commits_change_the_comment() -> None:
     with serve_http(api) as url:
         review_pull_request(GitHubSettings("ann/shop", api=url), "t", PULL)
     assert (api.asked[-1].method, api.asked[-1].path) == ("PATCH", "/repos/ann/shop/issues/comments/3")
+
+
+def test_every_page_is_read_and_a_file_that_fails_is_named() -> None:
+    def build_content(text: str) -> LocalAnswer:
+        return LocalAnswer(200, {"content": base64.encodebytes(text.encode()).decode()})
+
+    names = ["package-lock.json", "gone.json", *(f"{n}.json" for n in range(20)), "a/compose.yml", "stack.yml"]
+    api = LocalHttp(
+        LocalAnswer(200, [{"filename": "main.go"}] * 100),
+        LocalAnswer(200, [{"filename": name} for name in names]),
+        build_content("services: [\n"),
+        build_content(json.dumps({"a": "x" * 800_000})),
+        LocalAnswer(404, {}),
+        *[build_content("{}")] * 20,
+        *build_answers(COMPOSE_TEXT, "", [])[1:],
+    )
+    with serve_http(api) as url:
+        assert review_pull_request(GitHubSettings("ann/shop", api=url), "t", PULL) == COMMENT_URL
+    text = api.asked[-1].body["body"]
+    assert "`a/compose.yml` was not read: a/compose.yml: line 2" in text
+    assert "`gone.json` was not read: answered 404" in text
+    assert "`stack.yml`, a Compose file" in text
+    assert "package-lock" not in text
 
 
 def test_other_files_are_left_alone() -> None:

@@ -1,0 +1,94 @@
+"""Reading of a log of any size in blocks of whole lines: plain or compressed by gzip, in UTF-8, UTF-16 or UTF-32."""
+
+from __future__ import annotations
+
+import codecs
+import re
+import zlib
+from collections.abc import Iterator
+from itertools import chain
+from typing import BinaryIO
+
+from . import caps
+from .text_file import GZIP_MARK, find_encoding
+
+BLOCK_BYTES = 256_000
+MAX_CONTROL_SHARE = 0.05  # of the bytes of a text; random bytes have twice as many
+_CONTROL_BYTES = bytes((*range(1, 8), *range(14, 27), *range(28, 32)))
+_OTHER_FORMATS = (  # its name, the pattern of its beginning, and the command that writes its text
+    ("compressed by xz", rb"\xfd7zXZ", "xzcat FILE"),
+    ("compressed by bzip2", rb"BZh\d1AY", "bzcat FILE"),
+    ("compressed by zstd", rb"\x28\xb5\x2f\xfd", "zstdcat FILE"),
+    ("compressed by lz4", rb"\x04\x22\x4d\x18", "lz4cat FILE"),
+    ("a zip archive", rb"PK\x03\x04", "unzip -p FILE"),
+    ("a tar archive", rb"(?s).{257}ustar[\x00 ]", "tar -xOf FILE"),
+    ("a journal of systemd", rb"LPKSHHRH", "journalctl --file FILE"),
+)
+
+
+class LogStream:
+    """A log that is read once. `gaps`: a sentence for each kind of thing that could not be read."""
+
+    def __init__(self, stream: BinaryIO) -> None:
+        self._stream = stream
+        self.gaps: dict[str, None] = {}
+
+    def read_blocks(self) -> Iterator[bytes]:
+        """Yield UTF-8 in blocks that end with a line. Raises OSError, and ValueError for content that is no text."""
+        rest, size = b"", 0
+        for piece in self._read_text():
+            size += len(piece)
+            text = rest + piece.replace(b"\0", b"")  # a crash or a rotation leaves runs of zeroes
+            held = b"\r" if text.endswith(b"\r") else b""  # its line feed may be in the next piece
+            lines, end, rest = text.removesuffix(held).replace(b"\r\n", b"\n").replace(b"\r", b"\n").rpartition(b"\n")
+            if len(rest) > caps.MAX_LINE_LENGTH:
+                rest = rest[: caps.MAX_LINE_LENGTH]
+                self.gaps[f"Of very long lines only the first {caps.MAX_LINE_LENGTH:,} bytes were read."] = None
+            rest += held
+            if end:
+                yield lines + end
+            if size > caps.LOG_FILE.most_bytes:
+                self.gaps[f"Only the first {caps.LOG_FILE.size_text} were read."] = None
+                return
+        if rest:
+            yield rest.removesuffix(b"\r") + b"\n"
+
+    def _read_text(self) -> Iterator[bytes]:
+        pieces = iter(lambda: self._stream.read(BLOCK_BYTES), b"")
+        first = next(pieces, b"")
+        if first.startswith(GZIP_MARK):
+            pieces = self._unpack(chain([first], pieces))
+            first = next(pieces, b"")
+            if not first and self.gaps:
+                raise ValueError("it is marked as gzip and cannot be unpacked")
+        for name, mark, command in _OTHER_FORMATS:
+            if re.match(mark, first):
+                raise ValueError(f"it is {name}; use `{command} | chaos-console ask --mode logs -`")
+        encoding = "utf-8" if first.startswith(bytes(4)) else find_encoding(first[: len(first) // 2 * 2])
+        if encoding == "utf-8":
+            if len(first) - len(first.translate(None, _CONTROL_BYTES)) > MAX_CONTROL_SHARE * len(first):
+                raise ValueError("it is no text: it holds control bytes")
+            yield from chain([first], pieces)
+            return
+        decoder = codecs.getincrementaldecoder(encoding)(errors="replace")
+        for piece in chain([first], pieces):
+            yield decoder.decode(piece).encode()
+
+    def _unpack(self, pieces: Iterator[bytes]) -> Iterator[bytes]:
+        """Yield the content of one or more joined files of gzip, up to a damage."""
+        unpacker = zlib.decompressobj(wbits=31)
+        try:
+            for packed in pieces:
+                while packed:
+                    if unpacker.eof:
+                        unpacker = zlib.decompressobj(wbits=31)
+                    if content := unpacker.decompress(packed, BLOCK_BYTES):
+                        yield content
+                    packed = unpacker.unused_data if unpacker.eof else unpacker.unconsumed_tail
+            if content := unpacker.flush():
+                yield content
+        except zlib.error:
+            self.gaps["The compressed file is damaged, and was read only up to there."] = None
+            return
+        if not unpacker.eof:
+            self.gaps["The end of the compressed file is missing."] = None
