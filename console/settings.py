@@ -78,7 +78,7 @@ class ScreenSettings(msgspec.Struct, forbid_unknown_fields=True):
     """`keys`: binding id to key(s), comma separated; `columns`: columns of the stores in the topology, in this order,
     all that fit if empty; `notify`: signal for a new incident: off, bell or desktop (OSC 9)."""
 
-    theme: str = "chaos"
+    theme: str = ""  # empty: the terminal decides
     mouse: bool = True
     keys: dict[str, str] = {}
     columns: list[str] = []

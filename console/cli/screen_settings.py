@@ -33,7 +33,7 @@ def _iterate_mistakes(screen: ScreenSettings) -> Iterator[str]:
     from console.ui.keys import KILL_KEY, list_rebindable_actions
     from console.ui.panes.topology import COLUMN_NAMES
 
-    if screen.theme not in THEME_NAMES:
+    if screen.theme and screen.theme not in THEME_NAMES:
         yield f"screen.theme: {describe_not_found('theme', screen.theme, THEME_NAMES)}"
     for column in screen.columns:
         if column not in COLUMN_NAMES:

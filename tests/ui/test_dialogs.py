@@ -59,10 +59,10 @@ async def test_typing_finds_a_kind_and_esc_shows_all_again() -> None:
         assert d.overlay.sheet.cursor == "latency"
         await d.press("escape")
         assert "partition" in d.read_text("KindPicker Sheet")
-        await d.press(*"kill")  # its first letter moves the cursor up
+        await d.press(*"kill")
         assert d.overlay.sheet.cursor == "kill"
         await d.press("x")
-        assert "no kind has 'illx' in its name" in d.read_text("KindPicker Sheet")
+        assert "no kind has 'killx' in its name" in d.read_text("KindPicker Sheet")
         await d.press("enter", "backspace", "enter")
         assert d.session.list_calls("preview") == [("kill", "tikv0", {}, None)]
 
@@ -121,7 +121,7 @@ async def test_kinds_that_cannot_work_say_why() -> None:
         assert "✖ no sch_netem in this kernel" in d.read_text("KindPicker Sheet")
         sheet = d.overlay.sheet
         while sheet.cursor != "loss":
-            await d.press("j")
+            await d.press("down")
         await d.press("enter")
         assert isinstance(d.overlay, KindPicker)
         assert "no sch_netem" in d.notice
@@ -155,7 +155,7 @@ async def test_from_the_catalogue_the_kind_is_chosen_first() -> None:
         await d.press("escape")
         assert isinstance(d.overlay, TargetPicker)
         assert "pd-leader" in d.read_text("TargetPicker Sheet")
-        await d.press("g", "enter")
+        await d.press("home", "enter")
         assert d.overlay.target == "pd0"
 
 

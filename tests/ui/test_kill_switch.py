@@ -177,7 +177,9 @@ async def test_q_in_an_input_is_a_letter_and_in_a_dialog_closes_it() -> None:
         await d.press("colon", "q")
         assert d.overlay.input.value == "q"
         await d.press("escape", "f", "q")
-        assert d.overlay is None
+        assert d.overlay.typed == "q"
+        await d.press("backspace", "enter", "q")
+        assert not hasattr(d.overlay, "fault")
         assert not d.session.list_calls("close")
 
 

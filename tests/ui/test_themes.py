@@ -11,6 +11,7 @@ from rich.segment import Segment
 from textual.theme import Theme
 
 from console.model.theme_names import THEME_NAMES
+from console.settings import Settings
 from console.ui.themes import ALL_THEMES, FRAMES_BY_THEME, choose_default_theme, choose_theme, find_next_theme
 
 from . import fakes
@@ -30,6 +31,13 @@ from .terminal import Terminal
 )
 def test_the_default_follows_the_terminal(environ: dict[str, str], name: str) -> None:
     assert choose_default_theme(environ) == name
+
+
+def test_the_default_of_the_settings_leaves_the_choice_to_the_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TERM", "screen")
+    for name in ("COLORTERM", "NO_COLOR"):
+        monkeypatch.delenv(name, raising=False)
+    assert choose_theme(Settings().screen.theme) == "ansi"
 
 
 def test_unknown_names_fall_back() -> None:

@@ -24,7 +24,6 @@ PICKER_KEYS = line(
     *(("enter", "key"), (" preview", "dim"), (" · ", "faint"), ("esc", "key"), (" back", "dim")),
 )
 NAME_CHARACTERS = string.ascii_lowercase + string.digits + "-_."
-MOVING_KEYS = "jkgq"  # down, up, top (and bottom), back
 _TARGET_KIND_BY_ROLE = {role: kind for kind, role in ROLE_BY_TARGET_KIND.items()}
 
 
@@ -50,8 +49,7 @@ def list_targets(view: View, fault: Fault | None = None) -> list[str]:
 
 
 class Picker(Overlay):
-    """A list of names that typing narrows to those with the typed text. The keys that move the cursor type nothing
-    before another letter has; `kill` is found by `ill`, too."""
+    """A list of names that typing narrows to those with the typed text. Every letter is text here; the arrows move."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -72,7 +70,7 @@ class Picker(Overlay):
         typed = (event.character or "").lower()
         if event.key == "backspace" and self.typed:
             self.typed = self.typed[:-1]
-        elif typed and typed in NAME_CHARACTERS and (self.typed or typed not in MOVING_KEYS):
+        elif typed and typed in NAME_CHARACTERS:
             self.typed += typed
         else:
             return
