@@ -97,6 +97,12 @@ class FaultKind(ABC, Generic[LabT]):
     async def verify(self, lab: LabT, undo: Undo) -> list[Check]:
         """Read back whether the fault is really gone. Raises TargetGone."""
 
+    async def find_end(self, lab: LabT, undo: Undo) -> str:
+        """Return why a fault that was in force no longer is; empty while it is, or if that cannot be told. It is asked
+        every few seconds, so it has to be cheap. Raises PlatformError, TargetGone."""
+        del lab, undo
+        return ""
+
     def choose_duration(self, targets: Sequence[ContainerFacts]) -> float:
         """Return how long the fault lasts if nobody said so."""
         del targets
@@ -147,6 +153,21 @@ async def require_container(lab: Lab, undo: Undo) -> ContainerFacts:
     if facts is None:
         raise TargetGone(f"container {undo['name']} was removed")
     return replace(facts, service=str(undo.get("service") or facts.service))
+
+
+async def find_lost_effect(kind: FaultKind[LabT], lab: LabT, undo: Undo) -> str:
+    """Return the end of a fault whose effect can be read back at any time; see `FaultKind.find_end`."""
+    try:
+        await kind.check_effect(lab, undo)
+    except NoEffect as error:
+        return f"something else has undone it: {error}"
+    return ""
+
+
+async def find_restart(lab: Lab, undo: Undo) -> str:
+    """Return the end of a fault that a new process of its target does not have; see `FaultKind.find_end`."""
+    facts = await require_container(lab, undo)
+    return f"{facts.service} was started anew" if facts.running and facts.started_at != undo["started_at"] else ""
 
 
 async def _read_start_on_pd_clock(lab: Lab, facts: ContainerFacts) -> float | None:

@@ -1,4 +1,4 @@
-"""Test that CPU stress is offered only where a helper can join the control group of its target."""
+"""Test that faults of control groups find the group of their target on each kind of engine, or are refused."""
 
 from __future__ import annotations
 
@@ -7,27 +7,59 @@ from typing import Any
 import pytest
 
 from console.faults.docker.kinds import KINDS
+from console.faults.kind import Order
 
 from .fixtures import Hand
 
+SYSTEMD = {"CgroupVersion": "2", "CgroupDriver": "systemd"}
+
+
+def pretend(hand: Hand, monkeypatch: pytest.MonkeyPatch, info: dict[str, Any], parent: str = "") -> None:
+    engine = hand.actor.lab.engine
+    read_info, inspect = engine.read_info, engine.inspect
+
+    async def read_other_info() -> dict[str, Any]:
+        return {**await read_info(), **info}
+
+    async def inspect_with_parent(*arguments: Any, **more: Any) -> dict[str, Any]:
+        found = await inspect(*arguments, **more)
+        return {**found, "HostConfig": {**found["HostConfig"], "CgroupParent": parent}}
+
+    monkeypatch.setattr(engine, "read_info", read_other_info)
+    monkeypatch.setattr(engine, "inspect", inspect_with_parent)
+
 
 @pytest.mark.parametrize(
-    ("info", "reason"),
+    ("info", "parent", "members"),
     [
-        ({"CgroupVersion": "1"}, ""),
-        ({"CgroupVersion": "2"}, "control groups of version 2"),
-        ({"CgroupVersion": "2", "CgroupDriver": "systemd"}, "managed by systemd"),
+        ({"CgroupVersion": "1"}, "", None),
+        ({"CgroupVersion": "2"}, "", "/cgroup/docker/{}/cgroup.procs"),
+        (SYSTEMD, "", "/cgroup/system.slice/docker-{}.scope/cgroup.procs"),
+        (SYSTEMD, "lab-kv.slice", "/cgroup/lab.slice/lab-kv.slice/docker-{}.scope/cgroup.procs"),
+        ({**SYSTEMD, "CgroupVersion": "1"}, "", "/cgroup/cpu/system.slice/docker-{}.scope/cgroup.procs"),
     ],
-    ids=["version 1", "version 2", "systemd"],
+    ids=["version 1", "version 2", "systemd", "a slice", "systemd with version 1"],
 )
-async def test_cpu_stress(info: dict[str, str], reason: str, hand: Hand, monkeypatch: pytest.MonkeyPatch) -> None:
-    engine = hand.actor.lab.engine
-    real = await engine.read_info()
+async def test_the_group_of_the_target_is_found(
+    info: dict[str, str], parent: str, members: str | None, hand: Hand, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    pretend(hand, monkeypatch, info, parent)
+    lab = hand.actor.lab
+    assert [(await KINDS[kind].check_availability(lab)).ok for kind in ("cpu-stress", "disk-slow")] == [True, True]
+    target = next(c for c in await lab.list_containers() if c.service == "tikv1")
+    undo = await KINDS["cpu-stress"].plan(lab, target, Order("test", {"workers": 2}, 60))
+    assert undo.get("members") == (members and members.format(target.id))
 
-    async def read_info() -> dict[str, Any]:
-        return {**real, **info}
 
-    monkeypatch.setattr(engine, "read_info", read_info)
-    availability = await KINDS["cpu-stress"].check_availability(hand.actor.lab)
-    assert availability.ok == (not reason)
+@pytest.mark.parametrize("kind", ["cpu-stress", "disk-slow"])
+@pytest.mark.parametrize(
+    ("info", "reason"),
+    [({**SYSTEMD, "SecurityOptions": ["name=rootless"]}, "rootless"), ({"CgroupDriver": "none"}, "managed by none")],
+)
+async def test_an_engine_without_groups_for_a_helper_is_named(
+    kind: str, info: dict[str, Any], reason: str, hand: Hand, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    pretend(hand, monkeypatch, info)
+    availability = await KINDS[kind].check_availability(hand.actor.lab)
+    assert not availability.ok
     assert reason in availability.reason

@@ -52,6 +52,7 @@ class HelperSpec:
     volumes_from: str = ""
     binds: tuple[str, ...] = ()
     cgroup_parent: str = ""
+    sees_control_groups: bool = False  # from a namespace of its own, version 2 lets no process move to another group
 
 
 def build_labels(lab: DockerLab, injection: str, seconds: float, *, held: bool = True) -> dict[str, str]:
@@ -77,6 +78,8 @@ def _build_container_config(spec: HelperSpec, labels: dict[str, str]) -> dict[st
         host["Binds"] = list(spec.binds)
     if spec.cgroup_parent:
         host["CgroupParent"] = spec.cgroup_parent
+    if spec.sees_control_groups:
+        host["CgroupnsMode"] = "host"
     return {"HostConfig": host, "Labels": labels, "StopSignal": "SIGTERM"}
 
 

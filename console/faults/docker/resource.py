@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import ClassVar
 
 from console.faults.fault_catalogue import FAULTS, MIN_FREE_MB
@@ -14,6 +15,8 @@ from console.faults.kind import (
     Undo,
     build_undo,
     check_running,
+    find_lost_effect,
+    find_restart,
     require_container,
 )
 from console.model.fault import Availability, Fault
@@ -66,6 +69,9 @@ class CpuQuota(_LimitFault):
             if facts.limits.get(name) != value:
                 raise NoEffect(f"{name} is {facts.limits.get(name)}")
         return f"{facts.service} may use {_format_cpu_limit(undo['wanted'], facts)}"
+
+    async def find_end(self, lab: DockerLab, undo: Undo) -> str:
+        return await find_lost_effect(self, lab, undo)
 
     async def revert(self, lab: DockerLab, undo: Undo) -> None:
         if _find_changed_limit(
@@ -129,6 +135,9 @@ class MemoryLimit(_LimitFault):
             raise NoEffect(f"the memory limit is {facts.limits.get('Memory', 0) // BYTES_PER_MIB} MB")
         return f"{facts.service} is limited to {undo['wanted'] // BYTES_PER_MIB} MB"
 
+    async def find_end(self, lab: DockerLab, undo: Undo) -> str:
+        return await find_lost_effect(self, lab, undo)
+
     async def revert(self, lab: DockerLab, undo: Undo) -> None:
         facts = await require_container(lab, undo)
         if _find_changed_limit(facts, undo):
@@ -170,54 +179,73 @@ class _HelperFault(FaultKind[DockerLab]):
 
 
 async def _find_control_group(lab: DockerLab, target: ContainerFacts) -> str:
-    """Return the path of a container's control group, as the driver `cgroupfs` names it."""
+    """Return the path of a container's control group, as the engine's driver names it."""
     parent = str(((await lab.engine.inspect(target.id)).get("HostConfig") or {}).get("CgroupParent") or "").strip("/")
     if await lab.engine.is_podman():
         return f"/{parent or 'libpod_parent'}/libpod-{target.id}"
-    return f"/{parent or 'docker'}/{target.id}"
+    if (await lab.engine.read_info()).get("CgroupDriver") != "systemd":
+        return f"/{parent or 'docker'}/{target.id}"
+    names = (parent or "system.slice").removesuffix(".slice").split("-")  # a-b.slice lies in a.slice
+    slices = "".join(f"/{'-'.join(names[: n + 1])}.slice" for n in range(len(names)))
+    return f"{slices}/docker-{target.id}.scope"
+
+
+async def _check_control_groups(lab: DockerLab) -> Availability:
+    """Return whether a helper can find and change the control group of a container."""
+    availability = await helper.check_kernel_support(lab)
+    if not availability.ok:
+        return availability
+    info = await lab.engine.read_info()
+    driver, remedy = info.get("CgroupDriver"), "use `cpu`, which needs no helper"
+    if "name=rootless" in (info.get("SecurityOptions") or ()):
+        return Availability(False, "a rootless engine gives a helper no control groups", remedy)
+    if driver != "cgroupfs" and (driver != "systemd" or await lab.engine.is_podman()):
+        return Availability(False, f"this engine's control groups are managed by {driver}, at unknown paths", remedy)
+    return availability
 
 
 class CpuStress(_HelperFault):
-    """Busy loops in a helper that shares the container's CPU limit."""
+    """Busy loops of a helper that share the container's CPU limit.
+
+    With control groups of version 1 and the driver `cgroupfs`, the helper runs below the target's group. Elsewhere a
+    group with processes has no children (docs/facts/platforms.md 1.1), so each loop moves itself into the group.
+    """
 
     slows_store: ClassVar[bool] = True
     spec: ClassVar[Fault] = FAULTS[FaultWord.CPU_STRESS].done_by(
-        "busy loops in a helper that runs in the target's control group"
+        "busy loops of a helper that run in the target's control group"
     )
 
     async def check_availability(self, lab: DockerLab) -> Availability:
-        availability = await helper.check_kernel_support(lab)
-        if not availability.ok:
-            return availability
-        info = await lab.engine.read_info()
-        if (driver := info.get("CgroupDriver")) != "cgroupfs":
-            return Availability(False, f"the engine's control groups are managed by {driver}; a helper cannot join one")
-        if str(info.get("CgroupVersion")) == "2":  # docs/facts/platforms.md 1.1
-            return Availability(
-                False,
-                "the engine has control groups of version 2, where a helper cannot join that of its target",
-                "use `cpu`, which limits the target itself",
-            )
-        return availability
+        return await _check_control_groups(lab)
 
     async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
-        words = ["burn", f"{int(order.params['workers'])}"]
-        return {
-            **build_undo(target),
-            "id": order.id,
-            "words": words,
-            "group": await _find_control_group(lab, target),
-            "seconds": int(order.duration_s + helper.EXTRA_LIFETIME_S),
-        }
+        info, group = await lab.engine.read_info(), await _find_control_group(lab, target)
+        undo = {**build_undo(target), "id": order.id, "seconds": int(order.duration_s + helper.EXTRA_LIFETIME_S)}
+        words, is_version_2 = ["burn", f"{int(order.params['workers'])}"], str(info.get("CgroupVersion")) == "2"
+        if not is_version_2 and info.get("CgroupDriver") == "cgroupfs":
+            return {**undo, "words": words, "group": group}
+        members = f"/cgroup{'' if is_version_2 else '/cpu'}{group}/cgroup.procs"
+        return {**undo, "words": [*words, members], "members": members}
 
     def build_helper_spec(self, undo: Undo) -> helper.HelperSpec:
         command = ("hold", undo["id"], str(undo["seconds"]), *undo["words"])
+        if "members" in undo:
+            return replace(_CGROUP_HELPER, command=command)
         return helper.HelperSpec(join="", command=command, cgroup_parent=undo["group"])
 
     async def check_effect(self, lab: DockerLab, undo: Undo) -> str:
         if not await lab.engine.list_containers({HELPER_LABEL: undo["id"]}):
             raise NoEffect("no helper is running")
+        if "members" in undo:
+            # The helper sees its own processes there, and all others as 0 or not at all.
+            _, listed = await lab.engine.execute(helper.build_helper_name(undo["id"]), ["chx", "read", undo["members"]])
+            if not any(word.isdecimal() and int(word) for word in listed.split()):
+                raise NoEffect(f"no loop has joined the control group; if the helper is old, {helper.BUILD_IMAGE_HINT}")
         return f"{undo['words'][1]} busy loops in the control group of {undo['service']}"
+
+    async def find_end(self, lab: DockerLab, undo: Undo) -> str:
+        return await find_restart(lab, undo)
 
     async def revert(self, lab: DockerLab, undo: Undo) -> None:
         await lab.engine.remove(helper.build_helper_name(undo["id"]))
@@ -304,12 +332,9 @@ class DiskThrottle(_HelperFault):
     )
 
     async def check_availability(self, lab: DockerLab) -> Availability:
-        availability = await helper.check_kernel_support(lab)
+        availability = await _check_control_groups(lab)
         if not availability.ok:
             return availability
-        info = await lab.engine.read_info()
-        if info.get("CgroupDriver") != "cgroupfs":
-            return Availability(False, f"control groups are managed by {info.get('CgroupDriver')}, not by the engine")
         output = await helper.run_once(lab, {"id": "probeio"}, ("cgroup",), _CGROUP_HELPER)
         if "io ok" not in output:
             return Availability(False, f"the engine's kernel has no block I/O throttle: {output.strip()[:100]}")
@@ -339,7 +364,7 @@ class DiskThrottle(_HelperFault):
     def build_helper_spec(self, undo: Undo) -> helper.HelperSpec:
         write = ("write", undo["file"], f"{undo['device']}{undo['rate']}", f"{undo['device']}{undo['none']}")
         command = ("hold", undo["id"], str(undo["seconds"]), *write)
-        return helper.HelperSpec(join="", command=command, capabilities=(), binds=_CGROUP_HELPER.binds)
+        return replace(_CGROUP_HELPER, command=command)
 
     def _hold(self, undo: Undo) -> HeldFault:
         def list_limits(output: str) -> list[str]:
@@ -352,6 +377,9 @@ class DiskThrottle(_HelperFault):
     async def check_effect(self, lab: DockerLab, undo: Undo) -> str:
         await held_fault.check_effect(lab, undo, self._hold(undo), "the control group shows no such limit")
         return f"{undo['service']} writes at most {undo['rate'] // 1024} kB/s to {undo['device'].split(' ')[0]}"
+
+    async def find_end(self, lab: DockerLab, undo: Undo) -> str:
+        return await find_restart(lab, undo)
 
     async def revert(self, lab: DockerLab, undo: Undo) -> None:
         if not await helper.is_process_alive(lab, undo):
@@ -366,5 +394,7 @@ class DiskThrottle(_HelperFault):
         return f"removing the write limit on device {undo['device'].split(' ')[0]} from the container's control group"
 
 
-_CGROUP_HELPER = helper.HelperSpec(join="", command=(), capabilities=(), binds=("/sys/fs/cgroup:/cgroup:rw",))
+_CGROUP_HELPER = helper.HelperSpec(
+    join="", command=(), capabilities=(), binds=("/sys/fs/cgroup:/cgroup:rw",), sees_control_groups=True
+)
 RESOURCE_KINDS: tuple[FaultKind[DockerLab], ...] = (CpuQuota(), CpuStress(), MemoryLimit(), DiskThrottle(), DiskFill())
