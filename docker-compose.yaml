@@ -53,7 +53,7 @@ x-tikv: &tikv
   restart: "no"
   stop_grace_period: 30s
   mem_limit: 1g
-  cpus: 1.5
+  cpus: "${TIKV_CPUS:-1.5}"  # 0 where the engine has no CPU controller, as many rootless ones
   # As many as this configuration needs (max-open-files above); NOFILE=1000000 where the engine may give that.
   ulimits: { nofile: "${NOFILE:-20000}" }
   entrypoint: ["/bin/sh", "-c"]

@@ -21,6 +21,7 @@ from .common import Failure, Seconds, T, build_options, run_async, start_session
 if TYPE_CHECKING:
     from console.observe.engine import Engine
 
+COMPOSE_PROFILES = ("observability",)  # all of the shipped Compose file
 ENGINE_DEADLINE_S = 20.0  # nobody watches a cluster meanwhile, and a busy engine is none that is missing
 
 
@@ -102,8 +103,9 @@ async def _remove_lab(project: str, volumes: bool) -> int:
 
     await _ask_engine(lambda engine: engine.read_version())
     await _revert_all(project)
+    every_profile = [word for p in COMPOSE_PROFILES for word in ("--profile", p)]  # Compose leaves the others running
     try:
-        async for line in run_compose(project, "down", *(["-v"] if volumes else [])):
+        async for line in run_compose(project, *every_profile, "down", *(["-v"] if volumes else [])):
             click.echo(f"  {clean_line(line, 200)}")
     except ComposeError as error:
         raise Failure(str(error), ExitCode.UNREACHABLE) from error

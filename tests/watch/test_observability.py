@@ -16,6 +16,7 @@ import yaml
 from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
+from console.cli.compose import COMPOSE_PROFILES
 from console.sim.server import SimServer
 from console.watch.figures import MetricsCollector
 from tests.ui import fakes
@@ -109,6 +110,11 @@ def test_panels_have_a_source_that_is_provisioned_and_a_place_of_their_own() -> 
     assert len(set(places)) == len(places)
     assert all(p["gridPos"]["x"] + p["gridPos"]["w"] <= 24 for p in panels)
     assert len({p["id"] for p in panels}) == len(panels)
+
+
+def test_down_knows_every_profile() -> None:
+    compose = yaml.safe_load((ROOT / "docker-compose.yaml").read_text(encoding="utf-8"))
+    assert {profile for s in compose["services"].values() for profile in s.get("profiles", ())} == set(COMPOSE_PROFILES)
 
 
 def test_every_image_is_pinned_and_every_file_is_copied() -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import re
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -13,6 +15,7 @@ from console.observe.container_facts import ContainerFacts
 from .labels import CONFIG_FILES_LABEL
 from .sdk import DockerException, parse_bytes
 
+_VARIABLE_PATTERN = re.compile(r"\$\{(\w+):?-([^}]*)\}")
 _NANO_CPUS_PER_CORE = 1_000_000_000
 
 
@@ -40,7 +43,7 @@ def _read_services(path: Path) -> dict[str, Mapping[str, Any]]:
 
 
 def _parse_limits(service: Mapping[str, Any]) -> dict[str, int]:
-    """Return a service's limits: 0 for no limit, without values that cannot be read, such as variables."""
+    """Return a service's limits: 0 for no limit, without values that cannot be read, such as bare variables."""
     deployed = service.get("deploy", {}).get("resources", {}).get("limits", {}) if "deploy" in service else {}
     parsers = {
         "Memory": (parse_bytes, service.get("mem_limit", deployed.get("memory", 0))),
@@ -50,5 +53,5 @@ def _parse_limits(service: Mapping[str, Any]) -> dict[str, int]:
     found: dict[str, int] = {}
     for name, (read, value) in parsers.items():
         with suppress(ValueError, TypeError, DockerException):
-            found[name] = round(read(value))
+            found[name] = round(read(_VARIABLE_PATTERN.sub(lambda m: os.environ.get(m[1]) or m[2], str(value))))
     return found
