@@ -12,6 +12,7 @@ rules:
 - apiGroups: [chaos-mesh.org]
   resources: [podchaos, networkchaos, iochaos, stresschaos, dnschaos, timechaos]
   verbs: [get, list, create, patch, delete]
+- {apiGroups: [chaos-mesh.org], resources: [podnetworkchaos, podiochaos], verbs: [get, patch]}  # withdraws what a node cannot apply
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

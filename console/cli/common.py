@@ -107,7 +107,7 @@ def cluster_options(command: F) -> F:
                 help="One on Kubernetes, or with --sim.",
             ),
             click.option("--namespace", metavar="NS", help="Its namespace, if not that of the context."),
-            click.option("--cluster", metavar="NAME", help="Its name, if the namespace has several."),
+            click.option("--cluster", metavar="NAME", help="One of several in the namespace, or in --project."),
             click.option("--sim/--live", "sim", default=None, help="Use a simulated cluster, or only a live one."),
             click.option("--seed", type=click.IntRange(0, 2**31), help="Seed of the simulation and of random targets."),
             click.option("--speed", type=Number(0.1, 100), default=1.0, help="Simulated seconds per second."),
@@ -148,7 +148,7 @@ def build_options(
     for name, value in (("--project", project), ("--docker-host", docker_host)):
         if value is not None and not value.strip():
             raise Failure(f"{name} {value!r} must not be empty", ExitCode.USAGE)
-    if kube is not None or namespace or cluster:
+    if kube is not None or namespace or (cluster and not project):
         if docker_host or engines or pd or project or (sim and (kube or namespace or cluster)):
             raise Failure("--kube, --namespace and --cluster name a cluster; no other option may", ExitCode.USAGE)
         docker_host = build_kube_address(kube, namespace, cluster)
@@ -166,6 +166,7 @@ def build_options(
     return Options(
         sim=sim,
         project=project,
+        cluster=cluster if project and cluster else "",
         pd=urls,
         docker_host=docker_host,
         seed=seed,

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from console.model.cluster import Cluster, Container, ContainerStats, EngineEvent
 from console.model.component import Role
-from console.model.observation import Observation
+from console.model.observation import Observation, read_network_event
 from console.tikv.names import extract_service_name, guess_role
 
 MAX_EVENTS = 200
@@ -66,7 +66,7 @@ def fold_containers(cluster: Cluster, obs: Observation) -> Cluster:
 
 def _update_container(before: Container | None, row: Mapping[str, Any], service: str, t: float) -> Container:
     state = str(row.get("state", "unknown"))
-    networks = row.get("networks")
+    networks, reason = row.get("networks"), str(row.get("reason") or "")
     base = before or Container(name=str(row["name"]), service=service, role=Role.OTHER, since=t)
     limits, labels, addresses = row.get("limits"), row.get("labels"), row.get("addresses")
     was_recreated = before is not None and before.id and row.get("id") and str(row["id"]) != before.id
@@ -78,7 +78,7 @@ def _update_container(before: Container | None, row: Mapping[str, Any], service:
         since=base.since if base.state == state else t,
         id=str(row.get("id") or base.id),
         image=str(row.get("image") or base.image),
-        exit_code=row["exit_code"] if isinstance(row.get("exit_code"), int) else base.exit_code,
+        exit_code=row["exit_code"] if isinstance(row.get("exit_code"), int) else None if reason else base.exit_code,
         oom=bool(row.get("oom", base.oom)),
         unhealthy=bool(row.get("unhealthy")),
         networks=tuple(str(n) for n in networks) if isinstance(networks, list) else base.networks,
@@ -88,6 +88,8 @@ def _update_container(before: Container | None, row: Mapping[str, Any], service:
         recreated_at=t if was_recreated else base.recreated_at,
         host=str(row.get("host") or base.host),
         zone=str(row.get("zone") or base.zone),
+        namespace=str(row.get("namespace") or base.namespace),
+        reason=reason,
     )
 
 
@@ -108,7 +110,7 @@ def fold_event(cluster: Cluster, obs: Observation) -> Cluster:
     action = str(data.get("Action", "")).split(":", 1)[0]
     action = _ACTION_BY_PODMAN_NAME.get(action, action)
     if data.get("Type") == "network" and action in ("connect", "disconnect"):
-        return _fold_network_event(cluster, obs.t, action, attributes)
+        return _fold_network_event(cluster, obs.t, action, *read_network_event(data))
     if data.get("Type") != "container" or action not in _KEPT_ACTIONS:
         return cluster
     service = _find_component(cluster, attributes)
@@ -151,8 +153,7 @@ def _apply_event(container: Container, event: EngineEvent) -> Container:
     return container
 
 
-def _fold_network_event(cluster: Cluster, t: float, action: str, attributes: Mapping[str, Any]) -> Cluster:
-    container_id, network = str(attributes.get("container", "")), str(attributes.get("name", ""))
+def _fold_network_event(cluster: Cluster, t: float, action: str, container_id: str, network: str) -> Cluster:
     container = next((c for c in cluster.containers.values() if c.id and container_id.startswith(c.id[:12])), None)
     if container is None:
         return cluster

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from console.model.cluster import BUSY_MEMORY_S, BUSY_PRESSURE, Cluster, SourceHealth, Store
 from console.model.component import Role
+from console.model.component_health import is_stranger
 from console.model.finite_number import read_finite
 from console.model.observation import CONSOLE, DOCKER, KUBE, LAB, YCSB, HttpAnswer, Observation
 from console.tikv.names import find_role
@@ -117,9 +118,15 @@ def fold(cluster: Cluster, obs: Observation) -> Cluster:
         return cluster
     family, slash, _ = obs.kind.partition("/")
     handler = _FOLDERS_BY_SOURCE.get(obs.src, _FOLDERS_OF_MEMBERS).get(family + slash)
-    if handler is not None:
+    if handler is not None and not _is_from_stranger(cluster, obs):
         cluster = handler(cluster, obs)
     return cluster if obs.t <= cluster.t else replace(cluster, t=obs.t)
+
+
+def _is_from_stranger(cluster: Cluster, obs: Observation) -> bool:
+    """Return whether the source has PD's port and is no member, as etcd, or a PD of another cluster."""
+    container = None if obs.src in cluster.members else cluster.containers.get(obs.src)
+    return container is not None and container.role is Role.PD and is_stranger(cluster, obs.src)
 
 
 def fold_all(observations: Iterable[Observation], start: Cluster | None = None) -> Cluster:

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from console.boundary import caps
 from console.model.cluster import Cluster, Member, PdStore, Probe, Regions, Store
 from console.model.component import Role
+from console.model.component_health import is_stranger
 from console.model.finite_number import parse_whole
 from console.model.observation import HttpAnswer, Observation, Reach
 from console.tikv.address import AddressBook, find_component_at, name_by_address
@@ -28,6 +29,8 @@ OLD_HEARTBEATS_S = 25.0
 STALE_LEADER_S = 2.0  # for so long after a change, an answer may still name the old leader (measured: 0.4 s)
 CLOCK_TOLERANCE_S = 2.0  # two clocks cannot be compared more exactly by polling
 CLOCK_JUMP_S = 12.5  # at its start the estimate of PD's clock is wrong by one heartbeat period at most
+REGION_HEARTBEAT_S = 70.0  # and the time for its way
+KEPT_RESTARTS = 10
 _LEADER_FAILURES = (Reach.SILENT, Reach.UNREACHABLE, Reach.ERROR)  # refused and reset concern the asked member instead
 
 
@@ -188,6 +191,9 @@ def _build_pd_store(
     beat = _read_int(row.get("last_heartbeat"))
     state = _read_text(row.get("state"))
     same = before is not None and before.state == state
+    start_s, restarts = _read_int(row.get("start")), before.restarted_at if before else ()
+    if before is not None and before.start_s and (start_s or 0) > before.start_s:
+        restarts = (*restarts, t)
     return PdStore(
         id=int(row["id"]),
         address=address,
@@ -202,7 +208,8 @@ def _build_pd_store(
         capacity=_read_size(row, "capacity"),
         available=_read_size(row, "available"),
         version=_read_text(row.get("version")),
-        start_s=_read_int(row.get("start")),
+        start_s=start_s,
+        restarted_at=restarts[-KEPT_RESTARTS:],
         node_state=_read_int(row.get("node_state")),
         engine=_read_text(row.get("engine")) or "",
         network_scores=_read_network_scores(row.get("net_slow")),
@@ -253,6 +260,7 @@ def fold_members(cluster: Cluster, obs: Observation) -> Cluster:
         return cluster
     listed = answer.body.get("members")
     if isinstance(listed, Mapping):
+        cluster = replace(cluster, member_count=_read_int(answer.body.get("n")) or len(listed))
         cluster = _update_members(cluster, {str(k): str(v) for k, v in islice(listed.items(), caps.MAX_MEMBERS)})
     leader = find_member_component(cluster, _read_text(answer.body.get("leader")))
     member = replace(
@@ -279,8 +287,9 @@ def _update_members(cluster: Cluster, urls: Mapping[str, str]) -> Cluster:
     }
     added = {c: Member(c) for c in names.values() if c not in cluster.members}
     renamed = {n for n, c in names.items() if n != c and n in cluster.members and not cluster.members[n].probes}
-    members = {n: m for n, m in {**cluster.members, **added}.items() if n not in renamed}
-    return replace(cluster, member_names=names, members=members)
+    listed = replace(cluster, member_names=names)
+    members = {n: m for n, m in {**cluster.members, **added}.items() if n not in renamed and not is_stranger(listed, n)}
+    return replace(listed, members=members)
 
 
 def fold_leader(cluster: Cluster, obs: Observation) -> Cluster:
@@ -352,9 +361,13 @@ def fold_region_stats(cluster: Cluster, obs: Observation) -> Cluster:
         for k, v in (leaders.items() if isinstance(leaders, Mapping) else ())
         if (number := parse_whole(k)) in by_id and isinstance(v, int)
     }
-    regions: Regions = replace(
-        cluster.regions, total=_read_int(answer.body.get("count")), leaders=leaders_by_store, at=obs.t
-    )
+    total = _read_int(answer.body.get("count"))
+    counts = [_read_int(n) or 0 for n in leaders.values()] if isinstance(leaders, Mapping) else []
+    # A new PD leader learns who leads a region from its next heartbeat, which an idle region sends once a minute.
+    changes = (t for t in (cluster.pd_resumed, cluster.leader_changed) if t is not None)
+    is_learning = obs.t - max(changes, default=-math.inf) < REGION_HEARTBEAT_S
+    leaderless = max(0, (total or 0) - sum(counts)) if isinstance(leaders, Mapping) and not is_learning else 0
+    regions: Regions = replace(cluster.regions, total=total, leaders=leaders_by_store, leaderless=leaderless, at=obs.t)
     return replace(cluster, regions=regions)
 
 

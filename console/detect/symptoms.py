@@ -152,6 +152,7 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.CPU_LIMITED: _fact(Witness.ENGINE, Kind.CPU, "{its} CPU limit was cut to {other}"),
     Symptom.MEMORY_LIMITED: _fact(Witness.ENGINE, Kind.MEMORY, "{its} memory limit was cut to {value} MiB"),
     Symptom.EVICTED: _fact(Witness.PD, Kind.SETTING, "a scheduler of PD [moves|moved] all leaders away from {it}"),
+    Symptom.HELD_AS_SLOW: _fact(Witness.PD, Kind.SETTING, "PD {other} {it} because it was slow"),
     Symptom.STORE_LIMITED: _fact(
         Witness.PD, Kind.SETTING, "{its} store limit was cut from {usual} peers a minute to {value}"),
     Symptom.SCHEDULING_STOPPED: _fact(Witness.PD, Kind.SETTING, "PD's {other}"),

@@ -30,6 +30,7 @@ class KnownComponent:
     is_pod: bool = False
     store_id: str = ""
     network: str = ""
+    namespace: str = ""
 
 
 def find_component(name: str, cluster: Cluster) -> KnownComponent:
@@ -40,7 +41,8 @@ def find_component(name: str, cluster: Cluster) -> KnownComponent:
         str(store.pd.id) if store and store.pd else "",
         next((c.networks[0] for c in peers if c.networks), ""),
     )
-    return KnownComponent(name, own.name if own else name, runs_in_pods(cluster), store_id, network)
+    namespace = next((c.namespace for c in cluster.containers.values()), "")
+    return KnownComponent(name, own.name if own else name, runs_in_pods(cluster), store_id, network, namespace)
 
 
 def fill_commands(signature: Signature, known: KnownComponent) -> Iterator[str]:
@@ -55,6 +57,8 @@ def fill_commands(signature: Signature, known: KnownComponent) -> Iterator[str]:
         line = _translate_for_pod(command) if known.is_pod else command
         if line and all(value or f"{{{blank}}}" not in line for blank, value in blanks.items()):
             where = f"  # on {host}" if host and "{container}" in line and not known.is_pod else ""
+            if known.namespace and line.startswith("kubectl "):
+                where = f" -n {shlex.quote(known.namespace)}"
             yield line.format(**{blank: shlex.quote(value) for blank, value in blanks.items()}) + where
 
 

@@ -11,12 +11,12 @@ from console.detect.cause import SHORT_S
 from console.detect.detectors.containers import RESTART_S
 from console.detect.noise import find_direct_probe
 from console.detect.symptoms import MOMENT_S, SYMPTOMS, Standing, Witness, is_own_exit
-from console.model.cluster import Cluster, Store, runs_in_pods
+from console.model.cluster import Cluster, Store, name_vantage, runs_in_pods
 from console.model.cluster_level import CLIENT_SYMPTOMS
 from console.model.component import Role
 from console.model.component_health import is_waiting_for_scrape
 from console.model.incident import Finding, Incident
-from console.model.observation import Reach
+from console.model.observation import DOCKER, Reach
 from console.model.vocabulary import Symptom
 from console.tikv.names import find_role
 
@@ -45,6 +45,7 @@ class Evidence:
     weak: set[str] = field(default_factory=set)  # clues that may be noise
     witnesses: set[Witness] = field(default_factory=set)
     impossible: set[str] = field(default_factory=set)  # on this platform, although their witness is there
+    platform: str = DOCKER  # the name of the engine's vantage point
 
     def add_clue(self, clue: str, line: str = "") -> None:
         """Add a clue. The first line for it stays."""
@@ -56,10 +57,11 @@ class Evidence:
         return clue not in self.clues and witness in self.witnesses and clue not in self.impossible
 
 
-def format_evidence(finding: Finding, began: float, text: str = "") -> str:
-    """Return one line of evidence: the vantage point, seconds after the incident began, and what it saw."""
+def format_evidence(finding: Finding, began: float, text: str = "", *, platform: str = DOCKER) -> str:
+    """Return one line of evidence: the vantage point, seconds after the incident began, and what it saw. `platform`:
+    the name of the engine's vantage point."""
     after = round(finding.seen - began, 1) or 0.0  # never minus zero
-    return f"{finding.vantage} {after:+.1f} s: {text or finding.text}"
+    return f"{platform if finding.vantage == DOCKER else finding.vantage} {after:+.1f} s: {text or finding.text}"
 
 
 def list_candidates(incident: Incident, cluster: Cluster) -> tuple[str, ...]:
@@ -83,7 +85,8 @@ def list_findings(incident: Incident, component: str) -> list[Finding]:
 def read_findings(incident: Incident, cluster: Cluster, component: str) -> Evidence:
     """Return the clues that the findings of an incident give about one component."""
     end = incident.cause_ended if incident.cause_ended is not None else cluster.t
-    evidence = Evidence(component, find_role(cluster, component), max(0.0, end - incident.began))
+    role, platform = find_role(cluster, component), name_vantage(DOCKER, cluster)
+    evidence = Evidence(component, role, max(0.0, end - incident.began), platform=platform)
     for finding in list_findings(incident, component):
         _add_finding(evidence, finding, incident.began, end)
     for clue, is_present in (
@@ -110,7 +113,8 @@ def gather_evidence(incident: Incident, cluster: Cluster, component: str, *, bli
 
 
 def _add_finding(evidence: Evidence, finding: Finding, began: float, end: float) -> None:
-    line, lasted_s = format_evidence(finding, began), (finding.cleared or end) - finding.onset
+    line = format_evidence(finding, began, platform=evidence.platform)
+    lasted_s = (finding.cleared or end) - finding.onset
     evidence.add_clue(finding.symptom, line)
     if not finding.alone and SYMPTOMS[finding.symptom].witness in _NOISY_WITNESSES:
         evidence.weak.add(finding.symptom)

@@ -114,7 +114,7 @@ def _read_facts(incident: Incident, evidence: Evidence) -> ScoredSignature:
     is_loop = any(f.symptom is Symptom.EXITED and f.times > 1 for f in facts)
     fault = FaultWord.CRASH_LOOP if is_loop else facts[-1].fault or FaultWord.UNKNOWN
     effects = sorted((f for f in findings if f.alone and not f.fault), key=lambda f: SYMPTOMS[f.symptom].standing)
-    lines = tuple(format_evidence(f, incident.began) for f in (*reversed(facts), *effects))
+    lines = tuple(format_evidence(f, incident.began, platform=evidence.platform) for f in (*reversed(facts), *effects))
     return ScoredSignature(load_signatures()[fault], evidence, 0.0, lines[:MAX_LINES])
 
 

@@ -139,8 +139,13 @@ class Actor(LabControl):
         return await self._scheduler.revert_injections(ids, reason, progress, on_undone)
 
     def list_due(self) -> list[Injection]:
-        """Return the live injections to revert now: expired ones, and those of which an earlier revert failed."""
+        """Return the live injections to revert now: expired ones, those that ended early, and those of which an
+        earlier revert failed."""
         return self._scheduler.list_due()
+
+    def get_early_end(self, injection_id: str) -> str:
+        """Return why an injection that is due has ended before its time; empty if it has not."""
+        return self._scheduler.early_ends.get(injection_id, "")
 
     def list_to_revert(self, *, disarm: bool) -> list[Injection]:
         """Return what the kill switch reverts: everything, or without `disarm` only what this console answers for."""

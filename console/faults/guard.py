@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 
 from console.model.cluster import Cluster, is_container_source
 from console.model.component import Role
-from console.model.component_health import Condition, is_leftover, judge_member, judge_store
+from console.model.component_health import Condition, is_stranger, judge_member, judge_store
 from console.model.fault import Availability, Fault, Injection, Refusal
 from console.model.text import pluralize
 from console.observe.container_facts import ContainerFacts
@@ -107,8 +107,10 @@ def _check_target_role(s: Situation) -> str | None:
     if wrong:
         fits = " or ".join(k.value for k in s.fault.targets)
         return f"{s.fault.kind} works on a {fits}; {wrong[0].service} is a {wrong[0].role.value}"
+    if stranger := next((t for t in s.targets if t.running and is_stranger(s.cluster, t.service)), None):
+        return f"PD does not list {stranger.service}, so it is no member of this cluster"
     if s.fault.majority:
-        group = [c for c in s.containers if c.role in roles]
+        group = [c for role in roles for c in _list_voters(s, role)]
         needed = len(group) // 2 + 1
         if len(s.targets) < needed:
             return f"{s.fault.kind} needs {needed} of {len(group)} targets at once; use the selector 'majority'"
@@ -270,8 +272,8 @@ def _check_majority(
 
 
 def _list_voters(s: Situation, role: Role) -> list[ContainerFacts]:
-    """Return the containers that may have a vote. A leftover that PD never knew has none."""
-    return [c for c in s.containers if c.role is role and not is_leftover(s.cluster, c.service)]
+    """Return the containers that may have a vote. One that PD does not list has none."""
+    return [c for c in s.containers if c.role is role and not is_stranger(s.cluster, c.service)]
 
 
 def _find_lost_voters(s: Situation, role: Role) -> set[str]:

@@ -175,7 +175,7 @@ class Lab(ABC):
         """Return whether the container's own health port answers, and a sentence about it. A port that is not published
         counts as healthy, and the sentence says that it was not checked."""
         health = TIKV.ports.get(container.role)
-        base = self._build_url(container, health.port) if health else None
+        base = self.build_url(container, health.port) if health else None
         if health is None or base is None:
             return True, f"{container.service}: no health port that can be reached from here, not checked"
         answer = await self.pd.ask_member(container.service, base, "GET", health.path)
@@ -287,9 +287,10 @@ class Lab(ABC):
 
     async def _find_running_members(self) -> dict[str, str]:
         members = [b for b in await self.list_reachable() if b.role is Role.PD and b.running and not b.paused]
-        return {member.service: url for member in members if (url := self._build_url(member, PD_PORT)) is not None}
+        return {member.service: url for member in members if (url := self.build_url(member, PD_PORT)) is not None}
 
-    def _build_url(self, container: ContainerFacts, port: str) -> str | None:
+    def build_url(self, container: ContainerFacts, port: str) -> str | None:
+        """Return the base address of a container's port; None if it cannot be reached from here."""
         url = container.build_url(port, self.pd.tls.scheme)
         if url is not None:
             self.pd.tls.add_names(url, container.addresses)

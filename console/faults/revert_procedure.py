@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from console.model.fault import Injection, InjectionEvent, InjectionState, Outcome, Revert
+from console.model.fault import ENDED_EARLY, Injection, InjectionEvent, InjectionState, Outcome, Revert
 from console.model.platform_error import PlatformError
 from console.storage import StorageError
 from console.storage.journal import Journal, Overtaken
@@ -28,6 +28,7 @@ MAX_PAUSE_S = 2.0
 UNDO_TIMEOUT_S = 25.0  # deadline for reverting one injection, all attempts together
 VERIFY_TIMEOUT_S = 40.0  # a store's first heartbeat after a start may take 10 s, and PD's new state a little longer
 STABLE_S = 2.0  # how long a target must stay healthy: one that starts and dies again is PARTIAL
+END_PERIOD_S, END_TIMEOUT_S = 3.0, 3.0  # of the question whether a fault is still in force
 NOT_BEGUN_REASON = "it had not been begun, so nothing was changed"
 REVERTED_ELSEWHERE = "another process has reverted it"
 Progress = Callable[[Revert], None]
@@ -120,6 +121,22 @@ async def is_still_reverted(lab: Lab, journal: Journal, injection: Injection, pa
         return all(c.ok for c in await _read_checks(kind.verify(lab, dict(injection.undo)), pace or RevertPace()))
     except TargetGone:
         return True
+
+
+async def find_early_end(lab: Lab, injection: Injection) -> str:
+    """Return the reason for reverting a fault that has ended before its time; empty while it lasts, or if the platform
+    does not tell."""
+    kind = get_platform(lab).kinds.get(injection.kind)
+    if kind is None or injection.state is not InjectionState.VERIFIED:
+        return ""
+    try:
+        async with asyncio.timeout(END_TIMEOUT_S):
+            why = await kind.find_end(lab.at_host(injection.host), dict(injection.undo))
+    except TargetGone as gone:
+        why = str(gone)
+    except (PlatformError, TimeoutError):
+        return ""
+    return f"{ENDED_EARLY}: {why}" if why else ""
 
 
 def get_landing_seconds(injection: Injection) -> float:

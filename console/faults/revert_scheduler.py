@@ -7,12 +7,14 @@ call that lands late. `InjectionState` explains *landing*, *watched* and *stuck*
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from dataclasses import replace
 from typing import Any
 
 from console.model.fault import DETACHED_OWNER, DURATION_OVER, Injection, InjectionState, Revert
+from console.storage import StorageError
 from console.storage.leases import read_boot_clock, read_boot_id
 
 from . import revert_procedure
@@ -52,8 +54,9 @@ class RevertScheduler:
     ) -> None:
         self._owner = owner  # of the injections that nobody else reverts in time
         self._lab, self._registry, self._record_result, self._pace = lab, registry, record_result, pace
-        self.late: set[asyncio.Task[None]] = set()  # checks and reverts of calls that may land
+        self.late: set[asyncio.Task[None]] = set()  # checks of faults, and reverts of calls that may land
         self._retry_at: dict[str, float] = {}  # monotonic time before which an injection is left alone
+        self.early_ends: dict[str, str] = {}  # why a fault of this console is no longer in force, by injection
         self._landed: set[str] = set()  # watched injections whose late call has taken effect
 
     def list_due(self) -> list[Injection]:
@@ -74,7 +77,22 @@ class RevertScheduler:
                 return now >= self._retry_at.setdefault(injection.id, now + OTHER_PROCESS_GRACE_S)
             case _:
                 is_own = injection.owner == self._owner != DETACHED_OWNER  # the watchdog reverts detached ones
-                return is_expired(injection, 0.0 if is_own else OTHER_PROCESS_GRACE_S)
+                if is_own and now >= self._retry_at.setdefault(injection.id, now + revert_procedure.END_PERIOD_S):
+                    self._retry_at[injection.id] = now + self._choose_end_period()
+                    self._start_task(self._check_in_force(injection))
+                is_over = is_expired(injection, 0.0 if is_own else OTHER_PROCESS_GRACE_S)
+                return is_over or injection.id in self.early_ends
+
+    def _choose_end_period(self) -> float:
+        return revert_procedure.END_PERIOD_S * max(1.0, len(self._registry.live) / FULL_PACE_REVERTS)
+
+    async def _check_in_force(self, injection: Injection) -> None:
+        reason = await revert_procedure.find_early_end(self._lab, injection)
+        # A revert that began meanwhile, here or in another process, ends the fault too.
+        with contextlib.suppress(StorageError):
+            stored = await self._registry.journal.get(injection.id) if reason else None
+            if stored is not None and stored.state is InjectionState.VERIFIED:
+                self.early_ends[injection.id] = reason
 
     async def _check_watched(self, injection: Injection) -> None:
         if await revert_procedure.is_still_reverted(self._lab, self._registry.journal, injection, self._pace):
@@ -122,6 +140,7 @@ class RevertScheduler:
         if call is not None and not call.done():
             self._start_task(self._revert_after_landing(call, injection))
         self._landed.discard(injection.id)
+        self.early_ends.pop(injection.id, None)
         await self._registry.read_result(injection)
         await self._record_result(result)
         return result

@@ -61,6 +61,7 @@ class WatchdogState:
     console: Holder | None = None
     can_renew: bool = True  # leases can be written, so an expired lease means that its holder is gone
     checked_at: dict[str, float] = field(default_factory=dict)  # monotonic time of the last check of watched injections
+    ends_checked_at: float = field(default_factory=time.monotonic)
 
     def __post_init__(self) -> None:
         self.journal = Journal(self.db, self.lab.id)
@@ -99,6 +100,19 @@ class WatchdogState:
         there = console is not None and (console.alive if self.can_renew else console.running)
         return there and console is not None and console.name == injection.owner
 
+    async def find_early_ends(self) -> dict[str, str]:
+        """Return why faults that no console looks after are no longer in force, by injection."""
+        now = time.monotonic()
+        if now - self.ends_checked_at < revert_procedure.END_PERIOD_S:
+            return {}
+        self.ends_checked_at = now
+        detached = [i for i in self.live if i.owner == DETACHED_OWNER]
+        reasons = await asyncio.gather(*(revert_procedure.find_early_end(self.lab, i) for i in detached))
+        if any(reasons):
+            await self.read_live()  # a revert that began meanwhile ends a fault too
+        in_force = {i.id for i in self.live if i.state is InjectionState.VERIFIED}
+        return {i.id: reason for i, reason in zip(detached, reasons, strict=True) if reason and i.id in in_force}
+
     async def find_landed(self) -> list[Injection]:
         """Return the watched injections whose late call has taken effect."""
         now, landed = time.monotonic(), []
@@ -132,9 +146,11 @@ async def run_watchdog(lab: Lab, db: Database, *, stop: asyncio.Event | None = N
             return reverted
         await state.read_live()
         try:
+            reasons = await state.find_early_ends()
             due = [i for i in state.list_overdue() if i.state is not InjectionState.WATCHED] + await state.find_landed()
-            if due:
-                reverted += await _revert_due(state, due)
+            reasons |= {i.id: _explain_revert(i) for i in due}
+            if reasons:
+                reverted += await _revert_due(state, reasons)
         except (StorageError, PlatformError) as error:
             _log.warning("%s", error)
         await state.read_live()
@@ -159,9 +175,10 @@ def _explain_revert(injection: Injection) -> str:
     return f"{why}, so the watchdog reverts it"
 
 
-async def _revert_due(state: WatchdogState, due: list[Injection]) -> int:
+async def _revert_due(state: WatchdogState, reasons: dict[str, str]) -> int:
+    due = [i for i in state.live if i.id in reasons]
     results = await asyncio.gather(
-        *(revert_procedure.revert_one(state.lab, state.journal, i, _explain_revert(i)) for i in due)
+        *(revert_procedure.revert_one(state.lab, state.journal, i, reasons[i.id]) for i in due)
     )
     for r in results:
         _log.info("%s %s on %s (%s): %s %s", r.injection, r.kind, r.component, r.reason, r.outcome, r.detail)

@@ -94,6 +94,8 @@ class Container(Struct, frozen=True):
     addresses: tuple[str, ...] = ()  # every address it can be reached at: `host` or `host:port`
     host: str = ""  # the machine it runs on, where the lab has several
     zone: str = ""  # the zone of that machine
+    namespace: str = ""  # of a pod
+    reason: str = ""  # why it does not run, where no exit code of its program says so: `is Pending: ...`
 
 
 class PdStore(Struct, frozen=True):
@@ -113,6 +115,7 @@ class PdStore(Struct, frozen=True):
     available: str | None = None
     version: str | None = None
     start_s: int | None = None
+    restarted_at: tuple[float, ...] = ()  # t of the latest changes of `start_s`
     node_state: int | None = None
     engine: str = ""  # "tiflash" for a columnar replica
     network_scores: Mapping[int, int] = EMPTY_MAPPING  # slow scores of its links by the other store's id, above 1
@@ -159,6 +162,7 @@ class Regions(Struct, frozen=True):
     total: int | None = None
     counts: Mapping[str, int] = EMPTY_MAPPING  # miss-peer, down-peer, pending-peer, ...
     at: float | None = None
+    leaderless: int = 0  # regions of which PD knows no leader
     leaders: Mapping[str, int] = EMPTY_MAPPING  # store name -> number of regions it leads
 
 
@@ -304,6 +308,7 @@ class Cluster(Struct, frozen=True):
     observer: Observer = Observer()
     leader: str | None = None  # PD leader according to the most recent good answer
     member_names: Mapping[str, str] = EMPTY_MAPPING  # PD's name of a member -> component
+    member_count: int = 0  # in PD's list; a member that has never started has no name there
     previous_leader: str | None = None
     leader_since: float = 0.0
     leader_changed: float | None = None  # t of the last change; PD's view of stores is ignored for a while after it

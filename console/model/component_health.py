@@ -111,6 +111,8 @@ def judge_member(cluster: Cluster, name: str) -> ComponentHealth:
 
 def _judge_container(cluster: Cluster, name: str) -> tuple[Condition, str] | None:
     container = cluster.containers.get(name)
+    if container is not None and container.reason:
+        return Condition.LOST, f"it {container.reason}"
     if container is None or container.state not in _DOWN_STATES:
         return None
     return Condition.LOST, f"its container is {container.state}"
@@ -245,16 +247,31 @@ def has_votes(store: PdStore | None) -> bool:
     return store is None or not (is_tombstone(store) or store.engine == "tiflash")
 
 
-def is_leftover(cluster: Cluster, name: str) -> bool:
-    """Return whether a stopped container looks like a store that PD has never heard of (`docker run ... --version`).
+def is_stranger(cluster: Cluster, name: str) -> bool:
+    """Return whether a container looks like a store or a PD member, and PD does not list it.
 
-    That is known only where every store on PD's list is a known container; otherwise it may be one of them.
+    That is known only where all on PD's list are known containers; otherwise it may be one of them.
     """
     container = cluster.containers.get(name)
-    if container is None or container.role is not Role.STORE or container.state not in ("created", "exited", "dead"):
+    if container is None or container.role not in (Role.STORE, Role.PD):
         return False
-    listed = {n for n, s in cluster.stores.items() if s.pd is not None}
-    return bool(listed) and name not in listed and listed <= cluster.containers.keys()
+    if container.role is Role.PD:
+        listed = set(cluster.member_names.values())
+        if len(listed) != cluster.member_count:
+            return False
+    elif name in cluster.stores and cluster.stores[name].pd is not None:
+        return False
+    else:
+        listed = {n for n, s in cluster.stores.items() if s.pd is not None}
+    if name in listed or not listed <= cluster.containers.keys():
+        return False
+    return any(cluster.containers[n].state != "removed" for n in listed)  # else the list is of an earlier cluster
+
+
+def is_leftover(cluster: Cluster, name: str) -> bool:
+    """Return whether a container is a stranger that does not run, as after `docker run ... --version`."""
+    container = cluster.containers.get(name)
+    return container is not None and container.state in ("created", "exited", "dead") and is_stranger(cluster, name)
 
 
 def list_components(cluster: Cluster, role: Role, *, voters: bool = True) -> list[str]:
@@ -268,7 +285,7 @@ def list_components(cluster: Cluster, role: Role, *, voters: bool = True) -> lis
         names -= {n for n, s in cluster.stores.items() if (voters and not has_votes(s.pd)) or is_tombstone(s.pd)}
         names -= {n for n, c in cluster.containers.items() if c.state != "running" and is_leftover(cluster, n)}
     elif role is Role.PD:
-        names |= set(cluster.members)
+        names = {name for name in names | set(cluster.members) if not is_stranger(cluster, name)}
     return list(_sort_names(frozenset(names)))
 
 

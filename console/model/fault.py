@@ -108,6 +108,7 @@ class InjectionRequest:
 DETACHED_OWNER = "detached"
 ASKED_FOR = "asked for"  # the reason of a revert that the operator asked for
 DURATION_OVER = "its duration is over"  # the reason of a revert that nobody asked for
+ENDED_EARLY = "it ended early"  # begins the reason of a revert that only clears up
 
 
 class InjectionState(StrEnum):

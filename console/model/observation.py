@@ -121,3 +121,14 @@ class HttpAnswer:
 def name_engine_source(host: str) -> str:
     """Return the name under which the engine of a host reports its health; the only host of a lab has no name."""
     return f"{DOCKER}@{host}" if host else DOCKER
+
+
+def read_network_event(event: Mapping[str, Any]) -> tuple[str, str]:
+    """Return the container's id and the network's name. To Docker the actor is the network, to Podman the container."""
+    actor = event.get("Actor")
+    attributes = actor.get("Attributes") if isinstance(actor, Mapping) else None
+    if not isinstance(actor, Mapping) or not isinstance(attributes, Mapping):
+        return "", ""
+    if "container" in attributes:
+        return str(attributes["container"]), str(attributes.get("name", ""))
+    return str(actor.get("ID", "")), str(attributes.get("network", ""))

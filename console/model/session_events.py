@@ -56,12 +56,14 @@ class Injected:
 
 @dataclass(frozen=True, slots=True)
 class Refused:
-    """A request was refused by the guard or by an earlier check."""
+    """A request was refused by the guard or by an earlier check. `tried`: when its fault was tried, if it was, and
+    was then taken back as failed."""
 
     t: float
     kind: str
     selector: str
     refusal: Refusal
+    tried: float | None = None
 
 
 @dataclass(frozen=True, slots=True)

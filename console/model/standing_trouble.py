@@ -1,4 +1,4 @@
-"""Troubles of the cluster's data that last until somebody acts: full disks, lost replicas, slow stores.
+"""Troubles that last until somebody acts: full disks, lost replicas or leaders, dead servers.
 
 A store that is taken out on purpose is none, and neither is a failing health check of a container that serves; both are
 notes. Header, `status`, `incidents`, chats and the advisor name the same ones (`cluster_level.py`).
@@ -6,11 +6,12 @@ notes. Header, `status`, `incidents`, chats and the advisor name the same ones (
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
-from .cluster import Cluster, PdStore
-from .component import natural_sort_key
+from .cluster import Cluster, Container, PdStore
+from .component import Role, natural_sort_key
 from .sizes import format_size, parse_size
 from .store_return import SERVING_STATES
 
@@ -18,6 +19,8 @@ from .store_return import SERVING_STATES
 # A small volume works only with a reserve of its own, which PD does not tell.
 RESERVED_SHARE, RESERVED_BYTES, SMALL_VOLUME_BYTES = 0.05, 5 << 30, 10 << 30
 SLOW_SCORE = 100  # the worst; it falls from there as soon as the cause is gone
+RESTARTS_WINDOW_S = 600.0  # a kubelet waits for up to five minutes between two starts
+_SERVER_BY_PROGRAM = {"tidb": "SQL server", "tiproxy": "SQL proxy", "tiflash": "TiFlash", "ticdc": "TiCDC"}
 LEAVING_STATES, TOMBSTONE_STATE = ("Offline", "Removing"), "Tombstone"
 # PD's checks of regions that name a lost replica. The others find replicas that are on their way.
 _REPLICA_CHECKS = (
@@ -45,7 +48,48 @@ def find_troubles(cluster: Cluster) -> list[Trouble]:
         if (count := cluster.regions.counts.get(check)) and not is_explained:
             text = f"{count} of {'the' if total is None else total} regions {one if count == 1 else several}"
             troubles.append(Trouble(check, "", text))
-    return troubles
+    if count := cluster.regions.leaderless:
+        troubles.append(Trouble("leaderless", "", f"PD knows no leader of {count} of {total} regions"))
+    return troubles + _find_restarting(cluster, stores) + _find_container_troubles(cluster)
+
+
+def _find_restarting(cluster: Cluster, stores: Mapping[str, PdStore]) -> list[Trouble]:
+    """Return the stores that keep restarting, of those that only PD shows: the deaths of a container are incidents."""
+    found = []
+    for name, pd in stores.items():
+        if pd.restarted_at and name not in cluster.containers:
+            starts = sum(pd.at - t < RESTARTS_WINDOW_S for t in pd.restarted_at)
+            if starts > 1:
+                text = f"{name} keeps restarting: PD saw {starts} starts within {RESTARTS_WINDOW_S / 60:g} minutes"
+                found.append(Trouble("restarting", name, text))
+    return found
+
+
+def _find_container_troubles(cluster: Cluster) -> list[Trouble]:
+    """Return the components that have never started, and the cluster's other servers that have died."""
+    found = []
+    for name, c in cluster.containers.items():
+        if c.role is Role.OTHER and _has_died(c) and (server := _name_server(c)):
+            found.append(Trouble("dead-server", name, f"{name}, the cluster's {server}, {_describe_death(c)}"))
+        elif c.role is not Role.OTHER and c.reason and c.state == "created":
+            found.append(Trouble("pending", name, f"{name} {c.reason}"))
+    return found
+
+
+def _has_died(container: Container) -> bool:
+    is_orderly = container.exit_code in (None, 0, 143) and not container.oom
+    return container.state in ("restarting", "dead") or (container.state == "exited" and not is_orderly)
+
+
+def _name_server(container: Container) -> str:
+    program = container.image.rpartition("/")[2].partition("@")[0].partition(":")[0]
+    return _SERVER_BY_PROGRAM.get(program) or _SERVER_BY_PROGRAM.get(container.service.rstrip("-_0123456789"), "")
+
+
+def _describe_death(container: Container) -> str:
+    if container.state != "exited":
+        return f"is {container.state}"
+    return f"has exited with code {container.exit_code}{', out of memory' if container.oom else ''}"
 
 
 @lru_cache(maxsize=4096)
@@ -66,6 +110,11 @@ def _find_reserve(capacity: float) -> float:
     return max(share, RESERVED_BYTES) if capacity > SMALL_VOLUME_BYTES else share
 
 
+def may_be_held(slow_score: int | None, leaders: int | None) -> bool:
+    """Return whether PD probably keeps leaders away from a store as slow. Before 8.5.5 it does not say so."""
+    return (slow_score or 0) >= SLOW_SCORE or ((slow_score or 0) > 1 and leaders == 0)
+
+
 def is_leaving(store: PdStore | None) -> bool:
     """Return whether a store is being taken out of the cluster on purpose."""
     return store is not None and store.state in LEAVING_STATES
@@ -78,11 +127,16 @@ def is_tombstone(store: PdStore | None) -> bool:
 
 def list_notes(cluster: Cluster) -> list[str]:
     """Return one line for each state that is worth a look and no trouble: a store that is taken out on purpose, a
-    container whose own health check fails."""
+    container whose own health check fails, another one of the project that has died."""
     leaving = [
         f"{name} is leaving: {s.pd.regions or 0} regions to move"
         for name, s in sorted(cluster.stores.items(), key=lambda x: natural_sort_key(x[0]))
         if s.pd is not None and is_leaving(s.pd)
     ]
     unhealthy = sorted((n for n, c in cluster.containers.items() if c.unhealthy), key=natural_sort_key)
-    return leaving + [f"{name}: the health check of its container fails" for name in unhealthy]
+    dead = [c for c in cluster.containers.values() if c.role is Role.OTHER and _has_died(c) and not _name_server(c)]
+    return [
+        *leaving,
+        *(f"{name}: the health check of its container fails" for name in unhealthy),
+        *(f"{c.service}, in the same project, {_describe_death(c)}" for c in dead),
+    ]

@@ -77,6 +77,7 @@ class Symptom(StrEnum):
     NO_SPACE = "no-space"
     LEADERS_LEFT = "leaders-left"
     EVICTED = "evicted"
+    HELD_AS_SLOW = "held-as-slow"
     PEERS_PENDING = "peers-pending"
     UNHEALTHY = "unhealthy"  # one PD member, according to another
     LEADER_LOST = "leader-lost"  # PD's own leader

@@ -40,6 +40,8 @@ class ContainerFacts:
     command: tuple[str, ...] = ()
     host: str = ""  # the machine it runs on, where the lab has several
     zone: str = ""  # the zone of that machine, if it says one
+    namespace: str = ""  # of a pod
+    reason: str = ""  # why it does not run, where no exit code of its program says so: `is Pending: ...`
     unhealthy: bool = False  # its own health check fails
     log_driver: str = ""  # where its output goes; empty if the platform does not say
     addresses: tuple[str, ...] = ()  # every `host` or `host:port` that may refer to it, for `tikv.address`
@@ -74,4 +76,6 @@ class ContainerFacts:
             return "paused"
         if self.running:
             return "running"
+        if self.reason:
+            return f"not running: it {self.reason}"
         return f"{self.state} with code {self.exit_code}" if self.state == "exited" else self.state

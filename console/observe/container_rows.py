@@ -21,11 +21,11 @@ def build_row(f: ContainerFacts) -> dict[str, Any]:
         "image": f.image,
         "role": f.role.value,
         "addresses": list(f.addresses[:MAX_ADDRESSES]),
-        "exit_code": f.exit_code,
+        "exit_code": None if f.reason else f.exit_code,
         "oom": f.oom,
         "started_at": f.started_at,
         "limits": dict(f.limits),
         "labels": {k: v for k, v in f.labels.items() if k in _SHOWN_LABELS},
     }
-    places = {name: place for name, place in (("host", f.host), ("zone", f.zone)) if place}
-    return row | places | ({"unhealthy": True} if f.unhealthy else {})
+    texts = {"host": f.host, "zone": f.zone, "namespace": f.namespace, "reason": f.reason}
+    return row | {name: text for name, text in texts.items() if text} | ({"unhealthy": True} if f.unhealthy else {})

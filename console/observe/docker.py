@@ -8,7 +8,7 @@ from typing import Any
 
 from console.boundary.shapes import read_list, read_mapping
 from console.model.finite_number import parse_whole
-from console.model.observation import DOCKER, Observation, name_engine_source
+from console.model.observation import DOCKER, Observation, name_engine_source, read_network_event
 from console.observe.container_facts import ContainerFacts
 from console.observe.own_labels import HELPER_LABEL
 
@@ -183,7 +183,7 @@ class _EngineWatch:
         attributes = read_mapping(read_mapping(event.get("Actor")).get("Attributes"))
         if event.get("Type") == "network":
             known = {f.id for f in self._directory.containers.values()}
-            return str(attributes.get("container", "")) in known
+            return read_network_event(event)[0] in known
         if HELPER_LABEL in attributes or str(event.get("Action", "")).startswith("exec_"):
             return False
         if self._project.name == NO_COMPOSE_PROJECT:

@@ -23,6 +23,7 @@ from console.tikv.pd_answers import (
     reduce_rules,
     reduce_schedule,
     reduce_schedulers,
+    reduce_slow_stores,
     reduce_stores,
     reduce_temporary_limits,
 )
@@ -89,6 +90,12 @@ SLOW_QUESTIONS = (
         "config/evicting",
         f"{PD_API}/scheduler-config/evict-leader-scheduler/list",
         reduce_evicting,
+        absent={"stores": []},
+    ),
+    PdQuestion(
+        "config/slow",
+        f"{PD_API}/scheduler-config/evict-slow-store-scheduler/list",
+        reduce_slow_stores,
         absent={"stores": []},
     ),
 )

@@ -40,14 +40,14 @@ class RecordedInjection:
 
 
 def list_injections(observations: Iterable[Observation]) -> tuple[RecordedInjection, ...]:
-    """Return all injections of a record, in the order in which they began.
+    """Return all injections of a record, in the order in which they began, without those that failed.
 
     A revert ends the injection of the same id. If the injector uses no ids, it ends the oldest injection that is still
     open.
     """
     done: list[tuple[Any, RecordedInjection]] = []
     for obs in observations:
-        if obs.src != LAB:
+        if obs.src != LAB or (isinstance(obs.data, Mapping) and "failed" in obs.data):
             continue
         name = obs.data.get("id") if isinstance(obs.data, Mapping) else None
         if obs.kind == "inject":

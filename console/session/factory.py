@@ -29,9 +29,10 @@ from console.model.platform_error import PlatformError
 from console.model.session_events import Noted
 from console.model.view import Mode
 from console.observe.clock import Clock
+from console.observe.container_facts import ContainerFacts
 from console.observe.docker import DockerSource
 from console.observe.engine import Engine, find_endpoints
-from console.observe.engine.project import ComposeProject
+from console.observe.engine.project import MEMBERS_MARK, ComposeProject
 from console.observe.kubernetes.kube_api import KubeApi
 from console.observe.kubernetes.kube_config import load_access
 from console.observe.kubernetes.kube_pods import KUBE_SCHEME, KubePods
@@ -46,6 +47,7 @@ from console.tikv.address import join_address, split_address
 from console.tikv.pd_client import PdClient, discover_members, parse_pd_url, use_fixed_members
 from console.tikv.tls import TlsError
 
+from .cluster_choice import build_choice_error, choose_cluster, list_clusters
 from .cluster_search import OpenError, find_cluster, find_engines, find_kube_address
 from .components import Components
 from .flight_recorder import Recording
@@ -91,7 +93,7 @@ async def open_session(options: Options) -> Session:
 
 async def _open_live(options: Options, engines: Sequence[Engine], project: str) -> Session:
     try:
-        lab = await DockerLab.create(engines, project, options.settings)
+        lab = await _narrow_to_cluster(await DockerLab.create(engines, project, options.settings), options)
         versions = await asyncio.gather(*(e.read_version() for e in engines), return_exceptions=True)
         answers = [v for v in versions if not isinstance(v, BaseException)]
         if not answers and isinstance(versions[0], BaseException):
@@ -101,11 +103,49 @@ async def _open_live(options: Options, engines: Sequence[Engine], project: str) 
         raise OpenError(f"the Docker engine cannot be reached: {error}") from error
     except TlsError as error:
         raise OpenError(f"[tls]: {error}", ExitCode.USAGE) from error
+    except OpenError:
+        await asyncio.gather(*(e.close() for e in engines))
+        raise
     mode = Mode.SIMULATED if simulated else Mode.LIVE
     source = partial(DockerSource, lab.compose)
     return await _open_with_lab(
         options, lab, mode, Clock(), lab.compose, source, watchdog=True, closers=(lab.compose.close,)
     )
+
+
+async def _narrow_to_cluster(lab: DockerLab, options: Options) -> DockerLab:
+    """Return the lab of the chosen cluster, if the project has several. Raises OpenError, PlatformError."""
+    if not options.cluster and not await lab.compose.may_have_several_clusters():
+        return lab
+    try:
+        containers = await lab.list_reachable()
+        clusters = await list_clusters(lab, containers)
+    finally:
+        await lab.pd.close()
+    if not clusters:
+        if options.cluster and options.cluster not in (c.service for c in containers):
+            raise OpenError(
+                f"--cluster: the project {lab.project} has no component {options.cluster!r}", ExitCode.USAGE
+            )
+        return lab
+    chosen = choose_cluster(clusters, lab.project, options.cluster)
+    name = lab.project + MEMBERS_MARK + ",".join(member.service for member in chosen.members)
+    narrowed = await DockerLab.create(lab.compose.engines.values(), name, options.settings)
+    narrowed.compose.hidden = frozenset().union(*(c.components for c in clusters)) - chosen.components
+    return narrowed
+
+
+async def _require_one_cluster(lab: KubeLab, pods: Sequence[ContainerFacts]) -> None:
+    """Raise OpenError if the pods belong to several clusters."""
+    if len({p.project for p in pods if p.role is Role.PD}) < 2:
+        return
+    try:
+        clusters = await list_clusters(lab, pods)
+    finally:
+        await lab.pd.close()
+    if clusters:
+        names = [cluster.members[0].project for cluster in clusters]
+        raise build_choice_error(f"the namespace {lab.pods.namespace}", "--cluster", names)
 
 
 async def _open_kube(options: Options, address: str) -> Session:
@@ -123,6 +163,7 @@ async def _open_kube(options: Options, address: str) -> Session:
             raise OpenError(
                 f"the namespace {pods.namespace!r} has no pod of PD or TiKV{of} (context {pods.api.access.context})"
             )
+        await _require_one_cluster(lab, found)
     except PlatformError as error:
         await pods.close()
         raise OpenError(f"Kubernetes: {error}") from error
@@ -252,6 +293,8 @@ async def _open_pd_only(options: Options) -> Session:
     clock, client = Clock(), PdClient(use_fixed_members({}), tls=tls)
     try:
         members = await discover_members(client, urls)
+    except ValueError as error:
+        raise OpenError(f"--pd: {error}", ExitCode.USAGE) from error
     finally:
         await client.close()
     recording, unrecorded = _start_recording(options, Mode.LIVE, "pd", clock)

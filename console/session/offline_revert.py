@@ -18,6 +18,7 @@ from console.model.fault import Injection, InjectionState, Refusal, Revert
 from console.model.own_process import build_own_command, build_own_environment
 from console.model.platform_error import PlatformError
 from console.model.text import clean_line
+from console.observe.engine.project import MEMBERS_MARK
 from console.settings import Settings, SettingsError, get_state_dir, load_settings
 from console.storage import Database, StorageError
 from console.storage.arming import set_disarmed
@@ -78,7 +79,7 @@ async def revert_labs(
         if db.unwritable:
             reverts.write_errors.append(f"the journal cannot be written: {db.unwritable}; the reverts are not recorded")
         for lab in await _list_labs_to_revert(db):
-            if project not in (None, lab.project):
+            if not _is_of(lab.project, project):
                 continue
             try:
                 await _revert_lab(db, lab, injection, reason, disarm and injection is None, reverts)
@@ -161,12 +162,17 @@ async def _open_lab(db: Database, known: KnownLab, settings: Settings) -> AsyncI
         await lab.disconnect()
 
 
+def _is_of(lab: str, project: str | None) -> bool:
+    """Return whether a lab is this project, or one of its clusters. None stands for every project."""
+    return project in (None, lab, lab.partition(MEMBERS_MARK)[0])
+
+
 async def _sweep_labs(db: Database, project: str | None, reverts: RevertReport) -> None:
     """Remove what a crashed console and its dead watchdog left with this console's mark, in all labs. If the journal
     was damaged, also report unusual state without a mark. All injections are reverted by now, so nothing waits."""
     damaged = bool(await list_unacknowledged_damages(db))
     for known in await list_labs(db):
-        if known.id.startswith(EMBEDDED_PREFIX) or project not in (None, known.project):
+        if known.id.startswith(EMBEDDED_PREFIX) or not _is_of(known.project, project):
             continue
         if any(why.startswith(f"{known.project}: ") for why in reverts.unreachable):
             continue  # this engine is already reported
@@ -190,7 +196,7 @@ async def close_removed_lab(project: str, *, with_data: bool) -> list[Injection]
     left: list[Injection] = []
     async with open_database(get_state_dir(), repair=True) as db:
         for known in await list_labs_with_live(db):
-            if known.project == project and not await is_ended_simulation(db, known):
+            if _is_of(known.project, project) and not await is_ended_simulation(db, known):
                 journal = Journal(db, known.id)
                 async with _open_lab(db, known, Settings()) as lab:
                     await revert_procedure.close_removed(lab, journal, await journal.list_live(), with_data=with_data)
@@ -258,7 +264,7 @@ async def arm_labs(reason: str, project: str | None) -> list[str] | Refusal:
         ]
         trail = AuditTrail(db, describe_operator())
         for lab in await list_disarmed_labs(db):
-            if project in (None, lab.project):
+            if _is_of(lab.project, project):
                 await set_disarmed(db, lab.id, False, reason.strip(), describe_operator())
                 await trail.append("arm", {"lab": lab.id, "reason": reason.strip(), "pid": os.getpid()})
                 armed.append(f"armed: {lab.project} {await _describe_location(db, lab)}")

@@ -141,7 +141,8 @@ class Operations:
         else:
             done = await self._inject_by_actor(request)
         if isinstance(done, Refusal):
-            self._tell(Refused(self._now(), request.kind, request.selector, done))
+            tried = asked if done.code == "NOT_APPLIED" else None
+            self._tell(Refused(self._now(), request.kind, request.selector, done, tried))
         else:
             for injection in done:
                 self._report_injection(injection, asked)
@@ -222,13 +223,15 @@ class Operations:
         return [*self._collect_expired(), *self._collect_aborted()]
 
     def _collect_expired(self) -> list[Coroutine[Any, Any, object]]:
-        """Return the reverts of injections that have reached their duration."""
+        """Return the reverts of injections that have reached their duration, or have ended before."""
         due = self.actor.list_due() if self.actor is not None else []
         if self.actor is None or not due:
             return []
         ids_by_reason: dict[str, list[str]] = {}
         for injection in due:
             text, reason = _DUE_WORDING.get(injection.state, ("has reached its end", describe_expiry(injection)))
+            if early_end := self.actor.get_early_end(injection.id):
+                text, reason = early_end.removeprefix("it "), early_end
             self._tell(Noted(self._now(), "console", f"{injection.kind} on {injection.component} {text}"))
             ids_by_reason.setdefault(reason, []).append(injection.id)
         return [self.revert_injections(ids, reason) for reason, ids in ids_by_reason.items()]

@@ -15,6 +15,7 @@ class Options:
 
     sim: bool | None = None
     project: str | None = None
+    cluster: str = ""  # a component of the wanted cluster, where the project has several
     pd: tuple[str, ...] = ()
     docker_host: str | None = None
     seed: int | None = None

@@ -67,6 +67,10 @@ class RecordSink:
                 self._write_observation(event.t, "revert", injection)
         elif isinstance(event, FaultRemoved):
             self._write_observation(event.t, "reverted", event.injection)
+        elif isinstance(event, Refused) and event.tried is not None:
+            data = {"kind": event.kind, "target": event.selector, "failed": event.refusal.reason}
+            self._recording.write(Observation(event.tried, LAB, "inject", data))
+            self._recording.write(Observation(event.t, LAB, "reverted", data))
 
     def _write_observation(self, t: float, kind: str, injection: Any) -> None:
         data: dict[str, Any] = {"kind": injection.kind, "target": injection.component, "id": injection.id}

@@ -35,6 +35,8 @@ def score_injection(injection: Injection, revert: Revert, judged: Sequence[Judge
     if judged_incident is None:
         if is_usually_invisible(revert.kind):
             return f"{revert.kind} of {revert.component} was not detected: it usually has no visible effect", "info"
+        if revert.kind == FaultWord.DNS:
+            return f"dns of {revert.component} was not detected: it shows only when a name has to be resolved", "info"
         return f"missed: {revert.kind} of {revert.component} was not detected by any vantage point", "warn"
     diagnosis = judged_incident.diagnosis
     first = max(0.0, min(t for f in judged_incident.incident.findings for t in list_effect_times(zero, f)) - zero)

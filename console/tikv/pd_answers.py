@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from console.boundary import caps
+from console.boundary.shapes import read_list, read_mapping
 from console.model.finite_number import is_in_counter_range, parse_decimal, parse_whole
 
 _TTL_PREFIX = b"/config/ttl/"
@@ -150,9 +151,10 @@ def _read_store_id(peer: Any) -> int | None:
 
 
 def reduce_regions(body: Any) -> dict[str, Any]:
-    """Reduce `/stats/region` to `{count, leaders: {store id: n}}`."""
+    """Reduce `/stats/region` to `{count, leaders: {store id: n}}`; `leaders` is None if PD does not give them."""
     answer = _require_mapping(body)
-    return {"count": answer.get("count"), "leaders": dict(_require_mapping(answer.get("store_leader_count") or {}))}
+    leaders = answer.get("store_leader_count")
+    return {"count": answer.get("count"), "leaders": None if leaders is None else dict(_require_mapping(leaders))}
 
 
 def reduce_operators(body: Any) -> list[str]:
@@ -196,6 +198,15 @@ def reduce_rules(body: Any) -> dict[str, Any]:
     rules = [_require_mapping(rule) for rule in _require_list(body or [])]
     everywhere = [r for r in rules if not (r.get("start_key") or r.get("end_key") or r.get("label_constraints"))]
     return {"replicas": sum(parse_whole(r.get("count")) or 0 for r in everywhere if r.get("role") != "learner")}
+
+
+def reduce_slow_stores(body: Any) -> dict[str, Any]:
+    """Return the ids of the stores that PD keeps without leaders as slow; None from a PD before 8.5.5, whose answer
+    never names one and has no `batch`."""
+    config = read_mapping(body)
+    lists = (read_list(config.get(key)) for key in ("evict-stores", "evicted-network-slow-stores"))
+    stores = [store for listed in lists for store in listed[: caps.MAX_STORES] if isinstance(store, int)]
+    return {"stores": stores if stores or "batch" in config else None}
 
 
 def reduce_evicting(body: Any) -> dict[str, Any]:

@@ -16,6 +16,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from console.boundary import caps, http_body, json_text
+from console.boundary.shapes import read_mapping
 from console.model.text import register_credentials
 
 from .http_connections import HttpConnections, HttpError
@@ -191,13 +192,19 @@ def decode_answer(member: str, status: int, content: bytes) -> PdAnswer:
 
 async def discover_members(client: PdClient, urls: Iterable[str]) -> dict[str, str]:
     """Return every member of the cluster by name, from one URL or several. Given URLs are named by the member id in
-    their answers, or `pd<n>` without an answer; PD's own list adds the other members."""
+    their answers, or `pd<n>` without an answer; PD's own list adds the other members. Raises ValueError for URLs of
+    several clusters."""
     given: dict[str, str] = {}
+    url_by_cluster: dict[str, str] = {}
     listed: dict[str, tuple[str, str]] = {}  # member id -> name, client URL
     for index, url in enumerate(urls):
         name = f"pd{index}"
-        if not listed:
-            listed = _read_members((await client.ask_member(name, url, "GET", f"{PD_API}/members")).body)
+        members = (await client.ask_member(name, url, "GET", f"{PD_API}/members")).body
+        listed = listed or _read_members(members)
+        if cluster_id := read_cluster_id(members):
+            url_by_cluster.setdefault(cluster_id, url)
+        if len(url_by_cluster) > 1:
+            raise ValueError(f"{' and '.join(url_by_cluster.values())} belong to different clusters; name those of one")
         own = (await client.ask_member(name, url, "POST", "/v3/maintenance/status", {})).body
         header = own.get("header") if isinstance(own, Mapping) else None
         if isinstance(header, Mapping):
@@ -212,6 +219,11 @@ async def discover_members(client: PdClient, urls: Iterable[str]) -> dict[str, s
         *(client.ask_member(n, u, "GET", PD_PING, deadline_s=PING_DEADLINE_S) for n, u in others.items())
     )
     return {**{a.member: others[a.member] for a in pings if a.status}, **given}
+
+
+def read_cluster_id(members: Any) -> str:
+    """Return the id of the cluster in an answer to `/members`; empty if there is none."""
+    return str(read_mapping(read_mapping(members).get("header")).get("cluster_id") or "")
 
 
 def _read_members(body: Any) -> dict[str, tuple[str, str]]:

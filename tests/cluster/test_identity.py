@@ -128,3 +128,39 @@ def test_who_cannot_be_asked_has_a_row_by_the_others_word() -> None:
 @pytest.mark.parametrize(("name", "expected"), [("tikv9", Role.STORE), ("pd9", Role.PD), ("grafana", Role.OTHER)])
 def test_a_name_says_what_nothing_else_does(name: str, expected: Role) -> None:
     assert find_role(Cluster(), name) is expected
+
+
+PD_URLS = {f"pd{n}": f"http://pd{n}:2379" for n in range(3)}
+PD_BOXES = [(name, "pd", [name]) for name in (*PD_URLS, "pd3")]
+
+
+def test_what_has_the_port_of_pd_and_is_not_listed_is_no_member() -> None:
+    refusal = {"status": 404, "body": "not found"}
+    early, late = (Observation(t, "pd3", "ping", refusal) for t in (1, 3))
+    theirs = Observation(4, "pd3", "members", observe_members(4, {"pd3": "http://pd3:2379"}, "pd3").data)
+    cluster = fold_all([observe_containers(0, *PD_BOXES), early, observe_members(2, PD_URLS, "pd0"), late, theirs])
+    assert list_components(cluster, Role.PD) == list(PD_URLS)
+    assert (set(cluster.members), cluster.leader) == (set(PD_URLS), "pd0")
+    joined = fold_all([observe_members(5, {**PD_URLS, "pd3": "http://pd3:2379"}, "pd0")], cluster)
+    assert "pd3" in list_components(joined, Role.PD)
+
+
+def test_a_member_that_has_never_started_has_no_name_and_still_counts() -> None:
+    listed = observe_members(1, PD_URLS, "pd0")
+    listed.data["body"]["n"] = 4
+    assert "pd3" in list_components(fold_all([observe_containers(0, *PD_BOXES), listed]), Role.PD)
+
+
+@pytest.mark.parametrize(
+    "actor",
+    [
+        {"ID": "network", "Attributes": {"container": "c" * 64, "name": "lab"}},
+        {"ID": "c" * 64, "Attributes": {"network": "lab", "name": "lab-tikv0-1"}},
+    ],
+    ids=["Docker", "Podman"],
+)
+def test_a_network_event_finds_its_container(actor: dict[str, Any]) -> None:
+    listed = observe_containers(0, ("tikv0", "store", []))
+    listed.data[0]["id"] = "c" * 64
+    event = Observation(1, DOCKER, "event", {"Type": "network", "Action": "disconnect", "Actor": actor})
+    assert fold_all([listed, event]).containers["tikv0"].networks == ()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.detect.detectors.pd_config import PdConfigDetector
+from console.detect.detectors.pd_config import PdConfigDetector, SlowHoldDetector
 from console.detect.ledger import Ledger
 from console.model.cluster import Cluster, PdStore, Store
 from console.model.vocabulary import Symptom
@@ -46,3 +46,29 @@ def test_limits_that_end_by_themselves_stop_scheduling_too() -> None:
     assert [f.symptom for f in ledger.active.values()] == [Symptom.SCHEDULING_STOPPED]
     run_detector(detector, ledger, Cluster(t=9.0, config={"schedule": limits, "temporary": {}}))
     assert not ledger.active
+
+
+def follow_hold(named: list[int] | None, *states: tuple[int, int], ledger: Ledger | None = None) -> list[str]:
+    """Return the findings after tikv1 had these slow scores and leaders. `named`: by PD, None for an old one."""
+    detector, ledger = SlowHoldDetector(), ledger or Ledger()
+    for t, (score, leaders) in enumerate(states):
+        stores = {"tikv1": Store("tikv1", pd=PdStore(7, "tikv1:20160", "Up", None, leaders, 12, score))}
+        run_detector(detector, ledger, Cluster(t=float(t), stores=stores, config={"slow": {"stores": named}}))
+    return [f.text for f in ledger.active.values() if f.symptom is Symptom.HELD_AS_SLOW]
+
+
+def test_a_store_that_pd_holds_as_slow_is_a_fact() -> None:
+    assert follow_hold([7], (1, 0)) == ["PD evicted tikv1 because it was slow"]
+    assert follow_hold([], (100, 0)) == []
+
+
+def test_an_old_pd_holds_a_slow_store_until_leaders_return() -> None:
+    assert follow_hold(None, (100, 4), (100, 0), (1, 0)) == ["PD has probably evicted tikv1 because it was slow"]
+    assert follow_hold(None, (100, 0), (1, 0), (1, 2)) == []
+    assert follow_hold(None, (1, 4), (1, 0)) == []
+
+
+def test_the_hold_is_no_incident_of_its_own_while_its_cause_lasts() -> None:
+    ledger = Ledger()
+    ledger.report(Symptom.PAUSED, "tikv1", 0.0)
+    assert follow_hold([7], (100, 0), ledger=ledger) == []

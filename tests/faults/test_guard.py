@@ -270,3 +270,12 @@ def test_what_pd_did_not_say_counts_as_short_of_a_replica() -> None:
     assert (refused.code, "1,000,000 regions" in refused.reason) == ("QUORUM", True)
     assert find_refusal(build_situation("kill", ("pd1",), shortage=shortage)) is None, "PD holds no region"
     assert find_refusal(build_situation("kill", ("tikv1",), shortage=shortage, allow_quorum_loss=True)) is None
+
+
+def test_only_those_whom_pd_lists_are_targets_and_vote() -> None:
+    """pd1 and pd2 have PD's port, and pd0 is the only member."""
+    containers = {name: Container(name, name, guess_role(name), "running") for name in SERVICE_NAMES}
+    sources = build_situation().cluster.sources
+    cluster = Cluster(sources=sources, containers=containers, member_names={"pd0": "pd0"}, member_count=1)
+    assert find_refusal_code(build_situation("kill", ("pd1",), cluster=cluster)) == "WRONG_TARGET"
+    assert find_refusal_code(build_situation("kill", ("pd0",), cluster=cluster)) == "QUORUM"

@@ -119,3 +119,18 @@ async def test_a_store_that_additional_load_has_slowed_is_released(bed: SimBed, 
     (result,) = await hand.actor.revert_injections([injection.id])
     assert "has released tikv2" in result.verified[-1]
     assert not (await read_config(lab))["evict-stores"]
+
+
+async def test_a_pd_that_does_not_name_its_store_gets_the_warning(bed: SimBed, hand: Hand) -> None:
+    def read_hold(world: Any) -> Any:
+        world.pd.schedule.slow_hold.is_told = False
+        return world.pd.schedule.slow_hold.store
+
+    async def is_held() -> bool:
+        return bed.server.call(read_hold) is not None
+
+    assert not await is_held()
+    injection = await hand.inject_or_fail("disk-slow", "tikv1", 600, kilobytes=64)
+    await bed.wait_until(is_held, "the eviction", 60)
+    (result,) = await hand.actor.revert_injections([injection.id])
+    assert "PD found tikv1 slow and probably keeps all leaders away" in result.remains

@@ -22,7 +22,7 @@ def read_offset(server: SimServer, name: str) -> float:
     return server.call(lambda world: world.find_container(name).clock_offset)
 
 
-@pytest.mark.parametrize(("target", "offset"), [("tikv1", -600), ("pd0", 30)])
+@pytest.mark.parametrize(("target", "offset"), [("tikv1", -600), ("tikv1", 300), ("pd0", 30), ("pd0", -600)])
 async def test_a_clock_is_wrong_and_right_again(
     session: Session, server: SimServer, target: str, offset: float
 ) -> None:
@@ -30,7 +30,9 @@ async def test_a_clock_is_wrong_and_right_again(
     assert read_offset(server, target) == offset
     result = await session.operations.revert(injection)
     assert result.outcome is Outcome.COMPLETE, result
-    assert f"the clock of {target} is right again" in result.verified
+    is_standing = target == "tikv1" and offset > 0  # the date of a store never goes back
+    said = "went back again: its date stands still" if is_standing else "is right again"
+    assert f"the clock of {target} {said}" in result.verified
     assert read_offset(server, target) == 0
 
 

@@ -10,6 +10,8 @@ from console.diagnose.evidence import gather_evidence
 from console.faults import apply
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.vocabulary import Symptom
+from console.observe.record import read_record
+from console.observe.record_truth import list_injections
 from console.runs.experiment import SessionContext
 from console.session.live import Session
 from console.sim.server import SimServer
@@ -19,8 +21,7 @@ from .conftest import PATIENCE_S
 
 KINDS = (
     "kill", "partition", "isolate-pd", "isolate-peers", "isolate-clients", "one-way", "loss", "latency", "reorder",
-    "duplicate", "corrupt", "bandwidth", "dns", "cpu-stress", "disk-slow", "disk-full",
-    "clock-skew",
+    "duplicate", "corrupt", "bandwidth", "dns", "cpu-stress", "disk-slow", "clock-skew",
 )  # fmt: skip
 
 
@@ -127,9 +128,93 @@ async def test_a_pod_that_is_replaced_ends_its_fault(session: Session, server: S
     injection = await inject(session, "latency")
     server.call(lambda world: kube.state.replace_pod(world.find_container("tikv1"), 0))
     assert await session.wait_until(lambda: session.view().cluster.containers["tikv1"].id != before, PATIENCE_S)
-    result = await session.operations.revert(injection)
-    assert (result.outcome, count_objects(server, kube)) == (Outcome.COMPLETE, 0)
-    assert "was replaced" in result.detail
+    assert "it ended early: the pod tikv1 was replaced" in await wait_until_ended(session, injection)
+    assert count_objects(server, kube) == 0
+
+
+async def wait_until_ended(session: Session, injection: str) -> str:
+    """Return the journal's note of a fault that nobody reverts."""
+    assert await session.wait_until(lambda: not session.operations.actor.live, PATIENCE_S)
+    return session.operations.actor.registry[injection].note
+
+
+async def test_a_killed_pod_is_not_said_to_have_crashed(session: Session) -> None:
+    """Its exit code, 128, is the kubelet's failure to start the command in the other image."""
+    injection = await inject(session, "kill")
+    assert await session.wait_until(lambda: any(j.diagnosis.fault == "kill" for j in session.judged), PATIENCE_S)
+    diagnosis = session.judged[-1].diagnosis
+    assert "Its container was given an image that does nothing." in diagnosis.narrative
+    assert diagnosis.commands == ("kubectl describe pod tikv1 -n tidb",)
+    assert diagnosis.hypotheses[0].supporting[0].startswith("pods +0.0 s")
+    await session.operations.revert(injection)
+    assert [j.diagnosis.fault for j in session.judged if j.diagnosis.component == "tikv1"] == ["kill"]
+
+
+async def test_a_full_disk_is_a_crash_that_ends_the_fault(
+    session: Session, server: SimServer, kube: KubeServer
+) -> None:
+    note = await wait_until_ended(session, await inject(session, "disk-full"))
+    assert "it ended early: the container of tikv1 was started anew" in note
+    assert any("disk-full on tikv1 ended early" in e.text for e in session.timeline.events)
+    assert count_objects(server, kube) == 0
+
+
+async def test_a_full_disk_does_not_take_the_majority(session: Session, server: SimServer, kube: KubeServer) -> None:
+    server.call(lambda world: kube.chaos._apply_pod_action({"action": "pod-failure"}, world.find_container("tikv0")))
+    assert await session.wait_until(lambda: session.view().cluster.containers["tikv0"].state != "running", PATIENCE_S)
+    preview = await session.operations.preview(InjectionRequest("disk-full", "tikv1"))
+    assert preview.refusal.code == "QUORUM"
+
+
+async def test_a_fault_whose_object_somebody_deletes_has_ended(
+    session: Session, server: SimServer, kube: KubeServer
+) -> None:
+    injection = await inject(session, "partition")
+    server.call(lambda _: kube.chaos.handle_deleted("networkchaos", f"cc-{injection}"))
+    assert f"the object cc-{injection} was deleted" in await wait_until_ended(session, injection)
+
+
+@pytest.mark.parametrize(
+    ("kind", "failure", "is_daemon_down", "cause"),
+    [
+        ("latency", "unable to set tcs for pod tikv1", False, "may lack sch_netem"),
+        ("disk-slow", "toda startup takes too long or an error occurs", False, "amd64"),
+        ("partition", "expected docker:// but got containerd://", True, "another container runtime"),
+    ],
+)
+async def test_a_fault_that_the_node_cannot_apply_is_withdrawn(
+    session: Session, server: SimServer, kube: KubeServer, kind: str, failure: str, is_daemon_down: bool, cause: str
+) -> None:
+    foreign = {"metadata": {"name": "tikv1"}, "spec": {"tcs": [{"source": "tidb/theirs"}]}}
+    server.call(lambda _: kube.state.put("podnetworkchaos", foreign))
+    kube.chaos.apply_failure, kube.chaos.is_daemon_down = failure, is_daemon_down
+    refused = await session.operations.inject(InjectionRequest(kind, "tikv1"))
+    assert failure in refused.reason
+    assert cause in refused.reason
+    assert "everything that was injected has been reverted" in refused.reason
+    assert not any(kube.state.objects.get(resource) for resource in ("networkchaos", "iochaos"))
+    assert kube.state.objects["podnetworkchaos"]["tikv1"]["spec"] == foreign["spec"]
+    assert not any("missed" in e.text for e in session.timeline.events)
+    written = read_record(session.components.recording.path).observations
+    assert [o.kind for o in written if o.src == "lab" and failure in o.data["failed"]] == ["inject", "reverted"]
+    assert not list_injections(written)
+    assert (await session.operations.preview(InjectionRequest("partition", "tikv2"))).refusal is None
+
+
+async def test_without_the_right_to_withdraw_the_remedy_is_named(session: Session, kube: KubeServer) -> None:
+    kube.chaos.apply_failure = "unable to set tcs for pod tikv1"
+    kube.denied.add("patch podnetworkchaos")
+    refused = await session.operations.inject(InjectionRequest("latency", "tikv1"))
+    assert "kubectl -n tidb edit podnetworkchaos tikv1" in refused.reason
+    kube.denied.clear()
+    assert [r.outcome for r in await session.operations.revert_all("the right is there")] == [Outcome.COMPLETE]
+
+
+async def test_a_bandwidth_cap_queues_for_less_than_a_second(session: Session, kube: KubeServer) -> None:
+    (done,) = await session.operations.inject(InjectionRequest("bandwidth", "tikv1", {"rate": 100}))
+    bucket = kube.state.objects["networkchaos"][f"cc-{done.id}"]["spec"]["bandwidth"]
+    assert bucket["rate"] == "12500bps"
+    assert 0 < bucket["limit"] - bucket["buffer"] < 12500
 
 
 async def test_an_experiment_goes_on_without_its_canary(session: Session) -> None:

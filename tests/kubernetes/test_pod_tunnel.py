@@ -13,6 +13,8 @@ import pytest
 import pytest_asyncio
 
 from console.cli.doctor import _check_kubernetes
+from console.faults.kind import Order
+from console.faults.kubernetes.clock_skew import PodClockSkew
 from console.faults.kubernetes.kube_lab import KubeLab
 from console.faults.kubernetes.preconditions import TUNNEL_RIGHTS
 from console.model.component import Role
@@ -201,3 +203,11 @@ async def test_without_settings_a_port_is_said_to_speak_tls(server: SimServer) -
                 continue
     finally:
         await lab.disconnect()
+
+
+async def test_a_clock_is_read_through_a_tunnel(lab: KubeLab, kube: KubeServer) -> None:
+    kube.denied.add("get pods/proxy")
+    member = next(p for p in await lab.list_containers() if p.name == "pd0")
+    undo = await PodClockSkew().plan(lab, member, Order("test", {"offset": 600}, 60))
+    await PodClockSkew().apply(lab, undo)
+    assert "ahead" in await PodClockSkew().check_effect(lab, undo)

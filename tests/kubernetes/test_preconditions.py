@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from typing import Any
 
 import pytest
 import pytest_asyncio
 
+from console.faults.kind import Order
 from console.faults.kubernetes.kube_kinds import CHAOS_KINDS
 from console.faults.kubernetes.kube_lab import KubeLab
+from console.faults.kubernetes.kube_platform import KubePlatform
 from console.faults.kubernetes.preconditions import NEEDED_RIGHTS, PROXY_RIGHTS, Right, check_all
+from console.model.platform_error import PlatformError
 from console.observe.kubernetes.kube_pods import KubePods
 from console.settings import Settings
 from console.sim.server import SimServer
@@ -41,6 +45,27 @@ async def test_a_missing_right_is_named_with_its_rule(
     (missing,) = [p for p in await check_all(lab) if p.met is False]
     assert right.purpose in missing.message
     assert f"resources: [{right.resource}], verbs: [{right.verb}]" in missing.remedy
+
+
+async def test_faults_work_without_the_right_to_withdraw_them(lab: KubeLab, kube: KubeServer) -> None:
+    kube.denied.add("patch podiochaos")
+    (missing,) = [p for p in await check_all(lab) if p.name == "rights"]
+    assert missing.met is None
+    assert "resources: [podiochaos], verbs: [patch]" in missing.remedy
+
+
+async def test_faults_of_disks_are_refused_on_arm(lab: KubeLab, kube: KubeServer) -> None:
+    kube.processor = "arm64"
+    (refused,) = [p.message for p in await check_all(lab) if p.name == "faults" and not p.met]
+    assert refused == "disk-slow, disk-full: Chaos Mesh has faults of disks for amd64 only, and node1 is arm64"
+
+
+@pytest.mark.parametrize("kind", ["kill", "eviction"])
+async def test_what_operator_2_undoes_is_refused(lab: KubeLab, kind: str) -> None:
+    store = next(p for p in await lab.list_containers() if p.name == "tikv1")
+    managed = replace(store, labels={"pingcap.com/managed-by": "tidb-operator"})
+    with pytest.raises(PlatformError, match="TiDB Operator v2"):
+        await KubePlatform.kinds[kind].plan(lab, managed, Order("test", {}, 60))
 
 
 async def test_no_chaos_mesh(lab: KubeLab, server: SimServer, kube: KubeServer) -> None:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from console.cluster.fold import fold_all
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Container, Member, PdStore, Regions, SourceHealth, Store
 from console.model.cluster_level import judge_level, list_reasons
 from console.model.component import Role
+from console.model.observation import Observation
 from console.model.standing_trouble import find_troubles, list_notes
 from console.model.view import Level
 
@@ -66,3 +68,45 @@ def test_every_level_but_green_has_its_reasons() -> None:
     ):
         assert judge_level(cluster, ()) is level
         assert list_reasons(cluster, ()) == said
+
+
+def answer(t: float, kind: str, body: object) -> Observation:
+    return Observation(t, "pd0", kind, {"status": 200, "body": body})
+
+
+def list_troubles(*observations: Observation) -> list[str]:
+    return [t.text for t in find_troubles(fold_all(observations))]
+
+
+def test_regions_without_a_leader_are_a_trouble_unless_pd_is_still_learning() -> None:
+    def count(t: float) -> Observation:
+        return answer(t, "regions", {"count": 12, "leaders": {"1": 5, "2": 4}})
+
+    assert list_troubles(count(1)) == ["PD knows no leader of 3 of 12 regions"]
+    election = [answer(t, "members", {"leader": leader}) for t, leader in ((0, "pd0"), (10, "pd1"))]
+    assert list_troubles(*election, count(20)) == []
+    assert list_troubles(*election, count(100))
+
+
+def test_a_store_that_only_pd_shows_keeps_restarting() -> None:
+    def list_starts(*starts: tuple[float, int]) -> list[str]:
+        row = {"id": 1, "addr": "tikv0:20160", "state": "Up"}
+        return list_troubles(*(answer(t, "stores", [{**row, "start": start}]) for t, start in starts))
+
+    assert list_starts((0, 100), (10, 110)) == []
+    assert list_starts((0, 100), (10, 110), (20, 120)) == ["tikv0 keeps restarting: PD saw 2 starts within 10 minutes"]
+    assert list_starts((0, 100), (10, 110), (20, 120), (700, 120)) == []
+
+
+@pytest.mark.parametrize(
+    ("image", "code", "troubles", "notes"),
+    [
+        ("pingcap/tidb:v8.5.7", 137, ["sql, the cluster's SQL server, has exited with code 137"], []),
+        ("pingcap/tidb:v8.5.7", 0, [], []),
+        ("grafana/grafana", 1, [], ["sql, in the same project, has exited with code 1"]),
+    ],
+)
+def test_another_container_that_died_is_named(image: str, code: int, troubles: list[str], notes: list[str]) -> None:
+    container = Container("lab-sql-1", "sql", Role.OTHER, "exited", exit_code=code, image=image)
+    cluster = replace(build_cluster(WELL), containers={"sql": container})
+    assert ([t.text for t in find_troubles(cluster)], list_notes(cluster)) == (troubles, notes)

@@ -7,7 +7,7 @@ from .containers import ContainerDetector, LimitDetector
 from .load import CarrierDetector, ForeignLoadDetector
 from .metrics import MetricsDetector
 from .path import EgressDetector, PathDetector
-from .pd_config import PdConfigDetector
+from .pd_config import PdConfigDetector, SlowHoldDetector
 from .pd_members import PdLeaderDetector, PdMemberDetector
 from .pd_stores import PdPeersDetector, PdStoreDetector
 from .ports import PatchyDetector, PortDetector
@@ -21,6 +21,7 @@ DETECTORS: tuple[type[Detector], ...] = (
     *(MetricsDetector, StoreLinksDetector, SlowScoreDetector),
     *(PdConfigDetector, PdMemberDetector, PdLeaderDetector, PdStoreDetector, PdPeersDetector),
     *(ThroughputDetector, ClientLatencyDetector, ClientLogDetector, CarrierDetector, ForeignLoadDetector),
+    SlowHoldDetector,
 )
 # These do not look at every store, so they run at every tick in a cluster of any size.
 PROMPT_DETECTORS = (PdMemberDetector, PdLeaderDetector, ThroughputDetector, ClientLatencyDetector, ClientLogDetector)

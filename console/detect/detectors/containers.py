@@ -7,17 +7,18 @@ from collections import defaultdict, deque
 from collections.abc import Mapping
 
 from console.detect.baseline import NEW_NORMAL_S
-from console.detect.ledger import Detector, Ledger, Samples
+from console.detect.ledger import WITHDRAWN, Detector, Ledger, Samples
 from console.detect.symptoms import EXIT_CODE_OF_KILL, EXIT_CODES_OF_STOP, MOMENT_S, format_figure
 from console.model.cluster import Cluster, Container, ContainerStats, EngineEvent
 from console.model.component import Role
-from console.model.component_health import MAX_EVENT_DELAY_S, is_leftover
+from console.model.component_health import MAX_EVENT_DELAY_S, is_leftover, is_stranger
 from console.model.vocabulary import FaultWord, Symptom
 
 RESTART_S = 6.0  # where a platform states no commands, an orderly exit and a start within this time are a restart
 MAX_STOPPING_S = 65.0  # from SIGTERM to the exit: a real store hands over its leaders first, for up to 25 s
 PD_FIRST_ANSWER_S = 5.0  # after the start of the session; by then PD has listed its stores, or it does not answer
 _DOWN_STATES = ("exited", "dead", "removed", "created")
+_PLAIN_ENDS = ("exited", "was removed")  # the words for an end without a code or a reason
 _WATCHED_ROLES = (Role.PD, Role.STORE, Role.LOAD)
 _EXIT_CODES_OF_ENDED_LOAD = (None, *EXIT_CODES_OF_STOP, 2, 130)  # it was removed, or go-ycsb got SIGINT
 
@@ -39,7 +40,10 @@ class ContainerDetector(Detector):
         if cluster.events and cluster.events[-1] is not self._last_event:
             self._last_event, self._well = cluster.events[-1], {}
         for name, c in cluster.containers.items():
-            if c.role in _WATCHED_ROLES and self._well.get(name) is not c:
+            if c.role is Role.PD and is_stranger(cluster, name):
+                for symptom in self.raises:
+                    ledger.clear(symptom, name, WITHDRAWN)
+            elif c.role in _WATCHED_ROLES and self._well.get(name) is not c:
                 self._judge_container(c, cluster, ledger)
                 if c.state == "running" and not any(ledger.find(symptom, name) for symptom in self.raises):
                     self._well[name] = c
@@ -47,7 +51,7 @@ class ContainerDetector(Detector):
     def _judge_container(self, c: Container, cluster: Cluster, ledger: Ledger) -> None:
         name, events = c.service, [e for e in cluster.events if e.service == c.service]
         # Between two runs of a crash loop the container is restarting: it has not returned yet.
-        is_down = c.state in _DOWN_STATES or (c.state == "restarting" and c.died > 0)
+        is_down = c.state in _DOWN_STATES or (c.state == "restarting" and (c.died > 0 or bool(c.reason)))
         if not is_down:
             self._ran.add(name)
         self._judge_stop_request(c, events, is_down, cluster.t, ledger)
@@ -57,7 +61,7 @@ class ContainerDetector(Detector):
         pause = FaultWord.CLIENT_PAUSED if c.role is Role.LOAD else FaultWord.PAUSE
         for symptom, fault, is_present, t in (
             (Symptom.PAUSED, pause, c.state == "paused", c.since),
-            (Symptom.RESTARTING, FaultWord.CRASH_LOOP, c.state == "restarting", c.since),
+            (Symptom.RESTARTING, FaultWord.CRASH_LOOP, c.state == "restarting" and not c.reason, c.since),
             (Symptom.OOM, FaultWord.MEMORY, c.oom and is_down, c.since),
             (Symptom.NO_NETWORK, FaultWord.PARTITION, is_cut, cut_at if cluster.t - cut_at < MOMENT_S else cluster.t),
         ):  # fmt: skip
@@ -84,11 +88,12 @@ class ContainerDetector(Detector):
         if known is None and not is_down:
             return
         died_at = known.onset if known else c.died_at if has_died_again and c.died_at is not None else c.since
-        code = known.value if known and known.value is not None else c.exit_code
+        reason = known.other if known and known.value is None and known.other not in _PLAIN_ENDS else c.reason
+        code = known.value if known and known.value is not None else None if reason else c.exit_code
         back_at = None if is_down else max(c.since, died_at)
         fault = _name_exit(c, events, code, died_at, back_at, ledger)
         how = "was removed" if code is None and c.state == "removed" else "exited"
-        other = how if code is None else f"{how} with code {code:.0f}"
+        other = reason or how if code is None else f"{how} with code {code:.0f}"
         ledger.report(Symptom.EXITED, name, died_at, value=code, other=other, fault=fault)
         # That it was a restart, or that the container is a new one, is told only after the start.
         if back_at is not None and t - back_at >= MAX_EVENT_DELAY_S:

@@ -9,6 +9,7 @@ from typing import Any
 from console.detect.ledger import Detector, Ledger
 from console.model.cluster import Cluster
 from console.model.finite_number import parse_whole, read_finite
+from console.model.standing_trouble import may_be_held
 from console.model.vocabulary import FaultWord, Symptom
 from console.tikv.selectors import WHOLE_PD
 
@@ -89,6 +90,41 @@ class PdConfigDetector(Detector):
         elif self._was_placeable:
             fault = FaultWord.PLACEMENT_CONFLICT
             ledger.report(Symptom.UNPLACED, WHOLE_PD, cluster.t, value=replicas, usual=stores, fault=fault)
+
+
+SETTLED_S = 20.0  # a revert releases its store within this time
+_HOLD_SYMPTOMS = (Symptom.HELD_AS_SLOW, Symptom.LEADERS_LEFT, Symptom.SLOW_SCORE)
+
+
+class SlowHoldDetector(Detector):
+    """Detector of a store that PD keeps without leaders after it was slow. While the cause lasts, that is an effect."""
+
+    raises = (Symptom.HELD_AS_SLOW,)
+
+    def __init__(self) -> None:
+        self._inferred: set[int] = set()  # ids of the held stores, where PD does not name them
+        self._troubled_at: dict[str | None, float] = {}
+
+    def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
+        """Report the held stores that have had no other trouble for a while."""
+        if "slow" not in cluster.config:
+            return
+        self._troubled_at.update((name, cluster.t) for _, s, name in ledger.active if s not in _HOLD_SYMPTOMS)
+        named = _read_part(cluster.config, "slow").get("stores")
+        is_named = isinstance(named, list)
+        held = named if isinstance(named, list) else self._infer_held(cluster)
+        names = {name for name, s in cluster.stores.items() if s.pd is not None and s.pd.id in held} if held else set()
+        ledger.clear_all(self.raises, but=names)
+        for name in names:
+            if cluster.t - self._troubled_at.get(name, -SETTLED_S) >= SETTLED_S:
+                other = "evicted" if is_named else "has probably evicted"
+                ledger.report(Symptom.HELD_AS_SLOW, name, cluster.t, other=other, fault=FaultWord.EVICTION)
+
+    def _infer_held(self, cluster: Cluster) -> Collection[Any]:
+        """Return the stores that have led nothing since they looked held."""
+        idle = [s.pd for s in cluster.stores.values() if s.pd and s.pd.leaders == 0 and not s.pd.engine]
+        self._inferred = {pd.id for pd in idle if pd.id in self._inferred or may_be_held(pd.slow_score, pd.leaders)}
+        return self._inferred
 
 
 def _read_part(config: Mapping[str, Any], name: str) -> Mapping[str, Any]:

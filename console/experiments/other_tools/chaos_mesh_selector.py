@@ -11,7 +11,7 @@ from .field_reasons import CHOOSE_NAMESPACE
 from .foreign_fields import ForeignFields
 from .target_choice import POD_NAME_KEY, PodCondition, TargetChoice, choose_targets
 
-_MODES = ("one", "all", "fixed", "fixed-percent", "random-max-percent")
+_SELECTOR_MODES = ("one", "all", "fixed", "fixed-percent", "random-max-percent")
 
 
 def read_choice(spec: ForeignFields) -> TargetChoice:
@@ -21,7 +21,7 @@ def read_choice(spec: ForeignFields) -> TargetChoice:
     if containers in (["tikv"], ["pd"]):
         spec.get_value("containerNames")
         conditions.append(PodCondition(spec, "containerNames", "container", containers))
-    choice, mode = choose_targets(conditions), spec.get_word("mode", _MODES, "one")
+    choice, mode = choose_targets(conditions), spec.get_word("mode", _SELECTOR_MODES, "one")
     if mode in ("one", "all"):
         return replace(choice, count=int(mode == "one"))
     value = spec.get_number("value", "" if mode == "fixed" else "%", 1)

@@ -16,7 +16,7 @@ from .field_reasons import NEUTRAL_VALUES, NO_COUNTERPART, REASON_BY_FIELD
 MAX_DIFFERENCES = 100  # lines; a file with more is no experiment any more
 DEFAULT_KBIT = 1000.0
 _EMPTY_VALUES: tuple[Any, ...] = (None, "", [], {})
-_NANOSECONDS = re.compile(r"(?<![\d.])(\d{1,20}(?:\.\d{1,20})?)ns")  # Go's durations have them
+_NANOSECONDS_PATTERN = re.compile(r"(?<![\d.])(\d{1,20}(?:\.\d{1,20})?)ns")  # Go's durations have them
 _RATE_PATTERN = re.compile(r"(\d{1,20}(?:\.\d+)?)\s*(?:([kmgt])(i?))?(bit|bps)?")
 
 
@@ -124,7 +124,7 @@ class ForeignFields:
         if not text:
             return default
         try:
-            number = parse_quantity(_NANOSECONDS.sub(lambda part: f"{float(part[1]) / 1000:f}us", text), unit)
+            number = parse_quantity(_NANOSECONDS_PATTERN.sub(lambda part: f"{float(part[1]) / 1000:f}us", text), unit)
         except ValueError:
             self.report(name, f"{text!r} is no number{f' of {unit}' if unit else ''}; {default:g} instead")
             return default

@@ -42,7 +42,7 @@ class DockerLab(Lab):
     platform: ClassVar[str] = DOCKER_PLATFORM
 
     def __init__(self, lab_id: str, compose: ComposeProject, tls: TlsAccess = NO_TLS) -> None:
-        super().__init__(lab_id, compose.address, compose.name, tls)
+        super().__init__(lab_id, compose.address, compose.full_name, tls)
         self.compose = compose
         self.host = next(iter(compose.engines)) if len(compose.engines) == 1 else ""
 

@@ -7,7 +7,17 @@ from collections.abc import Mapping
 from typing import Any, ClassVar
 
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Check, FaultKind, NoEffect, Order, Undo, build_undo, check_running, require_container
+from console.faults.kind import (
+    Check,
+    FaultKind,
+    NoEffect,
+    Order,
+    Undo,
+    build_undo,
+    check_running,
+    find_lost_effect,
+    require_container,
+)
 from console.model.fault import Fault
 from console.model.vocabulary import FaultWord
 from console.observe.container_facts import ContainerFacts
@@ -42,6 +52,9 @@ class Partition(FaultKind[DockerLab]):
         if still:
             raise NoEffect(f"{facts.service} is still on {', '.join(still)}")
         return f"{facts.service} is on no network"
+
+    async def find_end(self, lab: DockerLab, undo: Undo) -> str:
+        return await find_lost_effect(self, lab, undo)
 
     async def revert(self, lab: DockerLab, undo: Undo) -> None:
         facts = await require_container(lab, undo)

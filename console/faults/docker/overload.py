@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import ClassVar
 
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Check, FaultKind, NoEffect, Order, Undo
+from console.faults.kind import Check, FaultKind, NoEffect, Order, Undo, find_lost_effect
 from console.model.fault import Fault
 from console.model.vocabulary import FaultWord
 from console.observe.container_facts import ContainerFacts
@@ -43,6 +43,9 @@ class _SecondClient(FaultKind[DockerLab]):
         if not state.get("Running"):
             raise NoEffect(f"the second client ended with code {state.get('ExitCode')}")
         return "a second client is at work"
+
+    async def find_end(self, lab: DockerLab, undo: Undo) -> str:
+        return await find_lost_effect(self, lab, undo)
 
     async def revert(self, lab: DockerLab, undo: Undo) -> None:
         await lab.engine.remove(build_helper_name(undo["id"], "load"))

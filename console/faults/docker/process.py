@@ -15,6 +15,8 @@ from console.faults.kind import (
     Undo,
     build_undo,
     check_running,
+    find_lost_effect,
+    find_restart,
     require_container,
 )
 from console.model.fault import Fault
@@ -37,6 +39,9 @@ class _ProcessEnd(FaultKind[DockerLab]):
         if facts.running and facts.started_at == undo["started_at"]:
             raise NoEffect(f"{facts.service} is still {facts.state_text}")
         return f"{facts.service} is {facts.state_text}"
+
+    async def find_end(self, lab: DockerLab, undo: Undo) -> str:
+        return await find_restart(lab, undo)
 
     async def revert(self, lab: DockerLab, undo: Undo) -> None:
         facts = await require_container(lab, undo)
@@ -117,6 +122,9 @@ class Pause(FaultKind[DockerLab]):
         if not facts.paused:
             raise NoEffect(f"{facts.service} is {facts.state_text}")
         return f"{facts.service} is paused"
+
+    async def find_end(self, lab: DockerLab, undo: Undo) -> str:
+        return await find_lost_effect(self, lab, undo)
 
     async def revert(self, lab: DockerLab, undo: Undo) -> None:
         facts = await self._require_same_process(lab, undo)

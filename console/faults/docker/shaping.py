@@ -13,6 +13,7 @@ from console.faults.kind import (
     TargetGone,
     Undo,
     build_undo,
+    find_restart,
     require_container,
 )
 from console.model.cluster import Cluster
@@ -57,6 +58,9 @@ class NamespaceFault(FaultKind[DockerLab]):
         absent = "the target's namespace has no rule of this console"
         lines = await held_fault.check_effect(lab, undo, _hold(undo), absent)
         return f"{self.spec.title.lower()} is in effect ({len(lines)} lines in the namespace of {undo['service']})"
+
+    async def find_end(self, lab: DockerLab, undo: Undo) -> str:
+        return await find_restart(lab, undo)
 
     async def revert(self, lab: DockerLab, undo: Undo) -> None:
         if await helper.is_process_alive(lab, undo):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from typing import Any, ClassVar
 
 from console.boundary.shapes import read_list, read_mapping
@@ -24,6 +25,9 @@ EXTRA_LIFETIME_S = 10  # Chaos Mesh ends a fault by itself this long after the e
 AVAILABILITY_CACHE_S = 5.0  # several kinds are objects of one resource, and are asked for at once
 MAX_PD_S = 240  # TiDB Operator v1 replaces a PD member, with its data, that was ill for five minutes
 OPERATOR_2_LABEL = "pingcap.com/managed-by"
+PROCESSOR_LABEL = "kubernetes.io/arch"
+BURST_S, QUEUE_S, MIN_BURST_BYTES = 0.016, 0.4, 10_000  # of a bandwidth cap, as on Docker; a burst holds a large packet
+_DATA_WARNING = "Chaos Mesh warns that its faults of disks can damage data."
 
 
 class ChaosFault(FaultKind[KubeLab]):
@@ -32,6 +36,7 @@ class ChaosFault(FaultKind[KubeLab]):
     outlives_container: ClassVar[bool] = True  # the object stays when its pod is replaced
     ends_by_itself: ClassVar[bool] = True
     object_kind: ClassVar[str] = "NetworkChaos"
+    ends_with_process: ClassVar[bool] = False  # the pod's next container does not have the fault, nor gets it anew
 
     async def check_availability(self, lab: KubeLab) -> Availability:
         try:
@@ -80,6 +85,16 @@ class ChaosFault(FaultKind[KubeLab]):
             raise NoEffect(f"the pod {undo['name']} was replaced, and the fault went with the old one")
         return f"Chaos Mesh has injected it in {undo['name']}"
 
+    async def find_end(self, lab: KubeLab, undo: Undo) -> str:
+        name = chaos_objects.get_name(undo["id"])
+        pod, chaos = await lab.pods.find_pod(undo["name"]), await chaos_objects.read(lab.pods, self.object_kind, name)
+        if pod is None or pod.id != undo["container"]:
+            return f"the pod {undo['name']} was {'removed' if pod is None else 'replaced'}"
+        if chaos is None or chaos_objects.is_stopped(chaos):
+            return f"the object {name} was {'deleted' if chaos is None else 'paused'}"
+        is_new = self.ends_with_process and pod.running and pod.started_at != undo["started_at"]
+        return f"the container of {undo['name']} was started anew" if is_new else ""
+
     async def revert(self, lab: KubeLab, undo: Undo) -> None:
         name = chaos_objects.get_name(undo["id"])
         await chaos_objects.recover(lab.pods, self.object_kind, name, one_shot=self.spec.momentary)
@@ -111,6 +126,7 @@ def select_pods(lab: KubeLab, pods: Iterable[ContainerFacts]) -> dict[str, Any]:
 
 
 class _PodFault(ChaosFault):
+    ends_with_process: ClassVar[bool] = True
     object_kind: ClassVar[str] = "PodChaos"
 
 
@@ -234,7 +250,9 @@ class PodLatency(_Netem):
     """Every packet leaves late."""
 
     spec: ClassVar[Fault] = FAULTS[FaultWord.LATENCY].done_by(
-        "Chaos Mesh netem: delay", about="Packets leave late, with jitter."
+        "Chaos Mesh netem: delay",
+        signs=f"{FAULTS[FaultWord.LATENCY].signature}; under load also loss, because the queue holds 1,000 packets",
+        about="Packets leave late, with jitter.",
     )
 
     def build_emulation(self, order: Order) -> dict[str, Any]:
@@ -277,7 +295,10 @@ class PodBandwidth(ChaosFault):
     )
 
     def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
-        bucket = {"rate": f"{int(order.params['rate'])}kbit", "limit": 20971520, "buffer": 10000}
+        # Chaos Mesh before 2.7 knows no unit of bits; `bps` is bytes. A queue of minutes would make the cap a cut.
+        rate = int(order.params["rate"] * 1000 / 8)
+        burst = max(MIN_BURST_BYTES, int(rate * BURST_S))
+        bucket = {"rate": f"{rate}bps", "limit": burst + int(rate * QUEUE_S), "buffer": burst}
         return {"action": "bandwidth", "direction": "to", "bandwidth": bucket}
 
 
@@ -285,6 +306,7 @@ class PodCpuStress(ChaosFault):
     """Busy loops in the control group of the container."""
 
     object_kind: ClassVar[str] = "StressChaos"
+    ends_with_process: ClassVar[bool] = True
     slows_store: ClassVar[bool] = True
     spec: ClassVar[Fault] = FAULTS[FaultWord.CPU_STRESS].done_by(
         "Chaos Mesh stress: busy loops in the container", about="Another process uses the container's CPU time."
@@ -299,6 +321,13 @@ class _DiskFault(ChaosFault):
     """The base of faults of the data volume: each call goes through a file system of Chaos Mesh."""
 
     object_kind: ClassVar[str] = "IOChaos"
+    ends_with_process: ClassVar[bool] = True
+
+    async def plan(self, lab: KubeLab, target: ContainerFacts, order: Order) -> Undo:
+        processor = (await lab.pods.read_node_labels(target.host)).get(PROCESSOR_LABEL, "amd64")
+        if processor != "amd64":
+            raise PlatformError(f"Chaos Mesh has faults of disks for amd64 only, and {target.host} is {processor}")
+        return await super().plan(lab, target, order)
 
     def build_action(self, order: Order) -> dict[str, Any]:
         """Return what happens to a call."""
@@ -317,7 +346,7 @@ class PodDiskSlow(_DiskFault):
     slows_store: ClassVar[bool] = True
     spec: ClassVar[Fault] = FAULTS[FaultWord.DISK_SLOW].done_by(
         "Chaos Mesh I/O latency on the data volume",
-        about="Calls to the data volume are delayed; the lower the rate, the longer.",
+        about="Calls to the data volume are delayed; the lower the rate, the longer. " + _DATA_WARNING,
     )
 
     def build_action(self, order: Order) -> dict[str, Any]:
@@ -326,12 +355,15 @@ class PodDiskSlow(_DiskFault):
 
 
 class PodDiskFull(_DiskFault):
-    """Writes fail as on a full disk."""
+    """Writes fail as on a full disk. TiKV and PD end when a write to their log fails, so this is a crash."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.DISK_FULL].done_by(
-        "Chaos Mesh I/O fault: writes fail with ENOSPC",
-        signs="writes fail with 'no space left', reads are fine",
-        about="No file is written; the calls succeed again on revert.",
+    spec: ClassVar[Fault] = replace(
+        FAULTS[FaultWord.DISK_FULL].done_by(
+            "Chaos Mesh I/O fault: writes fail with ENOSPC",
+            signs="the process crashes at its first write; the kubelet starts it again, and that ends the fault",
+            about="A crash by a failed write; no file is written. " + _DATA_WARNING,
+        ),
+        takes_away=True,
     )
 
     def build_action(self, order: Order) -> dict[str, Any]:

@@ -20,9 +20,12 @@ from . import chaos_objects, object_owner
 from .kube_kinds import CHAOS_KINDS
 from .kube_lab import KUBE_PLATFORM, KubeLab
 from .missing_kinds import MISSING_KINDS
+from .operator_kinds import PodEviction, PodMissingLabel
 from .pod_end import PodEnd
 
-_ALL: tuple[FaultKind[Any], ...] = (PodEnd(), *CHAOS_KINDS, *CONTROL_PLANE_KINDS, *PLACEMENT_KINDS)
+_ALL_KINDS: tuple[FaultKind[Any], ...] = (  # of two kinds with one word the later counts
+    PodEnd(), *CHAOS_KINDS, *CONTROL_PLANE_KINDS, *PLACEMENT_KINDS, PodEviction(), PodMissingLabel(),
+)  # fmt: skip
 
 
 class KubePlatform(Platform[KubeLab]):
@@ -30,7 +33,7 @@ class KubePlatform(Platform[KubeLab]):
 
     name: ClassVar[str] = KUBE_PLATFORM
     kinds: Mapping[str, FaultKind[Any]] = {
-        kind.spec.kind: kind for kind in sorted(_ALL, key=lambda k: list(FAULTS).index(k.spec.kind))
+        kind.spec.kind: kind for kind in sorted(_ALL_KINDS, key=lambda k: list(FAULTS).index(k.spec.kind))
     }
 
     missing: ClassVar[Mapping[str, str]] = MISSING_KINDS

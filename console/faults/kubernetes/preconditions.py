@@ -17,7 +17,7 @@ from console.observe.own_labels import ALLOW_LABEL
 from console.tikv.command_line import read_flags
 
 from .chaos_kinds import ChaosFault
-from .chaos_objects import FILTER_ANNOTATION, RESOURCE_BY_KIND
+from .chaos_objects import FILTER_ANNOTATION, POD_RESOURCE_BY_KIND, RESOURCE_BY_KIND
 from .kube_kinds import CHAOS_KINDS
 from .kube_lab import KubeLab
 
@@ -51,6 +51,12 @@ NEEDED_RIGHTS: tuple[Right, ...] = (
         for verb in ("get", "list", "create", "patch", "delete")
     ),
 )
+# Without these, faults work; only one that a node cannot apply has to be withdrawn by hand.
+WITHDRAWAL_RIGHTS = tuple(
+    Right(verb, resource, "a fault that a node cannot apply locks the lab", CHAOS_GROUP)
+    for resource in POD_RESOURCE_BY_KIND.values()
+    for verb in ("get", "patch")
+)
 PROXY_RIGHTS = (
     Right("get", "pods/proxy", "PD and the stores are not asked"),
     Right("create", "pods/proxy", "no fault of PD's settings"),
@@ -74,7 +80,8 @@ async def check_all(lab: KubeLab) -> list[Precondition]:
     """Check rights, permission and every kind of fault. Raises PlatformError if the API server does not answer."""
     version = read_mapping(await lab.pods.api.ask("GET", "/version"))
     served = f"{version.get('gitVersion')} at {lab.pods.api.access.server}, context {lab.pods.api.access.context}"
-    rights = (*NEEDED_RIGHTS, *(PROXY_RIGHTS if lab.pods.bridge.tls.context is None else TUNNEL_RIGHTS))
+    ways = PROXY_RIGHTS if lab.pods.bridge.tls.context is None else TUNNEL_RIGHTS
+    rights = (*NEEDED_RIGHTS, *WITHDRAWAL_RIGHTS, *ways)
     missing = [r for r, allowed in zip(rights, await _review(lab, rights), strict=True) if not allowed]
     all_there = Precondition("rights", True, f"all {len(rights)} that the console uses")
     found = [Precondition("kubernetes", True, served), *(_describe_rights(missing) or [all_there])]
@@ -117,7 +124,7 @@ def _describe_rights(missing: Sequence[Right]) -> list[Precondition]:
     return [
         Precondition(
             "rights",
-            False,
+            None if resource in POD_RESOURCE_BY_KIND.values() else False,
             f"{purpose}: the right to {', '.join(verbs)} {resource} is missing",
             f'{{apiGroups: ["{group}"], resources: [{resource}], verbs: [{", ".join(verbs)}]}}; all: {ROLE_FILE}',
         )

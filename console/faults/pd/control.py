@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import ClassVar
 
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Check, FaultKind, NoEffect, Order, Undo, build_undo
+from console.faults.kind import Check, FaultKind, NoEffect, Order, Undo, build_undo, find_lost_effect
 from console.faults.lab import Lab
 from console.model.component import Role
 from console.model.fault import Availability, Fault
@@ -99,6 +99,9 @@ class Eviction(_ControlPlaneFault):
         if undo["store"] not in await list_evicted_stores(lab):
             raise NoEffect("PD lists no eviction of this store")
         return f"PD evicts the leaders of store {undo['store']} ({undo['service']})"
+
+    async def find_end(self, lab: Lab, undo: Undo) -> str:
+        return await find_lost_effect(self, lab, undo)
 
     async def revert(self, lab: Lab, undo: Undo) -> None:
         if undo["store"] in await list_evicted_stores(lab):
@@ -196,6 +199,9 @@ class StoreLimit(_ControlPlaneFault):
         if any(abs(limits.get(k, -1) - undo["rate"]) > 1e-6 for k in undo["before"]):
             raise NoEffect(f"PD's limits for store {undo['store']} are {limits}")
         return f"store {undo['store']} may move {undo['rate']:g} peers a minute"
+
+    async def find_end(self, lab: Lab, undo: Undo) -> str:
+        return await find_lost_effect(self, lab, undo)
 
     async def revert(self, lab: Lab, undo: Undo) -> None:
         for kind in self._list_changed_limits(await self._read_limits(lab, undo), undo):

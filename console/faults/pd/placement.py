@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, ClassVar
 
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Check, FaultKind, NoEffect, Order, Undo, build_undo
+from console.faults.kind import Check, FaultKind, NoEffect, Order, Undo, build_undo, find_lost_effect
 from console.faults.lab import Lab
 from console.model.component import Role
 from console.model.fault import Availability, Fault
@@ -66,6 +66,9 @@ class PlacementConflict(_PlacementFault):
             raise NoEffect("PD does not list the rule")
         return f"PD is asked for {undo['replicas']} replicas of every region and has {undo['stores']} stores"
 
+    async def find_end(self, lab: Lab, undo: Undo) -> str:
+        return await find_lost_effect(self, lab, undo)
+
     async def revert(self, lab: Lab, undo: Undo) -> None:
         if await self._has_rule(lab, undo):
             await pd_admin.ask(lab, "DELETE", f"/config/rule/{RULE_GROUP}/{undo['id']}")
@@ -115,6 +118,9 @@ class MissingLabel(_PlacementFault):
         if await self._read_label(lab, undo) is not None:
             raise NoEffect(f"PD still has the label {undo['label']} of {undo['service']}")
         return f"PD does not know the {undo['label']} of store {undo['store']} ({undo['service']})"
+
+    async def find_end(self, lab: Lab, undo: Undo) -> str:
+        return await find_lost_effect(self, lab, undo)
 
     async def revert(self, lab: Lab, undo: Undo) -> None:
         if await self._read_label(lab, undo) != undo["value"]:

@@ -20,6 +20,8 @@ from console.faults.lab import Lab
 from console.model.component import Role
 from console.model.finite_number import parse_whole
 from console.model.platform_error import PlatformError
+from console.model.standing_trouble import SLOW_SCORE, may_be_held
+from console.tikv.pd_answers import reduce_slow_stores
 
 from . import pd_admin
 
@@ -28,7 +30,6 @@ CONFIG_PATH = f"/scheduler-config/{SCHEDULER}"
 UNDO_KEY = "slow_store_scheduler"
 DEFAULT_RECOVERY_S = 1800
 DEFAULT_SETTINGS = {"recovery-duration": DEFAULT_RECOVERY_S, "batch": 3, "enable-network-slow-store": False}
-EVICTED_SCORE = 100
 SCORE_TIMEOUT_S = 18.0  # the score falls after a whole round of 3 s, and PD learns it with the next heartbeat
 POLL_S = 0.5
 WARNING = "PD may keep all leaders away from a slow store for 30 minutes or more; the revert ends that if it can"
@@ -83,8 +84,9 @@ async def describe_eviction(lab: Lab, undo: Undo) -> str:
         return ""
     seconds = parse_whole(config.get("recovery-duration")) or DEFAULT_RECOVERY_S
     end = datetime.fromtimestamp(time.time() + seconds, UTC)
+    verb = "probably keeps" if _hides_stores(config) else "keeps"
     return (
-        f"PD found {store['component']} slow and keeps all leaders away from it until {end:%H:%M}Z or some minutes "
+        f"PD found {store['component']} slow and {verb} all leaders away from it until {end:%H:%M}Z or some minutes "
         f"later. To end it sooner: {_build_command(60)}; afterwards {_build_command(seconds)}"
     )
 
@@ -105,6 +107,10 @@ async def _read_config(lab: Lab) -> dict[str, Any] | None:
     return config if isinstance(config, dict) else None
 
 
+def _hides_stores(config: dict[str, Any]) -> bool:
+    return bool(config) and reduce_slow_stores(config)["stores"] is None
+
+
 def _get_settings(config: dict[str, Any]) -> dict[str, int]:
     return {name: config[name] for name in DEFAULT_SETTINGS if isinstance(config.get(name), int)}
 
@@ -123,7 +129,9 @@ def _list_held_stores(config: dict[str, Any]) -> list[Any]:
 async def _find_held_store(lab: Lab, undo: Undo, config: dict[str, Any]) -> dict[str, Any] | None:
     """Return PD's row of the target if it is held; after additional load, that of any held store."""
     held, is_load = _list_held_stores(config), undo.get("role") == Role.LOAD.value
-    rows = await lab.list_stores() if held else []
+    rows = await lab.list_stores() if held or _hides_stores(config) else []
+    if _hides_stores(config):
+        held = [r["id"] for r in rows if may_be_held(parse_whole(r["slow_score"]), parse_whole(r["leaders"]))]
     return next((r for r in rows if r["id"] in held and (is_load or r["component"] == undo.get("service"))), None)
 
 
@@ -131,7 +139,7 @@ async def _wait_for_releasable(lab: Lab, undo: Undo, config: dict[str, Any]) -> 
     """Return the name of the only held store once a new scheduler would not take it again; else an empty string."""
     is_alone, deadline = len(_list_held_stores(config)) == 1, time.monotonic() + SCORE_TIMEOUT_S
     while is_alone and time.monotonic() < deadline and (store := await _find_held_store(lab, undo, config)):
-        if (parse_whole(store["slow_score"]) or 0) < EVICTED_SCORE:
+        if (parse_whole(store["slow_score"]) or 0) < SLOW_SCORE:
             return str(store["component"])
         await asyncio.sleep(POLL_S)
     return ""

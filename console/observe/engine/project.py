@@ -18,7 +18,7 @@ from console.boundary.shapes import read_list, read_mapping
 from console.model.component import Role, natural_sort_key
 from console.observe.container_facts import ContainerFacts
 from console.observe.own_labels import ALLOW_LABEL, HELPER_LABEL
-from console.tikv.command_line import find_program_role, split_command
+from console.tikv.command_line import find_program_role, read_flags, split_command
 from console.tikv.names import extract_service_name, guess_role
 
 from .client import Engine
@@ -28,6 +28,7 @@ from .facts import parse_container
 from .labels import NUMBER_LABEL, ONE_OFF_LABEL, PROJECT_LABEL, SERVICE_LABEL
 
 _RECREATED_PREFIX = re.compile(r"^[0-9a-f]{12}_")  # prefix that Compose gives to a container that it is replacing
+MEMBERS_MARK = ":"  # no name of a project has it
 NO_COMPOSE_PROJECT = "docker-run"  # project name for containers that were not started by Compose
 
 
@@ -55,10 +56,16 @@ class ComposeProject:
     """The containers of one cluster, on one Docker engine or on several.
 
     Each of several engines has the name of its host; a single one has none, and its containers no host.
+
+    The name of one of several clusters in a project is followed by its PD members, as in `shop:pd0,pd1,pd2`, so that
+    another process reverts through the same PD. `hidden`: further components that belong to the other clusters.
     """
 
     def __init__(self, name: str, engines: Iterable[Engine], mapping: ComponentMap = NO_MAP) -> None:
-        self.name, self.mapping = name, mapping
+        self.full_name = name
+        self.name, _, members = name.partition(MEMBERS_MARK)
+        self.mapping, self._members = mapping, members.split(",") if members else []
+        self.hidden: frozenset[str] = frozenset()
         self.engines = {e.where.host: e for e in engines}
         self._containers: dict[str, list[ContainerFacts]] = {}  # of each host, as listed last
         self._names: dict[str, tuple[str, str]] = {}  # host and component by container id
@@ -74,7 +81,17 @@ class ComposeProject:
         self._containers[host] = list(containers)
         named = name_components((c for found in self._containers.values() for c in found), self.mapping)
         self._names.update((c.id, (c.host, c.service)) for c in named)
-        return named
+        if self._members:
+            self.hidden |= {c.service for c in named if c.role is Role.PD and c.service not in self._members}
+        return [c for c in named if c.service not in self.hidden]
+
+    async def may_have_several_clusters(self) -> bool:
+        """Return False if the command lines show at little cost that all PD members form one cluster."""
+        listings = (list_project_containers(engine, self.name, self.mapping) for engine in self.engines.values())
+        answers = await asyncio.gather(*listings, return_exceptions=True)  # the session reports an engine that is away
+        rows = [r for a in answers if isinstance(a, list) for r in a if _find_role(r, self.mapping) is Role.PD]
+        peers = {read_flags(split_command([r.get("Command") or ""])).get("--initial-cluster", "") for r in rows}
+        return len(rows) > 1 and (len(peers) > 1 or peers.pop().count("=") < len(rows))
 
     async def list_containers(self, *, reachable: bool = False) -> list[ContainerFacts]:
         """Return every container, sorted by component. Raises EngineError if an engine does not answer; with

@@ -27,7 +27,7 @@ from .kube_proxy import choose_proxy
 T = TypeVar("T")
 SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 PLUGIN_VERSIONS = ("client.authentication.k8s.io/v1", "client.authentication.k8s.io/v1beta1")
-_NAMESPACE = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
+_NAMESPACE_PATTERN = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 
 
 class Extension(Struct, frozen=True):
@@ -208,7 +208,7 @@ def _choose_access(merged: _MergedFiles, chosen: str, namespace: str) -> KubeAcc
     if flaw := _find_flaw(user):
         raise ValueError(f"the user {user_name!r}: {flaw}")
     namespace = namespace or str(context.get("namespace") or "default")
-    if not _NAMESPACE.fullmatch(namespace):
+    if not _NAMESPACE_PATTERN.fullmatch(namespace):
         raise ValueError(f"{namespace!r} is not the name of a namespace")
     proxy = choose_proxy(server, cluster.proxy_url)
     return KubeAccess(chosen, server, namespace, proxy, cluster, cluster_folder, user, user_folder, merged.files)

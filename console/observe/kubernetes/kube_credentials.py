@@ -20,7 +20,7 @@ from .credential_plugin import PluginAnswer
 from .kube_config import KubeAccess, PluginEntry, UserEntry, read_file
 
 FILE_CACHE_S = 60.0  # the kubelet renews the token of a pod, and other programs renew certificates
-_CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[\sA-Za-z0-9+/=]+-----END CERTIFICATE-----")
+_CERTIFICATE_PATTERN = re.compile(rb"-----BEGIN CERTIFICATE-----[\sA-Za-z0-9+/=]+-----END CERTIFICATE-----")
 _CONTROL_CHARACTER = re.compile(r"[\x00-\x1f\x7f\ud800-\udfff]")
 _HEADER_PUNCTUATION = "!#$&'*+^`|"  # what a header's name may have beside letters, digits and `-._~`
 
@@ -128,7 +128,7 @@ def _read_data(name: str, data: str, file: str, folder: Path) -> bytes:
 @lru_cache(maxsize=4)  # connections are kept as long as the context is the same
 def _build_tls(authority: bytes, is_insecure: bool, certificate: bytes, key: bytes, holder: str) -> ssl.SSLContext:
     try:
-        trusted = b"\n".join(_CERTIFICATE.findall(authority)).decode()
+        trusted = b"\n".join(_CERTIFICATE_PATTERN.findall(authority)).decode()
         if authority and not trusted:
             raise ValueError("it holds no certificate in PEM")
         context = build_client_context(cadata=trusted or None)

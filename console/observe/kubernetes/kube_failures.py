@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 
 PROXY_LOGIN_STATUS = 407
 _GATEWAY_STATUSES = (502, 504)  # neither PD nor a store answers so, and the API server only with a Status
-_TITLE = re.compile(r"<title[^<>]*>([^<]+)", re.IGNORECASE)
-_TAG = re.compile(r"<[^<>]*>")
+_TITLE_PATTERN = re.compile(r"<title[^<>]*>([^<]+)", re.IGNORECASE)
+_TAG_PATTERN = re.compile(r"<[^<>]*>")
 
 
 def read_status_message(raw: bytes) -> str | None:
@@ -53,9 +53,9 @@ def describe_foreign_answer(access: KubeAccess, answer: aiohttp.ClientResponse, 
 def quote_body(raw: bytes) -> str:
     """Return the words of a body; of a page, its title and the beginning of its text."""
     text = raw[:20_000].decode("utf-8", "replace")
-    title = found[1] if (found := _TITLE.search(text)) else ""
+    title = found[1] if (found := _TITLE_PATTERN.search(text)) else ""
     body = re.split(r"(?i)<(?:script|style)", re.split(r"(?i)</head>|</title>", text)[-1])[0]
-    words = " ".join(html.unescape(_TAG.sub(" ", body)).split())
+    words = " ".join(html.unescape(_TAG_PATTERN.sub(" ", body)).split())
     title = " ".join(html.unescape(title).split())
     return clean_line(words if title in words else f"{title}: {words}".removesuffix(": "), 200)
 

@@ -44,7 +44,8 @@ class KubePods:
         self.api, self.cluster, self.namespace = api, cluster, api.access.namespace
         self.path = f"/api/v1/namespaces/{self.namespace}/pods"
         self.permissions: dict[str, str] = {}  # the console's own labels on the namespace
-        self._zone_by_node: dict[str, str] = {}
+        self._labels_by_node: dict[str, Mapping[str, Any]] = {}
+        self._may_list_nodes = True
         self.watched: list[ContainerFacts] = []  # the cluster's pods, as long as a watch keeps them up to date
         self.last_list: tuple[list[Mapping[str, Any]], str] | None = None  # the last answer of `list_pods`
         self.bridge = PortBridge(api)
@@ -75,21 +76,18 @@ class KubePods:
         labels = read_mapping(read_mapping(answer.get("metadata")).get("labels"))
         self.permissions = {n: str(labels.get(to_kube_label(n), "")) for n in (ALLOW_LABEL, ENVIRONMENT_LABEL)}
 
-    async def _learn_zones(self, pods: Iterable[ContainerFacts]) -> None:
-        """Read the zones of the nodes if a pod without a zone is on a new one. Without the right to do so only pods
-        that carry the label have one."""
-        new = {p.host: "" for p in pods if p.host and not p.zone and p.host not in self._zone_by_node}
-        if not new:
-            return
-        try:
-            answer = read_mapping(await self.api.ask("GET", "/api/v1/nodes", headers=NAMES_ONLY))
-        except PlatformError as error:
-            if error.away:
-                return
-            answer = {}
-        nodes = [read_mapping(read_mapping(n).get("metadata")) for n in read_list(answer.get("items"))]
-        zones = {str(n.get("name")): str(read_mapping(n.get("labels")).get(ZONE_LABEL, "")) for n in nodes}
-        self._zone_by_node |= new | zones
+    async def read_node_labels(self, node: str) -> Mapping[str, Any]:
+        """Return the labels of a node; none without the right to list nodes. They are read once."""
+        if node and node not in self._labels_by_node and self._may_list_nodes:
+            try:
+                answer = read_mapping(await self.api.ask("GET", "/api/v1/nodes", headers=NAMES_ONLY))
+            except PlatformError as error:
+                if error.away:
+                    return {}
+                self._may_list_nodes, answer = False, {}
+            nodes = [read_mapping(read_mapping(n).get("metadata")) for n in read_list(answer.get("items"))]
+            self._labels_by_node |= {node: {}} | {str(n.get("name")): read_mapping(n.get("labels")) for n in nodes}
+        return self._labels_by_node.get(node, {})
 
     async def list_pods(self) -> tuple[list[Mapping[str, Any]], str]:
         """Return all pods of the namespace, and the version from which a watch goes on. Raises PlatformError."""
@@ -105,7 +103,9 @@ class KubePods:
         ours = {key: f for key, f in read.items() if f.role is not Role.OTHER and self.cluster in ("", f.project)}
         self._pods = {f.id: keyed[key] for key, f in ours.items()}
         allow_files_for(len(ours))
-        await self._learn_zones(ours.values())
+        for node in {f.host for f in ours.values() if not f.zone} - self._labels_by_node.keys():
+            if not await self.read_node_labels(node):
+                break  # the others would fail alike
         self._facts = {key: f if f.published and f.zone else await self._publish(f) for key, f in ours.items()}
         return sorted(self._facts.values(), key=lambda f: natural_sort_key(f.service))
 
@@ -118,9 +118,10 @@ class KubePods:
         path = f"{self.path}/{facts.name}"
         ports = {
             port: ("127.0.0.1", await self.bridge.open(path, int(port.partition("/")[0]), facts.addresses))
-            for port in list_ports(facts.role)
+            for port in (list_ports(facts.role) if facts.host else ())  # nothing listens before a pod has a node
         }
-        return replace(facts, published=ports, zone=facts.zone or self._zone_by_node.get(facts.host, ""))
+        zone = facts.zone or str(self._labels_by_node.get(facts.host, {}).get(ZONE_LABEL, ""))
+        return replace(facts, published=ports, zone=zone)
 
     async def list_containers(self) -> list[ContainerFacts]:
         """Return the cluster's pods, sorted by name, with the namespace's present permissions. Raises

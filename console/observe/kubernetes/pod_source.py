@@ -145,7 +145,7 @@ class PodSource:
         if self._before:
             for ended in (pod for process, pod in was.items() if process not in now):
                 left = present.get(ended.id)
-                self._emit_event("die", ended, None if left is None else left.exit_code)
+                self._emit_event("die", ended, None if left is None or left.reason else left.exit_code)
             for begun in (pod for process, pod in now.items() if process not in was):
                 self._emit_event("start", begun)
         self._before = facts

@@ -9,6 +9,7 @@ from typing import Any
 from console.boundary.shapes import read_list, read_mapping
 from console.model.component import Role
 from console.model.finite_number import parse_whole
+from console.model.text import clean_line
 from console.observe.container_facts import ContainerFacts
 from console.observe.own_labels import ALLOW_LABEL, ENVIRONMENT_LABEL
 from console.tikv.command_line import find_program_role, list_advertised_addresses
@@ -20,6 +21,22 @@ ZONE_LABEL = "topology.kubernetes.io/zone"  # of nodes; newer API servers copy i
 _PAUSE_IMAGE = re.compile(r"(^|/)pause([:@]|$)")
 _ROLE_BY_COMPONENT = {"pd": Role.PD, "tikv": Role.STORE}
 _ROLE_BY_PORT = {2379: Role.PD, STORE_PORT: Role.STORE}
+# PD shares its port with etcd and with its own microservices.
+_OTHER_SERVER = re.compile(r"(etcd|tso|scheduling|resource-manager|router)([:@].*)?")
+MAX_REASON_LENGTH = 300
+_USUAL_WAITS = ("CrashLoopBackOff", "ContainerCreating", "PodInitializing")
+_QUANTITY_PATTERN = re.compile(r"(\d{1,15}(?:\.\d{1,9})?)([mkMGT]|[KMGT]i)?")
+_FACTOR_BY_SUFFIX = {
+    "m": 1e-3,
+    "k": 1e3,
+    "M": 1e6,
+    "G": 1e9,
+    "T": 1e12,
+    "Ki": 2**10,
+    "Mi": 2**20,
+    "Gi": 2**30,
+    "Ti": 2**40,
+}
 
 
 def parse_pod(pod: Mapping[str, Any], permissions: Mapping[str, str]) -> ContainerFacts:
@@ -38,6 +55,7 @@ def parse_pod(pod: Mapping[str, Any], permissions: Mapping[str, str]) -> Contain
     last = ended or read_mapping(read_mapping(state.get("lastState")).get("terminated"))
     if running and _PAUSE_IMAGE.search(str(state.get("image"))):
         running, ended = {}, last or running
+    reason = "" if running else _find_reason(status, container, waiting, last)
     return ContainerFacts(
         id=str(metadata.get("uid", "")),
         name=name,
@@ -60,8 +78,39 @@ def parse_pod(pod: Mapping[str, Any], permissions: Mapping[str, str]) -> Contain
         networks={"pods": {"IPAddress": str(status.get("podIP", ""))}},
         host=str(spec.get("nodeName", "")),
         zone=labels.get(ZONE_LABEL, ""),
+        namespace=str(metadata.get("namespace", "")),
+        reason=clean_line(reason, MAX_REASON_LENGTH),
+        limits=_read_limits(container),
         addresses=_list_addresses(name, metadata, spec, status, command),
     )
+
+
+def _find_reason(
+    status: Mapping[str, Any], container: Mapping[str, Any], waiting: Mapping[str, Any], last: Mapping[str, Any]
+) -> str:
+    """Return why a container does not run, unless its program has ended with a code of its own."""
+    if _PAUSE_IMAGE.search(str(container.get("image"))):  # the code is then that of the kubelet's failure to start it
+        return "was given an image that does nothing"
+    conditions = [read_mapping(c) for c in read_list(status.get("conditions"))]
+    unplaced = next((c for c in conditions if (c.get("type"), c.get("status")) == ("PodScheduled", "False")), {})
+    for verb, cause in (
+        ("is Pending", unplaced),
+        ("was ended", status if status.get("phase") == "Failed" else {}),
+        ("cannot start", waiting if waiting.get("reason") not in _USUAL_WAITS else {}),
+        ("cannot start", last if last.get("reason") in ("StartError", "ContainerCannotRun") else {}),
+    ):
+        if cause.get("reason"):
+            return f"{verb} ({': '.join(str(cause[key]) for key in ('reason', 'message') if cause.get(key))})"
+    return "is Pending" if status.get("phase") == "Pending" and not last else ""
+
+
+def _read_limits(container: Mapping[str, Any]) -> dict[str, int]:
+    """Return the limits of a container under the names that Docker gives them."""
+    limits, found = read_mapping(read_mapping(container.get("resources")).get("limits")), {}
+    for resource, name, unit in (("cpu", "NanoCpus", 1e9), ("memory", "Memory", 1)):
+        if quantity := _QUANTITY_PATTERN.fullmatch(str(limits.get(resource))):
+            found[name] = round(float(quantity[1]) * _FACTOR_BY_SUFFIX.get(quantity[2], 1) * unit)
+    return found
 
 
 def get_container_name(pod: Mapping[str, Any]) -> str:
@@ -80,9 +129,12 @@ def _find_main_container(labels: Mapping[str, Any], containers: Sequence[Any]) -
         return _ROLE_BY_COMPONENT[component], next((c for c in found if c.get("name") == component), {})
     for container in found:
         ports = [read_mapping(p).get("containerPort") for p in read_list(container.get("ports"))]
+        command = [str(w) for key in ("command", "args") for w in read_list(container.get(key))]
+        names = (component, str(container.get("name")), str(container.get("image")), *command[:3])
+        if any(_OTHER_SERVER.fullmatch(name.rpartition("/")[2]) for name in names):
+            continue
         if role := next((_ROLE_BY_PORT[p] for p in ports if p in _ROLE_BY_PORT), None):
             return role, container
-        command = [str(w) for key in ("command", "args") for w in read_list(container.get(key))]
         if (role := find_program_role(str(container.get("image", "")), command)) is not Role.OTHER:
             return role, container
     return Role.OTHER, found[0] if found else {}

@@ -13,7 +13,7 @@ import aiohttp
 
 DEFAULT_PORT = 1080
 _NO_LOGIN, _PASSWORD_LOGIN = 0, 2
-_REFUSALS = {2: "not allowed", 3: "network unreachable", 4: "host unreachable", 5: "connection refused"}
+_REFUSAL_BY_CODE = {2: "not allowed", 3: "network unreachable", 4: "host unreachable", 5: "connection refused"}
 
 
 class SocksConnector(aiohttp.BaseConnector):
@@ -44,7 +44,9 @@ class SocksConnector(aiohttp.BaseConnector):
             writer.write(b"\5\1\0" + _encode_host(host) + port.to_bytes(2))
             _, outcome, _, kind = await reader.readexactly(4)
             if outcome:
-                raise ValueError(f"it does not connect to {host}:{port}: {_REFUSALS.get(outcome, f'code {outcome}')}")
+                raise ValueError(
+                    f"it does not connect to {host}:{port}: {_REFUSAL_BY_CODE.get(outcome, f'code {outcome}')}"
+                )
             await reader.readexactly(({1: 4, 4: 16}.get(kind) or (await reader.readexactly(1))[0]) + 2)
             carrier: socket.socket = writer.get_extra_info("socket").dup()
             return carrier

@@ -20,8 +20,12 @@ KIND_BY_RESOURCE = {
     "dnschaos": "DNSChaos", "timechaos": "TimeChaos",
 }  # fmt: skip
 PAUSE_ANNOTATION = "experiment.chaos-mesh.org/pause"
+FORCE_ANNOTATION = "chaos-mesh.chaos-mesh.org/cleanFinalizer"
+# The object of a pod that collects the wishes of these resources, and the list in which they stand.
+POD_WISHES = {"networkchaos": ("podnetworkchaos", "tcs"), "iochaos": ("podiochaos", "actions")}
 RECORDS_FINALIZER = "chaos-mesh/records"
 REACTION_S = 0.3  # of the controller
+FIRST_WRITE_S = 0.9
 HOLD_S = "86400"
 Recover = Callable[[], object]
 
@@ -38,6 +42,9 @@ class ChaosController:
         self.recoveries: dict[tuple[str, str], list[Recover]] = {}
         self._queue: list[Callable[[], object]] = []
         self.failure = ""  # why nothing can be recovered; for tests of recoveries that fail
+        self.apply_failure = ""  # why the daemon cannot apply a fault of network or disk, as on a kernel without netem
+        self.is_daemon_down = False  # it fails also when nothing is wished for
+        self._half_injected: set[tuple[str, str]] = set()
         self.is_down = False  # its webhook does not answer for new objects
 
     def check(self, value: dict[str, Any]) -> None:
@@ -66,6 +73,8 @@ class ChaosController:
     def handle_changed(self, resource: str, name: str) -> None:
         """Recover a paused object."""
         annotations = self._state.objects[resource][name]["metadata"].get("annotations") or {}
+        if annotations.get(FORCE_ANNOTATION) == "forced":
+            self._half_injected.discard((resource, name))
         if annotations.get(PAUSE_ANNOTATION) == "true":
             self._schedule_reaction(partial(self.recover, resource, name))
 
@@ -102,6 +111,15 @@ class ChaosController:
         if value is None or "deletionTimestamp" in value["metadata"]:
             return
         targets = self._select_pods(value["spec"])
+        if self.apply_failure and resource in POD_WISHES:
+            pod_resource, key = POD_WISHES[resource]
+            for pod in (t.service for t in targets):
+                known = self._state.objects.get(pod_resource, {}).get(pod) or {"metadata": {"name": pod}, "spec": {}}
+                wishes = [*known["spec"].get(key, ()), {"source": f"{NAMESPACE}/{name}"}]
+                self._state.put(pod_resource, {**known, "spec": {**known["spec"], key: wishes}})
+            self._half_injected.add((resource, name))
+            self._set_status(resource, name, "Run", "Not Injected/Wait", "Apply", self.apply_failure)
+            return
         try:
             recoveries = [self._apply(resource, name, value["spec"], t) for t in targets]
         except ChaosRefusal as error:
@@ -114,6 +132,9 @@ class ChaosController:
         """Take the fault back. Returns whether that worked."""
         if name not in self._state.objects.get(resource, {}):
             return True
+        if (resource, name) in self._half_injected and (self.is_daemon_down or self._is_wished_for(resource, name)):
+            self._set_status(resource, name, "Stop", "Not Injected/Wait", "Apply", self.apply_failure)
+            return False  # an injection is finished before it is recovered
         if self.failure:
             self._set_status(resource, name, "Stop", "Injected/Wait", "Recover", self.failure)
             return False
@@ -121,6 +142,11 @@ class ChaosController:
             take_back()
         self._set_status(resource, name, "Stop", "Not Injected", "Recover")
         return True
+
+    def _is_wished_for(self, resource: str, name: str) -> bool:
+        pod_resource, key = POD_WISHES[resource]
+        wishes = (w for pod in self._state.objects[pod_resource].values() for w in pod["spec"].get(key, ()))
+        return any(w["source"] == f"{NAMESPACE}/{name}" for w in wishes)
 
     def _select_pods(self, spec: dict[str, Any]) -> list[SimContainer]:
         """Return the pods that a selector names, or that have its labels. A mode takes the first ones."""
@@ -147,7 +173,7 @@ class ChaosController:
             events.append({"type": kind, "operation": operation, "message": message, "timestamp": stamp})
         pods = [c.service for c in self._select_pods(value["spec"])]
         records = [{"id": f"{NAMESPACE}/{p}", "selectorKey": ".", "phase": record, "events": events,
-                    "injectedCount": int(record != "Not Injected"), "recoveredCount": int(phase == "Stop")}
+                    "injectedCount": int(record.startswith("Injected")), "recoveredCount": int(phase == "Stop")}
                    for p in pods]  # fmt: skip
         flags = {"Selected": bool(pods), "AllInjected": record == "Injected", "AllRecovered": record == "Not Injected",
                  "Paused": phase == "Stop"}  # fmt: skip
@@ -163,11 +189,18 @@ class ChaosController:
         if resource == "timechaos":
             target.set_clock(self._world.kernel, parse_duration(spec["timeOffset"]))
             return partial(target.set_clock, self._world.kernel, 0.0)
+        if resource == "iochaos" and spec["action"] == "fault":
+            return self._fail_writes(target)
         words = self._find_words(resource, spec, target)
         result = run_chx(self._world, target, ["chx", "hold", name.removeprefix("cc-")[:12], HOLD_S, *words])
         if result.code or result.on_finish is None:
             raise ChaosRefusal(result.err.strip() or "the daemon refused")
         return result.on_finish
+
+    def _fail_writes(self, target: SimContainer) -> Recover:
+        """End the process at its next write. Its next container has the real disk again."""
+        crash = self._world.kernel.call_later(FIRST_WRITE_S, lambda: self._world.crash(target, 1))
+        return crash.cancel
 
     def _apply_pod_action(self, spec: dict[str, Any], target: SimContainer) -> Recover:
         state, calls = self._state, self._world.calls
@@ -197,15 +230,14 @@ class ChaosController:
             addresses = sorted({c.address for c in others if c.address and c is not target})
             return ["drop", side, ",".join(addresses)]
         if action == "bandwidth":
-            return ["rate", re.sub(r"\D", "", spec["bandwidth"]["rate"])]
+            rate = spec["bandwidth"]["rate"]
+            return ["rate", str(round(int(re.sub(r"\D", "", rate)) * (0.008 if re.fullmatch(r"\d+bps", rate) else 1)))]
         if action in ("netem", "delay", "loss", "duplicate", "corrupt"):
             return _find_netem_words(spec)
         if resource == "stresschaos":
             return ["burn", str((spec["stressors"].get("cpu") or {"workers": 1})["workers"])]
         if resource == "dnschaos":
             return ["dns"]
-        if resource == "iochaos" and action == "fault":
-            return ["fill", "auto", run_chx(self._world, target, ["chx", "free"]).out.strip()]
         if resource == "iochaos" and action == "latency":
             found = (
                 run_chx(self._world, target, ["chx", "device", "/fill", f"/docker/{target.id}"]).out.strip().split("\t")

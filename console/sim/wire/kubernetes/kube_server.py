@@ -29,6 +29,7 @@ from .pod_objects import NAMESPACE, build_nodes, build_table
 
 _NAMED = rf"/api/v1/namespaces/{NAMESPACE}/pods"
 _CHAOS = rf"/apis/{CHAOS_VERSION}/namespaces/{NAMESPACE}/(\w+)"
+_POD_WISHES = rf"/apis/{CHAOS_VERSION}/namespaces/{NAMESPACE}/(podnetworkchaos|podiochaos)/([\w-]+)"
 _RIGHTS = rf"/apis/{RIGHTS_VERSION}/namespaces/{NAMESPACE}/({'|'.join(RIGHTS_KINDS)})"
 Handler = Callable[[web.BaseRequest, WireRequest, tuple[str, ...]], Awaitable[web.StreamResponse]]
 
@@ -41,6 +42,7 @@ class KubeServer:
         self.chaos = ChaosController(self.state)
         self.denied: set[str] = set()  # rights that nobody has, as `create networkchaos` or `get pods/log`
         self.has_chaos_mesh = True
+        self.processor = "amd64"  # of the nodes
         self.is_busy = False  # new requests are refused with 429; open watches go on
         self.lists = KubeLists(self.state)
         self.namespace_labels = {"chaos-console/allow": "true"}
@@ -53,7 +55,7 @@ class KubeServer:
             ("GET", r"/api/v1/namespaces/([\w-]+)", self._answer_namespace),
             ("PATCH", r"/api/v1/namespaces/([\w-]+)", self._patch_namespace),
             ("POST", _RIGHTS, self._create_right),
-            ("GET", _RIGHTS + r"/([\w-]+)", self._read_right),
+            ("GET", _RIGHTS + r"/([\w-]+)", self._read_object),
             ("PATCH", _RIGHTS + r"/([\w-]+)", self._patch_right),
             ("POST", r"/apis/authorization\.k8s\.io/v1/selfsubjectaccessreviews", self._answer_review),
             ("GET", r"/api/v1/namespaces/\w+/events", self._answer_events),
@@ -64,6 +66,8 @@ class KubeServer:
             ("GET", _NAMED + r"/([\w-]+)/log", self._read_log),
             ("*", _NAMED + r"/([\w-]+):(\d+)/proxy(/.*)?", self._pass_on),
             ("GET", _NAMED + r"/([\w-]+)/portforward", self._forward_port),
+            ("GET", _POD_WISHES, self._read_object),
+            ("PATCH", _POD_WISHES, self._patch_wishes),
             ("GET", _CHAOS, self._list_chaos),
             ("POST", _CHAOS, self._create_chaos),
             ("GET", _CHAOS + r"/([\w-]+)", self._read_chaos),
@@ -114,8 +118,8 @@ class KubeServer:
     # -- what a person prepares: the label of the namespace, and the console's rights -------------------------------
 
     async def _list_nodes(self, *_: object) -> web.StreamResponse:
-        version = {"resourceVersion": str(self.state.version)}
-        return answer_value({"kind": "NodeList", "apiVersion": "v1", "metadata": version, "items": build_nodes()})
+        version, nodes = {"resourceVersion": str(self.state.version)}, build_nodes(self.processor)
+        return answer_value({"kind": "NodeList", "apiVersion": "v1", "metadata": version, "items": nodes})
 
     async def _list_namespaces(self, *_: object) -> web.StreamResponse:
         version = {"resourceVersion": str(self.state.version)}
@@ -143,7 +147,7 @@ class KubeServer:
         version = {"resourceVersion": str(self.state.version)}
         return answer_value({"kind": "PodList", "apiVersion": "v1", "metadata": version, "items": []})
 
-    async def _read_right(self, _request: object, _asked: object, parts: tuple[str, ...]) -> web.StreamResponse:
+    async def _read_object(self, _request: object, _asked: object, parts: tuple[str, ...]) -> web.StreamResponse:
         return answer_value(self._find(*parts))
 
     async def _create_right(self, _request: object, asked: WireRequest, parts: tuple[str, ...]) -> web.StreamResponse:
@@ -278,6 +282,13 @@ class KubeServer:
         stored = self.state.put(parts[0], {**value, "metadata": {**value["metadata"], "annotations": annotations}})
         self.chaos.handle_changed(*parts)
         return answer_value(stored)
+
+    async def _patch_wishes(self, _request: object, asked: WireRequest, parts: tuple[str, ...]) -> web.StreamResponse:
+        value, change = self._find(*parts), _read_body(asked)
+        version = value["metadata"]["resourceVersion"]
+        if (change.get("metadata") or {}).get("resourceVersion", version) != version:
+            raise KubeRefusal(409, "Conflict", "the object has been modified")
+        return answer_value(self.state.put(parts[0], {**value, "spec": {**value["spec"], **change.get("spec", {})}}))
 
     async def _delete_chaos(self, _request: object, _asked: object, parts: tuple[str, ...]) -> web.StreamResponse:
         value = self._find(*parts)

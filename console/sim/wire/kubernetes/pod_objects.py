@@ -80,12 +80,12 @@ def _build_state(world: World, container: SimContainer, is_replaced: bool) -> di
     return {"terminated": {"exitCode": container.exit_code, "reason": reason, "startedAt": since, "finishedAt": since}}
 
 
-def build_nodes() -> list[dict[str, Any]]:
+def build_nodes(processor: str) -> list[dict[str, Any]]:
     """Build the nodes, each in a zone of its own."""
-    labels = "topology.kubernetes.io/zone"
+    labels = {n: {"topology.kubernetes.io/zone": z, "kubernetes.io/arch": processor} for n, z in ZONE_BY_NODE.items()}
     status = {"nodeInfo": {"containerRuntimeVersion": "containerd://2.1.0"}}
-    return [{"apiVersion": "v1", "kind": "Node", "metadata": {"name": node, "labels": {labels: zone}}, "status": status}
-            for node, zone in ZONE_BY_NODE.items()]  # fmt: skip
+    return [{"apiVersion": "v1", "kind": "Node", "metadata": {"name": node, "labels": labels[node]}, "status": status}
+            for node in ZONE_BY_NODE]  # fmt: skip
 
 
 def build_table(pods: list[dict[str, Any]], version: str) -> dict[str, Any]:

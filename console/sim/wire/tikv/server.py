@@ -30,13 +30,14 @@ class StatusPort:
         self.node = node
         self.chance = world.kernel.chance("wire")
         self.config: dict[str, Any] = {}
+        self._date: tuple[float | None, float] = (None, 0.0)  # the start of the process, and the last date that it sent
 
     async def handle(self, door: PortListener, request: web.BaseRequest) -> web.StreamResponse:
         """Answer one request as the store would, after the same delay."""
         try:
             question = await read_request(request)
         except BodyTooLong as error:
-            return build_response(answer_text(413, str(error)), self.node.container.read_clock(self.world.kernel))
+            return build_response(answer_text(413, str(error)), self._read_date())
         await door.wait_until_open(request.transport)
         self.clock.sync()
         path = self.world.fabric.find_path(None, self.node.container, STATUS_PORT)
@@ -45,7 +46,15 @@ class StatusPort:
             await self.clock.sleep(delay)
         answer = self.answer_request(question)
         await door.wait_until_open(request.transport)
-        return build_response(answer, self.node.container.read_clock(self.world.kernel))
+        return build_response(answer, self._read_date())
+
+    def _read_date(self) -> float:
+        """Return the date of an answer. It never goes back within one process, as TiKV's."""
+        container = self.node.container
+        started_at, last = self._date
+        now = container.read_clock(self.world.kernel)
+        self._date = container.started_at, max(now, last) if started_at == container.started_at else now
+        return self._date[1]
 
     def draw_cpu_delay(self) -> float:
         """Draw how long a throttled process waits for its next CPU period (docs/facts/tikv.md 5.1 row 19)."""

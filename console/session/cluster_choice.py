@@ -1,0 +1,74 @@
+"""Several clusters in one Compose project or namespace: PD's cluster id tells them apart, and one has to be chosen."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from console.boundary.shapes import read_list, read_mapping
+from console.faults.lab import Lab
+from console.model.component import Role
+from console.model.exit_codes import ExitCode
+from console.model.text import clean_line, join_words
+from console.observe.container_facts import ContainerFacts
+from console.tikv.address import AddressBook
+from console.tikv.pd_client import read_cluster_id
+from console.tikv.ports import PD_API, PD_PORT
+
+from .cluster_search import OpenError
+
+_ADDRESS_PATTERN = re.compile(r"[\w.-]{1,253}:\d{1,5}")
+
+
+@dataclass(frozen=True, slots=True)
+class ListedCluster:
+    """One of several clusters: its PD members, and all its components with those that name one of the members."""
+
+    members: tuple[ContainerFacts, ...]
+    components: frozenset[str]
+
+
+async def list_clusters(lab: Lab, containers: Sequence[ContainerFacts]) -> list[ListedCluster]:
+    """Return the clusters among the containers if PD's members give several ids, else none."""
+    asked = [c for c in containers if c.role is Role.PD and c.running and not c.paused]
+    urls = {c.service: url for c in asked if (url := lab.build_url(c, PD_PORT))}
+    answers = await asyncio.gather(*(lab.pd.ask_member(n, url, "GET", f"{PD_API}/members") for n, url in urls.items()))
+    ids = {answer.member: read_cluster_id(answer.body) for answer in answers}
+    answer_by_id = {ids[answer.member]: answer for answer in answers if ids[answer.member]}
+    if len(answer_by_id) < 2:
+        return []
+    book, clusters = AddressBook(containers), []
+    for cluster_id, answer in answer_by_id.items():
+        rows = map(read_mapping, read_list(read_mapping(answer.body).get("members")))
+        names = {book.find_component(str(url)) for row in rows for url in read_list(row.get("client_urls"))}
+        members = tuple(c for c in containers if c.role is Role.PD and ids.get(c.service, "") in ("", cluster_id)
+                        and (c.service in names or ids.get(c.service)))  # fmt: skip
+        stores = (await lab.pd.ask_member(answer.member, urls[answer.member], "GET", f"{PD_API}/stores")).body
+        addresses = (read_mapping(read_mapping(s).get("store")).get("address")
+                     for s in read_list(read_mapping(stores).get("stores")))  # fmt: skip
+        own = {member.service for member in members}
+        clients = {c.service for c in containers if own & set(map(book.find_component, _list_addresses(c)))}
+        listed = {name for address in addresses if (name := book.find_component(str(address)))}
+        clusters.append(ListedCluster(members, frozenset(own | listed | clients)))
+    return sorted(clusters, key=lambda cluster: cluster.members[0].service)
+
+
+def _list_addresses(container: ContainerFacts) -> list[str]:
+    return [address for word in container.command for address in _ADDRESS_PATTERN.findall(word)]
+
+
+def choose_cluster(clusters: Sequence[ListedCluster], project: str, name: str) -> ListedCluster:
+    """Return the cluster of a Compose project that has the component of this name. Raises OpenError."""
+    chosen = [cluster for cluster in clusters if name in cluster.components]
+    if len(chosen) == 1:
+        return chosen[0]
+    place = f"the project {project}"
+    raise build_choice_error(place, f"--project {project} --cluster", [c.members[0].service for c in clusters])
+
+
+def build_choice_error(place: str, option: str, names: Sequence[str]) -> OpenError:
+    """Build the error that names the clusters of a place, and the option that chooses one."""
+    message = f"{place} has {len(names)} clusters, {join_words(names)}; choose one with `{option} {names[0]}`"
+    return OpenError(clean_line(message, 600), ExitCode.USAGE)

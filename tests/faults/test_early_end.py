@@ -1,0 +1,50 @@
+"""Test that a fault which something else has ended is cleared up and shown as ended, and no other one."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from console.faults import revert_procedure
+from console.faults.pd import pd_admin
+from console.faults.watchdog import run_watchdog
+from console.model.fault import DETACHED_OWNER
+
+from .bed import Bed
+from .fixtures import Hand, Hands
+
+
+@pytest.mark.parametrize(
+    ("kind", "command", "why"),
+    [
+        ("kill", "start", "tikv1 was started anew"),
+        ("pause", "unpause", "something else has undone it: tikv1 is running"),
+        ("latency", "restart", "tikv1 was started anew"),
+        ("disk-slow", "restart", "tikv1 was started anew"),
+    ],
+)
+async def test_a_command_from_outside_ends_a_fault(bed: Bed, hand: Hand, kind: str, command: str, why: str) -> None:
+    injection = await hand.inject_or_fail(kind, "tikv1")
+    assert await revert_procedure.find_early_end(hand.actor.lab, injection) == ""
+    await bed.run_docker(command, bed.name("tikv1"))
+
+    async def is_due() -> bool:
+        return bool(hand.actor.list_due())
+
+    await bed.wait_until(is_due, "the early end")
+    assert hand.actor.get_early_end(injection.id) == f"it ended early: {why}"
+
+
+async def test_a_limit_outlasts_a_restart(bed: Bed, hand: Hand) -> None:
+    injection = await hand.inject_or_fail("cpu", "tikv1")
+    await bed.run_docker("restart", bed.name("tikv1"))
+    assert await revert_procedure.find_early_end(hand.actor.lab, injection) == ""
+
+
+async def test_the_watchdog_ends_a_detached_fault_that_was_undone(hands: Hands) -> None:
+    actor = (hand := await hands(owner=DETACHED_OWNER)).actor
+    injection = await hand.inject_or_fail("eviction", "tikv1")
+    await pd_admin.ask(actor.lab, "DELETE", f"/schedulers/evict-leader-scheduler-{injection.undo['store']}")
+    assert await asyncio.wait_for(run_watchdog(actor.lab, actor.db, idle_s=1.0), 60) == 1
+    assert "it ended early: something else has undone it" in (await actor.journal.get(injection.id)).note

@@ -1,0 +1,92 @@
+"""Test that two clusters in one place are told apart by PD's id, and that one can be chosen."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from typing import Any
+
+import pytest
+import pytest_asyncio
+from aiohttp import web
+from aiohttp.test_utils import TestServer
+
+from console.faults.docker.docker_lab import DockerLab
+from console.model.component import Role
+from console.observe.container_facts import ContainerFacts
+from console.observe.engine.project import ComposeProject
+from console.session.cluster_choice import choose_cluster, list_clusters
+from console.session.cluster_search import OpenError
+from console.session.factory import open_session
+from console.session.options import Options
+
+
+def build_container(name: str, role: Role, **more: Any) -> ContainerFacts:
+    running = {"state": "running", "running": True, "paused": False, "exit_code": 0, "oom": False, "pid": 0}
+    started = {"started_at": "", "restart_count": 0, "restart_policy": ""}
+    return ContainerFacts(name, name, name, role, "shop", "", **running, **started, addresses=(name,), **more)
+
+
+async def serve_pd(side: str, cluster_id: int) -> TestServer:
+    members = [{"name": f"m{n}", "member_id": n, "client_urls": [f"http://{side}-pd{n}:2379"]} for n in (0, 1)]
+    answers = {
+        "/pd/api/v1/members": {"header": {"cluster_id": cluster_id}, "members": members},
+        "/pd/api/v1/stores": {"stores": [{"store": {"id": 1, "address": f"{side}-kv:20160"}}]},
+    }
+
+    async def answer(request: web.Request) -> web.Response:
+        return web.json_response(answers.get(request.path, {}))
+
+    application = web.Application()
+    application.router.add_route("*", "/{path:.*}", answer)
+    await (server := TestServer(application)).start_server()
+    return server
+
+
+@pytest_asyncio.fixture
+async def servers() -> AsyncIterator[dict[str, TestServer]]:
+    started = {"east": await serve_pd("east", 11), "west": await serve_pd("west", 22)}
+    yield started
+    for server in started.values():
+        await server.close()
+
+
+def build_side(side: str, server: TestServer) -> list[ContainerFacts]:
+    return [
+        build_container(f"{side}-pd0", Role.PD, published={"2379/tcp": ("127.0.0.1", server.port)}),
+        replace(build_container(f"{side}-pd1", Role.PD), running=False, state="exited"),
+        build_container(f"{side}-kv", Role.STORE),
+        build_container(f"{side}-load", Role.LOAD, command=("-p", f"tikv.pd={side}-pd0:2379")),
+    ]
+
+
+async def find_clusters(containers: list[ContainerFacts]) -> Any:
+    lab = DockerLab("test", ComposeProject("shop", ()))
+    try:
+        return await list_clusters(lab, containers)
+    finally:
+        await lab.close()
+
+
+async def test_each_cluster_has_its_members_stores_and_clients(servers: dict[str, TestServer]) -> None:
+    clusters = await find_clusters([c for side, server in servers.items() for c in build_side(side, server)])
+    west = choose_cluster(clusters, "shop", "west-kv")
+    assert west.components == {"west-pd0", "west-pd1", "west-kv", "west-load"}
+    assert [m.service for m in west.members] == ["west-pd0", "west-pd1"]
+    with pytest.raises(OpenError, match="has 2 clusters, east-pd0 and west-pd0; choose one with `--project shop --c"):
+        choose_cluster(clusters, "shop", "")
+
+
+async def test_members_with_one_id_are_one_cluster(servers: dict[str, TestServer]) -> None:
+    assert await find_clusters([*build_side("east", servers["east"]), *build_side("west", servers["east"])]) == []
+
+
+def test_another_process_sees_only_the_chosen_members(servers: dict[str, TestServer]) -> None:
+    containers = [c for side, server in servers.items() for c in build_side(side, server)]
+    seen = ComposeProject("shop:west-pd0,west-pd1", ()).adopt("", containers)
+    assert [c.service for c in seen if c.role is Role.PD] == ["west-pd0", "west-pd1"]
+
+
+async def test_addresses_of_two_clusters_are_refused(servers: dict[str, TestServer]) -> None:
+    with pytest.raises(OpenError, match="belong to different clusters"):
+        await open_session(Options(pd=tuple(f"127.0.0.1:{server.port}" for server in servers.values())))
