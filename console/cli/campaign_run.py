@@ -94,6 +94,8 @@ def _build_listener(session: Session, quiet: bool) -> CampaignListener:
 
     def print_result(run: Run) -> None:
         click.echo(f"          {run.status.value}, rollback {run.rollback.value}: {clean_line(run.why, 400)}")
+        if run.outage:
+            click.echo(f"          {run.outage}.")
 
     return CampaignListener(print_item, print_step, print_result, lambda text: click.echo(clean_line(text, 500)))
 
@@ -104,6 +106,8 @@ def print_summary(record: CampaignRecord) -> None:
 
     state = record.campaign.state.value
     click.echo(f"{state}: {clean_line(record.campaign.reason, 400)}" if record.campaign.reason else state)
+    if record.outage:
+        click.echo(f"{clean_line(record.outage, 400)}.")
     for s in list_spending(record):
         limit = "no limit" if s.allowed is None else f"{s.allowed:g} {s.unit} allowed, {s.share}"
         click.echo(f"  {s.what:<13} {s.spent:g} {s.unit}, {limit}")

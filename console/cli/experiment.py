@@ -205,6 +205,8 @@ def _print_result(run: Run, home: Path) -> None:
         if g.mandatory and not g.passed:
             click.echo(f"          gate closed    {g.name}: {clean_line(g.said, 300)}")
     click.echo(f"{run.status.value}, rollback {run.rollback.value}: {clean_line(run.why, 400)}")
+    if run.outage:
+        click.echo(f"{run.outage}.")
     for step in run.manual_steps:
         click.echo(f"left for a person: {clean_line(step, 300)}")
     if run.exit_code != ExitCode.OK and run.experiment.on_call:
@@ -219,6 +221,7 @@ def _print_variance(done: Sequence[Run]) -> None:
     for name, values in (
         ("detection", [r.detection_s for r in done if r.detection_s is not None]),
         ("recovery", [r.recovery_s for r in done if r.recovery_s is not None]),
+        ("longest outage", [r.outage_s for r in done if r.outage_s is not None]),
     ):
         if values:
             spread = statistics.stdev(values) if len(values) > 1 else 0.0

@@ -11,7 +11,7 @@ from console.model.vocabulary import format_answer_word
 from . import criteria
 from .gates import RunEnding, find_blast_radius, judge_all_gates
 from .hardening import list_advice
-from .outage import describe_outage
+from .outage import describe_outage, summarize_outage
 from .rollback_plan import list_manual_steps
 from .run_state import RunState
 
@@ -40,6 +40,7 @@ def judge_run(state: RunState, setting: RunSetting) -> Run:
     ending = RunEnding(setting.environments, _find_stop_reason(state), setting.rerun_command, setting.record)
     gates = judge_all_gates(state, verdicts, ending)
     status, why = _judge_status(state, verdicts, gates)
+    outage_s, outage = summarize_outage(state.fault_samples)
     return Run(
         id=setting.id,
         experiment=experiment,
@@ -61,6 +62,8 @@ def judge_run(state: RunState, setting: RunSetting) -> Run:
         seen=_find_detection_times(state),
         explained=_describe_diagnoses(state),
         recovery_s=recovery,
+        outage_s=outage_s,
+        outage=outage,
         unexpected=_list_surprises(state, unintended),
         advice=list_advice(state, verdicts, unintended),
         reverts=tuple(f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in state.reverts),

@@ -50,6 +50,8 @@ def build_journal(run: Run) -> dict[str, Any]:
             "rollback": run.rollback.value,
             "dry": run.experiment.runtime.dry,
             "why": run.why,
+            "outage": run.outage,
+            "outage_s": run.outage_s,
             "criteria": [{"criterion": v.criterion, "actual": v.actual, "passed": v.passed} for v in run.verdicts],
             "gates": [
                 {"gate": g.name, "mandatory": g.mandatory, "passed": g.passed, "said": g.said} for g in run.gates

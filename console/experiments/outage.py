@@ -18,12 +18,14 @@ MIN_OUTAGE_S = 1.0  # samples are too coarse for a shorter outage
 @dataclass(frozen=True, slots=True)
 class RunOutage:
     """Seconds without any operation, seconds below half of the baseline (including those), and the operations lost
-    against the baseline in that time. `baseline`: operations/s before the injection."""
+    against the baseline in that time. `baseline`: operations/s before the injection; `longest_s`: the longest time
+    without any operation."""
 
     none_s: float
     low_s: float
     lost: float
     baseline: float
+    longest_s: float = 0.0
 
 
 def measure_outage(samples: Sequence[Sample]) -> RunOutage | None:
@@ -31,19 +33,37 @@ def measure_outage(samples: Sequence[Sample]) -> RunOutage | None:
     before = criteria.measure_baseline(samples)
     if not before:
         return None
-    none = low = lost = 0.0
+    none = low = lost = current = longest = 0.0
     for a, b in pairwise(s for s in samples if s.phase != "baseline" and s.ops is not None):
         ops, seconds = a.ops or 0.0, b.t - a.t
+        current = current + seconds if ops == 0 else 0.0
+        longest = max(longest, current)
         if ops < MAX_LOW_SHARE * before:
             low, lost = low + seconds, lost + (before - ops) * seconds
             none += seconds if ops == 0 else 0.0
-    return RunOutage(none, low, lost, before)
+    return RunOutage(none, low, lost, before, longest)
 
 
 def find_outage(samples: Sequence[Sample]) -> RunOutage | None:
     """Return the outage of a run; None if its throughput never fell below half of the baseline."""
     found = measure_outage(samples)
     return found if found is not None and found.low_s >= MIN_OUTAGE_S else None
+
+
+def summarize_outage(samples: Sequence[Sample]) -> tuple[float | None, str]:
+    """Return the seconds of the longest outage, None if it was not measured, and the sentence that stands beside the
+    verdict. The sentence is empty if nothing was injected, or if throughput stayed above half of the baseline."""
+    later = [s.ops for s in samples if s.phase != "baseline"]
+    found = measure_outage(samples)
+    if found is None or all(ops is None for ops in later):
+        return None, "Throughput was not measured, so an outage would not show" if later else ""
+    sentence = ""
+    if found.longest_s >= MIN_OUTAGE_S:
+        total = f" at a stretch, {found.none_s:.0f} s in all" if round(found.none_s) > round(found.longest_s) else ""
+        sentence = f"Nothing was served for {found.longest_s:.0f} s{total}"
+    elif found.low_s >= MIN_OUTAGE_S:
+        sentence = f"Throughput was below half of the baseline for {found.low_s:.0f} s"
+    return round(found.longest_s, 1), sentence
 
 
 def describe_outage(samples: Sequence[Sample]) -> list[str]:

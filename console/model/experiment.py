@@ -320,6 +320,8 @@ class Run:
     how: str = ""  # seed, speed, version
     effects: RunEffects = field(default_factory=RunEffects)
     manual_steps: tuple[str, ...] = ()  # of the rollback plan, which a person still has to do
+    outage_s: float | None = None  # the longest time without any operation; None: not measured
+    outage: str = ""  # the sentence that stands beside the verdict, such as "Nothing was served for 10 s"
 
     @property
     def exit_code(self) -> ExitCode:

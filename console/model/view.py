@@ -163,6 +163,7 @@ class ExperimentRun:
     report: str = ""
     phase: str = ""
     gauges: tuple[Gauge, ...] = ()
+    outage: str = ""  # shown beside the status, such as "Nothing was served for 10 s"
 
     @property
     def running(self) -> bool:

@@ -44,6 +44,15 @@ class CampaignRecord:
         """Return the run of an item, if it came to its end."""
         return self.runs.get(item.run)
 
+    @property
+    def outage(self) -> str:
+        """The sentence about the longest outage of all attempts, with the name of its experiment; empty without one."""
+        hit = [(run, i.label) for i in self.items if (run := self.find_run(i)) and run.outage]
+        if not hit:
+            return ""
+        run, label = max(hit, key=lambda pair: -1 if pair[0].outage_s is None else pair[0].outage_s)
+        return f"{run.outage} ({label})"
+
 
 async def load_campaign_record(db: Database, campaign: str) -> CampaignRecord | None:
     """Load all stored data of a campaign, by its id or the beginning of it; None if there is none."""
@@ -90,6 +99,8 @@ def to_data(record: CampaignRecord) -> dict[str, Any]:
         "began_wall": c.began_wall,
         "ended_wall": c.ended_wall,
         "exit_code": choose_exit_code(record),
+        "outage": record.outage,
+        "outage_s": max((r.outage_s for r in record.runs.values() if r.outage_s is not None), default=None),
         "budget": [{"what": b.what, "spent": b.spent, "allowed": b.allowed} for b in list_spending(record)],
         "unmeasured_s": round(record.spent.blind_s, 1) if budget.slo else None,
         "items": [_build_item_data(record, i) for i in record.items],
@@ -104,6 +115,7 @@ def _build_item_data(record: CampaignRecord, i: StoredItem) -> dict[str, Any]:
         "rollback": run.rollback if run else None, "detection_s": run.detection_s if run else None,
         "recovery_s": run.recovery_s if run else None, "spent_s": round(i.spent.time_s, 1),
         "bad_s": round(i.spent.bad_s, 1), "target_s": round(i.spent.target_s, 1),
+        "outage": run.outage if run else None, "outage_s": run.outage_s if run else None,
     }  # fmt: skip
 
 
@@ -173,6 +185,7 @@ def _build_head(record: CampaignRecord) -> list[str]:
         f"{counted[REJECTED_STATUS]} rejected, {failed} failed, {unfinished} without a result, of "
         f"{len(record.latest)}; {rollback}.",
         "",
+        *([f"**{_escape_text(record.outage)}.**", ""] if record.outage else []),
         f"- Campaign: `{c.id}`, {format_utc(c.began_wall)}"
         + (f" to {format_utc(c.ended_wall)}" if c.ended_wall else ""),
         f"- File: `{_escape_text(c.source)}`, SHA-256 `{c.digest[:16]}`",
@@ -210,7 +223,7 @@ def _build_budget(record: CampaignRecord) -> list[str]:
 
 def _build_matrix(record: CampaignRecord) -> list[str]:
     axes = list(dict.fromkeys(axis for i in record.items for axis in i.axes))
-    head = ["experiment", *axes, "status", "rollback", "detection, s", "recovery, s", "run"]
+    head = ["experiment", *axes, "status", "rollback", "outage, s", "detection, s", "recovery, s", "run"]
     rows = [_build_row(record, i, axes) for i in record.latest]
     return ["## Matrix", "", _join_cells(head), _join_cells(["---"] * len(head)), *rows, ""]
 
@@ -220,10 +233,10 @@ def _build_row(record: CampaignRecord, i: StoredItem, axes: Sequence[str]) -> st
     values = [_escape_cell(i.axes.get(axis, "")) for axis in axes]
     if run is None:
         return _join_cells(
-            [_escape_cell(i.name), *values, i.state.value, "-", "-", "-", f"`{i.run}`" if i.run else "-"]
+            [_escape_cell(i.name), *values, i.state.value, "-", "-", "-", "-", f"`{i.run}`" if i.run else "-"]
         )
     status = shorten_status(run.status)
-    times = [_format_seconds(run.detection_s), _format_seconds(run.recovery_s)]
+    times = map(_format_seconds, (run.outage_s, run.detection_s, run.recovery_s))
     return _join_cells([_escape_cell(i.name), *values, status, run.rollback, *times, f"`{run.id}`"])
 
 

@@ -52,6 +52,7 @@ def _build_head(run: Run) -> list[str]:
         "",
         f"**Status: {run.status.value}**, rollback {run.rollback.value}. {_format_sentence(run.why)}",
         "",
+        *([f"**{run.outage}.**", ""] if run.outage else []),
         f"- Run: `{run.id}`, {format_utc(run.began_wall)}",
         f"- Duration: {took:.0f} s ({_describe_fault_duration(run)} at most {e.duration_s:g} s)",
         f"- Environment: {e.environment}, {run.mode} cluster `{_escape_text(run.project)}`",

@@ -13,7 +13,7 @@ from console import __version__
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.criteria import RunMeasures, parse_criterion
 from console.experiments.hardening import advise_on_outage
-from console.experiments.outage import describe_outage
+from console.experiments.outage import describe_outage, summarize_outage
 from console.faults.revert_procedure import find_worst_outcome
 from console.model.experiment import CriterionVerdict, Experiment, Run, RunMark, Sample, Status
 from console.model.fault import Revert
@@ -114,6 +114,7 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
     record = components.recording.path if components.recording else None
     length_s = max(0.0, session.now() - demo.marks[0].t) if demo.marks else 0.0
     failing = {c for i in view.incidents if i.ended is None or i.ended >= zero for c in i.components}
+    outage_s, outage = summarize_outage(samples)
     run = Run(
         id=create_run_id(demo.began_wall),
         experiment=Experiment(
@@ -149,6 +150,8 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
         explained=diagnosis.verdict if diagnosis is not None else "",
         advice=tuple(advise_on_outage(samples)),
         recovery_s=recovery_s,
+        outage_s=outage_s,
+        outage=outage,
         steady_before=timer is not None or None,
         steady_after=None if timer is None else timer.recovered is not None,
         reverts=tuple(f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in reverts),

@@ -84,6 +84,7 @@ class LibraryExperiments:
                 status=run.status.value,
                 rollback=run.rollback.value,
                 why=clean_line(run.why, 400),
+                outage=run.outage,
                 verdicts=_build_verdict_rows(run.verdicts),
                 gates=_build_gate_rows(run.gates),
                 report=self._get_report_path(run),

@@ -42,6 +42,16 @@ class StoredRun:
         block = self.journal.get("chaos-console")
         return block if isinstance(block, Mapping) else {}
 
+    @property
+    def outage(self) -> str:
+        """The sentence about the outage; empty if there was none, or if the run was stored without it."""
+        return str(self.facts.get("outage", ""))
+
+    @property
+    def outage_s(self) -> float | None:
+        """The longest time without any operation; None if it was not measured or not stored."""
+        return self.facts.get("outage_s")
+
 
 async def add_run(db: Database, run: Run, folder: str, journal: dict[str, Any], report: str = "") -> None:
     """Add a run, and the text of its report for the search. Raises StorageError."""

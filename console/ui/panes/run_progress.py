@@ -129,7 +129,8 @@ def _format_figure(value: float | None, signed: bool = False) -> str:
 
 def _build_result(run: ExperimentRun, columns: int) -> list[Line]:
     head = line((run.status, STATUS_TONES.get(run.status, "t")), (f"  rollback {run.rollback}", "dim"))
-    return [head, *(line((p, "t")) for p in wrap(run.why, columns))]
+    outage = [line((p, "warn")) for p in wrap(run.outage, columns) if p]
+    return [head, *outage, *(line((p, "t")) for p in wrap(run.why, columns))]
 
 
 def _build_judgement(word: str, tone: str, name: str, measured: str, columns: int) -> list[Line]:
