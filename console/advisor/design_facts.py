@@ -48,10 +48,12 @@ def describe_design(request: AdviceRequest) -> list[Fact]:
     rooms = _find_rooms(words)
     found = [*_quote_section(words), *(_describe_room(room, words) for room in rooms), *_describe_dependencies(rooms)]
     if rooms and not kind.name:
-        found.insert(0, Fact("The rules know no such change. These rooms only share words with it:", ARCHITECTURE_PAGE))
-    head = "No room is named by these words. " if words else ""
+        found.insert(
+            0, Fact("The rules know no such change. These packages only share words with it:", ARCHITECTURE_PAGE)
+        )
+    head = "No package is named by these words. " if words else ""
     rows = "\n".join(f"- {row.text}" for row in _load_rooms().values())
-    return found or [Fact(f"{head}Each room imports only from those below it:\n\n{rows}", ARCHITECTURE_PAGE)]
+    return found or [Fact(f"{head}Each package imports only from those below it:\n\n{rows}", ARCHITECTURE_PAGE)]
 
 
 def describe_options(request: AdviceRequest) -> list[Fact]:
@@ -59,7 +61,7 @@ def describe_options(request: AdviceRequest) -> list[Fact]:
     kind = find_change_kind(request.question.text)
     if not kind.without_code or not (rooms := _list_named_rooms(_read_steps(kind))):
         return []
-    with_code = f"the steps above, in {pluralize(len(rooms), 'room')} ({', '.join(rooms)})"
+    with_code = f"the steps above, in {pluralize(len(rooms), 'package')} ({', '.join(rooms)})"
     return [Fact(f"- Without code: {kind.without_code}\n- With code: {with_code}.", f"{EXTENDING_PAGE}: {kind.name}")]
 
 
@@ -76,8 +78,8 @@ def _describe_dependencies(rooms: Sequence[str]) -> list[Fact]:
     """Return what the rooms import, and which rooms a change to them may break, from the source."""
     imports = _read_imports()
     lines = [
-        f"- `{room}` uses {', '.join(sorted(imports[room])) or 'no room'}. A change to its interface reaches "
-        f"{', '.join(other for other, used in imports.items() if room in used) or 'no other room'}."
+        f"- `{room}` uses {', '.join(sorted(imports[room])) or 'no other package'}. A change to its interface reaches "
+        f"{', '.join(other for other, used in imports.items() if room in used) or 'no other package'}."
         for room in rooms
     ]
     return [Fact("\n".join(lines), "the imports of the code")] if lines else []

@@ -273,7 +273,7 @@ def print_brief(name: str, previous: str | None) -> int:
     from console.settings import get_state_dir
     from console.storage.database import DATABASE_FILE
 
-    chosen_experiment = load_experiment(name)
+    chosen_experiment = load_experiment(name, approved_by="nobody yet")  # an approver reads the brief first
     known, names_runs = KnownState(), previous or chosen_experiment.context.get("previous_runs")
     try:
         if names_runs or has_file(get_state_dir() / DATABASE_FILE):

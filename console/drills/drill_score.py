@@ -17,6 +17,7 @@ ONSET_TOLERANCE_S = 5.0  # the tolerance for the named beginning
 ANSWER_POINTS = {"kind": 45, "place": 25, "since": 8, "evidence": 7, "action": 5, "time": 10}
 ANSWER_AND_DEED_POINTS = {"kind": 27, "place": 15, "since": 4, "evidence": 4, "deed": 40, "time": 10}
 DEED_POINTS = {"deed": 85, "time": 15}
+_LABEL_BY_PART = {"kind": "fault", "place": "component", "since": "start", "deed": "task"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +66,7 @@ def judge_drill(drill: Drill, answer: DrillAnswer, truth: Truth, deed: DeedResul
         if part in points_by_part and (all_correct or part in decisive_parts)
     }
     points = sum(round(points_by_part[part] * share) for part, share in counted.items())
-    lines = [f"{part}: {said}" for part, (_, said) in found.items() if part in points_by_part]
+    lines = [f"{_LABEL_BY_PART.get(part, part)}: {said}" for part, (_, said) in found.items() if part in points_by_part]
     hints = [f"hints: {answer.hints}, {HINT_PRICE} points each"] if answer.hints else []
     return Score(max(0, points - HINT_PRICE * answer.hints), (*lines, *hints))
 
@@ -86,7 +87,7 @@ def _judge_answer(drill: Drill, answer: DrillAnswer, truth: Truth) -> dict[str, 
 
 def _judge_onset(answer: DrillAnswer, truth: Truth) -> tuple[float, str]:
     if answer.since is None or truth.began is None:
-        return 0.0, "not said"
+        return 0.0, "not answered"
     difference_s = abs(answer.since - truth.began)
     return float(
         difference_s <= ONSET_TOLERANCE_S
@@ -96,10 +97,10 @@ def _judge_onset(answer: DrillAnswer, truth: Truth) -> tuple[float, str]:
 def _judge_words(text: str, words: Sequence[str]) -> tuple[float, str]:
     """Judge a text by whether it contains one of the decisive words."""
     if not text:
-        return 0.0, "not said"
+        return 0.0, "not answered"
     has_word = any(w in text.lower() for w in words)
     return float(has_word), "right" if has_word else f"it would have been: {', '.join(words[:3])}"
 
 
 def _join_components(places: Iterable[str]) -> str:
-    return " or ".join(sorted(places)) or "nowhere"
+    return " or ".join(sorted(places)) or "no component"

@@ -137,7 +137,7 @@ def _describe_diagnoses(state: RunState) -> str:
     injected = sorted({f"{i.kind} of {i.component}{format_answer_word(i.kind)}" for i in state.injections})
     injected = injected or ["what the file's own actions did"]
     explanations = [f"{fault} of {component} ({confidence:.2f})" for fault, component, confidence in state.explanations]
-    return f"said {'; '.join(explanations)}; done was {', '.join(injected)}"
+    return f"diagnosed {'; '.join(explanations)}; injected {', '.join(injected)}"
 
 
 def _find_refusal_code(state: RunState) -> str:

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from console.model.experiment import CONTEXT_LABELS, Experiment, Step
-from console.model.text import clean_line
+from console.model.text import clean_line, pluralize, strip_unprintable
 
 DEFAULT_ABORT = "monitoring is stale (always)"  # the condition of an experiment that names none of its own
 
@@ -56,7 +56,8 @@ def build_brief(e: Experiment, known: KnownState | None) -> str:
         e.hypothesis,
         "",
         "## Failure Injection",
-        f"Target: {e.target}. Failure type: {e.failure_type}. Blast radius: at most {e.max_targets} target(s).",
+        f"Target: {e.target}. Failure type: {e.failure_type}. "
+        f"Blast radius: at most {pluralize(e.max_targets, 'target')}.",
         *steps,
         "",
         "## Safety Constraints",
@@ -67,16 +68,15 @@ def build_brief(e: Experiment, known: KnownState | None) -> str:
         f"On call: {e.on_call or NOBODY_ON_CALL}. Kill switch: ctrl+r, or `chaos-console revert`.",
         "",
         "## Files",
-        *([f"- {f}" for f in e.files] or ["- none"]),
-        f"- {e.source}",
+        *(f"- {f}" for f in (*e.files, e.source)),
         "",
         "## Expected Output",
         "report.md, report.json, behaviour.jsonl, recovery.json, plot.svg, ci.sh, and PASS or FAIL for each of:",
-        *([f"- {c}" for c in e.criteria] or ["- steady state holds again after the revert"]),
     ]
-    if known.previous:
-        lines += ["", "## Previous Run", *known.previous]
-    return "\n".join(clean_line(line, 2000) for line in lines) + "\n"
+    # A valid criterion is a metric and a number; redaction would take the number of `logged_secrets` for a secret.
+    criteria = [f"- {strip_unprintable(c)}" for c in e.criteria] or ["- steady state holds again after the revert"]
+    previous = ["", "## Previous Run", *known.previous] if known.previous else []
+    return "\n".join([*map(clean_line, lines), *criteria, *map(clean_line, previous)]) + "\n"
 
 
 def _list_parameters(step: Step) -> dict[str, float]:

@@ -59,6 +59,11 @@ class Fault:
     momentary: bool = False  # the fault ends with the call, so there is nothing to revert
     mechanism: str = ""
 
+    @property
+    def summary(self) -> str:
+        """What the fault does, for a list: the first clause of its help."""
+        return self.help.partition(". ")[0].partition("; ")[0].removesuffix(".")
+
     def done_by(self, mechanism: str, *, signs: str = "", about: str = "") -> Fault:
         """Return the fault as a platform causes it, with its own signs and help where the catalogue's do not hold."""
         return replace(self, mechanism=mechanism, signature=signs or self.signature, help=about or self.help)

@@ -14,6 +14,7 @@ from .incident_list import describe_response, format_length, list_incidents, sum
 from .kpi import UnplannedOutage
 
 MAX_ADVICE = 12
+SIMULATED_HINT = "Incidents of simulated clusters are left out; `chaos-console report weekly --simulated` has them."
 _SEVERITY_BY_ROLLBACK = {"FAILED": "critical", "PARTIAL": "critical"}
 
 
@@ -53,6 +54,7 @@ def build_period_report(
         f"{summarize_outages(outages).capitalize()}."
         + ("" if earlier is None else f" The period before: {summarize_outages(earlier)}."),
         *([] if watched_s is None else [_describe_coverage(watched_s, open_from - since)]),
+        *([SIMULATED_HINT] if not is_simulated and (simulated or watched_s == 0) else []),
         *([f"{pluralize(demos, 'demo')} played, not counted anywhere."] if demos else []),
         "",
         *([*describe_response(outages, open_from), ""] if outages else []),
@@ -75,7 +77,7 @@ def build_period_report(
 
 def _describe_coverage(watched_s: float, period_s: float) -> str:
     if not watched_s:
-        return "No console watched for a whole minute, so incidents may have gone unseen."
+        return "No console watched a live cluster for a whole minute, so incidents may have gone unseen."
     share = watched_s / max(watched_s, period_s)
     percent = f"{share:.0%}" if share >= 0.01 else "less than 1%"
     return f"A console watched for {format_length(watched_s)} ({percent} of the period); only that time is known."

@@ -8,7 +8,7 @@ from itertools import pairwise
 from console.model.experiment import CONTEXT_LABELS, Run
 from console.model.incident import Vantage
 from console.model.run_behaviour import format_number, summarize_behaviour
-from console.model.text import escape_markdown, escape_markdown_cell, format_utc
+from console.model.text import escape_markdown, escape_markdown_cell, format_utc, pluralize
 
 from .effect_sections import build_connections_section, build_stores_section
 
@@ -59,7 +59,7 @@ def _build_head(run: Run) -> list[str]:
         *([f"- How: {_escape_text(run.how)}"] if run.how else []),
         *([f"- Dry run: {e.runtime.dry} were left out"] if e.runtime.dry else []),
         f"- Type: {e.type}{f', {e.scope}' if e.scope else ''}, failure type {e.failure_type}",
-        f"- Blast radius allowed: {e.max_targets} target(s)",
+        f"- Blast radius allowed: {pluralize(e.max_targets, 'target')}",
         *([f"- On call: {_escape_text(e.on_call)}"] if e.on_call else []),
         *(f"- {CONTEXT_LABELS[name]}: {_escape_text('; '.join(entries))}" for name, entries in e.context.items()),
         "",
@@ -197,7 +197,8 @@ def _build_blast_radius(run: Run) -> list[str]:
     return [
         "## Blast Radius Measured",
         "",
-        f"- Intended: {_escape_text(', '.join(run.intended))} (at most {run.experiment.max_targets} target(s))",
+        f"- Intended: {_escape_text(', '.join(run.intended))} "
+        f"(at most {pluralize(run.experiment.max_targets, 'target')})",
         f"- Affected: {_escape_text(', '.join(run.deviated)) or 'no component deviated'}",
         f"- Beyond the intended: {_escape_text(', '.join(unintended)) or 'none'}",
         f"- Verdict: {_describe_radius(run, unintended)}",

@@ -30,7 +30,7 @@ def count_use(since: float, until: float, counts: Sequence[AuditCount]) -> list[
     uses = Counter({noun: totals[action] for action, noun in _USES.items() if totals[action]})
     most_used = ", ".join(pluralize(number, noun) for noun, number in uses.most_common(2))
     figures = (
-        ("acts on this machine", uses.total(), most_used or "0 acts"),
+        ("recorded actions", uses.total(), most_used or "0 actions"),
         ("refused requests", totals["refused"] + totals[FORGED_ACTION], f"{totals[FORGED_ACTION]} forged"),
         ("contradictions settled", totals[CONTRADICTIONS_SETTLED], f"{totals[CONTRADICTIONS_FOUND]} found"),
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 from collections.abc import Mapping
 from typing import Any
@@ -12,6 +13,17 @@ from console.storage import Database, StorageError, audit
 from console.storage.audit_rows import find_related, format_brief, parse_data
 
 MAX_ROWS = 1000
+_UNLISTED_FIELDS = ("login", "correlation", "lab")  # the list leaves them to the full text of a row
+_SENTENCE_BY_ACTION = {
+    "inject": "injected {kind} on {targets}",
+    "refused": "refused {kind} on {target}: {why}",
+    "revert": "reverted {kind}, {outcome}: {reason}",
+    "revert-all": "reverted all faults, {outcome}: {reason}",
+    "disarm": "disarmed the console: {reason}",
+    "arm": "armed the console: {reason}",
+    "confirm": "confirmed the rollback of run {id}",
+    "note": "{text}",
+}
 
 
 class AuditReader:
@@ -34,7 +46,7 @@ class AuditReader:
                 r.at_wall,
                 clean_line(r.actor, 100),
                 clean_line(r.action, 40),
-                clean_line(_format_data(parse_data(r)), 600),
+                clean_line(_describe_row(r.action, parse_data(r)), 600),
             )
             for r in reversed(rows)
         )
@@ -67,7 +79,10 @@ class AuditReader:
         return f"{pluralize(found.rows, 'row')}, verified: none changed or removed", True
 
 
-def _format_data(data: Mapping[str, Any]) -> str:
-    """Return the data of a row as text, as in `kind kill, target tikv1`, without the login."""
-    shown = {k: ", ".join(map(str, v)) if isinstance(v, list) else v for k, v in data.items() if k != "login"}
+def _describe_row(action: str, data: Mapping[str, Any]) -> str:
+    """Return what happened, as in `injected kill on tikv1`; for other rows their fields, as in `job weekly`."""
+    shown = {k: ", ".join(map(str, v)) if isinstance(v, list) else v for k, v in data.items()}
+    with contextlib.suppress(KeyError):
+        return _SENTENCE_BY_ACTION[action].format_map(shown)
+    shown = {k: v for k, v in shown.items() if k not in _UNLISTED_FIELDS}
     return " · ".join(f"{k} {v}" for k, v in shown.items() if v not in ("", None) and not isinstance(v, dict))

@@ -172,7 +172,7 @@ class Operations:
         elif before is not None and after.state.undone and not before.state.undone:
             self._timing.record_removal(after.id, now)
             self.marks.append((now, "reverted"))
-            self._tell(RevertBegun(now, [after], reason or "by another process", "elsewhere"))
+            self._tell(RevertBegun(now, [after], reason or "by another process", "external"))
             self._tell(FaultRemoved(now, after))
 
     def _report_audit_failure(self, why: str) -> None:

@@ -30,6 +30,12 @@ STATE_FILE = "services.json"
 DEADLINE_S = 4.0
 PAGERDUTY_URL = "https://events.pagerduty.com/"
 SLACK_URL = "https://slack.com/api/api.test"
+_SETUP_HINTS = {
+    **dict.fromkeys(("Discord", "PagerDuty", "Slack", "e-mail"), "add a route under [[alerts]]"),
+    "GitHub": "set repository under [github]",
+    "Anthropic": "export ANTHROPIC_API_KEY",
+    "local model": "see docs/local-model.md",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,18 +147,23 @@ def _find_mail_server(route: str) -> str:
 
 def _check_service(asked: _CheckedService) -> ServiceStatus:
     if not asked.address:
-        return ServiceStatus(asked.name, ServiceState.ABSENT)
+        return _build_absent_status(asked.name)
     problem = (
         _check_smtp(asked.address) if asked.address.startswith("smtp:") else _check_http(asked.address, asked.guessed)
     )
     where = clean_line(urlsplit(asked.address).netloc.rpartition("@")[2], 80)
     if problem and asked.guessed:
-        return ServiceStatus(asked.name, ServiceState.ABSENT)
+        return _build_absent_status(asked.name)
     return ServiceStatus(
         asked.name,
         ServiceState.DOWN if problem else ServiceState.UP,
         detail=f"{where}: {problem}" if problem else where,
     )
+
+
+def _build_absent_status(name: str) -> ServiceStatus:
+    hint = _SETUP_HINTS.get(name, f"set {name.lower()} under [services]")
+    return ServiceStatus(name, ServiceState.ABSENT, detail=hint)
 
 
 def _check_http(url: str, strict: bool) -> str:

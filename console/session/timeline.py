@@ -139,7 +139,7 @@ class Timeline:
         seconds = event.injection.expires_wall - event.injection.began_wall
         where = f" (host {event.shown.host})" if event.shown.host else ""
         text = f"{event.shown.kind} on {event.shown.component}{where} for at most {seconds:.0f} s"
-        self.add_event(event.began, "elsewhere" if event.elsewhere else "operator", text, "act")
+        self.add_event(event.began, "operator", f"{text}, by another process" if event.elsewhere else text, "act")
 
     def _add_incident(self, t: float, incident: Incident) -> None:
         """Add the first detection by each vantage point, and the end of the incident."""

@@ -209,7 +209,7 @@ def _list_advisor_modes() -> list[tuple[str, str]]:
 def _list_inject_arguments(before: Sequence[str], view: View) -> list[tuple[str, str]]:
     if not before:
         return [
-            (e.fault.kind, e.fault.mechanism if e.availability.ok else f"cannot work here: {e.availability.reason}")
+            (e.fault.kind, e.fault.summary if e.availability.ok else f"cannot work here: {e.availability.reason}")
             for e in sorted(view.faults, key=lambda e: not e.availability.ok)
         ]
     fault = _find_fault(view, before[0])

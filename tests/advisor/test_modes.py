@@ -176,14 +176,14 @@ async def test_who_is_not_here_has_no_file_read_and_no_model_paid(
         ("add a new fault kind", "**A fault kind**"),
         ("add a fault that fills the inode table", "**A fault kind**"),
         ("support Podman on a Mac", "**A platform**"),
-        ("how is the system structured", "Each room imports only"),
+        ("how is the system structured", "Each package imports only"),
         ("forward every event to Splunk", "Without code: Add an `[[alerts]]` route"),
         ("can this run on Nomad", "**A platform**"),
         ("should we go from three stores to five", "needs a majority"),
         ("add a symptom", "**A symptom**"),
         ("add a scenario", "**A scenario**"),
         ("add a mode to the advisor", "**A mode of"),
-        ("bake bread", "No room is named"),
+        ("bake bread", "No package is named"),
     ],
 )
 async def test_the_place_of_a_change_is_found_without_a_model(question: str, expected: str) -> None:

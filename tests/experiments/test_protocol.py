@@ -172,7 +172,7 @@ async def test_confirmed() -> None:
         assert f"| {v.actual} | PASS |" in text
     assert "| probe (the console's own requests to every port) | 0.30 s |" in text
     assert "| PD (the cluster's control plane) | detected nothing |" in text
-    assert "said kill of tikv1 (0.97); done was kill of tikv1" in text
+    assert "diagnosed kill of tikv1 (0.97); injected kill of tikv1" in text
     data = build_journal(run)
     assert (data["status"], data["deviated"], data["steady_states"]["after"]["steady_state_met"]) == (
         "completed",

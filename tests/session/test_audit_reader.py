@@ -21,7 +21,7 @@ async def test_rows_are_plain_words_and_what_belongs_to_one_stands_under_it(tmp_
     entries = await reader.list_rows()
     assert not isinstance(entries, str)
     assert [e.text for e in entries] == [
-        "ids 9f · outcome COMPLETE", "reason again", "id 9f · kind kill · target tikv1",
+        "ids 9f · outcome COMPLETE", "armed the console: again", "id 9f · kind kill · target tikv1",
     ]  # fmt: skip
     whole = "\n".join(await reader.read_row(1))
     assert '"target": "tikv1"' in whole
@@ -50,7 +50,7 @@ async def test_a_figure_has_its_course_over_the_parts_of_the_window(tmp_path: Pa
     assert not isinstance(simulated, str)
     assert [k.name for k in simulated if k.value is not None] == [
         "people on this machine",
-        "acts on this machine",
+        "recorded actions",
         "refused requests",
         "contradictions settled",
     ]

@@ -54,7 +54,7 @@ async def test_a_flood_of_forged_requests_is_one_row_and_is_counted_whole(tmp_pa
         await audit.append(db, "watch", "chat", {"allowed": True})
         figures = await read_figures(db)
     assert figures["refused requests"] == (501, "500 forged")
-    assert figures["acts on this machine"] == (1, "1 chat order")
+    assert figures["recorded actions"] == (1, "1 chat order")
 
 
 async def test_a_synthesis_counts_by_its_newest_seal(tmp_path):

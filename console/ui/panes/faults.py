@@ -188,7 +188,12 @@ def describe_kind(entry: FaultEntry, columns: int) -> list[Line]:
     """Return the lines that describe a kind: its signs for an observer, its targets and its parameters."""
     fault = entry.fault
     fits = ", ".join(t.value for t in fault.targets)
-    labelled = [("expected signs", fault.signature), ("about", fault.help), ("targets", fits)]
+    labelled = [
+        ("expected signs", fault.signature),
+        ("about", fault.help),
+        ("mechanism", fault.mechanism),
+        ("targets", fits),
+    ]
     labelled += [
         (p.name, f"{p.low:g} to {p.high:g} {p.unit}, {p.default:g} by default: {p.help}") for p in fault.params
     ]
@@ -202,12 +207,12 @@ def describe_kind(entry: FaultEntry, columns: int) -> list[Line]:
 
 
 def build_entry_line(entry: FaultEntry, columns: int) -> Line:
-    """Return one line for a kind: its name and mechanism, or dimmed with the reason why it cannot work here."""
+    """Return one line for a kind: its name and what it does, or dimmed with the reason why it cannot work here."""
     fault, availability = entry.fault, entry.availability
     kind = clean_text(fault.kind)
     kind_width = max(KIND_WIDTH if columns >= 50 else 14, count_cells(kind) + 1)
     if availability.ok:
         head = line("  ", *pad(line((kind, "t")), kind_width))
-        return line(*head, *fit_words(fault.mechanism, columns - measure_width(head), "dim"))
+        return line(*head, *fit_words(fault.summary, columns - measure_width(head), "dim"))
     head = line("  ", *pad(line((kind, "faint")), kind_width), ("✖ ", "faint"))
     return line(*head, *fit_words(availability.reason, columns - measure_width(head), "faint"))

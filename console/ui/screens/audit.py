@@ -20,7 +20,7 @@ AUDIT_COLUMNS = (
     Column("at", "TIME (UTC)", 14, 80),
     Column("action", "ACTION", 14, 100),
     Column("actor", "ACTOR", 16, 60),
-    Column("text", "DATA", 20, 95),
+    Column("text", "DETAILS", 20, 95),
 )
 MIN_ACTOR_COLUMNS = 100  # columns from which the list shows who did it
 _STYLE_BY_ACTION = {"refused": "warn", "inject": "info", "revert": "ok", "kill-switch": "bad", "approval": "accent"}
@@ -58,7 +58,7 @@ class AuditList(Listing):
             return [Row(EMPTY_LINE), Row(line((self.problem or "The audit log is empty.", "dim")))]
         others = [c for c in AUDIT_COLUMNS[:-1] if columns >= MIN_ACTOR_COLUMNS or c.key != "actor"]
         room = columns - sum(c.width + 2 for c in others) - 2
-        table = fit_grid((*others, Column("text", "DATA", max(20, room), 95)), columns)
+        table = fit_grid((*others, Column("text", "DETAILS", max(20, room), 95)), columns)
         rows = filter_rows((Row(table.build_row(_build_cells(e)), str(e.seq)) for e in self.entries), self.filter_text)
         return [Row(table.build_header()), *rows] if rows else [Row(line(("no row matches the filter", "dim")))]
 

@@ -14,7 +14,7 @@ from console.ui.widgets.listing import Listing, Row, filter_rows
 from .loaded import LoadedScreen
 
 SERVICE_COLUMNS = (
-    Column("standing", "", 16, 100),
+    Column("standing", "STATE", 16, 100),
     Column("name", "SERVICE", 11, 95),
     Column("since", "DURATION", 8, 80, right=True),
     Column("detail", "DETAILS", 30, 60),
@@ -62,11 +62,15 @@ class ServiceList(Listing):
         up = sum(s.standing is ServiceState.UP for s in self.services)
         return line((f"{up} up", "dim"), (f", {pluralize(down, 'service')} down" if down else "", "bad"))
 
+    def build_footer(self) -> Line:
+        has_absent = any(s.standing is ServiceState.ABSENT for s in self.services)
+        return line(("[tables] are in the settings file: docs/settings.md" if has_absent else "", "dim"))
+
     def build_rows(self, columns: int) -> list[Row]:
         if not self.services:
             message = "Checking the services…" if self.awaiting_answer else "A replay has no services."
             return [Row(EMPTY_LINE), Row(line((message, "dim")))]
-        table = fit_grid(SERVICE_COLUMNS, columns)
+        table = fit_grid(SERVICE_COLUMNS, columns, grows="detail")
         rows = [Row(table.build_row(_build_cells(s)), s.name) for s in self.services]
         return [Row(table.build_header()), *filter_rows(rows, self.filter_text)]
 
