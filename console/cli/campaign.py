@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -18,9 +19,11 @@ from .campaign_run import carry_out_campaign, print_summary
 from .common import ClusterCommand, Failure, build_options, cluster_options, emit_json, print_table, run_async
 from .experiment_files import find_file, raise_problems, read_or_fail
 from .offline import query_database
+from .result_files import collect_results, result_options
 
 if TYPE_CHECKING:
     from console.reports.campaign_report import CampaignRecord
+    from console.reports.results import Results
     from console.storage import Database
     from console.storage.campaigns import StoredItem
 
@@ -102,12 +105,17 @@ def _print_plan(planned: Campaign) -> None:
 @click.option("--yes", is_flag=True, help="Do not ask.")
 @click.option("--limit", type=click.IntRange(1, 50), help="Targets that may have a fault at once, for this campaign.")
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
-def run_campaign(file: str, yes: bool, limit: int | None, as_json: bool, **given: Any) -> int:
+@result_options
+def run_campaign(file: str, junit: Path | None, html: Path | None, **given: Any) -> int:
     """Run a campaign (a FILE or a name of the library).
 
     Exit 0 all confirmed, 1 some rejected or stopped by the budget, 3 refused, 4 a rollback not COMPLETE, 6 some failed,
     130 interrupted (`resume` goes on).
     """
+    return collect_results(file, junit, html, lambda results: _start_campaign(results, file, **given))
+
+
+def _start_campaign(results: Results, file: str, yes: bool, limit: int | None, as_json: bool, **given: Any) -> int:
     planned = _load_campaign(file)
     options = build_options(**given, own=True)
     if options.pd:
@@ -118,7 +126,7 @@ def run_campaign(file: str, yes: bool, limit: int | None, as_json: bool, **given
     _confirm_run(planned, yes)
     experiments = [i.experiment for i in planned.items]
     approver = ask_for_approval(experiments, required=True) if options.settings.safety.ask_person else ""
-    return carry_out_campaign(options, planned, "", as_json, approver)
+    return carry_out_campaign(options, planned, "", as_json, approver, results)
 
 
 def _check_blast_radius(planned: Campaign, limit: int) -> None:
@@ -142,8 +150,13 @@ def _confirm_run(planned: Campaign, yes: bool) -> None:
 @click.argument("campaign_id", metavar="ID")
 @click.option("--docker-host", metavar="URL", help="The engine's address, if it has changed.")
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
-def resume_campaign(campaign_id: str, docker_host: str | None, as_json: bool) -> int:
+@result_options
+def resume_campaign(campaign_id: str, junit: Path | None, html: Path | None, **given: Any) -> int:
     """Resume an interrupted campaign: runs without a result are repeated, finished runs are not."""
+    return collect_results(campaign_id, junit, html, lambda results: _continue_campaign(results, campaign_id, **given))
+
+
+def _continue_campaign(results: Results, campaign_id: str, docker_host: str | None, as_json: bool) -> int:
     record = _find_campaign(campaign_id)
     stored_campaign = record.campaign
     if stored_campaign.state is CampaignState.RUNNING:
@@ -160,7 +173,7 @@ def resume_campaign(campaign_id: str, docker_host: str | None, as_json: bool) ->
     options = build_options(**option_values, own=True)
     options.settings.safety.limit = limit
     approver = _ask_about_remaining_runs(record) if options.settings.safety.ask_person else ""
-    return carry_out_campaign(options, None, stored_campaign.id, as_json, approver)
+    return carry_out_campaign(options, None, stored_campaign.id, as_json, approver, results)
 
 
 def _ask_about_remaining_runs(record: CampaignRecord) -> str:
@@ -249,12 +262,18 @@ def _build_row(record: CampaignRecord, i: StoredItem) -> Sequence[object]:
 
 @campaign.command("report")
 @click.argument("campaign_id", metavar="ID")
-def print_report(campaign_id: str) -> int:
+@result_options
+def print_report(campaign_id: str, junit: Path | None, html: Path | None) -> int:
     """Print the report of a campaign (Markdown): budget, matrix, trend against earlier runs, skipped runs."""
     from console.reports.campaign_report import build_report as text
 
-    click.echo(text(_find_campaign(campaign_id)), nl=False)
-    return ExitCode.OK
+    def print_record(results: Results) -> int:
+        record = _find_campaign(campaign_id)
+        results.add_campaign(record)
+        click.echo(text(record), nl=False)
+        return ExitCode.OK
+
+    return collect_results(campaign_id, junit, html, print_record)
 
 
 def _find_campaign(campaign_id: str) -> CampaignRecord:

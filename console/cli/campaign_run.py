@@ -17,17 +17,21 @@ from .route_choice import send_to_run_routes
 if TYPE_CHECKING:
     from console.model.experiment import Run
     from console.reports.campaign_report import CampaignRecord
+    from console.reports.results import Results
     from console.runs.campaign import CampaignListener
     from console.session.live import Session
     from console.session.options import Options
     from console.storage.campaigns import StoredItem
 
 
-def carry_out_campaign(options: Options, planned: Campaign | None, campaign_id: str, quiet: bool, approver: str) -> int:
+def carry_out_campaign(
+    options: Options, planned: Campaign | None, campaign_id: str, quiet: bool, approver: str, results: Results
+) -> int:
     """Run a new campaign (`planned`) or the rest of an old one (`campaign_id`), and return its exit code."""
     from console.reports.campaign_report import build_report, choose_exit_code, to_data
 
-    record = run_async(_run_campaign(options, planned, campaign_id, quiet, approver))
+    record = run_async(_run_campaign(options, planned, campaign_id, quiet, approver, results))
+    results.add_campaign(record)
     if quiet:
         emit_json(to_data(record))
     else:
@@ -39,7 +43,7 @@ def carry_out_campaign(options: Options, planned: Campaign | None, campaign_id: 
 
 
 async def _run_campaign(
-    options: Options, planned: Campaign | None, campaign_id: str, quiet: bool, approver: str
+    options: Options, planned: Campaign | None, campaign_id: str, quiet: bool, approver: str, results: Results
 ) -> CampaignRecord:
     from console.reports.campaign_report import load_campaign_record
     from console.runs.campaign import CampaignError, CampaignRunner, store_campaign
@@ -70,6 +74,8 @@ async def _run_campaign(
         return record
     except asyncio.CancelledError:
         click.echo(f"interrupted: `chaos-console experiment campaign resume {campaign_id}` continues it", err=True)
+        if campaign_id and (record := await load_campaign_record(session.components.database, campaign_id)):
+            results.add_campaign(record)
         raise
     except CampaignError as error:
         raise Failure(str(error), ExitCode.REFUSED) from error

@@ -33,10 +33,12 @@ from .experiment_runs import runs
 from .experiment_runtime import build_runtime_fields, runtime_options, variable_options
 from .offline import query_database
 from .rehearse import rehearse
+from .result_files import collect_results, result_options
 from .route_choice import send_run_report
 from .verify import verify
 
 if TYPE_CHECKING:
+    from console.reports.results import Results
     from console.session.options import Options
 
 
@@ -118,14 +120,27 @@ def read_clean_text(path: Path) -> str:
 @click.option("--approve", metavar="NAME", default="", help="The approver, if it changes data; for the audit log.")
 @click.option("--no-canary", is_flag=True, help="Write no records to find damaged data by; they need a go-ycsb here.")
 @click.option("--json", "as_json", is_flag=True, help="A JSON list of journals.")
+@result_options
 @runtime_options
-def run_named_experiment(
-    name: str, repeat: int, limit: int | None, approve: str, no_canary: bool, as_json: bool, **given: Any
-) -> int:
+def run_named_experiment(name: str, junit: Path | None, html: Path | None, **given: Any) -> int:
     """Run an experiment (a FILE or a name of the library) with all steps of the protocol.
 
     Exit 0 confirmed, 1 rejected, 6 failed and rolled back, 4 rollback not COMPLETE, 3 refused by a safety rule.
     """
+    return collect_results(name, junit, html, lambda results: _run_and_print(results, name, **given))
+
+
+def _run_and_print(
+    results: Results,
+    name: str,
+    *,
+    repeat: int,
+    limit: int | None,
+    approve: str,
+    no_canary: bool,
+    as_json: bool,
+    **given: Any,
+) -> int:
     runtime_names = {p for p in inspect.signature(build_runtime_fields).parameters if p in given}
     runtime_fields = build_runtime_fields(**{k: given.pop(k) for k in runtime_names})
     try:
@@ -134,6 +149,7 @@ def run_named_experiment(
         if refusal.exit_code == ExitCode.REFUSED:
             record_refusal(name, refusal.message)
         raise
+    results.title = chosen_experiment.title
     if no_canary:
         chosen_experiment = replace(chosen_experiment, canary=False)
     options = build_options(**given, own=True)
@@ -143,7 +159,7 @@ def run_named_experiment(
         options.settings.safety.limit = limit
     if (required := options.settings.safety.ask_person) or not approve:
         chosen_experiment = chosen_experiment.add_approver(ask_for_approval([chosen_experiment], required=required))
-    done, refusal_message = run_async(_execute_runs(options, chosen_experiment, repeat, as_json))
+    done, refusal_message = run_async(_execute_runs(options, chosen_experiment, repeat, as_json, results))
     for ended_run in done:
         for message in send_run_report(ended_run, options):
             click.echo(message, err=True)
@@ -161,12 +177,13 @@ def run_named_experiment(
 
 
 async def _execute_runs(
-    options: Options, chosen_experiment: Experiment, repeat: int, quiet: bool
+    options: Options, chosen_experiment: Experiment, repeat: int, quiet: bool, results: Results
 ) -> tuple[list[Run], str]:
     """Return the runs, and why the next one was refused; that message is empty if none was. Raises Failure."""
     from console.model.fault import Refusal
     from console.runs.experiment import audit_refusal, find_disarmed_refusal, run_experiment
     from console.storage import StorageError
+    from console.storage.runs import find_run
 
     session = await start_session(options)
     done: list[Run] = []
@@ -186,6 +203,9 @@ async def _execute_runs(
                 return done, f"{refusal.code}: {refusal.reason}"
             ended = await run_experiment(session, chosen_experiment, options.home, db, print_step)
             done.append(ended)
+            stored_run = await find_run(db, ended.id)
+            assert stored_run is not None, "a run that has ended is stored"
+            results.add_run(stored_run)
             if not quiet:
                 _print_result(ended, options.home)
             if ended.exit_code in (3, 4):
@@ -231,11 +251,18 @@ def _print_variance(done: Sequence[Run]) -> None:
 @experiment.command("report")
 @click.argument("run_id", metavar="RUN")
 @click.option("--json", "as_json", is_flag=True, help="Chaos Toolkit's journal instead.")
-def print_report(run_id: str, as_json: bool) -> int:
+@result_options
+def print_report(run_id: str, as_json: bool, junit: Path | None, html: Path | None) -> int:
     """Print the report of a RUN (its id, or the beginning of it)."""
+    return collect_results(run_id, junit, html, lambda results: _print_stored_report(results, run_id, as_json))
+
+
+def _print_stored_report(results: Results, run_id: str, as_json: bool) -> int:
     stored_run = run_async(_find_run(run_id))
     if stored_run is None:
         raise _build_no_report_failure(run_id)
+    results.title = stored_run.experiment
+    results.add_run(stored_run)
     if as_json:
         emit_json(stored_run.journal)
         return ExitCode.OK

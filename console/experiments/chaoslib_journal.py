@@ -22,6 +22,7 @@ def build_journal(run: Run) -> dict[str, Any]:
     runtime = run.experiment.runtime
     before = run.steady_before if runtime.asks_before else None
     zero = run.samples[0].t if run.samples else 0.0
+    start = run.start
     return {
         "chaoslib-version": LIB_VERSION,
         "platform": platform.platform(),
@@ -67,9 +68,15 @@ def build_journal(run: Run) -> dict[str, Any]:
                 for b in summarize_behaviour(run.samples)
             ],
             "series": {
-                "t": [round(s.t - zero, 1) for s in run.samples],
+                "t": [round(s.t - start, 1) for s in run.samples],
                 "ops": [_round_value(s.ops) for s in run.samples],
+                "phase": [s.phase for s in run.samples],
+                "level": [s.level for s in run.samples],
             },
+            "timeline": [{"t": round(m.t - start, 1), "what": m.what, "said": m.said} for m in run.marks],
+            "hypothesis": run.experiment.hypothesis,
+            "unexpected": list(run.unexpected),
+            "how": run.how,
             "loads": [asdict(load) for load in run.loads],
             "stores": [
                 {**s._asdict(), "before": s.before._asdict(), "under_fault": s.under_fault._asdict()}

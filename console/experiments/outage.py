@@ -61,6 +61,8 @@ def summarize_outage(samples: Sequence[Sample]) -> tuple[float | None, str]:
     if found.longest_s >= MIN_OUTAGE_S:
         total = f" at a stretch, {found.none_s:.0f} s in all" if round(found.none_s) > round(found.longest_s) else ""
         sentence = f"Nothing was served for {found.longest_s:.0f} s{total}"
+        if found.low_s > 2 * found.none_s:
+            sentence += f", and less than half of the baseline for {found.low_s:.0f} s"
     elif found.low_s >= MIN_OUTAGE_S:
         sentence = f"Throughput was below half of the baseline for {found.low_s:.0f} s"
     return round(found.longest_s, 1), sentence

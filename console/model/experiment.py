@@ -324,6 +324,11 @@ class Run:
     outage: str = ""  # the sentence that stands beside the verdict, such as "Nothing was served for 10 s"
 
     @property
+    def start(self) -> float:
+        """The time from which timeline and chart count."""
+        return min([m.t for m in self.marks[:1]] + [s.t for s in self.samples[:1]], default=0.0)
+
+    @property
     def exit_code(self) -> ExitCode:
         """The exit code of the command that ran the experiment."""
         if self.rollback is not Outcome.COMPLETE:

@@ -68,9 +68,9 @@ async def load_campaign_record(db: Database, campaign: str) -> CampaignRecord | 
 def choose_exit_code(record: CampaignRecord) -> ExitCode:
     """Return 4 for a rollback that is not COMPLETE, 130 interrupted, 6 some failed, 3 some refused, 1 some rejected or
     the campaign stopped by its budget or a rule, 0 all confirmed."""
-    if any(_get_exit_code(r) == ExitCode.ROLLBACK for i in record.items if (r := record.find_run(i)) is not None):
+    if any(get_exit_code(r) == ExitCode.ROLLBACK for i in record.items if (r := record.find_run(i)) is not None):
         return ExitCode.ROLLBACK
-    codes = [_get_exit_code(r) for i in record.latest if (r := record.find_run(i)) is not None]
+    codes = [get_exit_code(r) for i in record.latest if (r := record.find_run(i)) is not None]
     refused = record.campaign.reason.partition(":")[0].isupper()  # the code of a refusal that would meet any run
     if record.campaign.state.resumable:
         return ExitCode.REFUSED if refused else ExitCode.INTERRUPTED
@@ -80,7 +80,8 @@ def choose_exit_code(record: CampaignRecord) -> ExitCode:
     return next((code for code in worst_first if code in codes), default)
 
 
-def _get_exit_code(run: StoredRun) -> ExitCode:
+def get_exit_code(run: StoredRun) -> ExitCode:
+    """Return the exit code of a stored run."""
     return ExitCode(run.journal["chaos-console"]["exit_code"])
 
 

@@ -2,97 +2,110 @@
 
 from __future__ import annotations
 
-import itertools
-from collections.abc import Sequence
-from html import escape
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import groupby, pairwise
+from typing import Any
+from xml.etree.ElementTree import Element, tostring
 
-from console.model.experiment import Run, Sample
+from .markup import OwnText
+from .markup import build_element as tag
 
-WIDTH, HEIGHT, LEFT_MARGIN, TOP, BOTTOM = 900, 320, 64, 34, 62
-_LEVEL_COLOURS = {"GREEN": "#3fa34d", "YELLOW": "#d9a400", "ORANGE": "#e07020", "RED": "#c0392b", "BLIND": "#7f8c8d"}
-_MARK_COLOURS = {"injected": "#c0392b", "put back": "#2471a3", "recovered": "#3fa34d", "aborted": "#8e44ad"}
+HEIGHT, TOP, BOTTOM = 290, 54, 236  # pixels; widths are percentages, so that letters keep their size on a narrow page
+LEVEL_COLOURS = {"GREEN": "#3fa34d", "YELLOW": "#e3b505", "ORANGE": "#e07020", "RED": "#c0392b", "BLIND": "#7f8c8d"}
+_MARK_COLOURS = {"injected": "#d9480f", "putting back": "#3b82c4", "recovered": "#2f9e44", "aborted": "#9c5fd4"}
+_CURVE_COLOUR, _GREY = "#3b6fd4", "#7d8590"
+_SECONDS_PER_TICK = (1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1800, 3600)
 
 
-def draw_plot(run: Run) -> str:
-    """Return the plot; a run without samples gets one that says so."""
-    samples = run.samples
-    head = (
-        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {HEIGHT}" '
-        'font-family="sans-serif" font-size="12">'
-        f'<rect width="{WIDTH}" height="{HEIGHT}" fill="#ffffff"/>'
-        f'<text x="{LEFT_MARGIN}" y="20" font-size="14">{escape(run.experiment.title[:100])}</text>'
+def draw_plot(title: str, facts: Mapping[str, Any]) -> str:
+    """Return the chart as a file of its own. `facts`: the console's block of the run's journal."""
+    picture = tag(
+        "svg",
+        tag("rect", width=900, height=HEIGHT + 40, fill="#ffffff"),
+        tag("text", title[:100], x=24, y=26, font_size=15),
+        tag("svg", draw_chart(facts), x=24, y=36, width=852, height=HEIGHT),
+        xmlns="http://www.w3.org/2000/svg",
+        viewBox=f"0 0 900 {HEIGHT + 40}",
+        font_family="sans-serif",
     )
-    if len(samples) < 2:
-        return f'{head}<text x="{LEFT_MARGIN}" y="{HEIGHT // 2}">nothing was measured</text></svg>\n'
-    scale = _Scale(samples)
-    parts = [
-        head,
-        *_draw_fault_span(run, scale),
-        *_draw_axes(scale),
-        *_draw_curve(samples, scale),
-        *_draw_levels(samples, scale),
-    ]
-    parts += [line for mark in run.marks if mark.what in _MARK_COLOURS for line in _draw_mark(mark.t, mark.what, scale)]
-    return "\n".join(parts) + "\n</svg>\n"
+    return tostring(picture, encoding="unicode") + "\n"
 
 
-class _Scale:
-    def __init__(self, samples: Sequence[Sample]) -> None:
-        self.begin, self.end = samples[0].t, max(samples[-1].t, samples[0].t + 1)
-        self.top = max([s.ops for s in samples if s.ops is not None] + [1.0]) * 1.1
+def draw_chart(facts: Mapping[str, Any]) -> Element:
+    """Return the chart, as wide as its parent. Runs that were stored without phases and marks get only the curve."""
+    series = facts.get("series", {})
+    times, ops = series.get("t", ()), series.get("ops", ())
+    if len(times) < 2:
+        return tag("svg", tag("text", "Nothing was measured.", y=24, fill=_GREY), width="100%", height=40)
+    end, top = max(times[-1], 1), _round_up(max([value for value in ops if value is not None] + [1.0]))
+    shares = [100 * t / end for t in times]
+    marks = [(min(100, max(0, 100 * m["t"] / end)), m["what"]) for m in facts.get("timeline", ())]
+    return tag(
+        "svg",
+        *_draw_spans(shares, series.get("phase", ()), {"fault": "#e07020"}, y=TOP, height=BOTTOM - TOP, opacity=0.12),
+        *_draw_spans(shares, series.get("level", ()), LEVEL_COLOURS, y=BOTTOM + 10, height=8),
+        _draw_curve(shares, ops, top),
+        *_draw_axes(end, top),
+        *_draw_marks([mark for mark in marks if mark[1] in _MARK_COLOURS]),
+        width="100%",
+        height=HEIGHT,
+        font_size=12,
+        fill=_GREY,
+        role="img",
+        aria_label="Throughput over the time of the run",
+    )
 
-    def x(self, t: float) -> float:
-        share = (t - self.begin) / (self.end - self.begin)
-        return round(LEFT_MARGIN + min(1.0, max(0.0, share)) * (WIDTH - LEFT_MARGIN - 20), 1)
 
-    def y(self, ops: float) -> float:
-        return round(HEIGHT - BOTTOM - ops / self.top * (HEIGHT - TOP - BOTTOM), 1)
-
-
-def _draw_fault_span(run: Run, scale: _Scale) -> list[str]:
-    inside = [s.t for s in run.samples if s.phase == "fault"]
-    if not inside:
-        return []
-    left, right = scale.x(inside[0]), scale.x(inside[-1])
-    height = HEIGHT - TOP - BOTTOM
-    return [f'<rect x="{left}" y="{TOP}" width="{max(1, right - left):.1f}" height="{height}" fill="#f6ddcc"/>']
+def _round_up(value: float) -> float:
+    """Return the next round number whose half is round too."""
+    unit = 10.0 ** math.floor(math.log10(value))
+    return next(step * unit for step in (2, 3, 4, 6, 8, 10, 12) if step * unit >= 1.05 * value)
 
 
-def _draw_axes(scale: _Scale) -> list[str]:
-    lines = []
+def _draw_spans(
+    shares: Sequence[float], values: Sequence[str], colours: Mapping[str, str], **shape: float
+) -> Iterator[Element]:
+    for value, group in groupby(zip(pairwise(shares), values, strict=False), key=lambda step: step[1]):
+        steps = [step for step, _ in group]
+        left, right = steps[0][0], steps[-1][1]
+        if value in colours:
+            place = {"x": f"{left:.2f}%", "width": f"{right - left:.2f}%"}
+            yield tag("rect", tag("title", value), fill=colours[value], **place, **shape)
+
+
+def _draw_curve(shares: Sequence[float], ops: Sequence[float | None], top: float) -> Element:
+    """Return the curve, with a gap wherever throughput was not measured."""
+    shapes = []
+    for is_measured, group in groupby(zip(shares, ops, strict=True), key=lambda point: point[1] is not None):
+        if is_measured:
+            points = [(x, 100 - 100 * (value or 0) / top) for x, value in group]
+            line = " ".join(f"{x:.2f},{y:.2f}" for x, y in points)
+            area = f"{points[0][0]:.2f},100 {line} {points[-1][0]:.2f},100"
+            stroke = {"stroke": _CURVE_COLOUR, "stroke_width": 2, "vector_effect": "non-scaling-stroke"}
+            shapes.append(tag("polygon", points=OwnText(area), fill=_CURVE_COLOUR, opacity=0.12))
+            shapes.append(tag("polyline", points=OwnText(line), fill="none", stroke_linejoin="round", **stroke))
+    box = {"viewBox": "0 0 100 100", "preserveAspectRatio": "none", "overflow": "visible"}
+    return tag("svg", *shapes, y=TOP, width="100%", height=BOTTOM - TOP, **box)
+
+
+def _draw_axes(end: float, top: float) -> Iterator[Element]:
     for share in (0, 0.5, 1):
-        value = scale.top * share
-        y = scale.y(value)
-        lines.append(f'<line x1="{LEFT_MARGIN}" x2="{WIDTH - 20}" y1="{y}" y2="{y}" stroke="#d5d8dc"/>')
-        lines.append(f'<text x="{LEFT_MARGIN - 6}" y="{y + 4}" text-anchor="end">{value:,.0f}</text>')
-    lines.append(f'<text x="6" y="{TOP - 4}">ops/s</text>')
-    span = scale.end - scale.begin
-    for n in range(6):
-        t = scale.begin + span * n / 5
-        x = scale.x(t)
-        lines.append(f'<text x="{x}" y="{HEIGHT - 8}" text-anchor="middle">{t - scale.begin:.0f} s</text>')
-    return lines
+        y = BOTTOM - share * (BOTTOM - TOP)
+        yield tag("line", x2="100%", y1=y, y2=y, stroke=_GREY, opacity=0.3)
+        yield tag("text", f"{top * share:,g}{' ops/s' if share == 1 else ''}", y=y - 5)
+    step = next((s for s in _SECONDS_PER_TICK if end / s <= 6), math.ceil(end / 6))
+    for t in range(0, math.ceil(0.95 * end), step):
+        yield tag("text", f"{t} s", x=f"{100 * t / end:.2f}%", y=BOTTOM + 38, text_anchor="middle" if t else "start")
 
 
-def _draw_curve(samples: Sequence[Sample], scale: _Scale) -> list[str]:
-    points = " ".join(f"{scale.x(s.t)},{scale.y(s.ops)}" for s in samples if s.ops is not None)
-    return [f'<polyline points="{points}" fill="none" stroke="#1f618d" stroke-width="2"/>']
-
-
-def _draw_levels(samples: Sequence[Sample], scale: _Scale) -> list[str]:
-    lines = []
-    y = HEIGHT - BOTTOM + 18
-    for one, following in itertools.pairwise(samples):
-        width = max(0.5, scale.x(following.t) - scale.x(one.t))
-        colour = _LEVEL_COLOURS.get(one.level, "#bdc3c7")
-        lines.append(f'<rect x="{scale.x(one.t)}" y="{y}" width="{width:.1f}" height="10" fill="{colour}"/>')
-    lines.append(f'<text x="{LEFT_MARGIN - 6}" y="{y + 10}" text-anchor="end">level</text>')
-    return lines
-
-
-def _draw_mark(t: float, what: str, scale: _Scale) -> list[str]:
-    x, colour = scale.x(t), _MARK_COLOURS[what]
-    return [
-        f'<line x1="{x}" x2="{x}" y1="{TOP}" y2="{HEIGHT - BOTTOM}" stroke="{colour}" stroke-dasharray="4 3"/>',
-        f'<text x="{x + 3}" y="{TOP + 12}" fill="{colour}" font-size="11">{escape(what)}</text>',
-    ]
+def _draw_marks(marks: Sequence[tuple[float, str]]) -> Iterator[Element]:
+    """Draw a line for each mark, and name the first of each kind; the names alternate between two rows."""
+    named: list[str] = []
+    for share, what in marks:
+        x, colour, y = f"{share:.2f}%", _MARK_COLOURS[what], 14 + 16 * (len(named) % 2)
+        yield tag("line", x1=x, x2=x, y1=TOP if what in named else y + 4, y2=BOTTOM, stroke=colour, stroke_dasharray=3)
+        if what not in named:
+            named.append(what)
+            anchor = "end" if share > 85 else "middle" if share > 10 else "start"
+            yield tag("text", what, x=x, y=y, fill=colour, text_anchor=anchor)

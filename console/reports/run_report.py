@@ -44,9 +44,7 @@ def build_report(run: Run) -> str:
 
 def _build_head(run: Run) -> list[str]:
     e = run.experiment
-    took = (
-        run.marks[-1].t - _find_start(run) if run.marks else 0.0
-    )  # cluster time, which runs faster in a fast simulation
+    took = run.marks[-1].t - run.start if run.marks else 0.0  # cluster time, which runs faster in a fast simulation
     return [
         f"# {_escape_text(e.title)}",
         "",
@@ -81,13 +79,9 @@ def _describe_fault_duration(run: Run) -> str:
 
 
 def _build_execution(run: Run) -> list[str]:
-    zero = _find_start(run)
+    zero = run.start
     rows = [f"| {m.t - zero:.1f} s | {m.what} | {_escape_cell(m.said)} |" for m in run.marks]
     return ["## Execution Summary", "", "| time | event | details |", "| --- | --- | --- |", *rows, ""]
-
-
-def _find_start(run: Run) -> float:
-    return min([m.t for m in run.marks[:1]] + [s.t for s in run.samples[:1]], default=0.0)
 
 
 def _format_sentence(text: str) -> str:

@@ -333,7 +333,7 @@ def write_run_files(
         ("report.md", redact_known_secrets(build_report(run))),
         ("report.json", json.dumps(redact_known_secrets_in(data), indent=2, default=str) + "\n"),
         ("recovery.json", json.dumps(redact_known_secrets_in(recovery), indent=2) + "\n"),
-        ("plot.svg", redact_known_secrets(draw_plot(run))),
+        ("plot.svg", draw_plot(run.experiment.title, data["chaos-console"])),
         (CI_SCRIPT, build_ci_script(run)),
     ):
         (folder / name).write_text(text, encoding="utf-8")

@@ -179,7 +179,7 @@ async def test_confirmed() -> None:
         False,
         True,
     )
-    picture = draw_plot(run)
+    picture = draw_plot("N-1", build_journal(run)["chaos-console"])
     assert picture.startswith("<svg")
     assert picture.rstrip().endswith("</svg>")
     assert "injected" in picture
@@ -203,7 +203,7 @@ async def test_every_other_ending(world: Callable[[], FakeWorld], status: Status
     assert (run.status, run.exit_code) == (status, code), run.why
     assert why in run.why or any(why in v.criterion for v in run.verdicts if v.passed is not True)
     assert build_report(run)
-    assert draw_plot(run)
+    assert draw_plot("N-1", build_journal(run)["chaos-console"])
     assert build_journal(run)["chaos-console"]["exit_code"] == code
 
 

@@ -1,0 +1,165 @@
+"""Writes results as one HTML page with verdict, chart and timeline. It has no script and loads nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from importlib.resources import files
+from xml.etree.ElementTree import Element, SubElement, tostring
+
+from console.model.exit_codes import ExitCode
+from console.model.experiment import shorten_status
+from console.model.run_behaviour import format_number
+from console.model.text import format_utc
+from console.storage.runs import StoredRun
+
+from .campaign_report import get_exit_code, list_spending
+from .markup import OwnText
+from .markup import build_element as tag
+from .results import Results, RunCheck, list_criteria, list_mandatory_gates
+from .run_plot import LEVEL_COLOURS, draw_chart
+
+_TONES: dict[int, str] = {ExitCode.OK: "good", ExitCode.CHECK_FAILED: "warn"}
+_CHECK_BADGES = {True: ("PASS", "good"), False: ("FAIL", "bad"), None: ("NOT CHECKED", "warn")}
+_CONTENT_POLICY = OwnText("default-src 'none'; style-src 'unsafe-inline'")
+
+
+def build_page(results: Results) -> str:
+    """Return the page: a single run alone, anything else with an overview before the runs."""
+    is_single = len(results.runs) == 1 and results.campaign is None and not results.problem
+    articles = [_build_run(run, n, "h1" if is_single else "h2") for n, (_, run) in enumerate(results.runs, 1)]
+    head = tag(
+        "head",
+        tag("meta", charset="utf-8"),
+        tag("meta", name="viewport", content="width=device-width, initial-scale=1"),
+        tag("meta", http_equiv="Content-Security-Policy", content=_CONTENT_POLICY),
+        tag("title", f"{results.title} · Chaos Console"),
+    )
+    SubElement(head, "style").text = files(__package__).joinpath("result_page.css").read_text(encoding="utf-8")
+    body = tag("body", None if is_single else _build_overview(results), *articles)
+    return f"<!doctype html>\n{tostring(tag('html', head, body, lang='en'), encoding='unicode', method='html')}\n"
+
+
+def _build_overview(results: Results) -> Element:
+    runs, record = [run for _, run in results.runs], results.campaign
+    codes = [*map(get_exit_code, runs), *([results.problem_code] if results.problem else [])]
+    confirmed, total = sum(get_exit_code(run) == ExitCode.OK for run in runs), len(runs) + len(results.left_out)
+    worst = max((run for run in runs if run.outage), key=lambda run: run.outage_s or 0.0, default=None)
+    rows: list[Sequence[Element | str]] = [
+        (tag("a", name, href=f"#run-{n}"), _build_status_badge(run), run.outage or run.why)
+        for n, (name, run) in enumerate(results.runs, 1)
+    ]
+    rows += [(name, tag("span", "NO RESULT", class_="badge"), reason) for name, reason in results.left_out]
+    budget = [(s.what, f"{s.spent:g} {s.unit}", s.share) for s in (list_spending(record) if record is not None else ())]
+    place = (f"{record.campaign.mode} cluster {record.campaign.project}", record.campaign.id) if record else ()
+    return tag(
+        "article",
+        tag("p", " · ".join(("Chaos Console", *place)), class_="origin"),
+        tag("h1", results.title),
+        _build_verdict(
+            _TONES.get(max(codes, default=ExitCode.NOT_RUN), "bad"),
+            f"{confirmed} of {total} confirmed" if total else "No result",
+            record.outage if record else worst.outage if worst else "",
+            results.problem,
+        ),
+        _build_section("Runs", _build_table((), rows, "runs")),
+        _build_section("Budget", _build_table(("part", "spent", "of the limit"), budget, "figures")),
+    )
+
+
+def _build_run(run: StoredRun, number: int, heading: str) -> Element:
+    facts, code = run.facts, get_exit_code(run)
+    status = run.status.replace("_", " ").capitalize() if code != ExitCode.REFUSED else "Refused"
+    status += "" if run.rollback == "COMPLETE" else f", rollback {run.rollback}"
+    origin = (f"{run.mode} cluster {run.project}", format_utc(run.began_wall), run.id)
+    return tag(
+        "article",
+        tag("p", " · ".join(origin), class_="origin"),
+        tag(heading, run.experiment),
+        tag("p", facts.get("hypothesis"), class_="hypothesis"),
+        _build_verdict(_TONES.get(code, "bad"), status, run.outage, f"{run.why[:1].upper()}{run.why[1:]}"),
+        _build_section("Left for a person", _build_list(facts.get("manual_steps", ()))),
+        _build_figures(run),
+        _build_section("Throughput", draw_chart(facts), _build_legend(run)),
+        tag(
+            "div",
+            _build_section("Timeline", _build_timeline(run)),
+            _build_section("Criteria", _build_checks(list_criteria(run))),
+            _build_section("Unexpected", _build_list(facts.get("unexpected", ()))),
+            _build_section("Recommendations", _build_list(facts.get("advice", ()))),
+            _build_section("Medians", _build_medians(run)),
+            _build_section("Mandatory gates", _build_checks(list_mandatory_gates(run))),
+            class_="columns",
+        ),
+        tag("p", facts.get("how"), class_="origin"),
+        id=f"run-{number}",
+    )
+
+
+def _build_verdict(tone: str, status: str, outage: str, reason: str) -> Element:
+    beside = tag("strong", outage, class_="outage") if outage else None
+    return tag("div", tag("strong", status), beside, tag("p", reason), class_=f"verdict {tone}")
+
+
+def _build_figures(run: StoredRun) -> Element:
+    seconds = {"Longest outage": run.outage_s, "Detected after": run.detection_s, "Recovered after": run.recovery_s}
+    figures = {name: "–" if s is None else f"{s:.1f} s" for name, s in seconds.items()} | {"Rollback": run.rollback}
+    figures |= {"Longest outage": "none"} if run.outage_s == 0 else {}
+    return tag("dl", *(tag("div", tag("dt", name), tag("dd", value)) for name, value in figures.items()))
+
+
+def _build_legend(run: StoredRun) -> Element | None:
+    seen = run.facts.get("series", {}).get("level", ())
+    keys = [
+        tag("span", tag("i", style=f"background:{c}"), level) for level, c in LEVEL_COLOURS.items() if level in seen
+    ]
+    return tag("p", "Shaded: the fault, until its revert is verified. Level:", *keys, class_="legend") if keys else None
+
+
+def _build_timeline(run: StoredRun) -> Element | None:
+    if "timeline" not in run.facts:
+        return tag("p", "This run was stored without its timeline and its outage; its report.md has them.")
+    rows = [
+        (f"{m['t']:.1f} s", tag("div", tag("b", m["what"]), tag("small", m["said"]))) for m in run.facts["timeline"]
+    ]
+    return _build_table((), rows, "timeline")
+
+
+def _build_medians(run: StoredRun) -> Element | None:
+    phases = ("baseline", "fault", "after")
+    rows = [
+        (", ".join(filter(None, (b["measure"], b["unit"]))), *(format_number(b[phase]) for phase in phases))
+        for b in run.facts.get("behaviour", ())
+        if any(b[phase] is not None for phase in phases)
+    ]
+    return _build_table(("", *phases), rows, "figures")
+
+
+def _build_checks(checks: Sequence[RunCheck]) -> Element | None:
+    rows = []
+    for check in checks:
+        word, tone = _CHECK_BADGES[check.passed]
+        rows.append((tag("div", tag("b", check.name), tag("small", check.measured)), _build_badge(word, tone)))
+    return _build_table((), rows, "checks")
+
+
+def _build_status_badge(run: StoredRun) -> Element:
+    word = shorten_status(run.status) if run.rollback == "COMPLETE" else f"ROLLBACK {run.rollback}"
+    return _build_badge(word, _TONES.get(get_exit_code(run), "bad"))
+
+
+def _build_badge(word: str, tone: str) -> Element:
+    return tag("span", word, class_=f"badge {tone}")
+
+
+def _build_section(title: str, content: Element | None, note: Element | None = None) -> Element | None:
+    return None if content is None else tag("section", tag("h3", title), content, note)
+
+
+def _build_list(items: Sequence[str]) -> Element | None:
+    return tag("ul", *(tag("li", item) for item in items)) if items else None
+
+
+def _build_table(head: Sequence[str], rows: Iterable[Sequence[Element | str]], kind: str) -> Element | None:
+    lines = [tag("tr", *(tag("td", cell) for cell in row)) for row in rows]
+    header = tag("tr", *(tag("th", name) for name in head)) if head else None
+    return tag("table", header, *lines, class_=kind) if lines else None

@@ -1,0 +1,163 @@
+"""Test the JUnit file and the HTML page: every ending is in them, and text from outside stays text."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from dataclasses import replace
+from html.parser import HTMLParser
+from pathlib import Path
+from typing import Any
+from xml.etree.ElementTree import Element, fromstring
+
+import pytest
+
+from console.cli.common import Failure
+from console.cli.main import run as run_command
+from console.cli.result_files import UNFINISHED, collect_results
+from console.experiments.chaoslib_journal import build_journal
+from console.model.experiment import CriterionVerdict, Run, RunMark
+from console.model.fault import Outcome, Refusal
+from console.reports.campaign_report import build_report, to_data
+from console.reports.junit import build_junit
+from console.reports.result_page import build_page
+from console.reports.results import Results
+from console.settings import get_state_dir
+from console.storage import runs
+from console.storage.database import open_database
+from tests.experiments.test_protocol import FakeWorld, run_experiment
+from tests.runs.test_campaign import (
+    CampaignSession,
+    begin_campaign,
+    build_campaign,
+    create_runner,
+    read_campaign_record,
+    stage,  # noqa: F401 - a fixture
+)
+
+MARKUP = """<script>x</script> ]]> &amp; *a* ![b](c) "d" <!-- </title>"""
+
+
+class Page(HTMLParser):
+    """The tags and texts of a page."""
+
+    def __init__(self, html: str) -> None:
+        super().__init__()
+        self.tags, self.texts = set[str](), list[str]()
+        self.feed(html)
+
+    def handle_starttag(self, tag: str, attrs: Any) -> None:
+        self.tags.add(tag)
+
+    def handle_data(self, data: str) -> None:
+        self.texts.append(data)
+
+
+def parse_junit(path: Path) -> Element:
+    return fromstring(path.read_bytes())
+
+
+def report_run(run: Run, folder: Path, without: tuple[str, ...] = ()) -> tuple[Element, Page]:
+    """Store a run, `without` some keys of its journal, and return the files of `experiment report`."""
+    journal = build_journal(run)
+    journal["chaos-console"] = {k: v for k, v in journal["chaos-console"].items() if k not in without}
+
+    async def store() -> None:
+        async with open_database(get_state_dir()) as db:
+            await runs.add_run(db, run, str(folder), journal)
+
+    asyncio.run(store())
+    junit, html = folder / "new" / "junit.xml", folder / "page.html"
+    assert run_command(["experiment", "report", run.id, "--json", "--junit", str(junit), "--html", str(html)]) == 0
+    return parse_junit(junit), Page(html.read_text())
+
+
+@pytest.mark.parametrize(
+    ("world", "problem", "status"),
+    [
+        ({}, None, "Hypothesis confirmed"),
+        ({"loss": 1.0}, "failure", "Hypothesis rejected"),
+        ({"halt_at": 20.0}, "error", "Experiment failed"),
+        ({"refusal": Refusal("QUORUM", "a majority")}, "error", "Refused"),
+        ({"outcome": Outcome.PARTIAL}, "error", "rollback PARTIAL"),
+    ],
+)
+def test_every_ending_of_a_run(world: dict[str, Any], problem: str | None, status: str, tmp_path: Path) -> None:
+    run = asyncio.run(run_experiment(FakeWorld(**world)))
+    root, page = report_run(run, tmp_path)
+    (verdict,) = root.findall(".//testcase[@name='verdict']")
+    assert [child.tag for child in verdict] == [*filter(None, [problem]), "system-out"]
+    assert run.outage in verdict.findtext("system-out", "")
+    for count, tag in (("tests", "testcase"), ("failures", "failure"), ("errors", "error")):
+        assert root.get(count) == str(len(root.findall(f".//{tag}")))
+    assert any(status in text for text in page.texts)
+    assert not run.outage or run.outage in page.texts
+
+
+def test_text_stays_text(tmp_path: Path) -> None:
+    run, text = asyncio.run(run_experiment(FakeWorld())), f"\x1b[31m\x00\uffff{MARKUP}"
+    run = replace(
+        run,
+        experiment=replace(run.experiment, title=text, hypothesis=text),
+        why=text,
+        marks=(RunMark(1, "injected", text),),
+        advice=(text, "password=hunter2secret"),
+        verdicts=(CriterionVerdict("logged_secrets = 0", "0", True),),
+    )
+    root, page = report_run(run, tmp_path)
+    assert root[0].get("name") == MARKUP
+    assert root.find(".//testcase[@name='logged_secrets = 0']") is not None
+    assert page.texts.count(MARKUP) == 5
+    assert page.tags.isdisjoint({"script", "img", "link", "em"})
+    assert "hunter2secret" not in "".join(page.texts)
+
+
+def test_a_run_of_an_older_version_claims_no_outage(tmp_path: Path) -> None:
+    run = asyncio.run(run_experiment(FakeWorld()))
+    _, page = report_run(run, tmp_path, without=("outage", "outage_s", "timeline", "hypothesis", "unexpected", "how"))
+    assert page.texts[page.texts.index("Longest outage") + 1] == "–"
+    assert "polyline" in page.tags
+
+
+@pytest.mark.parametrize("command", ["run", "campaign run", "campaign resume", "report", "campaign report"])
+def test_a_mistake_is_an_error_in_the_file(command: str, tmp_path: Path) -> None:
+    (tmp_path / "bad.json").write_text(json.dumps({"title": 1}))
+    line = ["experiment", *command.split(), str(tmp_path / "bad.json"), "--junit", str(tmp_path / "junit.xml")]
+    assert run_command(line) == 2
+    assert [e.get("type") for e in parse_junit(tmp_path / "junit.xml").iter("error")] == ["exit 2"]
+
+
+def test_the_file_never_shows_an_earlier_result(tmp_path: Path) -> None:
+    junit = tmp_path / "junit.xml"
+    junit.write_text("<testsuites/>")
+
+    def interrupt(_: Results) -> int:
+        assert parse_junit(junit).findtext(".//error") == UNFINISHED
+        raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt):
+        collect_results("x", junit, None, interrupt)
+    assert parse_junit(junit).findtext(".//error") == "interrupted"
+
+
+def test_a_bad_path_costs_no_run(tmp_path: Path) -> None:
+    (tmp_path / "file").touch()
+    with pytest.raises(Failure, match="cannot be written"):
+        collect_results("x", tmp_path / "file" / "junit.xml", None, lambda _: pytest.fail("it ran"))
+
+
+async def test_a_stopped_campaign_names_its_outage_and_what_it_left_out(stage: CampaignSession) -> None:  # noqa: F811
+    stage.ends = {
+        "tier-client": {"outage": "Nothing was served for 3 s", "outage_s": 3.0},
+        "domain-n-1": {"outage": "Nothing was served for 10 s", "outage_s": 10.0},
+    }
+    await begin_campaign(stage, build_campaign(budget={"time": 120}))
+    await create_runner(stage).run()
+    record, results = await read_campaign_record(stage), Results("")
+    results.add_campaign(record)
+    root, outage = fromstring(build_junit(results)), "Nothing was served for 10 s (domain-n-1)"
+    assert [suite.get("name") for suite in root if suite.get("skipped") == "1"] == ["tier-storage"]
+    assert "time budget" in root.findtext(".//failure", "")
+    assert outage in Page(build_page(results)).texts
+    assert build_report(record).splitlines()[4] == f"**{outage}.**"
+    assert (to_data(record)["outage"], to_data(record)["outage_s"]) == (outage, 10.0)
