@@ -114,15 +114,14 @@ def _show_record(record: FlightRecord, *, blind: bool, reveal: bool, speed: floa
 @click.option("--sim/--live", "sim", default=None, help="Use a simulated cluster, or only a live one.")
 def record(as_json: bool, seconds: float | None, **given: Any) -> int:
     """List the flight records. With --seconds: make one without a screen."""
+    from console.observe.record import list_records
     from console.settings import get_state_dir
 
     if seconds is not None:
         click.echo(run_async(_record_session(build_options(**given, read_only=True), seconds)))
         return ExitCode.OK
     folder = get_state_dir() / "records"
-    records = [
-        {"file": str(p), "bytes": p.stat().st_size} for p in sorted(folder.glob("*.jsonl")) if p.stem.count(".") == 0
-    ]
+    records = [{"file": str(p), "bytes": p.stat().st_size} for p in list_records(folder)]
     if as_json:
         emit_json(records)
     elif not records:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import codecs
+import glob
 import gzip
 import io
 import os
+import re
 import stat
 import zlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO, Any
@@ -22,6 +24,7 @@ from console.model.text import clean_structure
 from .packed_observations import PackedObservations, decode_line
 
 FORMAT_VERSION = 1
+PACKED_SUFFIX = ".gz"
 TIME_DIGITS = 3  # after the point
 MAX_TIME_S = 1e8  # three years, longer than any session
 ENCODING_BYTES = 400  # of the beginning, by which UTF-16 is known
@@ -91,6 +94,28 @@ class _UnpackedBytes(io.RawIOBase):
         super().close()
 
 
+def find_file(path: Path) -> Path:
+    """Return the file of a part. A ticket or a script may know it by the name that it had before it was compressed."""
+    packed = path.with_name(path.name + PACKED_SUFFIX)
+    return packed if not path.exists() and packed.exists() else path
+
+
+def list_parts(first: Path) -> list[Path]:
+    """Return the files of a record in their order. `first`: its first part, with or without `.gz`."""
+    stem = first.name.removesuffix(PACKED_SUFFIX).removesuffix(".jsonl")
+    pattern = re.compile(rf"{re.escape(stem)}(?:\.(\d+))?\.jsonl(?:\.gz)?")
+    found = ((pattern.fullmatch(p.name), p) for p in sorted(first.parent.glob(f"{glob.escape(stem)}.*"), reverse=True))
+    return [p for _, p in sorted({int(match[1] or 0): p for match, p in found if match}.items())]
+
+
+def list_records(folder: Path) -> list[Path]:
+    """Return the first part of each record in a folder of sessions, oldest first."""
+    names = {
+        p.name.removesuffix(PACKED_SUFFIX) for ending in ("", PACKED_SUFFIX) for p in folder.glob(f"*.jsonl{ending}")
+    }
+    return [find_file(folder / name) for name in sorted(names) if name.count(".") == 1]
+
+
 def _open_file(path: Path) -> io.BufferedReader:
     if not stat.S_ISREG(path.stat().st_mode):  # reading a device may never end, and reading a pipe may never begin
         raise RecordError(f"{path}: not a file")
@@ -102,9 +127,10 @@ def _open_file(path: Path) -> io.BufferedReader:
     return raw
 
 
-def _read_lines(path: Path) -> Iterator[bytes]:
+def read_lines(path: Path) -> Iterator[bytes]:
+    """Yield the lines of a part, compressed or not. Raises RecordError."""
     try:
-        with _open_file(path) as stream:
+        with _open_file(find_file(path)) as stream:
             encoding = text_file.find_encoding(stream.peek(ENCODING_BYTES)[:ENCODING_BYTES])
             if encoding.startswith("utf-8"):
                 stream.read(len(codecs.BOM_UTF8) if encoding == "utf-8-sig" else 0)
@@ -129,7 +155,7 @@ def read_record(path: Path) -> FlightRecord:
     record, found = FlightRecord(path), PackedObservations()
     number = size = 0
     try:
-        for number, raw in enumerate(_read_lines(path), 1):
+        for number, raw in enumerate(read_lines(path), 1):
             size += len(raw)
             caps.RECORD_PART.check_size(size)
             caps.RECORD_PART.check_count(number, "lines")
@@ -198,6 +224,7 @@ class RecordWriter:
         self._header = {"flight_record": FORMAT_VERSION, **clean_structure(header)}
         self._max_bytes, self._max_parts = max_bytes, max_parts
         self._part, self._size, self._count = 0, 0, 0
+        self.closed_part: Callable[[Path], None] = lambda _: None  # called with each part that is full
         self._stream: IO[bytes] | None = None
         self._open_part()
 
@@ -205,12 +232,13 @@ class RecordWriter:
         target = self.path if self._part == 0 else self.path.with_name(f"{self.path.stem}.{self._part}.jsonl")
         target.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         descriptor = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+        self._part_path = target
         self._stream = os.fdopen(descriptor, "wb", buffering=64 * 1024)
         self._size = self._count = 0
         self._write_line(msgspec.json.encode({**self._header, "part": self._part}))
         old = self._part - self._max_parts
         if old >= 1:
-            self.path.with_name(f"{self.path.stem}.{old}.jsonl").unlink(missing_ok=True)
+            find_file(self.path.with_name(f"{self.path.stem}.{old}.jsonl")).unlink(missing_ok=True)
 
     def _write_line(self, line: bytes) -> None:
         if self._stream is None:
@@ -228,8 +256,9 @@ class RecordWriter:
         self._write_line(msgspec.json.encode(line, enc_hook=str))
         if self._size >= self._max_bytes or self._count >= caps.RECORD_PART.most_items - 1:
             self.close()
-            self._part += 1
+            closed, self._part = self._part_path, self._part + 1
             self._open_part()
+            self.closed_part(closed)
 
     def flush(self) -> None:
         """Hand the buffered lines to the system."""

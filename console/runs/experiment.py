@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import shlex
 import time
@@ -29,6 +30,7 @@ from console.model.incident import Incident
 from console.model.session_events import RunEnded
 from console.model.text import clean_line, redact_known_secrets, redact_known_secrets_in
 from console.observe.own_labels import ENVIRONMENT_LABEL
+from console.observe.record import RecordError, list_parts, read_lines
 from console.reports.run_plot import draw_plot
 from console.reports.run_report import build_report
 from console.session.live import Session
@@ -347,12 +349,12 @@ def write_run_files(
 def _cut_record(record: Path, span: tuple[float, float]) -> list[str]:
     """Return the lines of the flight record from the time of the run, with its header."""
     kept: list[str] = []
-    with record.open(encoding="utf-8") as lines:
-        for n, line in enumerate(lines):
+    with contextlib.suppress(RecordError):  # an old part may be removed meanwhile
+        for line in (raw.decode(errors="replace") for part in list_parts(record) for raw in read_lines(part)):
             try:
                 t = json.loads(line).get("t")
             except (ValueError, AttributeError):
                 continue
-            if n == 0 or (isinstance(t, (int, float)) and span[0] <= t <= span[1]):
+            if not kept or (isinstance(t, (int, float)) and span[0] <= t <= span[1]):
                 kept.append(line)
     return kept

@@ -1,17 +1,25 @@
-"""Removal of old flight records, and of those beyond the space for them; none that something still needs."""
+"""The space of flight records: closed parts are compressed, and old records removed unless something needs them."""
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
+import gzip
+import logging
 import os
+import shutil
 import time
 from collections.abc import Collection
 from pathlib import Path
 
+from console.observe.record import PACKED_SUFFIX, list_parts, list_records
 from console.settings import RecordSettings
 from console.storage.folder_lock import is_in_use
 
+LOG = logging.getLogger(__name__)
 DAY_S = 86_400.0
+FRESH_S = 600.0
+COMPRESSION_LEVEL = 4
 
 
 def remove_old_records(folder: Path, settings: RecordSettings, needed: Collection[str]) -> None:
@@ -20,16 +28,16 @@ def remove_old_records(folder: Path, settings: RecordSettings, needed: Collectio
     `needed`: the files that a ticket, a run or a report names. They stay, as does every record that a process still
     writes: it holds a lock on the first part. Without locks (some network file systems) every record counts as written.
     """
-    first_parts = sorted((p for p in folder.glob("*.jsonl") if p.stem.count(".") == 0), reverse=True)  # newest first
     kept_bytes = 0
-    for number, first in enumerate(first_parts, 2):  # the record that is about to begin is number 1
-        parts = _list_parts(first)
+    for number, first in enumerate(reversed(list_records(folder)), 2):  # the record that is about to begin is number 1
+        parts = list_parts(first)
         size, changed = _measure(parts)
         kept_bytes += size
         is_surplus = settings.keep is not None and number > settings.keep
         is_old = time.time() - changed > settings.days * DAY_S
         is_too_much = kept_bytes > settings.total_megabytes * 1_000_000
-        if (is_surplus or is_old or is_too_much) and str(first) not in needed and not is_in_use(first):
+        is_needed = str(first).removesuffix(PACKED_SUFFIX) in needed
+        if (is_surplus or is_old or is_too_much) and not is_needed and not is_in_use(first):
             kept_bytes -= size
             for part in parts:
                 part.unlink(missing_ok=True)
@@ -46,8 +54,45 @@ def lock_record(path: Path) -> int:
     return descriptor
 
 
-def _list_parts(first: Path) -> list[Path]:
-    return [p for p in first.parent.glob(f"{first.stem}*.jsonl") if p == first or p.stem.startswith(f"{first.stem}.")]
+def compress_ended_records(folder: Path) -> None:
+    """Compress the records that nobody writes any more. A fresh one stays as it is for whoever has just made it."""
+    for first in list_records(folder):
+        parts = list_parts(first)
+        if time.time() - _measure(parts)[1] > FRESH_S and not is_in_use(first):
+            for part in (p for p in parts if p.suffix != PACKED_SUFFIX):
+                if (lock := compress_part(part)) is not None:
+                    os.close(lock)
+
+
+def compress_part(part: Path) -> int | None:
+    """Replace a closed part by a compressed one. Returns a descriptor that holds the lock of the new file; None if the
+    part stays as it is, as on a full disk."""
+    unfinished = part.with_name(f".{part.name}.part")  # left by a process that ended here, and used again by the next
+    try:
+        descriptor = os.open(unfinished, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    except OSError:
+        return None
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)  # another process may be compressing it
+    except OSError:
+        os.close(descriptor)
+        return None
+    try:
+        with part.open("rb") as plain, os.fdopen(descriptor, "wb", closefd=False) as raw:
+            raw.truncate()
+            with gzip.GzipFile(part.name, "wb", COMPRESSION_LEVEL, raw) as packed:
+                shutil.copyfileobj(plain, packed)
+        os.fsync(descriptor)
+        shutil.copystat(part, unfinished)  # its age decides when it is removed
+        unfinished.rename(part.with_name(part.name + PACKED_SUFFIX))
+        part.unlink()
+    except OSError as error:
+        LOG.info("%s stays uncompressed: %s", part, error)
+        with contextlib.suppress(OSError):
+            unfinished.unlink()
+        os.close(descriptor)
+        return None
+    return descriptor
 
 
 def _measure(parts: list[Path]) -> tuple[int, float]:

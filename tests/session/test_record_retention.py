@@ -8,8 +8,12 @@ from pathlib import Path
 
 import pytest
 
+from console.model.observation import Observation
+from console.observe import record
+from console.observe.record import RecordWriter, list_parts, read_record
+from console.session import flight_recorder
 from console.session.flight_recorder import Recording
-from console.session.record_retention import remove_old_records
+from console.session.record_retention import compress_ended_records, lock_record, remove_old_records
 from console.settings import RecordSettings
 from console.storage import Database
 from console.storage.needed_records import list_needed_records
@@ -68,3 +72,41 @@ async def test_a_ticket_needs_its_record(tmp_path: Path) -> None:
         assert await list_needed_records(db) == {"/records/a.jsonl"}
     finally:
         await db.close()
+
+
+def write_record(folder: Path, name: str, count: int, age_s: float) -> Path:
+    """Write a record of several parts, as a session does that ended so long ago."""
+    writer = RecordWriter(folder / f"{name}.jsonl", {}, max_bytes=4000, max_parts=50)
+    for t in range(count):
+        writer.write(Observation(float(t), "console", "tick", {"lag_ms": 0.0}))
+    writer.close()
+    for part in list_parts(writer.path):
+        os.utime(part, (time.time() - age_s,) * 2)
+    return writer.path
+
+
+def test_ended_records_are_compressed_and_open_by_their_old_names(tmp_path: Path) -> None:
+    ended, written, fresh = (write_record(tmp_path, n, 200, age) for n, age in (("a", 900), ("b", 900), ("c", 0)))
+    before, lock = [list(read_record(part).observations) for part in list_parts(ended)], lock_record(written)
+    (tmp_path / ".a.jsonl.part").write_bytes(b"x" * 9000)  # of a process that was killed
+    compress_ended_records(tmp_path)
+    os.close(lock)
+    assert len(before) > 1
+    assert [{p.suffix for p in list_parts(r)} for r in (ended, written, fresh)] == [{".gz"}, {".jsonl"}, {".jsonl"}]
+    assert [list(read_record(part.with_suffix("")).observations) for part in list_parts(ended)] == before
+    assert [p.name for p in record.list_records(tmp_path)] == ["a.jsonl.gz", "b.jsonl", "c.jsonl"]
+    assert not list(tmp_path.glob(".*"))
+    remove_old_records(tmp_path, RecordSettings(keep=1), {str(ended)})
+    assert [p.name for p in record.list_records(tmp_path)] == ["a.jsonl.gz"]
+
+
+def test_a_session_compresses_its_full_parts_and_keeps_its_record_from_removal(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(flight_recorder, "_start_thread", lambda work, _delay_s=0: work())
+    recording = flight_recorder.Recording(tmp_path, "lab", {}, megabytes=1)
+    for t in range(300):
+        recording.write(Observation(float(t), "ycsb", "line", "x" * 4000), cleaned=True)
+    remove_old_records(tmp_path, RecordSettings(keep=1), ())
+    assert [p.suffix for p in list_parts(recording.path)] == [".gz", ".jsonl"]
+    recording.close()
