@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from console.session.options import Options
 
 BASELINE_TIMEOUT_S = 30.0  # a client may print a line every ten seconds, and a rate needs two lines
+RATES_TIMEOUT_S = 8.0
 REVERT_TOLD_S = 2.0  # an injection has ended a moment before its result is known; some end without one
 _USAGE_REFUSALS = ("UNKNOWN_KIND", "BAD_PARAMETER", "BAD_DURATION", "BAD_SELECTOR", "BAD_ABORT", "NO_TARGET")
 
@@ -237,10 +238,24 @@ async def _inject_and_leave(
             session.components.actor.prepare_injection(request.kind)
         await _require_observed(session)
         if dry_run:
+            await _wait_for_rates(session, request.kind)
             return await session.operations.preview(request)
         return await session.operations.inject(request)
     finally:
         await session.close("injected and left to the watchdog")
+
+
+async def _wait_for_rates(session: Session, kind: str) -> None:
+    """Wait until the engine has told what the components use, if the preview of this kind compares with that."""
+    from console.faults.expected_effect import needs_rates
+    from console.model.cluster import runs_in_pods
+
+    def has_rates() -> bool:
+        running = (c for c in session.view().cluster.containers.values() if c.state == "running")
+        return all(c.stats is not None and c.stats.cpu_pct is not None for c in running)
+
+    if needs_rates(kind) and not runs_in_pods(session.view().cluster):
+        await session.wait_until(has_rates, RATES_TIMEOUT_S)
 
 
 async def _inject_and_stay(options: Options, request: InjectionRequest, as_json: bool) -> int:
@@ -318,6 +333,7 @@ _PREVIEW_LABELS = {  # the words of the preview on screen, for the keys of the J
     "signature": "expected signs",
     "carries": "current load",
     "undo": "reverted by",
+    "offer": "",
 }
 
 
@@ -328,6 +344,9 @@ def _print_preview(preview: Preview, as_json: bool) -> int:
         "mechanism": preview.mechanism,
         "signature": preview.signature,
         "carries": preview.current_load,
+        "effect": preview.effect.text,
+        "felt": preview.effect.is_felt if preview.effect.text else None,
+        "offer": dict(preview.effect.offer),
         "quorum": preview.quorum,
         "expires_s": preview.expires_s,
         "undo": preview.undo,
@@ -336,7 +355,8 @@ def _print_preview(preview: Preview, as_json: bool) -> int:
     if as_json:
         emit_json(data)
     else:
-        for key, value in data.items():
+        offer = preview.effect.offer_text and f"--param {preview.effect.offer_text} would have one"
+        for key, value in {**data, "felt": None, "offer": offer}.items():
             if value not in (None, [], "", 0.0):
                 shown = ", ".join(value) if isinstance(value, list) else value
                 text = shown["sentence"] if isinstance(shown, dict) else shown

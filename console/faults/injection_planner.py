@@ -10,8 +10,9 @@ from typing import Any
 
 from console.model.cluster import Cluster
 from console.model.component import Role
-from console.model.fault import Injection, InjectionRequest, Preview, Refusal, Target
+from console.model.fault import Effect, Injection, InjectionRequest, Preview, Refusal, Target
 from console.model.platform_error import PlatformError
+from console.model.vocabulary import FaultWord
 from console.model.weight import describe_load
 from console.observe.container_facts import ContainerFacts
 from console.storage import StorageError
@@ -19,6 +20,7 @@ from console.storage.leases import read_boot_clock, read_boot_id
 from console.tikv.selectors import HOTTEST_STORE
 
 from . import guard, revert_procedure
+from .expected_effect import predict_effect, read_use
 from .fault_catalogue import FAULTS
 from .guard import Situation
 from .kind import FaultKind, Order, Undo
@@ -71,7 +73,18 @@ class InjectionPlanner:
             undo="; ".join([*reverts, *([WARNING] if slows_store else [])]),
             refusal=refused,
             current_load=describe_load(cluster, (t.service for t in situation.targets)),
+            effect=await self._predict_effect(situation) if refused is None else Effect(),
         )
+
+    async def _predict_effect(self, situation: Situation) -> Effect:
+        """Return the effect on the target that will feel it least. Raises PlatformError."""
+        effects = []
+        for target in situation.targets:
+            is_stress = situation.fault.kind == FaultWord.CPU_STRESS
+            cores = await self._lab.at_host(target.host).count_cores() if is_stress else None
+            use = read_use(situation.cluster, target.service, cores)
+            effects.append(predict_effect(situation.fault, situation.params, use))
+        return min(effects, key=lambda effect: effect.is_felt, default=Effect())
 
     async def plan(self, request: InjectionRequest, cluster: Cluster, now: float) -> list[Injection] | Refusal:
         """Return the injections to write to the journal, one for each target, or the reason for refusing."""

@@ -84,6 +84,10 @@ class Lab(ABC):
         del host
         return 0.0
 
+    async def count_cores(self) -> int | None:
+        """Return the number of cores of this host; None if the platform does not say. Raises PlatformError."""
+        return None
+
     async def list_reachable(self) -> list[ContainerFacts]:
         """Return the containers of all hosts that answer. Raises PlatformError if none does."""
         return await self.list_containers()

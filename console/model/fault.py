@@ -250,6 +250,21 @@ class Refusal:
 
 
 @dataclass(frozen=True, slots=True)
+class Effect:
+    """Whether a fault will be felt, with the reason; no text where that cannot be told. `offer`: parameters with
+    which it would."""
+
+    text: str = ""
+    is_felt: bool = True
+    offer: Mapping[str, float] = field(default_factory=lambda: EMPTY_MAPPING)
+
+    @property
+    def offer_text(self) -> str:
+        """The offered parameters as `--param` takes them."""
+        return " ".join(f"{name}={value:.0f}" for name, value in self.offer.items())
+
+
+@dataclass(frozen=True, slots=True)
 class Preview:
     """The expected consequences of an injection, before it is made."""
 
@@ -262,3 +277,4 @@ class Preview:
     undo: str
     refusal: Refusal | None = None
     current_load: str = ""  # the targets' share of the cluster's work
+    effect: Effect = Effect()

@@ -96,7 +96,7 @@ def _describe_death(container: Container) -> str:
 def _find_store_troubles(name: str, free: str | None, size: str | None, slow_score: int | None) -> tuple[Trouble, ...]:
     found = []
     available, capacity = parse_size(free), parse_size(size)
-    if available is not None and capacity and available < (reserve := _find_reserve(capacity)):
+    if available is not None and capacity and available < (reserve := find_reserve(capacity)):
         left = f"{format_size(available)} of its disk left" if available else "no space left on its disk"
         text = f"{name} has {left}; TiKV refuses writes below its reserve, by default {format_size(reserve)}"
         found.append(Trouble("low-space", name, text))
@@ -105,7 +105,8 @@ def _find_store_troubles(name: str, free: str | None, size: str | None, slow_sco
     return tuple(found)
 
 
-def _find_reserve(capacity: float) -> float:
+def find_reserve(capacity: float) -> float:
+    """Return the free space below which a store refuses writes by default, in bytes."""
     share = RESERVED_SHARE * capacity
     return max(share, RESERVED_BYTES) if capacity > SMALL_VOLUME_BYTES else share
 

@@ -214,6 +214,7 @@ KEY_TABLE: tuple[Key, ...] = (
     Key("accept", "enter", "accept", "do it", _W.DIALOG, show=95),
     Key("less", "left,minus,h", "less", "one step less", _W.DIALOG),
     Key("more", "right,plus,l", "more", "one step more", _W.DIALOG),
+    Key("offer", "o", "offer", "in a preview, take the value that is offered", _W.DIALOG),
 )  # fmt: skip
 # The first key of each action counts, so it is put in last.
 _KEYS_BY_ACTION = {key.action.partition("(")[0]: key for key in reversed(KEY_TABLE)}

@@ -11,6 +11,7 @@ from datetime import datetime
 from typing import Any, ClassVar
 
 from console.faults.lab import Lab, Machine, build_tls
+from console.model.finite_number import parse_whole
 from console.observe.container_facts import ContainerFacts
 from console.observe.engine import Engine, EngineError
 from console.observe.engine.endpoint import format_addresses
@@ -85,6 +86,9 @@ class DockerLab(Lab):
         info = await self.compose.engines[host].read_info()
         clock = _parse_time(str(info.get("SystemTime", "")))
         return 0.0 if clock is None else clock - (asked + time.time()) / 2
+
+    async def count_cores(self) -> int | None:
+        return parse_whole((await self.ask_once(f"info of {self.host}", self.engine.read_info)).get("NCPU"))
 
     async def list_containers(self) -> list[ContainerFacts]:
         return await self.compose.list_containers()

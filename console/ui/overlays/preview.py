@@ -129,11 +129,14 @@ class PreviewForm(Overlay):
             t.service if t.container_name == t.service else f"{t.service} ({t.container_name})" for t in preview.targets
         )
         targets = ", ".join(names) or self.target
+        offer = preview.effect.offer_text and f"o sets {preview.effect.offer_text}, which has one"
         return [
             *self._build_text_rows("targets", targets, columns),
             *self._build_text_rows("mechanism", preview.mechanism, columns),
             *self._build_text_rows("expected signs", preview.signature, columns),
             *self._build_text_rows("current load", preview.current_load, columns),
+            *self._build_text_rows("effect", preview.effect.text, columns, "t" if preview.effect.is_felt else "warn"),
+            *self._build_text_rows("", offer, columns, "act"),
             *self._build_text_rows("quorum", preview.quorum, columns, "warn"),
             *self._build_text_rows("reverted by", preview.undo, columns),
             *self._build_text_rows("expires", f"by itself after {format_value(preview.expires_s)} s", columns, "dim"),
@@ -184,6 +187,11 @@ class PreviewForm(Overlay):
             self._typed_digits = ""
             value = self.values[param.name] + direction * choose_step(param)
             self.set_value(param.name, round(max(param.low, min(param.high, value)), 6))
+
+    def action_offer(self) -> None:
+        self._typed_digits = ""
+        for name, value in self.preview.effect.offer.items() if self.preview is not None else ():
+            self.set_value(name, value)
 
     def action_less(self) -> None:
         self._step_value(-1)

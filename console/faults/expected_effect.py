@@ -1,0 +1,137 @@
+"""Whether a fault will be felt: its parameter beside what the target uses now, and a value that has an effect."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+
+from console.model.cluster import Cluster
+from console.model.fault import Effect, Fault
+from console.model.sizes import format_size, parse_size
+from console.model.standing_trouble import SMALL_VOLUME_BYTES, find_reserve
+from console.model.vocabulary import FaultWord
+
+from .fault_catalogue import MIN_FREE_MB
+
+# A process uses its resources in bursts, and does with less by batching: a limit is felt well below the present use.
+MAX_FELT_SHARE, OFFERED_SHARE = 0.5, 0.2
+BYTES_PER_MIB = 1 << 20
+_SLOWING_FAULTS = (
+    *(FaultWord.CPU, FaultWord.CPU_STRESS, FaultWord.DISK_SLOW, FaultWord.BANDWIDTH),
+    *(FaultWord.LATENCY, FaultWord.LOSS, FaultWord.ISOLATE_CLIENTS),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class TargetUse:
+    """What a target uses now; None where the platform does not say. `cores`: of its host."""
+
+    name: str
+    cpu_percent: float | None = None
+    cpu_limit: float | None = None  # cores
+    cores: int | None = None
+    memory_mb: float | None = None
+    written_kb: float | None = None  # a second
+    sent_kbit: float | None = None  # a second
+    free_bytes: float | None = None
+    capacity_bytes: float | None = None
+    leads_nothing: bool = False
+
+
+def read_use(cluster: Cluster, name: str, cores: int | None) -> TargetUse:
+    """Return what a component uses, by the engine's statistics and PD."""
+    container, store = cluster.containers.get(name), cluster.stores.get(name)
+    stats, pd = container.stats if container else None, store.pd if store else None
+    limits = container.limits if container else {}
+    quota = limits.get("CpuQuota", 0) / (limits.get("CpuPeriod") or 100_000)
+    return TargetUse(
+        name,
+        cpu_percent=stats.cpu_pct if stats else None,
+        cpu_limit=limits.get("NanoCpus", 0) / 1e9 or (quota if quota > 0 else None),
+        cores=cores,
+        memory_mb=stats.mem / BYTES_PER_MIB if stats and stats.mem else None,
+        written_kb=stats.written_rate / 1024 if stats and stats.written_rate is not None else None,
+        sent_kbit=stats.tx_rate * 8 / 1000 if stats and stats.tx_rate is not None else None,
+        free_bytes=parse_size(pd.available) if pd else None,
+        capacity_bytes=parse_size(pd.capacity) if pd else None,
+        leads_nothing=pd is not None and pd.leaders == 0,
+    )
+
+
+def predict_effect(fault: Fault, params: Mapping[str, float], use: TargetUse) -> Effect:
+    """Return whether the fault is expected to be felt. The text is empty where that cannot be told."""
+    rule = None if fault.kind == FaultWord.DISK_FULL and fault.takes_away else _RULE_BY_KIND.get(fault.kind)
+    effect = rule(fault, params, use) if rule is not None else Effect()
+    if use.leads_nothing and fault.kind in _SLOWING_FAULTS:
+        idle = f"{use.name} leads no region, so clients will hardly feel this"
+        return Effect("; ".join(filter(None, (idle, effect.text))), False, effect.offer)
+    return effect
+
+
+def needs_rates(kind: str) -> bool:
+    """Return whether the prediction for a kind needs two samples of the engine's statistics."""
+    return kind in (FaultWord.CPU, FaultWord.MEMORY, FaultWord.DISK_SLOW, FaultWord.BANDWIDTH)
+
+
+def _compare_limit(fault: Fault, params: Mapping[str, float], who: str, used: float | None, share: float) -> Effect:
+    """Compare the fault's only parameter, a limit, with the present use. `share` of that use is felt."""
+    if used is None:
+        return Effect()
+    param = fault.params[0]
+    present = f"{who} {used:,.0f} {param.unit} now"
+    if params[param.name] <= share * used:
+        return Effect(f"{present}, so it will feel the limit")
+    offered = max(param.low, float(f"{used * OFFERED_SHARE * share / MAX_FELT_SHARE:.2g}") // 1)
+    if offered > share * used:
+        return Effect(f"{present}, so no value is expected to have an effect; raise the load first", False)
+    return Effect(f"{present}, so little or no effect is expected", False, {param.name: offered})
+
+
+def _predict_stress(fault: Fault, params: Mapping[str, float], use: TargetUse) -> Effect:
+    """The scheduler prefers threads that sleep much, so loops hurt only by using up the CPU limit early in each
+    period, or by far outnumbering the cores."""
+    if use.cores is None:
+        return Effect()
+    limit, workers = use.cpu_limit, params["workers"]
+    if limit is not None and use.cores >= limit / MAX_FELT_SHARE:
+        needed, present = math.ceil(limit / OFFERED_SHARE), f"{use.name} may use {limit:g} of {use.cores} cores"
+        is_felt = workers >= limit / MAX_FELT_SHARE
+    else:
+        needed, present = use.cores * CROWDING_LOOPS, f"the host of {use.name} has {use.cores} cores"
+        is_felt = workers >= needed
+    if is_felt:
+        return Effect(f"{present}, so it will feel {workers:g} loops")
+    offer = {"workers": float(min(needed, fault.params[0].high))}
+    return Effect(f"{present}, so {workers:g} loops leave it enough; little or no effect is expected", False, offer)
+
+
+def _predict_fill(_fault: Fault, params: Mapping[str, float], use: TargetUse) -> Effect:
+    if not use.free_bytes or not use.capacity_bytes:
+        return Effect()
+    size, free = params["megabytes"] * BYTES_PER_MIB, use.free_bytes
+    if use.capacity_bytes <= SMALL_VOLUME_BYTES:
+        why = f"a store refuses writes only when its disk is full, and {MIN_FREE_MB} MB always stay free"
+        return Effect(
+            f"no value is expected to have an effect: with a capacity of {format_size(use.capacity_bytes)} {why}", False
+        )
+    reserve = find_reserve(use.capacity_bytes)
+    present = f"this fills {min(1.0, size / free):.0%} of the {format_size(free)} that {use.name} has free"
+    if free - size < reserve:
+        return Effect(f"{present}, so it will refuse writes within a minute")
+    left = (reserve + MIN_FREE_MB * BYTES_PER_MIB) / 2
+    offer = {"megabytes": float(math.ceil((free - left) / BYTES_PER_MIB))}
+    return Effect(
+        f"{present}, and it refuses writes only below {format_size(reserve)}; no effect is expected", False, offer
+    )
+
+
+CROWDING_LOOPS = 8
+_RULE_BY_KIND: Mapping[str, Callable[[Fault, Mapping[str, float], TargetUse], Effect]] = {
+    FaultWord.CPU: lambda f, p, use: _compare_limit(f, p, f"{use.name} uses", use.cpu_percent, MAX_FELT_SHARE),
+    FaultWord.MEMORY: lambda f, p, use: _compare_limit(f, p, f"{use.name} uses", use.memory_mb, 1.0),
+    FaultWord.DISK_SLOW: lambda f, p, use: _compare_limit(f, p, f"{use.name} writes", use.written_kb, MAX_FELT_SHARE),
+    FaultWord.BANDWIDTH: lambda f, p, use: _compare_limit(f, p, f"{use.name} sends", use.sent_kbit, MAX_FELT_SHARE),
+    FaultWord.CPU_STRESS: _predict_stress,
+    FaultWord.DISK_FULL: _predict_fill,
+}

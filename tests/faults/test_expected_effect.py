@@ -1,0 +1,58 @@
+"""Test that a preview says when a fault will not be felt, and that the value which it offers would be."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from console.faults.expected_effect import TargetUse, predict_effect
+from console.faults.fault_catalogue import FAULTS
+from console.faults.guard import describe_wrong_parameter
+
+GIB = 1 << 30
+IDLE = TargetUse("tikv1", 12.0, 1.5, 8, 100.0, 300.0, 900.0, 99 * GIB, 100 * GIB)
+
+
+def list_defaults(kind: str) -> dict[str, float]:
+    return {param.name: param.default for param in FAULTS[kind].params}
+
+
+@pytest.mark.parametrize(
+    ("kind", "said"),
+    [
+        ("cpu", "tikv1 uses 12 % of a core now"),
+        ("cpu-stress", "tikv1 may use 1.5 of 8 cores"),
+        ("memory", "tikv1 uses 100 MB now"),
+        ("disk-slow", "tikv1 writes 300 kB/s now"),
+        ("bandwidth", "tikv1 sends 900 kbit/s now"),
+        ("disk-full", "this fills 1% of the 99 GiB that tikv1 has free"),
+    ],
+)
+def test_a_default_without_an_effect_comes_with_a_value_that_has_one(kind: str, said: str) -> None:
+    effect = predict_effect(FAULTS[kind], list_defaults(kind), IDLE)
+    assert effect.text.startswith(said)
+    assert not effect.is_felt
+    assert effect.offer
+    assert describe_wrong_parameter(FAULTS[kind], effect.offer) is None
+    assert predict_effect(FAULTS[kind], effect.offer, IDLE).is_felt
+
+
+@pytest.mark.parametrize(
+    ("kind", "use"),
+    [("disk-slow", replace(IDLE, written_kb=0.0)), ("disk-full", replace(IDLE, capacity_bytes=4 * GIB))],
+)
+def test_where_no_value_has_an_effect_none_is_offered(kind: str, use: TargetUse) -> None:
+    effect = predict_effect(FAULTS[kind], list_defaults(kind), use)
+    assert "no value is expected to have an effect" in effect.text
+    assert (effect.is_felt, effect.offer) == (False, {})
+
+
+def test_a_store_without_leaders_is_hardly_felt() -> None:
+    effect = predict_effect(FAULTS["latency"], list_defaults("latency"), replace(IDLE, leads_nothing=True))
+    assert (effect.text, effect.is_felt) == ("tikv1 leads no region, so clients will hardly feel this", False)
+
+
+@pytest.mark.parametrize("kind", FAULTS)
+def test_nothing_is_promised_of_what_is_not_known(kind: str) -> None:
+    assert predict_effect(FAULTS[kind], list_defaults(kind), TargetUse("tikv1")).text == ""
