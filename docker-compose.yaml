@@ -10,7 +10,7 @@ x-labels: &labels
 
 x-pd: &pd
   image: "${PD_IMAGE:-pingcap/pd:v8.5.5}"
-  networks: [lab]
+  networks: { lab: { aliases: [pds] } }  # one name for whichever member runs: old builds of go-ycsb take one address only
   labels: *labels
   restart: "no"
   stop_grace_period: 30s
@@ -144,7 +144,7 @@ services:
     environment:
       # Without batches: the batching client of some builds never reconnects to a store that has come back.
       COMMON: >-
-        -p tikv.pd=pd0:2379,pd1:2379,pd2:2379 -p tikv.type=raw -p tikv.conncount=4 -p recordcount=20000
+        -p tikv.pd=pds:2379 -p tikv.type=raw -p tikv.conncount=4 -p recordcount=20000
         -p threadcount=16 -p requestdistribution=uniform -p silence=false -p measurement.interval=1
         -p tikv.batchsize=0
       TARGET: "${YCSB_TARGET:-2000}"

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from console.session.options import Options
 
 MAX_JUDGING_S = 5.0  # a symptom that one vantage point sees alone is certain after 3.5 s
-LAST_CONFIG = "evicting"  # the part of PD's configuration that is asked for last, after the checks of regions
+LAST_CONFIG = "slow"  # the part of PD's configuration that is asked for last, after the checks of regions
 DETECTION_S = 0.75  # the detectors look twice a second while nothing happens
 SETTLED_S = 4.0  # seconds after which a session's own start no longer delays it
 T = TypeVar("T")

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import re
 import shlex
 import time
 from collections.abc import Awaitable, Callable
@@ -12,25 +14,29 @@ from typing import TYPE_CHECKING
 import click
 
 from console.model.component import Role
-from console.model.component_health import judge_components
 from console.model.exit_codes import ExitCode
+from console.model.platform_error import PlatformError
+from console.model.readiness import LOADING_WORDS, describe_wait
 from console.model.text import clean_line
 
 from .common import Failure, Seconds, T, build_options, run_async, start_session
 
 if TYPE_CHECKING:
     from console.observe.engine import Engine
+    from console.session.live import Session
 
 COMPOSE_PROFILES = ("observability",)  # all of the shipped Compose file
+PROGRESS_PERIOD_S = 5.0
+_FIGURE_PATTERN = re.compile(r"[\d,]")
 ENGINE_DEADLINE_S = 20.0  # nobody watches a cluster meanwhile, and a busy engine is none that is missing
 
 
 @click.command()
 @click.option("--project", default="chaos-console", show_default=True, help="Compose project name.")
 @click.option("--profile", multiple=True, metavar="NAME", help="Compose profile, such as observability.")
-@click.option("--timeout", type=Seconds(10, 1800), default=240.0, help="Seconds to wait for health.")
+@click.option("--timeout", type=Seconds(10, 1800), default=240.0, help="Seconds to wait without progress.")
 def up(project: str, profile: tuple[str, ...], timeout: float) -> int:
-    """Start the lab and wait until it is healthy."""
+    """Start the lab and wait until it can take a fault."""
     return run_async(_start_lab(project, profile, timeout))
 
 
@@ -50,7 +56,7 @@ async def _start_lab(project: str, profiles: tuple[str, ...], timeout_s: float) 
         project_option = "" if project == DEFAULT_PROJECT else f" --project {shlex.quote(project)}"
         remedy = f"what was created remains: `chaos-console down --volumes{project_option}` removes it"
         raise Failure(f"{error}; {remedy}", ExitCode.UNREACHABLE) from error
-    return await _wait_until_healthy(project, timeout_s)
+    return await _wait_until_ready(project, timeout_s)
 
 
 async def _ask_engine(ask: Callable[[Engine], Awaitable[T]]) -> T:
@@ -68,26 +74,39 @@ async def _ask_engine(ask: Callable[[Engine], Awaitable[T]]) -> T:
         raise Failure(f"no Docker engine can be used: {error}", ExitCode.UNREACHABLE) from error
 
 
-async def _wait_until_healthy(project: str, timeout_s: float) -> int:
+async def _wait_until_ready(project: str, timeout_s: float) -> int:
+    """Wait until the lab can take a fault. The time limit begins anew with each step forward of the loading."""
     session = await start_session(build_options(project=project, read_only=True, record=False))
-    began = time.monotonic()
-    shown_state = ""
+    began = progressed = time.monotonic()
+    shown, shown_at, loaded = "", 0.0, 0
     try:
-        while time.monotonic() - began < timeout_s:
+        while (now := time.monotonic()) - progressed < timeout_s:
             cluster = session.view().cluster
-            stores = judge_components(cluster, Role.STORE)
-            healthy = sum(h.well for h in stores)
-            state = f"PD leader {cluster.leader or '-'}, stores up {healthy} of {len(stores)}"
-            if state != shown_state:
-                shown_state = state
-                click.echo(f"  {time.monotonic() - began:5.1f} s  {state}")
-            if cluster.leader and stores and healthy == len(stores):
+            if not (lacking := describe_wait(cluster)):
                 click.echo("the lab is healthy; `chaos-console` opens on it")
                 return ExitCode.OK
+            if lacking.startswith(LOADING_WORDS) and (count := cluster.workload.counters.count or 0) > loaded:
+                loaded, progressed = count, now
+            is_next_step = _FIGURE_PATTERN.sub("", lacking) != _FIGURE_PATTERN.sub("", shown)
+            if is_next_step or (lacking != shown and now - shown_at >= PROGRESS_PERIOD_S):
+                shown, shown_at = lacking, now
+                click.echo(f"  {now - began:5.1f} s  {lacking}")
             await asyncio.sleep(0.5)
+        remedy = await _explain_client(session) if shown.startswith("the client") else ""
     finally:
         await session.close("the lab is up")
-    raise Failure(f"the lab is not healthy after {timeout_s:.0f} s: {shown_state}", ExitCode.NOT_RUN)
+    raise Failure(f"the lab is not healthy after {now - began:.0f} s: {shown}{remedy}", ExitCode.NOT_RUN)
+
+
+async def _explain_client(session: Session) -> str:
+    """Return the client's last line, and the way to another build of it."""
+    client = next(c for c in session.view().cluster.containers.values() if c.role is Role.LOAD)
+    lines: list[str] = []
+    if (containers := session.components.plan.containers) is not None:
+        with contextlib.suppress(PlatformError):
+            lines = (await containers.read_log_tail(client.id, 50)).strip().splitlines()
+    last = next((line for line in reversed(lines) if line.startswith("panic")), lines[-1] if lines else "nothing")
+    return f"; it said: {clean_line(last, 200)}; YCSB_IMAGE names another build of go-ycsb"
 
 
 @click.command()

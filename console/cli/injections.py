@@ -66,8 +66,18 @@ def revert(injection: str | None, keep_armed: bool, as_json: bool) -> int:
     for why in (*done.failed, *done.unreachable, *done.write_errors, *done.damages, *unchecked):
         click.echo(f"chaos-console: {clean_line(why, 600)}", err=True)
     if injection is not None and not (done.results or done.failed or done.unreachable):
-        raise Failure(f"no live injection {injection!r}", ExitCode.USAGE)
+        _report_ended(injection, as_json)
     return code
+
+
+def _report_ended(injection: str, as_json: bool) -> None:
+    """Say that a fault had ended before. Raises Failure if the journal does not know it."""
+    from console.session.offline_revert import find_injection
+
+    if (ended := _run_with_journal(find_injection(injection))) is None:
+        raise Failure(f"no live injection {injection!r}; `chaos-console injections --all` lists all", ExitCode.USAGE)
+    message = f"{ended.id}: {ended.kind} on {ended.component} has already ended: {ended.note}"
+    click.echo(clean_line(message, 600), err=as_json)
 
 
 def _choose_exit_code(done: RevertReport) -> int:

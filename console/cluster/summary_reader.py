@@ -30,6 +30,9 @@ class SummaryReader:
         """Read the rows of one line, printed at `t`. Return whether they completed a summary."""
         self._has_completed = False
         for row in rows:
+            is_loading = row.operation == "INSERT"
+            if is_loading != self.counters.is_loading and not row.failed and row.operation != TOTAL_OPERATION:
+                self.counters = replace(self.counters, is_loading=is_loading)
             if row.failed:
                 error_counts = {**self.counters.error_counts, row.operation: row.count}
                 self.counters = replace(self.counters, error_counts=error_counts)

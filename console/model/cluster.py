@@ -210,6 +210,7 @@ class SummaryCounters(Struct, frozen=True):
     rows: Mapping[str, YcsbRow] = EMPTY_MAPPING  # by operation, until the summary is complete
     operations: frozenset[str] = frozenset()  # of the previous summary: the present one ends with the last of them
     has_total_lines: bool = False
+    is_loading: bool = False  # the latest operation that it has named is INSERT
 
 
 MAX_UNREAD_LINES = 20  # of a client in a row, without a summary between them: its output is not understood

@@ -246,6 +246,15 @@ async def list_injections(everything: bool) -> list[Injection]:
         return sorted(injections, key=lambda i: -i.began_wall)
 
 
+async def find_injection(injection: str) -> Injection | None:
+    """Return an injection of any lab, also one that has ended. Raises StorageError."""
+    async with open_database(get_state_dir()) as db:
+        for lab in await list_labs(db):
+            if (found := await Journal(db, lab.id).get(injection)) is not None:
+                return found
+    return None
+
+
 async def read_damage_warnings() -> list[str]:
     """Return why the result of `list_injections` may be incomplete. Raises StorageError."""
     async with open_database(get_state_dir()) as db:
