@@ -64,4 +64,7 @@ MAX_TEXT_LENGTH = 16_000  # characters of one text in an observation; go-ycsb pr
 EVENT_LINE = Cap(MAX_LINE_LENGTH, 2_000)
 MAX_MEMBERS = 50  # of PD; a cluster has three or five
 MAX_STORES = 2_000
+MAX_LISTED_REGIONS = 200  # in one list of regions; of more, the troubled ones are listed
+MAX_PEERS = 16  # of one region
+MAX_KEY_DIGITS = 128  # hexadecimal digits of the key at which a region begins or ends
 MAX_SOURCES = 3_000  # sources of observations in one record

@@ -25,6 +25,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "replay": ("replay", "replay"),
     "record": ("replay", "record"),
     "status": ("status", "status"),
+    "regions": ("regions", "regions"),
     "watch": ("watch", "watch"),
     "alerts": ("watch", "alerts"),
     "schedule": ("job_list", "show_schedule"),

@@ -11,9 +11,10 @@ from console.model.component import Role
 from console.model.component_health import is_stranger
 from console.model.finite_number import read_finite
 from console.model.observation import CONSOLE, DOCKER, KUBE, LAB, YCSB, HttpAnswer, Observation
+from console.model.region_list import REGION_LIST_KIND
 from console.tikv.names import find_role
 
-from . import engine, metrics, pd, workload
+from . import engine, metrics, pd, regions, workload
 from .probes import update_probe
 from .store_rows import add_store
 
@@ -88,6 +89,7 @@ _FOLDERS_BY_KIND: dict[str, _Folder] = {
     "health": pd.fold_health,
     "ping": pd.fold_ping,
     "regions": pd.fold_region_stats,
+    REGION_LIST_KIND: regions.fold_region_list,
     "operators": pd.fold_operators,
     "schedulers": pd.fold_schedulers,
     "status": _fold_status,

@@ -21,6 +21,7 @@ from console.runs.demo_run import DemoEnd
 
 from . import captions
 from .captions import Caption
+from .elections import show_elections
 from .guess import AudienceGuess
 from .script import ChapterAct, Script, ScriptChapter
 from .stage import DemoAborted, DemoStage, PlayOptions, WentBack
@@ -120,6 +121,7 @@ class GuidedDemo:
             ChapterAct.HEALTH: self._show_health,
             ChapterAct.LOAD: self._show_load,
             ChapterAct.INJECT: self._inject_fault,
+            ChapterAct.REGIONS: self._show_regions,
             ChapterAct.DETECT: self._show_detection,
             ChapterAct.DIAGNOSE: self._show_diagnosis,
             ChapterAct.GUESS: self._stage.wait_for_presenter,
@@ -224,6 +226,9 @@ class GuidedDemo:
         self.fault_s = max(self.fault_s, duration_s)
         self._stage.print_line(f"{first.kind} on {first.component} for at most {duration_s:.0f} s")
         return None
+
+    async def _show_regions(self, part: ScriptChapter) -> None:
+        await show_elections(self._session, self._stage, part)
 
     async def _show_detection(self, part: ScriptChapter) -> None:
         deadline, view = self._options.detect_s, self._session.view()

@@ -14,6 +14,7 @@ from console.faults import guard
 from console.faults.fault_catalogue import FAULTS
 from console.model.incident import Vantage
 from console.model.text import clean_structure, describe_not_found
+from console.model.view import Sight
 from console.session import game_master
 from console.settings import MAX_LIMIT
 
@@ -27,6 +28,7 @@ class ChapterAct(StrEnum):
     HEALTH = "health"
     LOAD = "load"
     INJECT = "inject"
+    REGIONS = "regions"
     DETECT = "detect"
     DIAGNOSE = "diagnose"
     GUESS = "guess"  # the audience guesses the fault
@@ -39,6 +41,7 @@ DEFAULT_TEXTS = {
     ChapterAct.HEALTH: ("Health", "The cluster before any fault."),
     ChapterAct.LOAD: ("Load", "The clients' throughput in the last interval, not the average since the start."),
     ChapterAct.INJECT: ("Fault", "A fault is injected on purpose."),
+    ChapterAct.REGIONS: ("Regions", "Each region has one leader. Where that is lost, the other peers elect a new one."),
     ChapterAct.DETECT: (
         "Detection",
         "Four vantage points, each with its own clock. The cluster's own control plane is one of them.",
@@ -47,6 +50,18 @@ DEFAULT_TEXTS = {
     ChapterAct.GUESS: ("Your guess", "What is broken, and where? The panes show all that is known."),
     ChapterAct.REVERT: ("Revert", "Every fault is reverted, and the result is checked."),
     ChapterAct.REPORT: ("Report", "The results."),
+}
+
+SIGHT_BY_ACT = {
+    ChapterAct.HEALTH: Sight.TOPOLOGY,
+    ChapterAct.LOAD: Sight.THROUGHPUT,
+    ChapterAct.INJECT: Sight.TOPOLOGY,
+    ChapterAct.REGIONS: Sight.REGIONS,
+    ChapterAct.DETECT: Sight.TIMER,
+    ChapterAct.DIAGNOSE: Sight.DIAGNOSIS,
+    ChapterAct.GUESS: Sight.TOPOLOGY,
+    ChapterAct.REVERT: Sight.TOPOLOGY,
+    ChapterAct.REPORT: Sight.TIMER,
 }
 
 

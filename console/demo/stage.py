@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from console.model.view import Chapter
 
 from .captions import Caption
-from .script import Script, ScriptChapter
+from .script import SIGHT_BY_ACT, Script, ScriptChapter
 
 if TYPE_CHECKING:
     from console.session.live import Session
@@ -105,6 +105,7 @@ class DemoStage:
             following=following,
             figure=self._caption.figure,
             until=self._until,
+            sight=SIGHT_BY_ACT[part.does],
         )
 
     # -- waiting ----------------------------------------------------------------------------------------------------

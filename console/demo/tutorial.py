@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from console.model.incident import Vantage
-from console.model.view import Chapter, View
+from console.model.view import Chapter, Sight, View
 
 if TYPE_CHECKING:
     from console.session.live import Session
@@ -26,6 +26,7 @@ class TutorialStep:
     instruction: str
     explanation: str
     is_done: StepCheck
+    sight: Sight = Sight.TOPOLOGY
     kind: str = ""
     needs_fault: bool = False  # the step is skipped while nothing is injected
 
@@ -55,21 +56,24 @@ TUTORIAL_STEPS = (
     ),
     TutorialStep(
         "Watch",
-        "Look at the four lanes of the detection timer (4 opens it). PD is the last to notice: wait for it.",
+        "Look at the four lanes of the detection timer (pane 4). PD is the last to notice: wait for it.",
         "Between the first lane and the last one the cluster itself was wrong about its own state.",
         lambda _, now: _has_detected(now, Vantage.PD),
+        Sight.TIMER,
     ),
     TutorialStep(
         "Ask",
-        "d asks for a diagnosis. 5 goes to the answer, z shows it on the whole screen, z again ends that.",
+        "Pane 5 has the diagnosis: j and k scroll, z zooms in and out. When you have read it, d asks anew.",
         "The rules that wrote it were never told what you did.",
         lambda then, now: now.diagnosis is not None and now.diagnosis.started >= then.now,
+        Sight.DIAGNOSIS,
     ),
     TutorialStep(
         "Revert",
-        "3 goes to the faults, x reverts the selected one.",
+        "Pane 3 lists the active faults: x reverts the selected one.",
         "COMPLETE means that the result was checked: the store runs, answers, and PD reports it as Up.",
         lambda _, now: not now.active,
+        Sight.FAULTS,
         needs_fault=True,
     ),
     TutorialStep(
@@ -140,7 +144,9 @@ class Tutorial:
 
     def _show_text(self, step: TutorialStep, text: str, *, asks: bool = False) -> None:
         self._session.set_chapter(
-            Chapter(self._number + 1, len(TUTORIAL_STEPS), step.title, text, waiting=asks, passes=asks)
+            Chapter(
+                self._number + 1, len(TUTORIAL_STEPS), step.title, text, waiting=asks, passes=asks, sight=step.sight
+            )
         )
 
     def next_chapter(self) -> None:

@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from .component import Role
 from .observation import DOCKER, KUBE, Reach
+from .region_list import RegionList
 from .vocabulary import Complaint
 
 EMPTY_MAPPING: Mapping[Any, Any] = MappingProxyType({})
@@ -303,6 +304,7 @@ class Cluster(Struct, frozen=True):
     members: Mapping[str, Member] = EMPTY_MAPPING
     containers: Mapping[str, Container] = EMPTY_MAPPING  # by service name
     regions: Regions = Regions()
+    region_list: RegionList = RegionList()  # asked for only while somebody looks at it
     workload: Workload = Workload()
     events: tuple[EngineEvent, ...] = ()
     sources: Mapping[str, SourceHealth] = EMPTY_MAPPING

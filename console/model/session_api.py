@@ -236,6 +236,9 @@ class SessionApi(Capabilities, Protocol):
     def relax_polling(self, relaxed: bool) -> None:
         """Poll the cluster less often while the operator is idle and the cluster calm."""
 
+    def watch_regions(self, is_watching: bool) -> None:
+        """Begin or end to watch the regions, in pairs of calls; PD is asked for them while anybody does."""
+
     @property
     def desks(self) -> DesksApi:
         """The stored data and the services beside the cluster."""

@@ -93,6 +93,17 @@ class Playback:
     judged: float | None = None
 
 
+class Sight(StrEnum):
+    """The pane or screen that a chapter talks about; a pane's value is its id."""
+
+    TOPOLOGY = "topology"
+    THROUGHPUT = "throughput"
+    FAULTS = "faults"
+    TIMER = "timer"
+    DIAGNOSIS = "diagnosis"
+    REGIONS = "regions"
+
+
 @dataclass(frozen=True, slots=True)
 class Chapter:
     """The caption of a guided demo: `number` of `total`; `waiting`: `space` continues. `notes` are for the presenter,
@@ -109,6 +120,7 @@ class Chapter:
     figure: str = ""
     passes: bool = False
     until: float | None = None
+    sight: Sight | None = None  # the screen opens it when the chapter begins
 
 
 @dataclass(frozen=True, slots=True)
@@ -211,6 +223,11 @@ class View:
     experiment: ExperimentRun | None = None
     drill: DrillSheet | None = None
     why_simulated: str = ""  # why a simulated cluster replaces a real one; empty if it was requested
+
+    @property
+    def sight(self) -> Sight | None:
+        """The pane or screen that the present chapter talks about."""
+        return None if self.chapter is None else self.chapter.sight
 
     @property
     def active(self) -> tuple[Injection, ...]:

@@ -20,6 +20,7 @@ from .gathered_observations import ObservationBuffer
 from .host_pressure import HostSource
 from .pace import PERIODS, Pace, RepeatedQuestion, Tempo
 from .pd import PdMemberProbe, StoreListTurn
+from .regions import RegionSource, choose_period_s
 from .store_round import MAX_SINGLY_PROBED, STORES_PER_BEAT, StoreRound
 from .supervised_source import Emit, HealthReporter, Tasks
 from .tikv import STATUS_PATH, StoreProbe
@@ -107,6 +108,8 @@ class Sources:
         self._status_addresses, self._suspects = status_addresses, suspects
         self._store_list = StoreListTurn(lambda: len(self.directory.status_urls))
         self._tasks = Tasks()
+        self.regions = RegionSource(lambda path, count: self.pd.ask_any("GET", path, count_only=count), clock, emit)
+        self._region_watchers = 0
 
     @property
     def asks_in_round(self) -> bool:
@@ -130,6 +133,16 @@ class Sources:
     def set_operator_idle(self, idle: bool) -> None:
         """Set whether the operator is idle: then a calm cluster is asked less often."""
         self._pace.set_operator_idle(idle)
+
+    def watch_regions(self, is_watching: bool) -> None:
+        """Count one watcher of the regions more, or one less; PD is asked for them while there is any."""
+        self._region_watchers += 1 if is_watching else -1
+        if self._region_watchers and "regions" not in self._tasks:
+            self._tasks.start("regions", self._list_regions())
+
+    async def _list_regions(self) -> None:
+        while self._region_watchers:
+            await self._clock.sleep(choose_period_s(await self.regions.emit_list()))
 
     async def close(self) -> None:
         """Stop all sources, and wait until they have ended."""

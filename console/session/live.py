@@ -17,6 +17,7 @@ from console.model.fault import Injection, Revert
 from console.model.incident import Incident
 from console.model.observation import Observation
 from console.model.platform_error import PlatformError
+from console.model.region_list import REGION_LIST_KIND
 from console.model.session_api import Demo
 from console.model.session_events import Noted, SessionEvent
 from console.model.text import clean_line, clean_structure
@@ -174,7 +175,7 @@ class Session:
         if changed or obs.kind == "tick":
             self._follow_incidents()
         has_news = pipeline.detection.incidents is not earlier_incidents or self.timeline.events is not earlier_events
-        self.changes.note_change(news=has_news)
+        self.changes.note_change(news=has_news or obs.kind == REGION_LIST_KIND)
 
     def _report_incidents(self) -> None:
         """Pass the changes of the incidents to the sinks."""
@@ -230,6 +231,10 @@ class Session:
     def relax_polling(self, relaxed: bool) -> None:
         """Poll less often while the operator is idle and the cluster healthy."""
         self.sources.set_operator_idle(relaxed)
+
+    def watch_regions(self, is_watching: bool) -> None:
+        """Begin or end to watch the regions; PD is asked for them while anybody does."""
+        self.sources.watch_regions(is_watching)
 
     def is_probed(self, component: str) -> bool:
         """Return whether a store's own port is probed within seconds."""

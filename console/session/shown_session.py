@@ -17,6 +17,9 @@ class ShownSession:
     def relax_polling(self, relaxed: bool) -> None:
         """Do nothing: there is no polling."""
 
+    def watch_regions(self, is_watching: bool) -> None:
+        """Do nothing: the regions are those that were recorded."""
+
     @cached_property
     def desks(self) -> Desks:
         """Desks without stored data: only the console's own texts can be searched."""

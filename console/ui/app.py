@@ -250,14 +250,22 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
 
         self.push_screen(HelpScreen(places))
 
-    def show_details(self, component: str) -> None:
-        """Show the details of one component."""
+    def show_details(self, component: str, *, only_log: bool = False) -> None:
+        """Show the details of one component, or its log on the whole screen."""
         from console.ui.screens.details import DetailsScreen
 
         if not self.connected:
             self.show_notice("not connected yet", "warn")
         elif not isinstance(self.current, DetailsScreen):
-            self.push_screen(DetailsScreen(component))
+            self.push_screen(DetailsScreen(component, only_log))
+        elif (self.current.component, self.current.only_log) != (component, only_log):
+            self.switch_screen(DetailsScreen(component, only_log))
+
+    async def show_stores(self) -> None:
+        """Return to the dashboard, and show the stores on the whole screen."""
+        while not isinstance(self.current, Dashboard):
+            await self.pop_screen()
+        self.current.zoom_stores()
 
     def show_notice(self, text: str, tone: str = "info", *, keep: bool = False) -> None:
         """Show one message in the footer: for some seconds by its tone, or with `keep` until the next one."""

@@ -69,7 +69,15 @@ async def _add_note(app: Workplace, command: Command) -> None:
 
 
 async def _show_details(app: Workplace, command: Command) -> None:
-    app.show_details(command.target)
+    app.show_details(command.target, only_log=command.verb == "logs")
+
+
+async def _show_regions(app: Workplace, command: Command) -> None:  # noqa: ARG001
+    app.show_screen("regions")
+
+
+async def _show_stores(app: Workplace, command: Command) -> None:  # noqa: ARG001
+    await app.show_stores()
 
 
 async def _open_search(app: Workplace, command: Command) -> None:
@@ -151,6 +159,9 @@ _COMMAND_HANDLERS: dict[str, CommandHandler] = {
     "theme": _select_theme,
     "note": _add_note,
     "details": _show_details,
+    "logs": _show_details,
+    "regions": _show_regions,
+    "stores": _show_stores,
     "filter": _set_filter,
     "search": _open_search,
     "ask": _ask_advisor,

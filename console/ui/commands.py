@@ -71,7 +71,8 @@ def parse_command(text: str, view: View) -> Command | Problem:
         return Problem("no command was entered")
     verb, rest = words[0], words[1:]
     key = _find_command_key(verb)
-    if key is None and (translated := _translate_chat_command(verb, " ".join(rest))):
+    is_chat_question = key is None or (verb == "logs" and len(rest) > 1)
+    if is_chat_question and (translated := _translate_chat_command(verb, " ".join(rest))):
         return parse_command(translated, view)
     if key is None:
         return Problem(f"no command {verb}{_suggest_correction(verb, [k.verb for k in list_command_keys()])}")
@@ -82,8 +83,8 @@ def parse_command(text: str, view: View) -> Command | Problem:
         return _parse_number(verb, after, key)
     if verb == "theme" and after not in THEME_NAMES:
         return Command(verb) if not after else Problem(f"no theme {after}: {', '.join(THEME_NAMES)}")
-    if verb == "details":
-        return _parse_component(after, view)
+    if verb in ("details", "logs"):
+        return _parse_component(verb, after, view)
     if verb in ("note", "arm") and not after:
         return Command(verb) if verb == "arm" else Problem("missing text; use: note TEXT")
     if verb == "search" and not after:
@@ -101,7 +102,7 @@ def _translate_chat_command(word: str, text: str) -> str:
 
     name = word.removeprefix("/")
     verb = "kpi" if name == "stats" else name
-    if _find_command_key(verb) is not None:
+    if verb != "logs" and _find_command_key(verb) is not None:  # in a chat, `logs` is a question to the advisor
         return f"{verb} {text}"
     if (translated := translate_command(name, text)) is None:
         return ""
@@ -128,13 +129,13 @@ def _parse_number(verb: str, text: str, key: Key) -> Command | Problem:
     return Command(verb, text, number=value)
 
 
-def _parse_component(name: str, view: View) -> Command | Problem:
+def _parse_component(verb: str, name: str, view: View) -> Command | Problem:
     components = [n for n in list_targets(view) if n in view.cluster.containers or n in _list_components(view)]
     if not name:
-        return Problem("missing component; use: details COMPONENT")
+        return Problem(f"missing component; use: {verb} COMPONENT")
     if name not in components:
         return Problem(f"no component {name}{_suggest_correction(name, components)}")
-    return Command("details", name, target=name)
+    return Command(verb, name, target=name)
 
 
 def _list_components(view: View) -> list[str]:
@@ -190,7 +191,7 @@ def _list_arguments(verb: str, before: Sequence[str], view: View) -> list[tuple[
         return []
     if verb == "ask":
         return _list_advisor_modes()
-    if verb == "details":
+    if verb in ("details", "logs"):
         return [(n, "") for n in list_targets(view) if n in view.cluster.containers or n in _list_components(view)]
     if verb == "theme":
         return [(n, "") for n in THEME_NAMES]

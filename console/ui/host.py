@@ -134,8 +134,11 @@ class Console(Capabilities, Protocol):
     def ask_advisor(self, question: str) -> None:
         """Ask the advisor. The question belongs to the ticket that is selected, if any."""
 
-    def show_details(self, component: str) -> None:
-        """Show the details of one component."""
+    def show_details(self, component: str, *, only_log: bool = False) -> None:
+        """Show the details of one component, or its log on the whole screen."""
+
+    async def show_stores(self) -> None:
+        """Return to the dashboard, and show the stores on the whole screen."""
 
     def show_help(self, places: tuple[Where, ...]) -> None:
         """List every key that works in these places."""

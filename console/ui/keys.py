@@ -20,6 +20,7 @@ class Where(StrEnum):
     FAULTS = "Faults"
     DIAGNOSIS = "Diagnosis"
     DETAILS = "Details"
+    REGIONS = "Regions"
     EVENTS = "Timeline screen"
     INCIDENTS = "Incidents"
     EXPERIMENTS = "Experiments"
@@ -120,6 +121,8 @@ KEY_TABLE: tuple[Key, ...] = (
         verb="arm", usage="REASON", priority=True),
     Key("revert", "", "revert", "revert one injection; without a name: all, then disarm", _W.SCREEN,
         verb="revert", usage="[TARGET|ID]"),
+    Key("stores", "", "stores", "the stores on the whole screen", _W.SCREEN, verb="stores"),
+    Key("logs", "", "logs", "follow the log of a component", _W.SCREEN, verb="logs", usage="COMPONENT"),
     Key("note", "", "note", "add a note to the timeline", _W.SCREEN, verb="note", usage="TEXT"),
     Key("screenshot", "s", "screenshot", "save the screen as SVG", _W.SCREEN, verb="screenshot"),
     Key("theme", "T", "theme", "next colour theme", _W.SCREEN, verb="theme", usage="NAME"),
@@ -139,6 +142,8 @@ KEY_TABLE: tuple[Key, ...] = (
     Key("pane-left", "h,left", "pane", "pane to the left", _W.DASHBOARD),
     Key("pane-right", "l,right", "pane", "pane to the right", _W.DASHBOARD),
     Key("retry", "r", "try again", "connect again after a failure", _W.DASHBOARD),
+    Key("regions", "r", "regions", "regions by stores: leaders, followers, elections and moves", _W.DASHBOARD, show=68,
+        verb="regions"),
     Key("zoom", "z", "zoom", "show the focused pane on the whole screen, and back", _W.DASHBOARD, show=34,
         verb="zoom"),
     Key("unfold", "enter", "open", "open the pane, if the screen has room for only one line of each", _W.DASHBOARD,
@@ -166,6 +171,7 @@ KEY_TABLE: tuple[Key, ...] = (
     Key("mark", "v", "mark", "mark the last line; ↑ and ↓ mark more, the mouse any part", _W.DETAILS, show=59),
     Key("copy", "c", "copy", "copy what is marked to the terminal's clipboard, and to a file", _W.DETAILS, show=58),
     Key("reload", "r", "reload", "load the data again", _W.DETAILS, show=94),
+    Key("choose", "enter", "details", "peers, range and running operator of the selected region", _W.REGIONS, show=96),
     Key("hold", "space", "pause", "pause the timeline, or follow it again", _W.EVENTS, show=95),
     Key("mark", "v", "mark", "mark the last event; ↑ and ↓ mark more, the mouse any part", _W.EVENTS, show=59),
     Key("copy", "c", "copy", "copy what is marked to the terminal's clipboard, and to a file", _W.EVENTS, show=58),

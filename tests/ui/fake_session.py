@@ -157,6 +157,9 @@ class FakeSession:
     def relax_polling(self, relaxed: bool) -> None:
         self.eased = relaxed
 
+    def watch_regions(self, is_watching: bool) -> None:
+        self._record("watch_regions", is_watching)
+
     def set(self, view: View) -> None:
         self.shown = view
         self._version += 1

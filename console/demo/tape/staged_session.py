@@ -16,6 +16,7 @@ from console.faults.lab_control import Policy
 from console.model.view import Chapter, Mode, View
 from console.observe.clock import Clock
 from console.observe.plan import Plan
+from console.observe.regions import RegionSource
 from console.observe.supervised_source import run_meanwhile
 from console.session.components import Components
 from console.session.live import Session
@@ -25,6 +26,7 @@ from console.sim.physics.kernel.spec import ClusterSpec
 from console.sim.physics.world import World
 
 from .staged_actor import StagedActor
+from .staged_pd import StagedPd
 from .virtual_time import run_in_virtual_time
 
 SETTLE_S = 40.0  # simulated before the session begins, so that the cluster has settled
@@ -92,6 +94,7 @@ async def open_staged_session(
         )
     )
     SimObserver(world, session.feed)
+    session.sources.regions = RegionSource(StagedPd(world).ask_any, clock, session.feed)
     session.operations.list_faults()
     await session.operations.check_availability()
     async with run_meanwhile("world", _repeat(WORLD_STEP_S, advance_world)):

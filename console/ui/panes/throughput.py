@@ -198,3 +198,10 @@ class Throughput(Pane):
             self._build_headline(last, state, max(20, self.size.width - measure_width(self.build_heading()) - 8)),
             p99,
         ]
+
+
+class ThroughputChart(Throughput, can_focus=False):
+    """The Throughput pane on another screen than the dashboard, where it has no number."""
+
+    def build_heading(self) -> Line:
+        return line((self.title, "title"))

@@ -186,6 +186,13 @@ class ConsoleScreen(Screen[None], inherit_bindings=False):
         if before is not None:  # removed only after the change of focus, which would otherwise go to a pane in between
             await before.remove()
 
+    def focus_behind_overlay(self, widget: Widget) -> None:
+        """Give a widget the focus: at once, or when the open dialog closes."""
+        if self.overlay is None:
+            self.set_focus(widget)
+        else:
+            self._focus_before = widget
+
     def close_overlay(self) -> None:
         """Close the dialog and return the focus."""
         if self.overlay is None:

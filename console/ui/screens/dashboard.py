@@ -10,7 +10,8 @@ from textual.layout import Layout
 from textual.timer import Timer
 from textual.widget import Widget
 
-from console.model.view import View
+from console.model.component import natural_sort_key
+from console.model.view import Sight, View
 from console.ui.keys import Key, Where, build_bindings, list_keys
 from console.ui.layout import LayoutInput, PaneLayout, can_open_pane, choose_strip_height, is_wide
 from console.ui.panes.base import Pane
@@ -23,9 +24,9 @@ from console.ui.panes.topology import Topology
 from console.ui.widgets.listing import Listing
 
 from .base import ConsoleScreen
+from .playable import PlayableScreen
 
 ONCE_MORE, ONCE_MORE_S = "esc again ends the demo", 3.0
-REPLAY_SPEEDS = (0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 16.0, 32.0)
 
 
 class Panes(Widget):
@@ -41,7 +42,7 @@ class Panes(Widget):
         return self._arrangement
 
 
-class Dashboard(ConsoleScreen, inherit_bindings=False):
+class Dashboard(PlayableScreen, inherit_bindings=False):
     """The main screen, which shows the whole cluster and starts every action."""
 
     # Replay and demo come first: without a record or a chapter, their keys have another meaning.
@@ -90,6 +91,16 @@ class Dashboard(ConsoleScreen, inherit_bindings=False):
         component_counts = (len(old.cluster.stores), len(old.cluster.members), len(old.cluster.containers))
         if component_counts != (len(new.cluster.stores), len(new.cluster.members), len(new.cluster.containers)):
             self.call_after_refresh(self.refresh_layout)
+        if new.sight is not old.sight:
+            self.call_after_refresh(self._open_sight)
+
+    def _open_sight(self) -> None:
+        """Open the pane or screen that a chapter talks about; under a dialog, once that closes."""
+        sight = self.view.sight
+        if sight is Sight.REGIONS and self.is_current:
+            self.action_regions()
+        elif (pane := next((p for p in self.panes if p.id == sight), None)) is not None:
+            self.focus_behind_overlay(pane)
 
     def refresh_layout(self) -> None:
         """Lay the panes out again. A child asks for it, because only that makes its parent arrange again."""
@@ -115,8 +126,7 @@ class Dashboard(ConsoleScreen, inherit_bindings=False):
     def list_places(self) -> tuple[Where, ...]:
         own = {0: Where.TOPOLOGY, 2: Where.FAULTS, 4: Where.DIAGNOSIS}.get(self.open_pane) if not self.folded else None
         return (
-            *((Where.DEMO,) if self.view.chapter is not None else ()),
-            *((Where.REPLAY,) if self.view.playback is not None else ()),
+            *self.list_playing_places(),
             *((own,) if own is not None else ()),
             Where.DASHBOARD,
             Where.SCREEN,
@@ -192,12 +202,10 @@ class Dashboard(ConsoleScreen, inherit_bindings=False):
     # actions
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
-        if action in _TRANSPORT_ACTIONS:
-            return self.console.transport is not None
         if action == "retry":
             return bool(self.console.failure)
-        if action in ("next", "previous", "abort"):
-            return self.console.demo is not None
+        if action == "regions":
+            return not self.console.failure
         if action == "unfold":
             return self.folded
         return super().check_action(action, parameters)
@@ -250,19 +258,22 @@ class Dashboard(ConsoleScreen, inherit_bindings=False):
     def action_retry(self) -> None:
         self.console.connect()
 
+    def action_regions(self) -> None:
+        self.console.show_screen("regions")
+
+    def zoom_stores(self) -> None:
+        """Show Topology on the whole screen, with a store selected."""
+        self.set_focus(self.topology)
+        if self.target not in self.view.cluster.stores:
+            self.topology.select_row(min(self.view.cluster.stores, key=natural_sort_key, default=""))
+        if not self.zoomed:
+            self.action_zoom()
+
     def action_zoom(self) -> None:
         self.zoomed = not self.zoomed
         self.query_one(Strip).display = not self.zoomed
         self.refresh_layout()
         self.call_after_refresh(self.refresh_chrome)
-
-    def action_next(self) -> None:
-        if (demo := self.console.demo) is not None:
-            demo.next_chapter()
-
-    def action_previous(self) -> None:
-        if (demo := self.console.demo) is not None:
-            demo.previous_chapter()
 
     def action_abort(self) -> None:
         """Cancel a diagnosis, clear a filter or end a zoom first; otherwise the second press ends the demo."""
@@ -284,37 +295,3 @@ class Dashboard(ConsoleScreen, inherit_bindings=False):
         self._abort_timer = None
         if self.console.notice[0] == ONCE_MORE:
             self.console.clear_notice()
-
-    def action_play(self) -> None:
-        if (transport := self.console.transport) is not None:
-            transport.play_pause()
-
-    def action_step(self, seconds: int) -> None:
-        if (transport := self.console.transport) is not None:
-            transport.step(float(seconds))
-
-    def action_slower(self) -> None:
-        self._change_speed(-1)
-
-    def action_faster(self) -> None:
-        self._change_speed(1)
-
-    def _change_speed(self, direction: int) -> None:
-        playback, transport = self.view.playback, self.console.transport
-        if transport is not None and playback is not None:
-            nearest = min(range(len(REPLAY_SPEEDS)), key=lambda n: abs(REPLAY_SPEEDS[n] - playback.speed))
-            transport.set_speed(REPLAY_SPEEDS[max(0, min(len(REPLAY_SPEEDS) - 1, nearest + direction))])
-
-    def action_to_start(self) -> None:
-        self._seek_replay(0.0)
-
-    def action_to_end(self) -> None:
-        if self.view.playback is not None:
-            self._seek_replay(self.view.playback.duration)
-
-    def _seek_replay(self, t: float) -> None:
-        if (transport := self.console.transport) is not None:
-            transport.seek(t)
-
-
-_TRANSPORT_ACTIONS = frozenset({"play", "step", "slower", "faster", "to_start", "to_end"})

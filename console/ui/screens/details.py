@@ -194,12 +194,16 @@ class LogTail(LogListing):
     class ReloadRequested(Notice):
         """The operator asked for new data with `r`."""
 
-    def __init__(self) -> None:
+    def __init__(self, component: str) -> None:
         super().__init__(id="log")
+        self._component = component
         self.details: ComponentDetails | None = None
 
     def build_heading(self) -> Line:
-        return line(("Log", "title-focus"), (f" /{self.filter_text}" if self.filter_text else "", "accent"))
+        return line(
+            (f"Log of {self._component}", "title-focus"),
+            (f" /{self.filter_text}" if self.filter_text else "", "accent"),
+        )
 
     def build_status(self) -> Line:
         return line(("following", "dim")) if self.follow else line(("paused", "warn"))
@@ -231,14 +235,15 @@ class DetailsScreen(ConsoleScreen):
 
     CSS_PATH = find_style_sheets("details")
 
-    def __init__(self, component: str) -> None:
+    def __init__(self, component: str, only_log: bool = False) -> None:
         super().__init__()
-        self.component = component
+        self.set_class(only_log, "-only-log")
+        self.component, self.only_log = component, only_log
         self._reload_timer: Timer | None = None
 
     def compose_body(self) -> ComposeResult:
         yield Facts(self.component).data_bind(ConsoleScreen.view)
-        yield LogTail()
+        yield LogTail(self.component)
 
     def set_up(self) -> None:
         super().set_up()

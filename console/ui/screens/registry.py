@@ -19,6 +19,12 @@ def _load_timeline() -> type[ConsoleScreen]:
     return TimelineScreen
 
 
+def _load_regions() -> type[ConsoleScreen]:
+    from .regions import RegionsScreen
+
+    return RegionsScreen
+
+
 def _load_experiments() -> type[ConsoleScreen]:
     from .experiments import ExperimentsScreen
 
@@ -65,6 +71,7 @@ def _load_trial() -> type[ConsoleScreen]:
 SCREEN_LOADERS: Mapping[str, Callable[[], type[ConsoleScreen]]] = {
     "incidents": _load_incidents,
     "timeline": _load_timeline,
+    "regions": _load_regions,
     "experiments": _load_experiments,
     "reports": _load_reports,
     "audit": _load_audit,

@@ -1,0 +1,97 @@
+"""The command `regions`: print the regions with their leaders and peers once, without a screen."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from console.model.exit_codes import ExitCode
+
+from .common import (
+    Failure,
+    build_options,
+    check_answered,
+    cluster_options,
+    emit_json,
+    print_table,
+    run_async,
+    start_session,
+    wait_until_judged,
+    wait_until_observed,
+)
+
+if TYPE_CHECKING:
+    from console.model.cluster import Cluster
+    from console.model.region_health import RegionHealth
+
+OBSERVE_TIMEOUT_S = 6.0
+
+
+@click.command()
+@cluster_options
+@click.option("--json", "as_json", is_flag=True, help="One JSON object.")
+def regions(as_json: bool, **given: Any) -> int:
+    """List regions with their leaders and peers. Of more than 200, only troubled, hot and moving ones are listed.
+    Exit 0: all are well, 1: some are not, 5: PD does not answer.
+
+    \b
+    Examples:
+      chaos-console regions
+      chaos-console regions --pd 127.0.0.1:2379 --json
+    """
+    from console.model.region_health import RegionState, judge_regions
+
+    cluster = run_async(_read_cluster(build_options(**given, read_only=True, record=False)))
+    listed, judged = cluster.region_list, judge_regions(cluster)
+    failed_checks = {check: count for check, count in cluster.regions.counts.items() if count}
+    if as_json:
+        rows = [_to_data(health) for health in judged]
+        emit_json({"count": listed.total, "complete": listed.is_whole, "checks": failed_checks, "regions": rows})
+    else:
+        print_table(map(_build_row, judged), ("region", "state", "leader", "other peers", "start key", "operator"))
+        if not listed.is_whole:
+            checks = "".join(f"; {count:,} {check}" for check, count in failed_checks.items())
+            click.echo(f"{len(judged)} of {listed.total:,} regions are listed{checks}")
+    is_troubled = any(h.state is not RegionState.OK for h in judged) or (failed_checks and not listed.is_whole)
+    return ExitCode.CHECK_FAILED if is_troubled else ExitCode.OK
+
+
+async def _read_cluster(options: Any) -> Cluster:
+    session = await start_session(options)
+    try:
+        if await wait_until_observed(session, OBSERVE_TIMEOUT_S):
+            await wait_until_judged(session)
+        check_answered(session.view())
+        await session.sources.regions.emit_list()
+        cluster = session.view().cluster
+        if cluster.region_list.at is None:
+            raise Failure(f"PD does not list its regions ({cluster.region_list.error})", ExitCode.UNREACHABLE)
+        return cluster
+    finally:
+        await session.close("the regions were listed")
+
+
+def _to_data(health: RegionHealth) -> dict[str, Any]:
+    region = health.region
+    return {
+        "id": region.id,
+        "state": health.state.value,
+        "leader": health.leader,
+        "peers": {name: state.value for name, state in health.peers.items()},
+        "start_key": region.start,
+        "end_key": region.end,
+        "size_mb": region.size_mb,
+        "hot": region.is_hot,
+        "operator": region.operator or None,
+    }
+
+
+def _build_row(health: RegionHealth) -> tuple[object, ...]:
+    from console.model.region_health import describe_other_peers
+    from console.tikv.region_answers import format_key
+
+    region = health.region
+    state = health.state.value + (", hot" if region.is_hot else "")
+    peers = describe_other_peers(health)
+    return region.id, state, health.leader or "-", peers, format_key(region.start) or "-", region.operator

@@ -1,0 +1,103 @@
+"""Health of each region and its peers: PD's list, corrected by what the console knows about the stores."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+
+from .cluster import Cluster
+from .component import natural_sort_key
+from .component_health import is_unable_to_lead
+from .region_list import Region
+
+
+class PeerState(StrEnum):
+    """The state of a region's replica on one store."""
+
+    LEADER = "leader"
+    FOLLOWER = "follower"
+    LEARNER = "learner"
+    LAGGING = "lagging"
+    DOWN = "down"
+
+
+class RegionState(StrEnum):
+    """The state of a region, the worst first."""
+
+    NO_MAJORITY = "no majority"
+    NO_LEADER = "no leader"
+    PEER_DOWN = "peer down"
+    PEER_MISSING = "peer missing"
+    LAGGING = "lagging"
+    OK = "ok"
+
+
+@dataclass(frozen=True, slots=True)
+class RegionHealth:
+    """A region with its state, and the states of its peers by the names of their stores."""
+
+    region: Region
+    state: RegionState
+    peers: Mapping[str, PeerState]
+
+    @property
+    def leader(self) -> str | None:
+        """The store that leads the region, if any does."""
+        return next((name for name, state in self.peers.items() if state is PeerState.LEADER), None)
+
+
+def name_store(cluster: Cluster, store_id: int) -> str:
+    """Return the name of the store with this id."""
+    return _map_store_names(cluster).get(store_id, f"store-{store_id}")
+
+
+def _map_store_names(cluster: Cluster) -> dict[int, str]:
+    return {store.pd.id: name for name, store in cluster.stores.items() if store.pd is not None}
+
+
+def judge_regions(cluster: Cluster) -> list[RegionHealth]:
+    """Judge all regions in the order of their keys. Where they are too many to list, judge the troubled, hot and
+    moving ones, the worst first."""
+    listed, names = cluster.region_list, _map_store_names(cluster)
+    holders = {store for region in listed.regions for store in (*region.voters, *region.learners)}
+    lost = {store for store in holders & names.keys() if is_unable_to_lead(cluster, names[store])}
+    rules = cluster.config.get("rules", {}).get("replicas")
+    judged = [_judge_region(r, names, lost, rules if isinstance(rules, int) else 0) for r in listed.regions]
+    if listed.is_whole:
+        return judged
+    notable = (h for h in judged if h.state is not RegionState.OK or h.region.is_hot or h.region.operator)
+    return sorted(notable, key=lambda h: (list(RegionState).index(h.state), h.region.id))
+
+
+def _judge_region(region: Region, names: Mapping[int, str], lost: set[int], replicas: int) -> RegionHealth:
+    states = {store: _judge_peer(region, store, lost) for store in (*region.voters, *region.learners)}
+    live_voters = sum(states[store] is not PeerState.DOWN for store in region.voters)
+    troubles = (
+        (RegionState.NO_MAJORITY, 2 * live_voters <= len(region.voters)),
+        (RegionState.NO_LEADER, PeerState.LEADER not in states.values()),
+        (RegionState.PEER_DOWN, PeerState.DOWN in states.values()),
+        (RegionState.PEER_MISSING, len(region.voters) < replicas),
+        (RegionState.LAGGING, PeerState.LAGGING in states.values()),
+    )
+    state = next((state for state, holds in troubles if holds), RegionState.OK)
+    if state is RegionState.NO_MAJORITY:  # the leader steps down, and nobody tells PD
+        states = {s: PeerState.FOLLOWER if peer is PeerState.LEADER else peer for s, peer in states.items()}
+    peers = {names.get(store, f"store-{store}"): peer for store, peer in states.items()}
+    return RegionHealth(region, state, {name: peers[name] for name in sorted(peers, key=natural_sort_key)})
+
+
+def _judge_peer(region: Region, store: int, lost: set[int]) -> PeerState:
+    if store in lost or store in region.down:
+        return PeerState.DOWN
+    if store == region.leader:
+        return PeerState.LEADER
+    if store in region.pending:
+        return PeerState.LAGGING
+    return PeerState.LEARNER if store in region.learners else PeerState.FOLLOWER
+
+
+def describe_other_peers(health: RegionHealth) -> str:
+    """Return the peers beside the leader, as in `tikv0, tikv2 (down)`."""
+    others = ((name, state) for name, state in health.peers.items() if state is not PeerState.LEADER)
+    return ", ".join(name if state is PeerState.FOLLOWER else f"{name} ({state.value})" for name, state in others)

@@ -1,0 +1,79 @@
+"""The regions as a source: PD is asked for them only while somebody looks at them."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from console.boundary import caps
+from console.model.observation import Observation
+from console.model.region_list import REGION_LIST_KIND
+from console.tikv.pd_answers import BadAnswer, reduce_count
+from console.tikv.pd_client import BAD_ANSWER, PdAnswer
+from console.tikv.region_answers import list_hot_regions, map_operators, reduce_region, reduce_region_rows
+
+from .clock import Clock
+from .supervised_source import Emit
+
+SHORT_LIST_REGIONS, SHORT_PERIOD_S, LONG_PERIOD_S = 50, 1.0, 5.0  # a longer list is asked for less often
+TROUBLE_CHECKS = ("down-peer", "miss-peer", "pending-peer")
+MAX_CHECKED_REGIONS = 2_000  # PD ignores a limit on its checks, so the list of one that counts more is not read
+MAX_SINGLY_ASKED = 8  # hot or moving regions that no list has
+AskPd = Callable[[str, bool], Awaitable[PdAnswer]]  # given the path, and whether its count is enough
+
+
+def choose_period_s(total: int) -> float:
+    """Return the seconds between two lists of so many regions."""
+    return SHORT_PERIOD_S if total <= SHORT_LIST_REGIONS else LONG_PERIOD_S
+
+
+class RegionSource:
+    """Emits one observation for each list of regions, and for each failure to get one."""
+
+    def __init__(self, ask: AskPd, clock: Clock, emit: Emit) -> None:
+        self._ask, self._clock, self._emit = ask, clock, emit
+
+    async def emit_list(self) -> int:
+        """List the regions once, and return their number; 0 if PD does not tell it."""
+        counted, total = await self._ask("/regions/count", False), 0
+        try:
+            total = reduce_count(_require_body(counted))
+            data = {"status": 200, "body": {"count": total, "regions": await self._read_rows(total)}}
+        except BadAnswer as error:
+            data = {"error": counted.error or BAD_ANSWER, "msg": str(error)[:200]}
+        self._emit(Observation(self._clock.now(), counted.member, REGION_LIST_KIND, data))
+        return total
+
+    async def _read_body(self, path: str, count_only: bool = False) -> Any:
+        return _require_body(await self._ask(path, count_only))
+
+    async def _read_rows(self, total: int) -> list[dict[str, Any]]:
+        hot = [
+            region
+            for flow in ("read", "write")
+            for region in list_hot_regions((await self._ask(f"/hotspot/regions/{flow}", False)).body, total)
+        ]
+        operators = map_operators(await self._read_body("/operators"))
+        rows = reduce_region_rows(await self._read_body(f"/regions/key?limit={caps.MAX_LISTED_REGIONS}"))
+        if total > caps.MAX_LISTED_REGIONS:
+            rows = [*await self._read_notable_rows([*hot, *operators]), *rows]
+        by_id = {row["id"]: row for row in rows if "id" in row}
+        for region, row in by_id.items():
+            row |= {"hot": True} if region in hot else {}
+            row |= {"operator": operators[region]} if region in operators else {}
+        return list(by_id.values())[: caps.MAX_LISTED_REGIONS]
+
+    async def _read_notable_rows(self, ids: list[int]) -> list[dict[str, Any]]:
+        """Return the first regions with these ids, and those that fail one of PD's checks."""
+        rows = [reduce_region(await self._read_body(f"/region/id/{n}")) for n in ids[:MAX_SINGLY_ASKED]]
+        for check in TROUBLE_CHECKS:
+            path = f"/regions/check/{check}"
+            if 0 < reduce_count(await self._read_body(path, True)) <= MAX_CHECKED_REGIONS:
+                rows += reduce_region_rows(await self._read_body(path))
+        return rows
+
+
+def _require_body(answer: PdAnswer) -> Any:
+    if not answer.ok:
+        raise BadAnswer(answer.failure)
+    return answer.body

@@ -1,0 +1,83 @@
+"""Reduction of PD's answers about single regions to the form of flight records (docs/facts/tikv.md 1.3)."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from console.boundary import caps
+from console.boundary.shapes import read_mapping
+from console.model.finite_number import parse_whole, read_finite
+from console.model.text import clean_line
+
+from .pd_answers import BadAnswer, reduce_operators
+
+HOT_FACTOR = 2.0  # times the average flow: under an even load PD lists every busy region as hot
+_OPERATOR_REGION = re.compile(r"\bregion:(\d{1,18})\(")
+
+
+def reduce_region_rows(body: Any) -> list[dict[str, Any]]:
+    """Reduce `/regions/key` or `/regions/check/...` to the first regions. Raises BadAnswer."""
+    if not isinstance(body, Mapping) or "count" not in body:
+        raise BadAnswer("expected a list of regions")
+    return [reduce_region(region) for region in _list_objects(body.get("regions"), caps.MAX_LISTED_REGIONS)]
+
+
+def reduce_region(body: Any) -> dict[str, Any]:
+    """Reduce one region to `{id, start, end, leader, voters, learners, pending, down, size_mb}`, without empty ones."""
+    region = read_mapping(body)
+    peers = _list_objects(region.get("peers"), caps.MAX_PEERS)
+    down = [read_mapping(d.get("peer")) for d in _list_objects(region.get("down_peers"), caps.MAX_PEERS)]
+    row = {
+        "id": parse_whole(region.get("id")),
+        "start": str(region.get("start_key") or "")[: caps.MAX_KEY_DIGITS],
+        "end": str(region.get("end_key") or "")[: caps.MAX_KEY_DIGITS],
+        "leader": parse_whole(read_mapping(region.get("leader")).get("store_id")),
+        "voters": _list_stores([p for p in peers if not _is_learner(p)]),
+        "learners": _list_stores([p for p in peers if _is_learner(p)]),
+        "pending": _list_stores(_list_objects(region.get("pending_peers"), caps.MAX_PEERS)),
+        "down": _list_stores(down),
+        "size_mb": parse_whole(region.get("approximate_size")),
+    }
+    return {name: value for name, value in row.items() if value}
+
+
+def _list_objects(value: Any, limit: int) -> list[Mapping[str, Any]]:
+    return [x for x in value[:limit] if isinstance(x, Mapping)] if isinstance(value, list) else []
+
+
+def _is_learner(peer: Mapping[str, Any]) -> bool:
+    return bool(peer.get("is_learner")) or peer.get("role_name") == "Learner"
+
+
+def _list_stores(peers: list[Mapping[str, Any]]) -> list[int]:
+    return [store for peer in peers if (store := parse_whole(peer.get("store_id")))]
+
+
+def list_hot_regions(body: Any, total: int) -> list[int]:
+    """Return the ids of the regions in `/hotspot/regions/...` whose flow stands out among `total`, hottest first."""
+    flows = {
+        region: read_finite(row.get("flow_bytes")) or 0.0
+        for store in read_mapping(read_mapping(body).get("as_leader")).values()
+        for row in _list_objects(read_mapping(store).get("statistics"), caps.MAX_LISTED_REGIONS)
+        if (region := parse_whole(row.get("region_id")))
+    }
+    threshold = HOT_FACTOR * sum(flows.values()) / max(1, total)
+    return sorted((region for region, flow in flows.items() if flow > threshold), key=lambda region: -flows[region])
+
+
+def map_operators(body: Any) -> dict[int, str]:
+    """Return PD's descriptions in `/operators` by the id of their region, without its bookkeeping. Raises BadAnswer."""
+    found = ((_OPERATOR_REGION.search(text), text) for text in reduce_operators(body))
+    return {int(match[1]): text.partition(" (kind:")[0] for match, text in found if match}
+
+
+def format_key(digits: str) -> str:
+    """Return a hexadecimal key as text, with escapes for bytes that are not printable."""
+    try:
+        raw = bytes.fromhex(digits)
+    except ValueError:
+        return clean_line(digits)
+    text = "".join(chr(byte) if 32 <= byte < 127 else f"\\x{byte:02x}" for byte in raw)
+    return clean_line(text + ("…" if len(digits) >= caps.MAX_KEY_DIGITS else ""))

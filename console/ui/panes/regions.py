@@ -1,0 +1,301 @@
+"""The list of regions by stores, and the text about one region."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from textual.reactive import reactive
+
+from console.model.cluster import Cluster
+from console.model.component import natural_sort_key
+from console.model.component_health import is_unable_to_lead
+from console.model.region_health import (
+    PeerState,
+    RegionHealth,
+    RegionState,
+    describe_other_peers,
+    judge_regions,
+    name_store,
+)
+from console.model.region_list import Region
+from console.model.standing_trouble import is_tombstone
+from console.model.text import pluralize
+from console.model.view import View
+from console.tikv.region_answers import format_key
+from console.ui.blank_view import BLANK_VIEW
+from console.ui.formatting import format_age, format_count
+from console.ui.keys import Where, build_bindings
+from console.ui.styled_text import EMPTY_LINE, Line, Span, count_cells, draw_bar, join_parts, line, pad, wrap
+from console.ui.table import Cell, Column, fit_column, fit_grid
+from console.ui.vantage_words import choose_store_glyph, describe_pd_state
+from console.ui.widgets.listing import Listing, Row, is_match
+
+FRESH_CHANGE_S = 8.0  # a change is highlighted for so long
+STALE_LIST_S = 12.0  # more than two of the longest periods
+MAX_STORE_ROWS = 8
+BAR_WIDTH, LABEL_WIDTH = 20, 10
+WORD_WIDTH = 10  # of the longest peer with its word
+OTHER_COLUMNS_WIDTH = 42  # that the stores' columns leave to region, state and last change
+_PEER_GLYPHS: dict[PeerState, Span] = {
+    PeerState.LEADER: ("★", "ok"),
+    PeerState.FOLLOWER: ("·", "dim"),
+    PeerState.LEARNER: ("○", "info"),
+    PeerState.LAGGING: ("▲", "warn"),
+    PeerState.DOWN: ("✖", "bad"),
+}
+_STATE_STYLES = {RegionState.NO_MAJORITY: "chip-bad", RegionState.NO_LEADER: "bad", RegionState.OK: "dim"}
+_STORE_COLUMNS = (
+    Column("name", "STORE", 8),
+    Column("state", "PD STATE", 12, 80),
+    Column("regions", "REGIONS", 7, 90, right=True),
+    Column("leaders", "LEADERS", 7, right=True),
+    Column("bar", "", BAR_WIDTH, 70),
+)
+
+
+class RegionTable(Listing):
+    """A row for each region and a column for each store; for many regions or stores, a summary and a list."""
+
+    BINDINGS = build_bindings(Where.REGIONS)
+    view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
+
+    def __init__(self) -> None:
+        super().__init__(id="regions")
+        self.judged: list[RegionHealth] = []
+        self._needs_legend = False
+
+    def watch_view(self) -> None:
+        self.judged = judge_regions(self.view.cluster)
+        self.rebuild()
+
+    def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:  # noqa: ARG002
+        """Leave `home` and `end` to a replay."""
+        return not (action in ("home", "end") and self.view.playback is not None)
+
+    def build_heading(self) -> Line:
+        return line(("Regions", "title-focus"), (f" /{self.filter_text}" if self.filter_text else "", "accent"))
+
+    def build_status(self) -> Line:
+        cluster = self.view.cluster
+        listed = cluster.region_list
+        total = cluster.regions.total if listed.at is None else listed.total
+        parts = [] if total is None else [line((f"{total:,} region{'' if total == 1 else 's'}", "dim"))]
+        if listed.at is not None and (listed.error or self.view.now - listed.at > STALE_LIST_S):
+            parts.insert(0, line((f"as of {format_age(self.view.now - listed.at)} ago", "warn")))
+        if listed.at is not None and listed.is_whole:
+            counts = Counter(health.state for health in self.judged)
+            troubles = (state for state in RegionState if counts[state] and state is not RegionState.OK)
+            parts += [line((f"{counts[s]} {s.value}", _STATE_STYLES.get(s, "warn"))) for s in troubles]
+        else:
+            parts += [line((f"{n:,} {check}", "warn")) for check, n in cluster.regions.counts.items() if n]
+        return join_parts(parts, self.body_width - 14)
+
+    def build_footer(self) -> Line:
+        if error := self.view.cluster.region_list.error:
+            return join_parts([line((f"no new list from {error}", "warn"))], self.body_width - 4)
+        legend = (line(glyph, (f" {state.value}", "dim")) for state, glyph in _PEER_GLYPHS.items())
+        return join_parts(legend, self.body_width - 4, ("  ", "t")) if self._needs_legend else EMPTY_LINE
+
+    def build_rows(self, columns: int) -> list[Row]:
+        view, listed = self.view, self.view.cluster.region_list
+        self._needs_legend = False
+        if listed.at is None:
+            return [*_build_store_rows(view, columns), *_build_note(_explain_missing_list(view), columns)]
+        shown = [h for h in self.judged if is_match(self.filter_text, _build_search_text(h))]
+        stores = sorted({*_list_stores(view.cluster), *(n for h in self.judged for n in h.peers)}, key=natural_sort_key)
+        width = max((count_cells(name) + 2 for name in stores), default=0)
+        room = (columns - OTHER_COLUMNS_WIDTH) // max(1, len(stores)) - 1
+        if listed.is_whole and width <= room:
+            self._needs_legend = room < WORD_WIDTH
+            rows = self._build_matrix(shown, stores, width if self._needs_legend else max(width, WORD_WIDTH), columns)
+        else:
+            rows = [*_build_store_rows(view, columns), Row(), *_build_list(shown, view, columns)]
+        if not shown and self.filter_text:
+            return [*rows, *_build_note("no row matches the filter", columns)]
+        note = "" if listed.is_whole else f"Only troubled, hot and moving regions are listed: {len(shown) or 'none'}."
+        return [*rows, *_build_note(note, columns)]
+
+    def _build_matrix(self, shown: list[RegionHealth], stores: list[str], width: int, columns: int) -> list[Row]:
+        view = self.view
+        table = fit_grid(
+            (
+                _fit_id_column(shown),
+                *(Column(f"@{name}", name, width) for name in stores),
+                Column("state", "STATE", 12),
+                Column("change", "LAST CHANGE", 20, 90),
+                *_fit_minor_columns(shown),
+            ),
+            columns,
+            grows="change",
+        )
+        leaders = Counter(health.leader for health in self.judged)
+        head: dict[str, Cell] = {c.key: (c.title, "head") for c in table.columns}
+        head |= {f"@{name}": _build_store_name(view, name) for name in stores}
+        sums: dict[str, Cell] = {f"@{n}": (f"  {leaders[n]}", "strong" if leaders[n] else "dim") for n in stores}
+        rows = [Row(table.build_row(head)), Row(table.build_row({"id": ("leaders", "head"), **sums}))]
+        for health in shown:
+            peers = {f"@{name}": self._build_peer(health, state) for name, state in health.peers.items()}
+            rows.append(Row(table.build_row({**_build_cells(health, view), **peers}), str(health.region.id)))
+        return rows
+
+    def _build_peer(self, health: RegionHealth, state: PeerState) -> Span:
+        glyph, style = _PEER_GLYPHS[state]
+        change = health.region.change
+        if state is PeerState.LEADER and change and change.of_leader and self.view.now - change.t < FRESH_CHANGE_S:
+            style = "chip-ok"
+        return glyph if self._needs_legend else f"{glyph} {state.value}", style
+
+
+def _explain_missing_list(view: View) -> str:
+    if view.playback is not None:
+        return "This record has no list of regions up to here: PD is asked for one only while this screen is open."
+    return "PD has not listed its regions." if view.cluster.region_list.error else "Asking PD for its regions…"
+
+
+def _build_note(text: str, columns: int) -> list[Row]:
+    return [Row(), *(Row(line((part, "dim"))) for part in wrap(text, columns))] if text else []
+
+
+def _build_search_text(health: RegionHealth) -> str:
+    """Return what the filter looks at: `/tikv1 leader` finds the regions that a store leads."""
+    region, peers = health.region, " ".join(f"{name} {state.value}" for name, state in health.peers.items())
+    return f"{region.id} {health.state.value} {'hot' * region.is_hot} {peers} {format_key(region.start)}"
+
+
+def _list_stores(cluster: Cluster) -> list[str]:
+    return [name for name, store in cluster.stores.items() if store.pd is not None and not is_tombstone(store.pd)]
+
+
+def _build_store_name(view: View, name: str) -> Line:
+    store, container = view.cluster.stores.get(name), view.cluster.containers.get(name)
+    return line(
+        ("○", "dim") if store is None else choose_store_glyph(store, container, view.now), " ", (name, "strong")
+    )
+
+
+def _build_store_rows(view: View, columns: int) -> list[Row]:
+    """Return the summary by store; of many stores the troubled ones, then those with the most leaders."""
+    cluster = view.cluster
+    known = {name: pd for name in _list_stores(cluster) if (pd := cluster.stores[name].pd) is not None}
+    lost = {name for name in known if is_unable_to_lead(cluster, name)}
+    leaders = {name: 0 if name in lost else pd.leaders or 0 for name, pd in known.items()}
+    ranked = sorted(known, key=lambda name: (name not in lost and known[name].state == "Up", -leaders[name]))
+    shown, most = sorted(ranked[:MAX_STORE_ROWS], key=natural_sort_key), max(1, *leaders.values(), 1)
+    table = fit_grid((fit_column(_STORE_COLUMNS[0], [f"  {n}" for n in shown], 30), *_STORE_COLUMNS[1:]), columns)
+    rows = [Row(table.build_header())]
+    for name in shown:
+        cells: dict[str, Cell] = {
+            "name": _build_store_name(view, name),
+            "state": describe_pd_state(known[name]),
+            "regions": (format_count(known[name].regions or 0), "t"),
+            "leaders": (format_count(leaders[name]), "strong"),
+            "bar": draw_bar(leaders[name] / most, BAR_WIDTH, "ok"),
+        }
+        rows.append(Row(table.build_row(cells)))
+    if len(known) > len(shown):
+        rows.append(Row(line((f"and {pluralize(len(known) - len(shown), 'other store')}: see :stores", "dim"))))
+    return rows
+
+
+def _fit_id_column(shown: list[RegionHealth]) -> Column:
+    return fit_column(Column("id", "REGION", 7), [str(health.region.id) for health in shown], 20)
+
+
+def _fit_minor_columns(shown: list[RegionHealth]) -> tuple[Column, Column]:
+    keys = [format_key(health.region.start) for health in shown]
+    return fit_column(Column("start", "START KEY", 9, 50), keys, 28), Column("size", "SIZE", 8, 40, right=True)
+
+
+def _build_list(shown: list[RegionHealth], view: View, columns: int) -> list[Row]:
+    if not shown:
+        return []
+    table = fit_grid(
+        (
+            _fit_id_column(shown),
+            Column("state", "STATE", 12),
+            fit_column(Column("leader", "LEADER", 6), [h.leader or "" for h in shown], 24),
+            fit_column(Column("peers", "OTHER PEERS", 11, 95), [describe_other_peers(h) for h in shown], 44),
+            Column("change", "LAST CHANGE", 20, 90),
+            *_fit_minor_columns(shown),
+        ),
+        columns,
+        grows="change",
+    )
+    return [Row(table.build_header()), *(Row(table.build_row(_build_cells(h, view)), str(h.region.id)) for h in shown)]
+
+
+def _build_cells(health: RegionHealth, view: View) -> dict[str, Cell]:
+    region = health.region
+    is_only_hot = region.is_hot and health.state is RegionState.OK
+    operator = line((region.operator.partition(" ")[0], "act"))
+    return {
+        "id": line(str(region.id), ("!" if region.is_hot and not is_only_hot else "", "warn")),
+        "state": ("hot", "warn") if is_only_hot else _build_state(health),
+        "leader": line((health.leader or "—", "ok" if health.leader else "dim")),
+        "peers": line(describe_other_peers(health)),
+        "change": operator or _build_change(region, view),
+        "start": line((format_key(region.start) or "—", "dim")),
+        "size": (f"{region.size_mb:,} MB", "dim"),
+    }
+
+
+def _build_state(health: RegionHealth) -> Span:
+    return health.state.value, _STATE_STYLES.get(health.state, "warn")
+
+
+def _build_change(region: Region, view: View) -> Line:
+    """Return the latest change with its age, as in `★ tikv1 → tikv0 3s` or `+ tikv3 12s`."""
+    change = region.change
+    if change is None:
+        return EMPTY_LINE
+    stores = " → ".join(name_store(view.cluster, s) for s in (change.left, change.reached) if s is not None)
+    mark = "★" if change.of_leader else "+" if change.left is None else "−" if change.reached is None else "·"
+    age_s = max(0.0, view.now - change.t)
+    return line((f"{mark} {stores}", "accent" if age_s < FRESH_CHANGE_S else "t"), (f" {format_age(age_s)}", "dim"))
+
+
+class RegionText(Listing, can_focus=False):
+    """The peers, the range and the running operator of one region."""
+
+    def __init__(self) -> None:
+        super().__init__(id="region")
+        self._health: RegionHealth | None = None
+        self._view = BLANK_VIEW
+
+    def show_region(self, health: RegionHealth | None, view: View) -> None:
+        """Show this region, or none."""
+        self._health, self._view = health, view
+        self.rebuild()
+
+    def build_heading(self) -> Line:
+        return line((f"Region {self._health.region.id}" if self._health else "No region is selected", "title"))
+
+    def build_status(self) -> Line:
+        if self._health is None:
+            return EMPTY_LINE
+        region = self._health.region
+        return line(
+            _build_state(self._health), (" · hot" * region.is_hot, "warn"), (f" · {region.size_mb:,} MB", "dim")
+        )
+
+    def build_rows(self, columns: int) -> list[Row]:
+        if self._health is None:
+            return []
+        region = self._health.region
+        peers = ", ".join(f"{name} {state.value}" for name, state in self._health.peers.items())
+        if self._health.leader is None and region.leader is not None:
+            peers += f"; PD still names {name_store(self._view.cluster, region.leader)} as the leader"
+        labelled = (
+            ("peers", peers),
+            ("from", format_key(region.start) or "the first key"),
+            ("up to", format_key(region.end) or "the last key"),
+            ("operator", region.operator or "none is running"),
+        )
+        rows = [
+            line(*pad(line((label if n == 0 else "", "head")), LABEL_WIDTH), part)
+            for label, text in labelled
+            for n, part in enumerate(wrap(text, columns - LABEL_WIDTH))
+        ]
+        if change := _build_change(region, self._view):
+            rows.append(line(*pad(line(("changed", "head")), LABEL_WIDTH), *change, (" ago", "dim")))
+        return [Row(row) for row in rows]

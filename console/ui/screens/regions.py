@@ -1,0 +1,93 @@
+"""The screen for regions: who leads and who follows on each store, above the throughput or the selected region."""
+
+from __future__ import annotations
+
+from textual import on
+from textual.app import ComposeResult
+
+from console.model.view import Sight, View
+from console.ui.keys import Where, build_bindings
+from console.ui.panes.regions import RegionTable, RegionText
+from console.ui.panes.throughput import ThroughputChart
+from console.ui.styles import find_style_sheets
+from console.ui.widgets.listing import Listing
+
+from .base import ConsoleScreen
+from .playable import PlayableScreen
+
+MIN_CHART_SCREEN_ROWS = 30
+
+
+class RegionsScreen(PlayableScreen, inherit_bindings=False):
+    """The screen for `r`. PD is asked for its regions only while this is the current screen."""
+
+    CSS_PATH = find_style_sheets("regions")
+    BINDINGS = [*build_bindings(Where.DEMO), *build_bindings(Where.REPLAY), *build_bindings(Where.SCREEN)]
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._table, self._text, self._chart = RegionTable(), RegionText(), ThroughputChart()
+        self._text.display = False
+        self._is_watching = False
+
+    def compose_body(self) -> ComposeResult:
+        yield self._table.data_bind(ConsoleScreen.view)
+        yield self._text
+        yield self._chart.data_bind(ConsoleScreen.view)
+
+    @property
+    def main_list(self) -> Listing:
+        return self._table
+
+    def list_places(self) -> tuple[Where, ...]:
+        return (Where.REGIONS, Where.OVER, *self.list_playing_places(), Where.SCREEN)
+
+    def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
+        """Let `esc` go back to the dashboard in a demo too."""
+        return action != "abort" and super().check_action(action, parameters)
+
+    def watch_view(self, old: View, new: View) -> None:
+        super().watch_view(old, new)
+        if old.sight is Sight.REGIONS and new.sight is not Sight.REGIONS and self.is_current:
+            self.dismiss()
+            return
+        self._set_watching(self.is_current)  # the session may be newer than the screen
+        self.call_after_refresh(self._show_selected)
+
+    def on_screen_resume(self) -> None:
+        self._set_watching(True)
+
+    def on_screen_suspend(self) -> None:
+        self._set_watching(False)
+
+    def on_unmount(self) -> None:
+        self._set_watching(False)
+
+    def _set_watching(self, is_watching: bool) -> None:
+        if self.console.session is not None and is_watching != self._is_watching:
+            self._is_watching = is_watching
+            self.console.session.watch_regions(is_watching)
+
+    def on_resize(self) -> None:  # type: ignore[override]
+        self._show_text(self._text.display)
+
+    def _show_text(self, is_shown: bool) -> None:
+        self._text.display = is_shown
+        self._chart.display = not is_shown and self.app.size.height >= MIN_CHART_SCREEN_ROWS
+
+    @on(Listing.Moved)
+    def _show_selected(self) -> None:
+        selected = next((h for h in self._table.judged if str(h.region.id) == self._table.cursor), None)
+        self._text.show_region(selected, self.view)
+
+    @on(Listing.Chosen)
+    def _toggle_text(self) -> None:
+        self._show_selected()
+        self._show_text(not self._text.display)
+
+    def go_back(self) -> None:
+        """Close the text about a region first, then go back as on every screen."""
+        if self._text.display:
+            self._show_text(False)
+        else:
+            super().go_back()
