@@ -10,6 +10,7 @@ from console.model.run_behaviour import find_phase_median
 from console.model.view import Gauge
 
 from .analysis import measure_run
+from .budget import calculate_min_seconds
 from .gates import judge_mandatory_gates
 from .run_state import RunState
 
@@ -28,6 +29,17 @@ def read_live_status(state: RunState) -> LiveStatus:
     """Return the present status of a run."""
     verdicts = measure_run(state)[2]
     return LiveStatus(state.phase, _build_gauges(state), verdicts, judge_mandatory_gates(state, verdicts))
+
+
+def find_phase_end(state: RunState) -> float | None:
+    """Return when the present phase ends as planned, or None while that is not known."""
+    e = state.experiment
+    if state.phase == "baseline":
+        return next((s.t + e.baseline_s for s in state.samples if s.ops is not None), None)
+    began = next((s.t for s in state.samples if s.phase == state.phase), None)
+    if began is None or state.phase == "recovery":
+        return None if began is None else began + e.recovery_s
+    return max(began + calculate_min_seconds(e) - e.baseline_s, (state.began or 0.0) + e.duration_s)
 
 
 def _build_gauges(state: RunState) -> tuple[Gauge, ...]:

@@ -166,6 +166,9 @@ class Live(Protocol):
     def run_experiment(self, name: str) -> str:
         """Begin an experiment; `View.experiment` shows its progress. Returns an empty text, or one line why not."""
 
+    async def confirm_rollback(self) -> str:
+        """Confirm the rollback of the last run in the audit log; return an empty text, or one line why not."""
+
 
 class Transport(Protocol):
     """Moving in a record; `View.playback` holds the position."""

@@ -176,6 +176,8 @@ class ExperimentRun:
     phase: str = ""
     gauges: tuple[Gauge, ...] = ()
     outage: str = ""  # shown beside the status, such as "Nothing was served for 10 s"
+    phase_ends: float | None = None  # as planned, on the session clock; a recovery may end earlier
+    awaits_confirmation: bool = False  # it has reverted faults, and no person has confirmed that yet
 
     @property
     def running(self) -> bool:

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run
+from console.model.fault import Outcome
 from console.model.text import clean_line
 from console.model.view import ExperimentEntry, ExperimentRun
 from console.storage import Database, StorageError
@@ -33,6 +34,7 @@ class LibraryExperiments:
     def __init__(self, session: Session, home: Path, db: Database, send_report: ReportSender | None = None) -> None:
         self._session, self._home, self._db, self._send_report = session, home, db, send_report
         self.run: ExperimentRun | None = None
+        self._run_id = ""  # of the last run that has ended
 
     def list_experiments(self) -> tuple[ExperimentEntry, ...]:
         """Return the experiments of the library."""
@@ -62,6 +64,27 @@ class LibraryExperiments:
         self._session.start_task("experiment", self._run_experiment(experiment))
         return ""
 
+    async def confirm_rollback(self) -> str:
+        """Confirm the rollback of the last run in the audit log; return an empty text, or one line why not."""
+        from console.storage import audit
+
+        from .verification import check_cluster
+
+        actor = self._session.components.actor
+        if actor is None or self.run is None or not self.run.awaits_confirmation:
+            return "there is no rollback to confirm"
+        checks = check_cluster(self._session.view().cluster)
+        if (failed := next((c for c in checks if c.passed is False), None)) is not None:
+            return f"not confirmed, as a check has failed: {failed.name}: {failed.said}"
+        row = {"id": self._run_id, "unchecked": sum(c.passed is None for c in checks), "checked": "cluster"}
+        try:
+            await audit.append(self._db, actor.policy.who, "confirm", row)
+        except StorageError as error:
+            return f"not confirmed: {error}"
+        self._update_run(awaits_confirmation=False)
+        self._session.report_act(f"the rollback of run {self._run_id} is confirmed")
+        return ""
+
     async def _run_experiment(self, experiment: Experiment) -> None:
         from .experiment import run_experiment
 
@@ -88,7 +111,9 @@ class LibraryExperiments:
                 verdicts=_build_verdict_rows(run.verdicts),
                 gates=_build_gate_rows(run.gates),
                 report=self._get_report_path(run),
+                awaits_confirmation=bool(run.reverts) and run.rollback is Outcome.COMPLETE,
             )
+            self._run_id = run.id
             if self._send_report is not None:
                 # A task of its own, so that a slow route does not hold up the next experiment.
                 self._session.start_task(f"report {run.id}", self._deliver_report(self._send_report, run))
@@ -99,11 +124,12 @@ class LibraryExperiments:
 
     def _update_status(self, state: RunState) -> None:
         """Update gauges, criteria and gates from the present state of the run."""
-        from console.experiments.live_status import read_live_status
+        from console.experiments.live_status import find_phase_end, read_live_status
 
         status = read_live_status(state)
         self._update_run(
             phase=status.phase,
+            phase_ends=find_phase_end(state),
             gauges=status.gauges,
             verdicts=_build_verdict_rows(status.verdicts),
             gates=_build_gate_rows(status.gates),

@@ -33,6 +33,9 @@ class Experiments(Protocol):
     def begin(self, name: str) -> str:
         """Start an experiment; return an empty text, or one line why it cannot start."""
 
+    async def confirm_rollback(self) -> str:
+        """Confirm the rollback of the last run in the audit log; return an empty text, or one line why not."""
+
 
 @dataclass
 class Components:

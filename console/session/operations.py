@@ -352,6 +352,11 @@ class Operations:
         experiments = self._components.experiments
         return experiments.begin(name) if experiments is not None else "no experiment can be run here"
 
+    async def confirm_rollback(self) -> str:
+        """Confirm the rollback of the last run in the audit log; return an empty text, or one line why not."""
+        experiments = self._components.experiments
+        return await experiments.confirm_rollback() if experiments is not None else "no experiment has run here"
+
 
 def _build_refused_preview(kind: str, refusal: Refusal) -> Preview:
     return Preview(kind, (), "", "", "", 0.0, "", refusal)

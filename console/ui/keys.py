@@ -24,6 +24,7 @@ class Where(StrEnum):
     EVENTS = "Timeline screen"
     INCIDENTS = "Incidents"
     EXPERIMENTS = "Experiments"
+    RUN = "A run of an experiment"
     REPORTS = "Reports"
     SERVICES = "Services"
     SEARCH = "Search"
@@ -183,6 +184,8 @@ KEY_TABLE: tuple[Key, ...] = (
     Key("postmortem", "p", "post-mortem", "write a draft of the ticket's post-mortem", _W.INCIDENTS, show=80),
     Key("choose", "enter", "run", "run the selected experiment, after a confirmation", _W.EXPERIMENTS,
         show=96),
+    Key("confirm", "enter", "confirm rollback", "after the run: confirm in the audit log that all is well again",
+        _W.RUN, show=96),
     Key("choose", "enter", "read", "scroll the report's text; esc returns to the list", _W.REPORTS, show=96),
     Key("mark", "m", "mark", "mark a run; two marked ones are compared", _W.REPORTS, show=95),
     Key("reload", "r", "check again", "check all services again", _W.SERVICES, show=95),

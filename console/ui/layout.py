@@ -11,14 +11,19 @@ from textual.widget import Widget
 
 WIDE_COLUMNS, WIDE_ROWS = 100, 30  # of the whole screen
 MIN_OPEN_ROWS = 5  # of an open pane: with fewer, a pane shows less than its one-line summary
+FAULTS_PANE, DIAGNOSIS_PANE = 2, 4
+MIN_PLOT_ROWS = 7
 
 
 class LayoutInput(NamedTuple):
-    """The input of the layout besides the size: the open pane, the zoom, and the rows that Topology would fill."""
+    """The input of the layout besides the size: the open pane, the zoom, and the rows that Topology would fill.
+    `fault_rows`: those that the live faults fill while something happens, else 0."""
 
     open_pane: int = 0
     zoomed: bool = False
     topology_rows: int = 14
+    fault_rows: int = 0
+    has_diagnosis: bool = False
 
 
 def is_wide(screen: tuple[int, int]) -> bool:
@@ -41,22 +46,21 @@ def arrange_zoomed(columns: int, rows: int, open_pane: int) -> list[Region]:
     return [Region(0, 0, columns, rows if n == open_pane else 0) for n in range(5)]
 
 
-def arrange_accordion(columns: int, rows: int, open_pane: int) -> list[Region]:
-    """Return the regions for one open pane and one line for each other; without room, each gets one line."""
-    out: list[Region] = []
-    y = 0
-    for n in range(5):
-        height = rows - 4 if n == open_pane and can_open_pane(rows) else 1
-        out.append(Region(0, y, columns, height))
-        y += height
-    return out
+def arrange_accordion(columns: int, rows: int, open_pane: int, has_diagnosis: bool = False) -> list[Region]:
+    """Return the regions for one open pane and one line for each other; without room, each gets one line. A diagnosis
+    gets a second line for its first sentence."""
+    heights = [1] * 5
+    if has_diagnosis and can_open_pane(rows - 1):
+        heights[DIAGNOSIS_PANE] = 2
+    if can_open_pane(rows):
+        heights[open_pane] += rows - sum(heights)
+    return [Region(0, sum(heights[:n]), columns, height) for n, height in enumerate(heights)]
 
 
 def arrange_columns(columns: int, rows: int, topology: int) -> list[Region]:
     """Return the regions with Topology over Faults at the left, and Throughput, Detection timer, Diagnosis at the
     right."""
-    left = round(columns * (0.54 if columns < 180 else 0.52))
-    right = columns - left
+    left, right = _split_columns(columns)
     top = max(8, min(topology, round(rows * 0.6), rows - 8))
     timer = 8 if rows < 36 else 11
     plot = max(7, min(18, round(rows * 0.31)))
@@ -69,6 +73,29 @@ def arrange_columns(columns: int, rows: int, topology: int) -> list[Region]:
         Region(left, plot, right, timer),
         Region(left, plot + timer, right, rows - plot - timer),
     ]
+
+
+def arrange_for_fault(columns: int, rows: int, layout_input: LayoutInput) -> list[Region]:
+    """Return the regions while something happens: Throughput takes the place of the catalogue, and Diagnosis gains its
+    rows. Faults has its catalogue again while it has the focus."""
+    left, right = _split_columns(columns)
+    faults = min(layout_input.fault_rows, rows // 4)
+    top = max(5, min(layout_input.topology_rows, rows - faults - max(MIN_PLOT_ROWS, rows // 3)))
+    if layout_input.open_pane == FAULTS_PANE:
+        faults = max(faults, rows - top - MIN_PLOT_ROWS)
+    timer = 8 if rows < 30 else 11
+    return [
+        Region(0, 0, left, top),
+        Region(0, top, left, rows - top - faults),
+        Region(0, rows - faults, left, faults),
+        Region(left, 0, right, timer),
+        Region(left, timer, right, rows - timer),
+    ]
+
+
+def _split_columns(columns: int) -> tuple[int, int]:
+    left = round(columns * (0.54 if columns < 180 else 0.52))
+    return left, columns - left
 
 
 class PaneLayout(Layout):
@@ -91,7 +118,9 @@ class PaneLayout(Layout):
         if layout_input.zoomed:
             regions = arrange_zoomed(size.width, size.height, layout_input.open_pane)
         elif not is_wide(parent.screen.size):
-            regions = arrange_accordion(size.width, size.height, layout_input.open_pane)
+            regions = arrange_accordion(size.width, size.height, layout_input.open_pane, layout_input.has_diagnosis)
+        elif layout_input.fault_rows:
+            regions = arrange_for_fault(size.width, size.height, layout_input)
         else:
             regions = arrange_columns(size.width, size.height, layout_input.topology_rows)
         return [

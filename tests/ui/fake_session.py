@@ -239,6 +239,10 @@ class FakeSession:
     def list_experiments(self) -> tuple[ExperimentEntry, ...]:
         return fakes.EXPERIMENTS
 
+    async def confirm_rollback(self) -> str:
+        self._record("confirm_rollback")
+        return ""
+
     def run_experiment(self, name: str) -> str:
         self._record("run_experiment", name)
         return ""

@@ -6,10 +6,10 @@ from textual.reactive import reactive
 
 from console.model.view import View
 from console.ui.blank_view import BLANK_VIEW
-from console.ui.styled_text import EMPTY_LINE, Line, join_parts, line, measure_width, pad, wrap
+from console.ui.styled_text import EMPTY_LINE, Line, join_parts, line, pad, wrap
 from console.ui.widgets.listing import Listing, Row
 
-TITLE_WIDTH = 12  # so that the summaries of collapsed panes are aligned
+NAME_WIDTH = 16  # so that the summaries of collapsed panes are aligned
 
 
 class Pane(Listing):
@@ -41,23 +41,31 @@ class Pane(Listing):
 
     def rebuild(self) -> None:
         if self.is_mounted and self.collapsed:
-            self.paint([self.build_summary_line()])
+            self.paint(self.build_collapsed_lines())
             return
         super().rebuild()
         if self._drawn_height != self.size.height:
             self._drawn_height = self.size.height
             self.move_cursor(0)  # scroll the cursor into sight if the new height hides it
 
-    def build_summary_line(self) -> Line:
-        """Return the pane as one line."""
+    def build_collapsed_lines(self) -> list[Line]:
+        """Return the collapsed pane: its name and its summary."""
+        return [(*self.build_collapsed_name(), *join_parts(self.build_summary(), self.summary_width))]
+
+    @property
+    def summary_width(self) -> int:
+        """The cells beside the name of a collapsed pane."""
+        return self.size.width - NAME_WIDTH - 1
+
+    def build_collapsed_name(self) -> Line:
+        """Return the number and the title of a collapsed pane."""
         name = line(
             ("▸", "accent") if self.has_focus else " ",
             (f"{self.number}", "key"),
             " ",
             (self.short_title or self.title, "title"),
         )
-        name = pad(name, TITLE_WIDTH + 4)
-        return (*name, *join_parts(self.build_summary(), self.size.width - measure_width(name) - 1))
+        return pad(name, NAME_WIDTH)
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:  # noqa: ARG002
         """Leave keys to others: in a replay `home`, `end` and `space` control the record, in a demo `space` the

@@ -16,7 +16,7 @@ from console.ui.messages import DecidingTestRequested, Notice
 from console.ui.styled_text import EMPTY_LINE, Line, Span, draw_bar, join_parts, line, measure_width, pad, wrap
 from console.ui.widgets.listing import Row
 
-from .base import Pane
+from .base import NAME_WIDTH, Pane
 
 if TYPE_CHECKING:
     from console.ui.host import Console
@@ -248,6 +248,21 @@ class DiagnosisView(Pane):
             return line(("by rules ", "dim"), _build_severity(diagnosis))
         word, style = _describe_status(run)
         return line((run.author, "dim"), (f" {word}", style))
+
+    def build_collapsed_lines(self) -> list[Line]:
+        """Return the first sentence of the diagnosis, in two lines where the pane has them."""
+        diagnosis = find_standing_diagnosis(self.view)
+        if diagnosis is None or self.size.height < 2:
+            return super().build_collapsed_lines()
+        style, width = "dim" if diagnosis.is_over else "strong", self.summary_width
+        first, *rest = wrap(f"{diagnosis.narrative.partition('. ')[0].removesuffix('.') or diagnosis.summary}.", width)
+        clash = line(("▲ CONTRADICTION", "warn")) if find_contradiction(self.view) is not None else EMPTY_LINE
+        confidence = line((format_confidence(diagnosis.confidence), "dim"))
+        parts = [clash, line((" ".join(rest), style)), confidence, self.build_status()]
+        return [
+            line(*self.build_collapsed_name(), (first, style)),
+            line(" " * NAME_WIDTH, *join_parts(parts, width)),
+        ]
 
     def build_summary(self) -> list[Line]:
         run, diagnosis = self.view.diagnosis, find_standing_diagnosis(self.view)

@@ -45,6 +45,7 @@ _STATE_WORDS = {
     InjectionState.WATCHED: "reverted, still watched",
 }
 KIND_WIDTH = 18
+FRAME_ROWS, INJECTION_ROWS = 2, 2
 LABEL_WIDTH = 16
 INJECTION_PREFIX, KIND_PREFIX = "injection:", "kind:"
 
@@ -58,6 +59,12 @@ def measure_life_left(injection: Injection, view: View) -> float:
 def format_running_time(injection: Injection, view: View) -> str:
     """Return how long an injection has been active, as `12s ago`."""
     return f"{format_age(view.wall - injection.began_wall)} ago"
+
+
+def count_fault_rows(view: View) -> int:
+    """Return the rows of the pane without its catalogue while a fault or an incident lasts, else 0."""
+    is_eventful = view.active or (view.timer is not None and view.timer.running)
+    return FRAME_ROWS + max(1, INJECTION_ROWS * len(view.active)) if is_eventful else 0
 
 
 class Faults(Pane):
@@ -97,6 +104,8 @@ class Faults(Pane):
             )
             nothing = "nothing is injected" if view.cluster.containers else "this console has injected nothing"
             rows = [Row(join_parts([line((f"○ {nothing}", "dim")), hint], columns))]
+        if self.size.height <= count_fault_rows(view):
+            return rows
         rows.append(Row(EMPTY_LINE))
         if not view.faults:
             waits = f"waiting for {view.starting}" if view.starting else "the kinds of faults appear here"

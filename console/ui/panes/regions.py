@@ -107,7 +107,8 @@ class RegionTable(Listing):
         room = (columns - OTHER_COLUMNS_WIDTH) // max(1, len(stores)) - 1
         if listed.is_whole and width <= room:
             self._needs_legend = room < WORD_WIDTH
-            rows = self._build_matrix(shown, stores, width if self._needs_legend else max(width, WORD_WIDTH), columns)
+            width = width if self._needs_legend else max(width, min(room, WORD_WIDTH + 1))
+            rows = self._build_matrix(shown, stores, width, columns)
         else:
             rows = [*_build_store_rows(view, columns), Row(), *_build_list(shown, view, columns)]
         if not shown and self.filter_text:

@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from itertools import zip_longest
 
 from console.model.run_behaviour import format_number
 from console.model.text import pluralize
 from console.model.view import ExperimentEntry, ExperimentRun, Gauge
-from console.ui.formatting import format_clock_tenths
+from console.ui.formatting import format_clock, format_clock_tenths
 from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, pad, wrap
-from console.ui.table import Cell, Column, fit_grid
+from console.ui.table import Cell, Column, fit_column, fit_grid
 from console.ui.widgets.listing import Listing, Row
 
 STATUS_TONES = {"HYPOTHESIS_CONFIRMED": "ok", "HYPOTHESIS_REJECTED": "warn", "EXPERIMENT_FAILED": "bad"}
 LABEL_WIDTH = 12
-GAUGES_WIDTH = 66  # cells for the gauges where criteria and gates are shown beside them
-MIN_JUDGEMENTS_WIDTH = 40
+GAUGES_WIDTH = 74  # cells for the gauges where criteria are shown beside them
+MIN_CRITERIA_WIDTH = 36
 GAUGE_COLUMNS = (
     Column("name", "", 11, 100),
     Column("baseline", "BASELINE", 9, 90, right=True),
@@ -38,17 +39,27 @@ class Course(Listing):
         self.entry: ExperimentEntry | None = None
         self.run: ExperimentRun | None = None
         self.needs_confirmation = False
+        self._now = 0.0
 
     def show_experiment(
-        self, entry: ExperimentEntry | None, run: ExperimentRun | None, needs_confirmation: bool
+        self, entry: ExperimentEntry | None, run: ExperimentRun | None, now: float, *, needs_confirmation: bool = False
     ) -> None:
         """Show this experiment, and its run if it has one."""
         is_own_run = run is not None and entry is not None and run.name == entry.name
         self.entry, self.run, self.needs_confirmation = entry, run if is_own_run else None, needs_confirmation
+        self._now = now
         self.rebuild()
 
     def build_heading(self) -> Line:
         return line((self.entry.title if self.entry else "", "title"))
+
+    def build_status(self) -> Line:
+        """Return the time that is left of the present phase."""
+        run = self.run
+        if run is None or not run.running or run.phase_ends is None or run.phase_ends < self._now:
+            return EMPTY_LINE
+        at_most = "at most " if run.phase == "recovery" else ""
+        return line((f"{run.phase} ", "act"), (f"{at_most}{format_clock(run.phase_ends - self._now)} left", "strong"))
 
     def build_footer(self) -> Line:
         if self.needs_confirmation:
@@ -79,13 +90,14 @@ def _build_labelled_lines(label: str, text: str, columns: int) -> list[Line]:
 def _build_progress(run: ExperimentRun, columns: int) -> list[Line]:
     """Return the state and the gauges of a run first, then its steps."""
     rows = _build_result(run, columns) if run.status else [line((_PHASE_MESSAGES.get(run.phase, run.phase), "act"))]
-    judgements_width = columns - GAUGES_WIDTH - 2
+    criteria_width = columns - GAUGES_WIDTH - 2
     gauges = _build_gauges(run.gauges, min(columns, GAUGES_WIDTH))
-    if gauges and judgements_width >= MIN_JUDGEMENTS_WIDTH:
-        pairs = zip_longest(gauges, _build_judgements(run, judgements_width), fillvalue=EMPTY_LINE)
+    if gauges and criteria_width >= MIN_CRITERIA_WIDTH:
+        pairs = zip_longest(gauges, _build_judgements(run, run.verdicts, criteria_width), fillvalue=EMPTY_LINE)
         rows += [line(*pad(left, GAUGES_WIDTH + 2), *right) for left, right in pairs]
     else:
-        rows += [*gauges, *_build_judgements(run, columns)]
+        rows += [*_build_judgements(run, run.verdicts, columns), *gauges]
+    rows += _build_judgements(run, run.gates, columns)
     for t, what, detail in run.steps:
         head = line((f"{format_clock_tenths(t)} ", "dim"), *pad(line((what, "act")), 15))
         parts = wrap(detail, columns - measure_width(head)) or [""]
@@ -96,10 +108,10 @@ def _build_progress(run: ExperimentRun, columns: int) -> list[Line]:
     return rows
 
 
-def _build_judgements(run: ExperimentRun, columns: int) -> list[Line]:
-    """Return criteria and gates; while the run lasts, with the verdicts that they would get now."""
+def _build_judgements(run: ExperimentRun, judged: Sequence[tuple[str, str, bool | None]], columns: int) -> list[Line]:
+    """Return criteria or gates; while the run lasts, with the verdicts that they would get now."""
     words = _FINAL_MARKS if run.status else _INTERIM_MARKS
-    return [one for name, measured, passed in (*run.verdicts, *run.gates)
+    return [one for name, measured, passed in judged
             for one in _build_judgement(*words[passed], name, measured, columns)]  # fmt: skip
 
 
@@ -107,7 +119,7 @@ def _build_gauges(gauges: tuple[Gauge, ...], columns: int) -> list[Line]:
     """Return baseline, live value and difference of every measure."""
     if not gauges:
         return []
-    table = fit_grid(GAUGE_COLUMNS, columns)
+    table = fit_grid((fit_column(GAUGE_COLUMNS[0], [g.name for g in gauges], 24), *GAUGE_COLUMNS[1:]), columns)
     return [table.build_header(), *(table.build_row(_build_gauge(g)) for g in gauges)]
 
 
@@ -124,7 +136,7 @@ def _build_gauge(gauge: Gauge) -> dict[str, Cell]:
 
 
 def _format_figure(value: float | None, signed: bool = False) -> str:
-    return "—" if value is None else "0" if value == 0 else format_number(value, signed)
+    return "—" if value is None else "0" if round(value, 2) == 0 else format_number(value, signed)
 
 
 def _build_result(run: ExperimentRun, columns: int) -> list[Line]:

@@ -12,8 +12,8 @@ from console.ui.formatting import format_age, format_count, format_milliseconds,
 from console.ui.load_status import LoadState, find_last_interval, find_load_state, measure_silence_s
 from console.ui.status_words import find_stalest_source
 from console.ui.steady_figures import LATENCY_NOISE, OPS_NOISE, SteadyFigures
-from console.ui.styled_text import EMPTY_LINE, Line, join_parts, line, measure_width, pad
-from console.ui.widgets.chart import PLOT_REACH_S, draw_plot, read_mean_ms
+from console.ui.styled_text import EMPTY_LINE, Line, join_parts, line, pad
+from console.ui.widgets.chart import PLOT_REACH_S, draw_plot, draw_throughput_line, read_mean_ms
 from console.ui.widgets.digits import draw_large_digits
 from console.ui.widgets.listing import Row
 
@@ -23,6 +23,7 @@ PRESENT_ERRORS_S = 10.0  # for so long after its last line, a burst of the clien
 MIN_TWO_PLOT_ROWS = 20  # rows from which latency gets its own plot
 FIGURES_WIDTH = 21  # six digits and a comma
 UNIT_BY_STATE = {LoadState.FLOWS: "ops/s", LoadState.SERVED: "requests/s"}
+SPARKLINE_WIDTH = 20
 MAX_SCRAPES = 600  # scrapes; there is one every five seconds
 
 
@@ -191,11 +192,12 @@ class Throughput(Pane):
             return [line((find_load_state(self.view).value, "dim"))]
         state = find_load_state(self.view)
         mean, at_stores, p99, errors = self._build_figure_parts(last)
+        spark = line(*draw_throughput_line(self.view.cluster.workload.intervals, self.view.now, SPARKLINE_WIDTH), " ")
         if state in UNIT_BY_STATE:
-            flows = line((format_count(last.ops), "strong"), f" {UNIT_BY_STATE[state]}")
+            flows = line(*spark, (format_count(last.ops), "strong"), f" {UNIT_BY_STATE[state]}")
             return [x for x in (flows, mean, errors, at_stores, p99) if x]
         return [
-            self._build_headline(last, state, max(20, self.size.width - measure_width(self.build_heading()) - 8)),
+            line(*spark, *self._build_headline(last, state, max(20, self.summary_width - SPARKLINE_WIDTH - 1))),
             p99,
         ]
 

@@ -27,6 +27,7 @@ SAME_TIME_S = 0.05  # a smaller difference counts as the same time
 _TRACK_SCALES_S = (5, 10, 20, 30, 60, 120, 300, 600)
 LANE_NAMES = tuple(v.value for v in Vantage)
 PD_NOTICED = "PD noticed"
+PD_DATA = "pd data"  # the name of PD's lane while its time is that of a sign in PD's figures, not of PD's own verdict
 
 
 def find_stop_time(timer: Timer) -> float:
@@ -62,6 +63,11 @@ def find_late_notice(timer: Timer) -> float | None:
     if timer.pd_noticed is None or lane is None or timer.pd_noticed - lane < SAME_TIME_S:
         return None
     return timer.pd_noticed - timer.zero
+
+
+def is_only_in_pd_data(timer: Timer) -> bool:
+    """Return whether the console has found a sign in PD's figures, while PD itself has reported nothing."""
+    return timer.pd_noticed is None and dict(timer.lanes).get(Vantage.PD) is not None
 
 
 def build_headline(timer: Timer, now: float) -> Line:
@@ -161,7 +167,8 @@ class DetectionTimer(Pane):
         right = [self._build_lane(name, t, timer, now, room) for name, t in points]
         if tall:
             notice_s = find_late_notice(timer)
-            between = EMPTY_LINE if notice_s is None else self._build_lane(PD_NOTICED, notice_s, timer, now, room)
+            has_own_lane = notice_s is not None or (timer.pd_sees and is_only_in_pd_data(timer))
+            between = self._build_lane(PD_NOTICED, notice_s, timer, now, room) if has_own_lane else EMPTY_LINE
             right.insert(len(LANE_NAMES), between)
         left = [self._build_call_time(timer)]
         if tall:
@@ -214,7 +221,11 @@ class DetectionTimer(Pane):
         """Return one lane: the vantage point, a track up to its detection, and the time."""
         first = min((v for n, v in list_lanes(timer) if v is not None), default=None)
         wide = 12 if self._has_milestone_lanes else 9  # "first token", "workload"
-        label = pad(line((name_vantage(name, self.view.cluster), "t" if t is not None else "dim")), wide)
+        is_pd_data = name == Vantage.PD and (is_only_in_pd_data(timer) or find_late_notice(timer) is not None)
+        label = pad(
+            line((PD_DATA if is_pd_data else name_vantage(name, self.view.cluster), "t" if t is not None else "dim")),
+            wide,
+        )
         value = _build_value(t, timer, "accent" if t is not None and t == first and name in LANE_NAMES else "strong")
         track = room - wide - VALUE_WIDTH - 1
         drawn = _draw_track(t, timer, now, track) if track >= 6 else EMPTY_LINE
@@ -239,16 +250,19 @@ class DetectionTimer(Pane):
         if timer is None:
             return [line(("starts with the injection", "dim"))]
         seen = sum(t is not None for _, t in list_lanes(timer))
+        count = line((f"detected by {seen} of {len(LANE_NAMES)}", "t" if seen else "dim"))
+        headline = build_headline(timer, self.view.now)
         return [
             line((format_clock(measure_elapsed_s(timer, self.view.now)), "strong"), (f" {timer.title}", "act")),
-            line((f"detected by {seen} of {len(LANE_NAMES)}", "t" if seen else "dim")),
-            build_headline(timer, self.view.now),
+            *((headline, count) if is_only_in_pd_data(timer) else (count, headline)),
         ]
 
 
 def _build_comparison(timer: Timer, now: float, columns: int) -> Line:
     """Return the headline, and the time that its lead is measured to where no lane shows that."""
     headline, notice_s = build_headline(timer, now), find_late_notice(timer)
+    if is_only_in_pd_data(timer):
+        return join_parts([headline, line(("its data shows it", "dim"))], columns)
     if notice_s is None:
         return headline
     return join_parts([headline, line((f"{PD_NOTICED} ", "dim"), (format_seconds(notice_s), "strong"))], columns)

@@ -16,7 +16,7 @@ from console.ui.keys import Key, Where, build_bindings, list_keys
 from console.ui.layout import LayoutInput, PaneLayout, can_open_pane, choose_strip_height, is_wide
 from console.ui.panes.base import Pane
 from console.ui.panes.diagnosis import DiagnosisView
-from console.ui.panes.faults import Faults
+from console.ui.panes.faults import Faults, count_fault_rows
 from console.ui.panes.strip import Strip
 from console.ui.panes.throughput import Throughput
 from console.ui.panes.timer import DetectionTimer
@@ -27,6 +27,13 @@ from .base import ConsoleScreen
 from .playable import PlayableScreen
 
 ONCE_MORE, ONCE_MORE_S = "esc again ends the demo", 3.0
+
+
+def _summarize_for_layout(view: View) -> tuple[int, ...]:
+    """Return everything in a view that the layout depends on."""
+    cluster = view.cluster
+    components = len(cluster.stores), len(cluster.members), len(cluster.containers)
+    return *components, count_fault_rows(view), view.diagnosis is None
 
 
 class Panes(Widget):
@@ -80,7 +87,10 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
 
     def build_layout_input(self) -> LayoutInput:
         """Return the input of the layout besides the size."""
-        return LayoutInput(self.open_pane, self.zoomed, self.topology.count_wanted_rows())
+        view, topology_rows = self.view, self.topology.count_wanted_rows()
+        return LayoutInput(
+            self.open_pane, self.zoomed, topology_rows, count_fault_rows(view), view.diagnosis is not None
+        )
 
     def on_resize(self, event: events.Resize) -> None:
         self.query_one(Strip).styles.height = choose_strip_height(event.size.height)
@@ -88,8 +98,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
 
     def watch_view(self, old: View, new: View) -> None:
         super().watch_view(old, new)
-        component_counts = (len(old.cluster.stores), len(old.cluster.members), len(old.cluster.containers))
-        if component_counts != (len(new.cluster.stores), len(new.cluster.members), len(new.cluster.containers)):
+        if _summarize_for_layout(old) != _summarize_for_layout(new):
             self.call_after_refresh(self.refresh_layout)
         if new.sight is not old.sight:
             self.call_after_refresh(self._open_sight)
@@ -147,7 +156,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
             index = self.panes.index(focused)
             if index != self.open_pane:
                 self.open_pane = index
-                if self.zoomed or not is_wide(self.size):  # in two columns the focus does not change the layout
+                if self.zoomed or not is_wide(self.size) or count_fault_rows(self.view):
                     self.refresh_layout()
             if self.overlay is not None:  # a click beside a dialog closes it
                 self.close_overlay()
@@ -246,10 +255,10 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         self.panes[(self.open_pane - 1) % len(self.panes)].focus()
 
     def action_pane_left(self) -> None:
-        self._focus_neighbour({1: 0, 3: 2, 4: 2})
+        self._focus_neighbour({3: 0, 4: 1} if count_fault_rows(self.view) else {1: 0, 3: 2, 4: 2})
 
     def action_pane_right(self) -> None:
-        self._focus_neighbour({0: 1, 2: 4})
+        self._focus_neighbour({0: 3, 1: 4, 2: 4} if count_fault_rows(self.view) else {0: 1, 2: 4})
 
     def _focus_neighbour(self, neighbours: dict[int, int]) -> None:
         if is_wide(self.size) and not self.zoomed and self.open_pane in neighbours:

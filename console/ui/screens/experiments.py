@@ -17,6 +17,7 @@ from console.ui.table import Cell, Column, fit_grid
 from console.ui.widgets.listing import Listing, Row, filter_rows
 
 from .base import ConsoleScreen
+from .run import RunScreen
 
 EXPERIMENT_COLUMNS = (
     Column("name", "EXPERIMENT", 26, 100),
@@ -96,6 +97,17 @@ class ExperimentsScreen(ConsoleScreen):
         self.query_one(ExperimentList).rebuild()
         super().set_up()
         self._show_selected()
+        self.call_after_refresh(self._open_present_run)
+
+    def _open_present_run(self) -> None:
+        """Open the run that is in progress, or whose rollback waits for a confirmation."""
+        run, listed = self.console.view.experiment, self.query_one(ExperimentList)
+        if run is not None and listed.select_row(run.name) and (run.running or run.awaits_confirmation):
+            self._open_run()
+
+    def _open_run(self) -> None:
+        if (entry := self._find_selected()) is not None and self.is_current:
+            self.app.push_screen(RunScreen(entry))
 
     def watch_view(self, old: View, new: View) -> None:
         super().watch_view(old, new)
@@ -121,8 +133,7 @@ class ExperimentsScreen(ConsoleScreen):
             entry = self._find_selected()
             asked = entry is not None and entry.name == self._confirming
             course = self.query_one(Course)
-            course.show_experiment(entry, self.view.experiment, asked)
-            course.set_class(course.run is not None, "-running")
+            course.show_experiment(entry, self.view.experiment, self.view.now, needs_confirmation=asked)
 
     def _cancel_confirmation(self) -> None:
         """Cancel the request for confirmation, because `enter` has another meaning after this."""
@@ -145,7 +156,10 @@ class ExperimentsScreen(ConsoleScreen):
         entry, live = self._find_selected(), self.console.live
         if entry is None or live is None:
             return
-        if self.console.read_only:
+        run = self.view.experiment
+        if run is not None and run.running and run.name == entry.name:
+            self._open_run()
+        elif self.console.read_only:
             self.console.show_notice(self.console.read_only_message, "warn")
         elif self._confirming != entry.name:
             self._confirming = entry.name
@@ -157,4 +171,6 @@ class ExperimentsScreen(ConsoleScreen):
             self._confirming = ""
             refusal = live.run_experiment(entry.name)
             self.console.show_notice(refusal or f"{entry.name} started", "warn" if refusal else "good")
+            if not refusal:
+                self._open_run()
         self._show_selected()

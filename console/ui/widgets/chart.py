@@ -19,6 +19,7 @@ MIN_WORD_ROWS = 4  # rows; in a lower plot the words of the marks would hide the
 MAX_DUE_S = 2.0  # a client that reports less often leaves the end of the plot empty
 AXIS_WIDTH = 6  # cells of the scale at the left, including its line
 PLOT_REACH_S = 90.0
+SPARKLINE_STEP_S = 2
 POINT_LIFETIME_S = 12.0  # a point is drawn until the next one, but at most for so long
 Points = Sequence[tuple[float, float]]  # time and value, oldest first
 
@@ -34,6 +35,17 @@ def draw_sparkline(values: Sequence[float | None]) -> str:
         " " if v is None else BLOCK_GLYPHS[1 + round(7 * (v - low) / span)] if span else BLOCK_GLYPHS[4] for v in values
     ]
     return "".join(level)
+
+
+def draw_throughput_line(intervals: Sequence[Interval], now: float, columns: int) -> Line:
+    """Draw the last throughput in one row, from zero; a column in which nothing was served has another colour."""
+    values = fill_columns(intervals, now, columns, SPARKLINE_STEP_S)
+    top = max((v for v in values if v is not None), default=0.0)
+    cells: list[Span] = [
+        ("·", "faint") if v is None else (BLOCK_GLYPHS[1 + round(7 * v / top)], "area") if v else ("_", "area-zero")
+        for v in values
+    ]
+    return _merge_spans(cells)
 
 
 def round_up_scale(value: float) -> float:
