@@ -36,7 +36,7 @@ async def show_elections(session: Session, stage: DemoStage, part: ScriptChapter
             if await stage.wait_until(lambda: not count_leaderless(), ELECTION_TIMEOUT_S):
                 timer = session.view().timer
                 after = f", {session.now() - timer.zero:.0f} s after the fault" if timer is not None else ""
-                stage.show_caption(Caption(f"{lost} had no leader. Now each has elected one{after}."))
+                stage.show_caption(Caption(f"{lost} had no leader. Each has elected one{after}."))
                 stage.print_line(f"each has elected a new one{after}")
         await stage.wait_for_presenter(part)
     finally:

@@ -41,7 +41,7 @@ DEFAULT_TEXTS = {
     ChapterAct.HEALTH: ("Health", "The cluster before any fault."),
     ChapterAct.LOAD: ("Load", "The clients' throughput in the last interval, not the average since the start."),
     ChapterAct.INJECT: ("Fault", "A fault is injected on purpose."),
-    ChapterAct.REGIONS: ("Regions", "Each region has one leader. Where that is lost, the other peers elect a new one."),
+    ChapterAct.REGIONS: ("Regions", "Regions that lose their leader elect a new one."),
     ChapterAct.DETECT: (
         "Detection",
         "Four vantage points, each with its own clock. The cluster's own control plane is one of them.",

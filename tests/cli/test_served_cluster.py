@@ -141,3 +141,12 @@ def test_a_disarmed_console_refuses_an_experiment_before_its_baseline(run_comman
     assert json.loads(run_command("experiment", "runs", "--json", here=False).stdout) == []
     rows = json.loads(run_command("audit", "list", "--action", "refused", "--json", here=False).stdout)
     assert ["DISARMED" in str(row) for row in rows] == [True, True]
+
+
+def test_regions_are_listed_and_a_dead_store_fails_the_check(run_command):
+    healthy = run_command("regions")
+    assert (healthy.returncode, len(healthy.stdout.splitlines())) == (0, 13)
+    assert run_command("inject", "kill", "tikv1", "--duration", "300").returncode == 0
+    degraded = run_command("regions", "--json")
+    assert degraded.returncode == 1
+    assert {region["peers"]["tikv1"] for region in json.loads(degraded.stdout)["regions"]} == {"down"}

@@ -43,6 +43,8 @@ from console.sim.physics.world import World
 from console.sim.wire.docker.stats import build_stats
 from console.sim.wire.docker.views import build_inspection
 from console.sim.wire.tikv.metrics import render_tikv_metrics
+from console.tikv import region_answers
+from console.tikv.pd_answers import BadAnswer
 from console.tikv.pd_client import decode_answer
 from console.watch.chat.discord import Discord
 from console.watch.chat.late_answers import LateAnswers
@@ -94,6 +96,25 @@ def reduce_pd_answer(given: list[Any]) -> None:
     kept = reduce_answer(PD_QUESTIONS[path], decode_answer("pd0", 200, body))
     assert {"body", "error"} & set(kept)
     json_text.check_value(kept)
+
+
+def read_region_answers() -> list[Any]:
+    """Return the answers of a real PD about regions."""
+    text = (RECORDS / "pd-api-samples-v8.5.5.txt").read_text()
+    found = dict(re.findall(r"^=== GET /pd/api/v1(\S+)\n(.*?)(?=^===|\Z)", text, re.MULTILINE | re.DOTALL))
+    paths = ("/regions/key?limit=1", "/hotspot/regions/write", "/operators")
+    return [json.JSONDecoder().raw_decode(found[path])[0] for path in paths]
+
+
+def reduce_region_answer(said: Any) -> None:
+    """Reduce one answer as each of PD's answers about regions."""
+    body = decode_answer("pd0", 200, json.dumps(said).encode(errors="surrogatepass")).body
+    region_answers.list_hot_regions(body, 12)
+    with contextlib.suppress(BadAnswer):
+        region_answers.map_operators(body)
+    with contextlib.suppress(BadAnswer):
+        for row in region_answers.reduce_region_rows(body):
+            region_answers.format_key(row.get("start", ""))
 
 
 @cache
@@ -246,6 +267,7 @@ def _is_pd_answer(given: Any) -> bool:
 
 TARGETS: dict[str, Target] = {
     "pd": Target(lambda: change_structure(read_pd_answers()).filter(_is_pd_answer), reduce_pd_answer),
+    "regions": Target(lambda: change_structure(read_region_answers()), reduce_region_answer),
     "engine": Target(
         lambda: change_structure(
             [build_inspection(build_world(), c) for c in build_world().engine.containers.values()]

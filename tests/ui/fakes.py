@@ -21,6 +21,7 @@ from console.model.listed_rows import (
     TrialEntry,
     TrialOutcome,
 )
+from console.model.region_list import Region, RegionChange, RegionList
 from console.model.report import Comparison, ComparisonRow, ReportEntry
 from console.model.ticket import Ticket, TicketEntry, TicketState
 from console.model.view import (
@@ -131,6 +132,7 @@ def build_running_experiment() -> View:
             ("Safety Observed", "the labels of all touched containers are read again at the end", None),
         ),
         phase="fault",
+        phase_ends=NOW + 22,
         gauges=(
             Gauge("throughput", "ops/s", 9812.4, 4043.0),
             Gauge("latency", "ms", 3.11, 241.7, "<= 200", False),
@@ -461,6 +463,29 @@ def build_zero_ops() -> View:
     return build_view(seq=11, cluster=replace(build_cluster(), workload=build_workload(dip_from=NOW - 14, dip=0.0)))
 
 
+def build_electing(stores: int = 3, total: int = 8) -> View:
+    """Build a view with a dead store whose regions elect, and one region in each other state."""
+    view = build_detected() if stores == 3 else build_crowded(stores)
+    a, dead, b = (view.cluster.stores[f"tikv{n}"].pd.id for n in range(3))
+    keys = ["", *(f"usertable:user{n}".encode().hex() for n in range(1, 8)), ""]
+    changes: list[dict[str, object]] = [
+        {},
+        {"leader": dead},
+        {"leader": b, "change": RegionChange(view.now - 2, True, dead, b)},
+        {"change": RegionChange(view.now - 20, True, dead, a)},
+        {"voters": (a, b), "pending": (b,)},
+        {"voters": (a,), "learners": (b,), "operator": "replace-down-replica {mv peer: store [2] to [3]}"},
+        {"voters": (a, b), "is_hot": True},
+        {"voters": (a, dead)},
+    ]
+    regions = tuple(
+        replace(Region(1000 + n, keys[n], keys[n + 1], a, (a, dead, b), size_mb=20), **change)
+        for n, change in enumerate(changes)
+    )
+    listed = RegionList(view.now, total, regions, is_whole=total == len(regions))
+    return replace(view, cluster=replace(view.cluster, region_list=listed))
+
+
 def build_replay(playing: bool = True) -> View:
     marks = ((FAULT_AT, "fault"), (FAULT_AT + 0.6, "detected"), (340.0, "reverted"))
     return replace(
@@ -530,6 +555,8 @@ STATES: Mapping[str, View] = {
     "blind": build_blind(),
     "silent": build_silent_client(),
     "zero": build_zero_ops(),
+    "electing": build_electing(),
+    "many-regions": build_electing(total=4000),
     "replay": build_replay(),
     "paused": build_replay(False),
     "demo": build_demo(),

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from . import fakes
 from .driving import open_app
 
@@ -68,3 +70,24 @@ async def test_the_cursor_is_in_sight_after_a_filter() -> None:
     async with open_app(size=(80, 12)) as d:
         await d.press("e", "slash", *"n-2", "enter", "escape")
         assert "▸domain-n-2" in d.read_text("#experiments").replace("▸ ", "▸")
+
+
+async def test_a_run_has_the_whole_screen_with_chart_and_time_left() -> None:
+    async with open_app(size=(80, 24), view=fakes.build_running_experiment()) as d:
+        await d.press("e")
+        assert "domain-n-2" not in d.screen_text
+        for text in ("fault 00:22 left", "Throughput", "BASELINE"):
+            assert text in d.screen_text
+        await d.press("enter", "escape")
+        assert not d.session.list_calls("confirm_rollback")
+        assert "domain-n-2" in d.screen_text
+
+
+async def test_enter_confirms_the_rollback_of_a_run_that_has_ended() -> None:
+    ended = fakes.build_ended_experiment()
+    async with open_app(size=(80, 24), view=fakes.build_running_experiment()) as d:
+        await d.press("e")
+        await d.show(replace(ended, experiment=replace(ended.experiment, awaits_confirmation=True)))
+        assert "enter confirm rollback" in d.screen_text
+        await d.press("enter")
+        assert d.session.list_calls("confirm_rollback") == [()]

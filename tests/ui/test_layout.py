@@ -7,13 +7,18 @@ from hypothesis import strategies as st
 from textual.geometry import Region
 
 from console.ui.layout import (
+    LayoutInput,
     arrange_accordion,
     arrange_columns,
+    arrange_for_fault,
     arrange_zoomed,
     can_open_pane,
     choose_strip_height,
     is_wide,
 )
+
+from . import fakes
+from .driving import open_app
 
 
 def is_covered_once(regions: list[Region], columns: int, rows: int) -> bool:
@@ -63,3 +68,30 @@ def test_diagnosis_is_the_large_one_at_the_right() -> None:
         plot, timer, diagnosis = (arrange_columns(columns, rows, 14)[n] for n in (1, 3, 4))
         assert diagnosis.height >= plot.height
         assert diagnosis.height > timer.height
+
+
+@given(st.integers(100, 300), st.integers(18, 120), st.integers(3, 1200), st.integers(3, 40), st.integers(0, 4))
+def test_during_a_fault_the_diagnosis_gains_rows(columns: int, rows: int, top: int, faults: int, opened: int) -> None:
+    regions = arrange_for_fault(columns, rows, LayoutInput(opened, False, top, faults))
+    assert is_covered_once(regions, columns, rows)
+    assert all(r.height >= 3 for r in regions)
+    assert regions[4].height > arrange_columns(columns, rows, top)[4].height
+
+
+async def test_the_catalogue_yields_to_a_fault_until_its_pane_has_the_focus() -> None:
+    async with open_app(view=fakes.build_view()) as d:
+        assert "pause" in d.read_text("#faults")
+        await d.show(fakes.build_explained())
+        assert "pause" not in d.read_text("#faults")
+        await d.press("3")
+        assert "pause" in d.read_text("#faults")
+
+
+async def test_80_columns_always_show_the_sparkline_and_the_first_sentence() -> None:
+    view = fakes.build_explained()
+    sentence = view.diagnosis.diagnosis.narrative.partition(". ")[0]
+    async with open_app(size=(80, 24), view=view) as d:
+        for pane in "134":
+            await d.press(pane)
+            assert "█" in d.read_text("#throughput")
+            assert sentence in " ".join(d.read_text("#diagnosis").split())

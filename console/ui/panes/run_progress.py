@@ -97,7 +97,7 @@ def _build_progress(run: ExperimentRun, columns: int) -> list[Line]:
         rows += [line(*pad(left, GAUGES_WIDTH + 2), *right) for left, right in pairs]
     else:
         rows += [*_build_judgements(run, run.verdicts, columns), *gauges]
-    rows += _build_judgements(run, run.gates, columns)
+    rows += [EMPTY_LINE, *_build_judgements(run, run.gates, columns), EMPTY_LINE]
     for t, what, detail in run.steps:
         head = line((f"{format_clock_tenths(t)} ", "dim"), *pad(line((what, "act")), 15))
         parts = wrap(detail, columns - measure_width(head)) or [""]

@@ -46,6 +46,9 @@ class RunScreen(ConsoleScreen):
             return self.overlay is None and _awaits_confirmation(self.view)
         return super().check_action(action, parameters)
 
+    def action_experiments(self) -> None:
+        self.dismiss()
+
     def action_confirm(self) -> None:
         self.run_worker(self._confirm_rollback(), name="confirm", group="confirm")
 

@@ -42,7 +42,7 @@ def draw_throughput_line(intervals: Sequence[Interval], now: float, columns: int
     values = fill_columns(intervals, now, columns, SPARKLINE_STEP_S)
     top = max((v for v in values if v is not None), default=0.0)
     cells: list[Span] = [
-        ("·", "faint") if v is None else (BLOCK_GLYPHS[1 + round(7 * v / top)], "area") if v else ("_", "area-zero")
+        ("·", "faint") if v is None else (BLOCK_GLYPHS[1 + round(5 * v / top)], "area") if v else ("_", "area-zero")
         for v in values
     ]
     return _merge_spans(cells)

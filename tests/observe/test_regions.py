@@ -1,0 +1,119 @@
+"""Test the source of regions with its fold: on PD's real answers, and on simulated clusters."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from console.boundary import caps
+from console.cluster.fold import fold, fold_all
+from console.demo.tape.staged_session import open_staged_session
+from console.demo.tape.virtual_time import run_in_virtual_time
+from console.model.cluster import Cluster
+from console.model.fault import InjectionRequest
+from console.model.observation import Observation
+from console.model.region_health import RegionState, judge_regions
+from console.model.region_list import REGION_LIST_KIND, RegionChange
+from console.observe.clock import Clock
+from console.observe.regions import RegionSource
+from console.tikv.pd_client import PdAnswer
+from console.tikv.region_answers import format_key, list_hot_regions, map_operators, reduce_region_rows
+from tests.fuzz.targets import read_region_answers
+
+
+def build_list(t: float, **row: Any) -> Observation:
+    body = {"count": 1, "regions": [{"id": 7, "leader": 1, "voters": [1, 2, 3], **row}]}
+    return Observation(t, "pd0", REGION_LIST_KIND, {"status": 200, "body": body})
+
+
+def test_real_answers_are_read() -> None:
+    listed, hot, operators = read_region_answers()
+    (row,) = reduce_region_rows(listed)
+    assert (row["id"], row["leader"], row["voters"]) == (1000, 1, [1, 2, 3])
+    assert format_key(row["end"]) == "usertable:user17"
+    assert list_hot_regions(hot, 12) == []
+    assert map_operators(operators)[1011].startswith("labeler-split-region {split: region 1011")
+
+
+def test_a_key_is_printable_text() -> None:
+    assert format_key(b"t\x1b[2J\xff".hex()) == "t\\x1b[2J\\xff"
+
+
+@pytest.mark.parametrize(("flows", "hot"), [((5, 5, 5, 5), []), ((1, 20, 1, 1), [2])])
+def test_only_a_flow_that_stands_out_is_hot(flows: tuple[int, ...], hot: list[int]) -> None:
+    rows = [{"region_id": n, "flow_bytes": flow} for n, flow in enumerate(flows, 1)]
+    assert list_hot_regions({"as_leader": {"1": {"statistics": rows}}}, len(flows)) == hot
+
+
+@pytest.mark.parametrize(
+    ("second", "change"),
+    [
+        (build_list(2, leader=2), RegionChange(2, True, 1, 2)),
+        (build_list(2, learners=[4]), RegionChange(2, False, None, 4)),
+        (build_list(2), None),
+        (build_list(60, leader=2), None),
+    ],
+    ids=["election", "new replica", "nothing", "at an unknown time"],
+)
+def test_a_change_between_two_lists(second: Observation, change: RegionChange | None) -> None:
+    assert fold_all([build_list(1), second]).region_list.regions[0].change == change
+
+
+@pytest.mark.parametrize("data", [None, [], {"body": {"regions": [1, {"id": "x"}, {"id": 1, "voters": [[], -1]}]}}])
+def test_any_shape_folds(data: Any) -> None:
+    judge_regions(fold(Cluster(), Observation(1, "pd0", REGION_LIST_KIND, data)))
+
+
+async def test_a_failure_keeps_the_last_list() -> None:
+    async def refuse(path: str, count_only: bool) -> PdAnswer:
+        return PdAnswer("pd0", error="ConnectError")
+
+    seen = [build_list(0)]
+    await RegionSource(refuse, Clock(), seen.append).emit_list()
+    listed = fold_all(seen).region_list
+    assert (len(listed.regions), listed.error) == (1, "pd0: ConnectError")
+
+
+async def test_of_thousands_the_troubled_ones_are_listed() -> None:
+    def build_region(n: int, **fields: Any) -> dict[str, Any]:
+        return {"id": n, "peers": [{"store_id": s} for s in (1, 2, 3)], "leader": {"store_id": 1}, **fields}
+
+    lagging = [build_region(n, pending_peers=[{"store_id": 3}]) for n in range(5000, 5300)]
+    bodies = {
+        "/regions/count": {"count": 9000},
+        "/regions/key?limit=200": {"count": 200, "regions": [build_region(n) for n in range(1, 201)]},
+        "/regions/check/pending-peer": {"count": len(lagging), "regions": lagging},
+        "/operators": [],
+    }
+
+    async def answer(path: str, count_only: bool) -> PdAnswer:
+        return PdAnswer("pd0", 200, bodies.get(path, {"count": 0}))
+
+    seen: list[Observation] = []
+    await RegionSource(answer, Clock(), seen.append).emit_list()
+    judged = judge_regions(fold_all(seen))
+    assert [health.state for health in judged] == [RegionState.LAGGING] * caps.MAX_LISTED_REGIONS
+
+
+def test_elections_are_seen_and_pd_is_left_alone_afterwards() -> None:
+    async def watch_kill() -> None:
+        async with open_staged_session(1) as session:
+            await asyncio.sleep(15)
+            assert session.view().cluster.region_list.at is None
+            session.watch_regions(True)
+            await session.operations.inject(InjectionRequest("kill", "tikv1"))
+            await asyncio.sleep(3)
+            orphans = {h.region.id for h in judge_regions(session.view().cluster) if h.state is RegionState.NO_LEADER}
+            assert len(orphans) == 4
+            await asyncio.sleep(25)
+            judged = judge_regions(session.view().cluster)
+            assert all(h.leader and h.region.change for h in judged if h.region.id in orphans)
+            session.watch_regions(False)
+            await asyncio.sleep(2)
+            last = session.view().cluster.region_list.at
+            await asyncio.sleep(5)
+            assert session.view().cluster.region_list.at == last
+
+    run_in_virtual_time(watch_kill())

@@ -1,0 +1,104 @@
+"""Test the regions screen and the commands `regions`, `stores` and `logs`."""
+
+from __future__ import annotations
+
+from console.model.changed_copy import replace
+from console.model.view import Chapter, Sight
+from console.ui.commands import Command, Problem, parse_command, suggest_completions
+from console.ui.screens.dashboard import Dashboard
+from console.ui.screens.regions import RegionsScreen
+
+from . import fakes
+from .driving import Driver, open_app
+
+
+def read_row(d: Driver, region: int) -> str:
+    return next(row for row in d.read_text("#regions").splitlines() if str(region) in row)
+
+
+async def enter_command(d: Driver, text: str) -> None:
+    await d.press("colon")
+    await d.type_text(text)
+    await d.press("enter")
+
+
+async def test_each_state_has_its_word_at_80_columns() -> None:
+    async with open_app(size=(80, 24), view=fakes.build_electing(), theme="mono") as d:
+        await d.press("r")
+        for region, word in enumerate(("★ leader", "no leader", "tikv1 → tikv2 2s", "peer down", "lagging", "learner",
+                                       "hot", "no majority"), 1000):  # fmt: skip
+            assert word in read_row(d, region)
+        assert "★" not in read_row(d, 1001), "PD still names the dead store"
+
+
+async def test_enter_shows_peers_range_and_operator() -> None:
+    async with open_app(size=(80, 24), view=fakes.build_electing()) as d:
+        await d.press("r", *"jjjjj", "enter")
+        for text in ("tikv0 leader, tikv2 learner", "usertable:user5", "usertable:user6", "mv peer: store [2] to [3]"):
+            assert text in d.read_text("#region")
+        await d.press("escape")
+        assert d.is_screen(RegionsScreen)
+
+
+async def test_regions_are_watched_only_while_they_are_on_the_screen() -> None:
+    async with open_app(view=fakes.build_electing()) as d:
+        assert not d.session.list_calls("watch_regions")
+        await d.press("r", "t")
+        assert d.session.list_calls("watch_regions") == [(True,), (False,)]
+        await d.press("escape", "escape")
+        assert d.session.list_calls("watch_regions") == [(True,), (False,)] * 2
+
+
+async def test_many_stores_get_a_summary_and_a_list() -> None:
+    async with open_app(size=(80, 24), view=fakes.build_electing(stores=30)) as d:
+        await d.press("r")
+        assert "22 other stores" in d.read_text("#regions")
+        assert "tikv2 (lagging)" in read_row(d, 1004)
+
+
+async def test_a_record_without_regions_says_so_and_can_be_played() -> None:
+    async with open_app(view=fakes.build_replay()) as d:
+        await d.press("r", "space")
+        assert "This record has no list of regions" in d.read_text("#regions")
+        assert "LEADERS" in d.read_text("#regions")
+        assert d.session.list_calls("play_pause")
+
+
+async def test_an_old_list_shows_its_age() -> None:
+    view = fakes.build_electing()
+    async with open_app(view=replace(view, now=view.now + 40)) as d:
+        await d.press("r")
+        assert "as of 40s ago" in d.read_text("#regions")
+
+
+async def test_a_chapter_opens_what_it_talks_about() -> None:
+    view = fakes.build_electing()
+    async with open_app(size=(80, 24), view=view) as d:
+        await d.show(replace(view, chapter=Chapter(1, 2, "Regions", "", sight=Sight.REGIONS)))
+        assert d.is_screen(RegionsScreen)
+        await d.show(replace(view, chapter=Chapter(2, 2, "Diagnosis", "", sight=Sight.DIAGNOSIS)))
+        assert d.is_screen(Dashboard)
+        assert d.app.focused.id == "diagnosis"
+
+
+async def test_the_commands_lead_from_any_screen_to_the_next() -> None:
+    async with open_app(view=fakes.build_electing()) as d:
+        await enter_command(d, "logs tikv0")
+        await enter_command(d, "logs tikv2")
+        assert "Log of tikv2" in d.screen_text
+        await enter_command(d, "regions")
+        assert d.is_screen(RegionsScreen)
+        await enter_command(d, "stores")
+        assert d.is_screen(Dashboard)
+        assert d.app.current.zoomed
+        assert d.app.current.target == "tikv0"
+
+
+def test_logs_takes_a_component_and_leaves_questions_to_the_advisor() -> None:
+    view = fakes.build_view()
+    assert [s.word for s in suggest_completions("logs ti", view)] == ["tikv0", "tikv1", "tikv2"]
+    assert isinstance(parse_command("logs tikv9", view), Problem)
+    for text in ("/logs tikv0", "logs what went wrong"):
+        command = parse_command(text, view)
+        assert isinstance(command, Command)
+        assert command.verb == "ask"
