@@ -37,6 +37,7 @@ SHARED_NAMES: dict[str, str] = {
     "placement": "placement rules and labels: what faults do to them, what the simulated PD answers",
     "period_report": "the report of a period: written, and asked for",
     "ports": "ports: TiKV's and PD's own, the simulated stores', those that the wires listen on",
+    "regions": "PD's regions: served, observed, folded, printed by a command, shown by a pane and its screen",
     "search": "words in everything that is kept: asked of the database, its command, its screen",
     "server": "what listens for others: the simulated cluster whole, and each of its wires",
     "services": "what stands around the console: its command, its screen",

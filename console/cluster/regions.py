@@ -12,7 +12,7 @@ from console.boundary.shapes import read_mapping
 from console.model.cluster import Cluster
 from console.model.finite_number import parse_whole
 from console.model.observation import Observation
-from console.model.region_list import Region, RegionChange, RegionList
+from console.model.region_list import PdRegion, RegionChange, RegionList
 
 MAX_COMPARED_AGE_S = 12.0  # a difference from an older list has no known time
 
@@ -32,8 +32,8 @@ def fold_region_list(cluster: Cluster, obs: Observation) -> Cluster:
     return replace(cluster, region_list=RegionList(obs.t, total, regions, total <= caps.MAX_LISTED_REGIONS))
 
 
-def _read_region(row: Mapping[str, Any]) -> Region:
-    return Region(
+def _read_region(row: Mapping[str, Any]) -> PdRegion:
+    return PdRegion(
         id=parse_whole(row.get("id")) or 0,
         start=str(row.get("start", ""))[: caps.MAX_KEY_DIGITS],
         end=str(row.get("end", ""))[: caps.MAX_KEY_DIGITS],
@@ -53,7 +53,7 @@ def _read_stores(value: Any) -> tuple[int, ...]:
     return tuple(dict.fromkeys(store for store in ids if store))
 
 
-def _add_change(before: Region | None, region: Region, t: float) -> Region:
+def _add_change(before: PdRegion | None, region: PdRegion, t: float) -> PdRegion:
     """Return the region with its latest change. An unchanged one is the old object, which frames of a replay share."""
     if before is None:
         return region

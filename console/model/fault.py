@@ -61,7 +61,7 @@ class Fault:
 
     @property
     def summary(self) -> str:
-        """What the fault does, for a list: the first clause of its help."""
+        """The first clause of the help, which says what the fault does."""
         return self.help.partition(". ")[0].partition("; ")[0].removesuffix(".")
 
     def done_by(self, mechanism: str, *, signs: str = "", about: str = "") -> Fault:

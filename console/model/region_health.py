@@ -9,7 +9,7 @@ from enum import StrEnum
 from .cluster import Cluster
 from .component import natural_sort_key
 from .component_health import is_unable_to_lead
-from .region_list import Region
+from .region_list import PdRegion
 
 
 class PeerState(StrEnum):
@@ -37,7 +37,7 @@ class RegionState(StrEnum):
 class RegionHealth:
     """A region with its state, and the states of its peers by the names of their stores."""
 
-    region: Region
+    region: PdRegion
     state: RegionState
     peers: Mapping[str, PeerState]
 
@@ -70,7 +70,7 @@ def judge_regions(cluster: Cluster) -> list[RegionHealth]:
     return sorted(notable, key=lambda h: (list(RegionState).index(h.state), h.region.id))
 
 
-def _judge_region(region: Region, names: Mapping[int, str], lost: set[int], replicas: int) -> RegionHealth:
+def _judge_region(region: PdRegion, names: Mapping[int, str], lost: set[int], replicas: int) -> RegionHealth:
     states = {store: _judge_peer(region, store, lost) for store in (*region.voters, *region.learners)}
     live_voters = sum(states[store] is not PeerState.DOWN for store in region.voters)
     troubles = (
@@ -87,7 +87,7 @@ def _judge_region(region: Region, names: Mapping[int, str], lost: set[int], repl
     return RegionHealth(region, state, {name: peers[name] for name in sorted(peers, key=natural_sort_key)})
 
 
-def _judge_peer(region: Region, store: int, lost: set[int]) -> PeerState:
+def _judge_peer(region: PdRegion, store: int, lost: set[int]) -> PeerState:
     if store in lost or store in region.down:
         return PeerState.DOWN
     if store == region.leader:

@@ -16,7 +16,7 @@ class RegionChange(Struct, frozen=True):
     reached: int | None
 
 
-class Region(Struct, frozen=True):
+class PdRegion(Struct, frozen=True):
     """One region. Keys are hexadecimal, and empty at the ends of the key space. `leader` is the last one that PD
     heard of, even if its store is dead (docs/facts/tikv.md 1.3)."""
 
@@ -39,6 +39,6 @@ class RegionList(Struct, frozen=True):
 
     at: float | None = None
     total: int = 0
-    regions: tuple[Region, ...] = ()
+    regions: tuple[PdRegion, ...] = ()
     is_whole: bool = True  # False where regions are too many: then it has troubled ones, and the first by key
     error: str = ""

@@ -15,6 +15,7 @@ class Where(StrEnum):
     APP = "Anywhere, under any dialog and in any input"
     SCREEN = "Every screen"
     DASHBOARD = "Dashboard"
+    FAILED = "Dashboard without a connection"
     LIST = "Moving in a pane or a list"
     TOPOLOGY = "Topology"
     FAULTS = "Faults"
@@ -142,7 +143,7 @@ KEY_TABLE: tuple[Key, ...] = (
     Key("pane(5)", "5", "diagnosis", "go to Diagnosis", _W.DASHBOARD),
     Key("pane-left", "h,left", "pane", "pane to the left", _W.DASHBOARD),
     Key("pane-right", "l,right", "pane", "pane to the right", _W.DASHBOARD),
-    Key("retry", "r", "try again", "connect again after a failure", _W.DASHBOARD),
+    Key("retry", "r", "try again", "connect again after a failure", _W.FAILED),
     Key("regions", "r", "regions", "regions by stores: leaders, followers, elections and moves", _W.DASHBOARD, show=68,
         verb="regions"),
     Key("zoom", "z", "zoom", "show the focused pane on the whole screen, and back", _W.DASHBOARD, show=34,

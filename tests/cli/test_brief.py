@@ -3,7 +3,21 @@
 import contextlib
 import sqlite3
 
+import yaml
+
 from console.cli.main import run
+from console.experiments import library
+
+
+def test_a_brief_needs_no_approval_and_keeps_its_criteria(tmp_path, monkeypatch, capsys):
+    monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
+    document = yaml.safe_load(library.find_experiment("tier-client").read_text())
+    document["extensions"][0] |= {"security": True, "criteria": ["logged_secrets = 0"]}
+    (tmp_path / "own.yaml").write_text(yaml.safe_dump(document))
+    assert run(["experiment", "brief", str(tmp_path / "own.yaml")]) == 0
+    brief = capsys.readouterr().out
+    assert "- logged_secrets = 0" in brief
+    assert "- none" not in brief
 
 
 def test_a_brief_creates_no_database_and_does_without_an_unusable_one(tmp_path, monkeypatch, capsys):

@@ -48,6 +48,7 @@ class DemoSession:
     injected: list[tuple[str, str]] = field(default_factory=list)
     reasons: list[str] = field(default_factory=list)
     waited: int = 0
+    region_watchers: int = 0
     on_wait: Callable[[int], Any] = lambda _: None
     demo: Any = None
     covered: bool = False
@@ -96,6 +97,9 @@ class DemoSession:
 
     def now(self) -> float:
         return 10.0
+
+    def watch_regions(self, is_watching: bool) -> None:
+        self.region_watchers += 1 if is_watching else -1
 
     def wake_waiting(self) -> None:
         pass
@@ -194,7 +198,7 @@ async def test_what_is_not_back_is_its_exit_code() -> None:
     stage = DemoSession(outcome=Outcome.PARTIAL)
     code, lines, _ = await play_demo(stage)
     assert code == 4
-    assert (6, "kill on tikv1: PARTIAL in 2.0 s") in lines
+    assert (7, "kill on tikv1: PARTIAL in 2.0 s") in lines
 
 
 def stop_at(stage: DemoSession, last: int) -> Callable[[int], Any]:
@@ -216,7 +220,7 @@ async def test_a_presenter_may_stop_it_anywhere() -> None:
         code, lines, _ = await play_demo(stage, auto=False)
         assert code == 130
         assert stage.reasons[-1] == "the demo has ended"
-        assert stage.live == []
+        assert (stage.live, stage.region_watchers) == ([], 0)
         assert stage.waited == last, "nothing more is told"
         assert lines
 
@@ -261,9 +265,9 @@ async def test_what_did_not_come_is_said_and_the_story_goes_on() -> None:
 
 
 async def test_a_presenter_goes_back_and_what_was_injected_is_put_back_first() -> None:
-    """Going back from diagnosis to detection reverts nothing; going back to the fault reverts everything."""
+    """Going back from detection to the regions reverts nothing; going back to the fault reverts everything."""
     stage = DemoSession()
-    turns = {5: "detect", 6: "inject"}  # the presenter is waited for at health, load, inject, detect, diagnose, ...
+    turns = {5: "regions", 6: "inject"}  # the presenter is waited for at health, load, inject, regions, detect, ...
 
     def go_back(number: int) -> None:
         if number in turns:
@@ -272,7 +276,7 @@ async def test_a_presenter_goes_back_and_what_was_injected_is_put_back_first() -
     stage.on_wait = go_back
     code, lines, _ = await play_demo(stage, auto=False)
     assert code == 0
-    assert [number for number, line in lines if line == ""] == [1, 2, 3, 4, 5, 4, 3, 4, 5, 6, 7]
+    assert [number for number, line in lines if line == ""] == [1, 2, 3, 4, 5, 4, 3, 4, 5, 6, 7, 8]
     assert stage.reasons == ["the presenter goes back", "the demo reverts it", "the demo has ended"]
     assert len(stage.injected) == 2
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
@@ -12,12 +12,13 @@ from typing import Any, cast
 import pytest
 
 from console.experiments.run_state import RunState
+from console.model.cluster import Cluster, Regions
 from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run, Sample, Status
 from console.model.fault import Outcome
 from console.runs import experiment as running
 from console.runs.in_session import LibraryExperiments, install_experiments
 from console.session.live import Session
-from console.storage import Database, StorageError
+from console.storage import Database, StorageError, audit
 
 HOME_FOLDER = Path("/nowhere")
 ONE_TARGET, MANY_TARGETS = "tier-client", "domain-n-2"
@@ -31,6 +32,7 @@ class ExperimentSession:
     limit: int = 1
     actor: bool = True
     t: float = 5.0
+    cluster: Cluster = field(default_factory=Cluster)
     notes: list[str] = field(default_factory=list)
     beside: list[asyncio.Task[object]] = field(default_factory=list)
 
@@ -42,6 +44,9 @@ class ExperimentSession:
 
     def now(self) -> float:
         return self.t
+
+    def view(self) -> Any:
+        return SimpleNamespace(cluster=self.cluster)
 
     def report_act(self, text: str) -> None:
         self.notes.append(text)
@@ -103,6 +108,24 @@ def test_the_library_is_listed_with_what_a_preview_needs() -> None:
     assert {ONE_TARGET, MANY_TARGETS} <= set(entries)
     assert entries[MANY_TARGETS].targets == 2
     assert all(e.hypothesis and e.method and e.duration_s > 0 for e in entries.values())
+
+
+async def test_a_rollback_is_confirmed_once_and_only_on_a_healthy_cluster(execution: Execution, tmp_path: Path) -> None:
+    stage = ExperimentSession(cluster=Cluster(regions=Regions(12, {"down-peer": 1})))
+    db = await Database.open(tmp_path / "console.db")
+    try:
+        ours = LibraryExperiments(cast(Session, stage), HOME_FOLDER, db)
+        ours.begin(ONE_TARGET)
+        await stage.wait_until_ended()
+        assert ours.run is not None
+        ours.run = replace(ours.run, awaits_confirmation=True)
+        assert "1 down-peer" in await ours.confirm_rollback()
+        stage.cluster = Cluster(regions=Regions(12))
+        assert await ours.confirm_rollback() == ""
+        assert await ours.confirm_rollback() == "there is no rollback to confirm"
+        assert [(row.actor, row.action) for row in await audit.read_rows(db)] == [("ann", "confirm")]
+    finally:
+        await db.close()
 
 
 async def test_a_run_is_seen_as_it_goes_and_as_it_ended(execution: Execution) -> None:

@@ -21,7 +21,7 @@ from console.model.listed_rows import (
     TrialEntry,
     TrialOutcome,
 )
-from console.model.region_list import Region, RegionChange, RegionList
+from console.model.region_list import PdRegion, RegionChange, RegionList
 from console.model.report import Comparison, ComparisonRow, ReportEntry
 from console.model.ticket import Ticket, TicketEntry, TicketState
 from console.model.view import (
@@ -479,7 +479,7 @@ def build_electing(stores: int = 3, total: int = 8) -> View:
         {"voters": (a, dead)},
     ]
     regions = tuple(
-        replace(Region(1000 + n, keys[n], keys[n + 1], a, (a, dead, b), size_mb=20), **change)
+        replace(PdRegion(1000 + n, keys[n], keys[n + 1], a, (a, dead, b), size_mb=20), **change)
         for n, change in enumerate(changes)
     )
     listed = RegionList(view.now, total, regions, is_whole=total == len(regions))

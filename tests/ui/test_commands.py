@@ -62,7 +62,7 @@ def test_problems_are_one_sentence(text: str, says: str) -> None:
 def test_every_verb_parses_with_what_its_usage_says() -> None:
     samples = {
         "inject": "kill tikv1", "arm": "all clear", "note": "x", "details": "tikv1", "theme": "ansi", "seek": "12.5",
-        "speed": "2", "filter": "tikv", "revert": "tikv1", "search": "x", "ask": "why?",
+        "speed": "2", "filter": "tikv", "revert": "tikv1", "search": "x", "ask": "why?", "logs": "tikv1",
     }  # fmt: skip
     for key in list_command_keys():
         found = parse_command(f"{key.verb} {samples.get(key.verb, '')}".strip(), SAMPLE_VIEW)

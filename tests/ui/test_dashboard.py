@@ -194,7 +194,7 @@ async def test_esc_cancels_a_streaming_diagnosis_first_and_never_quits() -> None
 
 
 async def test_scrolling_up_pauses_the_stream_and_end_follows_again() -> None:
-    async with open_app(view=fakes.build_diagnosing(), size=(100, 30)) as d:
+    async with open_app(view=fakes.build_diagnosing(), size=(60, 17)) as d:
         pane = d.app.current.panes[4]  # type: ignore[attr-defined]
         await d.press("5")
         assert pane.follow

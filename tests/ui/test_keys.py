@@ -25,6 +25,7 @@ from console.ui.screens.advice import ProposalList
 from console.ui.screens.dashboard import Dashboard
 from console.ui.screens.details import DetailsScreen, LogTail
 from console.ui.screens.drill import DrillForm
+from console.ui.screens.experiment_run import RunScreen
 from console.ui.screens.incidents import IncidentList
 from console.ui.screens.search import FoundList
 from console.ui.screens.timeline import EventList
@@ -37,6 +38,9 @@ OWNERS = {
     Where.APP: (ConsoleApp,),
     Where.SCREEN: (Dashboard, DetailsScreen),
     Where.DASHBOARD: (Dashboard,),
+    Where.FAILED: (Dashboard,),
+    Where.REGIONS: (Listing,),
+    Where.RUN: (RunScreen,),
     Where.LIST: (Listing,),
     Where.TOPOLOGY: (Topology,),
     Where.FAULTS: (Faults,),

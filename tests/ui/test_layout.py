@@ -93,5 +93,5 @@ async def test_80_columns_always_show_the_sparkline_and_the_first_sentence() -> 
     async with open_app(size=(80, 24), view=view) as d:
         for pane in "134":
             await d.press(pane)
-            assert "█" in d.read_text("#throughput")
+            assert "▆▄▄" in d.read_text("#throughput")
             assert sentence in " ".join(d.read_text("#diagnosis").split())

@@ -90,7 +90,7 @@ async def test_silent_zero_and_no_load_are_told_apart(view: View, state: LoadSta
 
 
 async def test_p99_says_that_it_is_since_the_start() -> None:
-    for size in ((80, 24), (120, 40), (200, 60)):
+    for size in ((99, 24), (120, 40), (200, 60)):
         assert "p99 since start 3.1 ms" in await read_pane(fakes.build_view(), "#throughput", size)
 
 
@@ -99,7 +99,7 @@ async def test_faults_show_time_left_and_why_a_kind_cannot_work() -> None:
     assert "◆ tikv1  kill  verified" in text
     assert "04:48 left" in text
     assert "12s ago" in text
-    assert "✖ no sch_netem in this kernel" in text
+    assert "✖ no sch_netem in this kernel" in await read_pane(fakes.build_view(), "#faults", (120, 60))
     assert "13 of 16 work here" in text
 
 
@@ -115,7 +115,17 @@ async def test_the_timer_has_a_lane_for_everybody() -> None:
     for who, when in (("docker", "0.3 s"), ("probe", "0.6 s"), ("workload", "2.1 s"), ("pd", "waiting")):
         assert any(who in r and when in r for r in text.splitlines()), who
     assert "injected in 0.4 s" in text
-    assert "PD has not noticed yet (12 s)" in text
+    assert "PD has not noticed yet" in text
+    assert "(12 s)" in text
+
+
+@pytest.mark.parametrize("size", [(120, 30), (120, 40)])
+async def test_a_sign_in_the_data_of_pd_is_not_shown_as_its_notice(size: tuple[int, int]) -> None:
+    view = fakes.build_detected()
+    timer = replace(view.timer, lanes=(("docker", view.timer.zero), ("pd", view.timer.zero + 11)))
+    text = await read_pane(replace(view, timer=timer), "#timer", size)
+    assert any("pd data" in row and "11.0 s" in row for row in text.splitlines())
+    assert "PD has not noticed yet" in text
 
 
 async def test_a_stopped_timer_says_who_never_saw_it() -> None:

@@ -17,7 +17,7 @@ from console.model.region_health import (
     judge_regions,
     name_store,
 )
-from console.model.region_list import Region
+from console.model.region_list import PdRegion
 from console.model.standing_trouble import is_tombstone
 from console.model.text import pluralize
 from console.model.view import View
@@ -93,6 +93,8 @@ class RegionTable(Listing):
     def build_footer(self) -> Line:
         if error := self.view.cluster.region_list.error:
             return join_parts([line((f"no new list from {error}", "warn"))], self.body_width - 4)
+        if not self.view.cluster.region_list.is_whole and self.judged:
+            return line((f"{len(self.judged)} of the troubled, hot and moving regions", "dim"))
         legend = (line(glyph, (f" {state.value}", "dim")) for state, glyph in _PEER_GLYPHS.items())
         return join_parts(legend, self.body_width - 4, ("  ", "t")) if self._needs_legend else EMPTY_LINE
 
@@ -110,10 +112,10 @@ class RegionTable(Listing):
             width = width if self._needs_legend else max(width, min(room, WORD_WIDTH + 1))
             rows = self._build_matrix(shown, stores, width, columns)
         else:
-            rows = [*_build_store_rows(view, columns), Row(), *_build_list(shown, view, columns)]
+            rows = [*_build_store_rows(view, columns), *_build_list(shown, view, columns)]
         if not shown and self.filter_text:
             return [*rows, *_build_note("no row matches the filter", columns)]
-        note = "" if listed.is_whole else f"Only troubled, hot and moving regions are listed: {len(shown) or 'none'}."
+        note = "" if listed.is_whole or shown else "Troubled, hot and moving regions appear here."
         return [*rows, *_build_note(note, columns)]
 
     def _build_matrix(self, shown: list[RegionHealth], stores: list[str], width: int, columns: int) -> list[Row]:
@@ -222,7 +224,8 @@ def _build_list(shown: list[RegionHealth], view: View, columns: int) -> list[Row
         columns,
         grows="change",
     )
-    return [Row(table.build_header()), *(Row(table.build_row(_build_cells(h, view)), str(h.region.id)) for h in shown)]
+    rows = (Row(table.build_row(_build_cells(health, view)), str(health.region.id)) for health in shown)
+    return [Row(), Row(table.build_header()), *rows]
 
 
 def _build_cells(health: RegionHealth, view: View) -> dict[str, Cell]:
@@ -244,7 +247,7 @@ def _build_state(health: RegionHealth) -> Span:
     return health.state.value, _STATE_STYLES.get(health.state, "warn")
 
 
-def _build_change(region: Region, view: View) -> Line:
+def _build_change(region: PdRegion, view: View) -> Line:
     """Return the latest change with its age, as in `★ tikv1 → tikv0 3s` or `+ tikv3 12s`."""
     change = region.change
     if change is None:

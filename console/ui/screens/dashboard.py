@@ -56,6 +56,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
     BINDINGS = [
         *build_bindings(Where.DEMO),
         *build_bindings(Where.REPLAY),
+        *build_bindings(Where.FAILED),
         *build_bindings(Where.DASHBOARD),
         *build_bindings(Where.SCREEN),
     ]
@@ -137,6 +138,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         return (
             *self.list_playing_places(),
             *((own,) if own is not None else ()),
+            *((Where.FAILED,) if self.console.failure else ()),
             Where.DASHBOARD,
             Where.SCREEN,
             Where.LIST,

@@ -17,7 +17,7 @@ from console.ui.table import Cell, Column, fit_grid
 from console.ui.widgets.listing import Listing, Row, filter_rows
 
 from .base import ConsoleScreen
-from .run import RunScreen
+from .experiment_run import RunScreen
 
 EXPERIMENT_COLUMNS = (
     Column("name", "EXPERIMENT", 26, 100),

@@ -177,7 +177,8 @@ class Board(Widget):
         """Return one row in Textual's form."""
         if y >= len(self._rows):
             return Strip.blank(self.size.width, self._get_line_style("t", False))
-        return Strip(self._build_segments(y, self._rows[y]), self.size.width)
+        width = self.size.width  # after a new layout, Textual asks for rows before the board has built them anew
+        return Strip(self._build_segments(y, pad(self._rows[y], width)), width)
 
     def render_piece(self, region: Region) -> Piece:
         """Return the spans that a region of one row touches, and where they begin."""
