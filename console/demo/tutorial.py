@@ -50,7 +50,7 @@ TUTORIAL_STEPS = (
     TutorialStep(
         "Break",
         "Choose a store with j and k. f lists the faults: choose kill, read the preview, press enter.",
-        "The clock below started before the engine was called.",
+        "The detection timer started before the engine was called.",
         lambda _, now: "kill" in _list_injected_kinds(now),
         kind="kill",
     ),

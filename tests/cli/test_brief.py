@@ -12,7 +12,7 @@ from console.experiments import library
 def test_a_brief_needs_no_approval_and_keeps_its_criteria(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
     document = yaml.safe_load(library.find_experiment("tier-client").read_text())
-    document["extensions"][0] |= {"security": True, "criteria": ["logged_secrets = 0"]}
+    document["extensions"][0] |= {"security": True, "success_criteria": ["logged_secrets = 0"]}
     (tmp_path / "own.yaml").write_text(yaml.safe_dump(document))
     assert run(["experiment", "brief", str(tmp_path / "own.yaml")]) == 0
     brief = capsys.readouterr().out

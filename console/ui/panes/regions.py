@@ -206,7 +206,7 @@ def _fit_id_column(shown: list[RegionHealth]) -> Column:
 
 def _fit_minor_columns(shown: list[RegionHealth]) -> tuple[Column, Column]:
     keys = [format_key(health.region.start) for health in shown]
-    return fit_column(Column("start", "START KEY", 9, 50), keys, 28), Column("size", "SIZE", 8, 40, right=True)
+    return fit_column(Column("start", "START KEY", 9, 50), keys, 28), Column("size", "SIZE", 9, 40, right=True)
 
 
 def _build_list(shown: list[RegionHealth], view: View, columns: int) -> list[Row]:
@@ -239,7 +239,7 @@ def _build_cells(health: RegionHealth, view: View) -> dict[str, Cell]:
         "peers": line(describe_other_peers(health)),
         "change": operator or _build_change(region, view),
         "start": line((format_key(region.start) or "—", "dim")),
-        "size": (f"{region.size_mb:,} MB", "dim"),
+        "size": (f"{region.size_mb:,} MiB", "dim"),
     }
 
 
@@ -279,7 +279,7 @@ class RegionText(Listing, can_focus=False):
             return EMPTY_LINE
         region = self._health.region
         return line(
-            _build_state(self._health), (" · hot" * region.is_hot, "warn"), (f" · {region.size_mb:,} MB", "dim")
+            _build_state(self._health), (" · hot" * region.is_hot, "warn"), (f" · {region.size_mb:,} MiB", "dim")
         )
 
     def build_rows(self, columns: int) -> list[Row]:

@@ -228,7 +228,7 @@ class DetectionTimer(Pane):
         )
         value = _build_value(t, timer, "accent" if t is not None and t == first and name in LANE_NAMES else "strong")
         track = room - wide - VALUE_WIDTH - 1
-        drawn = _draw_track(t, timer, now, track) if track >= 6 else EMPTY_LINE
+        drawn = _draw_track(t, timer, now, track) if track >= 5 else EMPTY_LINE
         gap: Span = (" " * (VALUE_WIDTH - count_cells(value[0])), "t")
         return line(*label, *pad(drawn, max(0, track)), (" " if drawn else "", "t"), gap, value)
 

@@ -64,7 +64,7 @@ class ServiceList(Listing):
 
     def build_footer(self) -> Line:
         has_absent = any(s.standing is ServiceState.ABSENT for s in self.services)
-        return line(("[tables] are in the settings file: docs/settings.md" if has_absent else "", "dim"))
+        return line(("docs/settings.md describes the settings file" if has_absent else "", "dim"))
 
     def build_rows(self, columns: int) -> list[Row]:
         if not self.services:
