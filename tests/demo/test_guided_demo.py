@@ -1,4 +1,4 @@
-"""Test the guided demo: seven chapters, one exit code, and its faults are reverted whatever happens."""
+"""Test the guided demo: its chapters, one exit code, and its faults are reverted whatever happens."""
 
 from __future__ import annotations
 

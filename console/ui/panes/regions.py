@@ -65,7 +65,7 @@ class RegionTable(Listing):
         self._needs_legend = False
 
     def watch_view(self) -> None:
-        self.judged = judge_regions(self.view.cluster)
+        self.judged = judge_regions(self.view.cluster) if _has_list(self.view) else []
         self.rebuild()
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:  # noqa: ARG002
@@ -77,12 +77,12 @@ class RegionTable(Listing):
 
     def build_status(self) -> Line:
         cluster = self.view.cluster
-        listed = cluster.region_list
-        total = cluster.regions.total if listed.at is None else listed.total
+        listed, has_list = cluster.region_list, _has_list(self.view)
+        total = cluster.regions.total if not has_list else listed.total
         parts = [] if total is None else [line((f"{total:,} region{'' if total == 1 else 's'}", "dim"))]
-        if listed.at is not None and (listed.error or self.view.now - listed.at > STALE_LIST_S):
+        if has_list and listed.at is not None and (listed.error or self.view.now - listed.at > STALE_LIST_S):
             parts.insert(0, line((f"as of {format_age(self.view.now - listed.at)} ago", "warn")))
-        if listed.at is not None and listed.is_whole:
+        if has_list and listed.is_whole:
             counts = Counter(health.state for health in self.judged)
             troubles = (state for state in RegionState if counts[state] and state is not RegionState.OK)
             parts += [line((f"{counts[s]} {s.value}", _STATE_STYLES.get(s, "warn"))) for s in troubles]
@@ -101,7 +101,7 @@ class RegionTable(Listing):
     def build_rows(self, columns: int) -> list[Row]:
         view, listed = self.view, self.view.cluster.region_list
         self._needs_legend = False
-        if listed.at is None:
+        if not _has_list(view):
             return [*_build_store_rows(view, columns), *_build_note(_explain_missing_list(view), columns)]
         shown = [h for h in self.judged if is_match(self.filter_text, _build_search_text(h))]
         stores = sorted({*_list_stores(view.cluster), *(n for h in self.judged for n in h.peers)}, key=natural_sort_key)
@@ -149,9 +149,15 @@ class RegionTable(Listing):
         return glyph if self._needs_legend else f"{glyph} {state.value}", style
 
 
+def _has_list(view: View) -> bool:
+    """Return whether there is a list to show. In a replay an old one does not count: nobody asked at that time."""
+    at = view.cluster.region_list.at
+    return at is not None and (view.playback is None or view.now - at <= STALE_LIST_S)
+
+
 def _explain_missing_list(view: View) -> str:
     if view.playback is not None:
-        return "This record has no list of regions up to here: PD is asked for one only while this screen is open."
+        return "This record has no list of regions at this time: PD is asked for one only while this screen is open."
     return "PD has not listed its regions." if view.cluster.region_list.error else "Asking PD for its regions…"
 
 
