@@ -24,6 +24,9 @@ if TYPE_CHECKING:
     TextFindings = tuple[list[Contradiction] | None, list[str]]
 
 MAX_INPUTS = 50
+EMPTY_NOTE = (
+    "no --input and no --run: the decision is open; write it into the record, and seal that with `synth notarize`"
+)
 RULES_NOTE = (
     "texts read by rules of thumb: no ANTHROPIC_API_KEY is set; the rules compare words, and can miss most; "
     "--local-model finds more"
@@ -38,7 +41,7 @@ def _add_step_options(command: Callable[..., Any]) -> Callable[..., Any]:
             click.option("--session", metavar="NAME", help="Names the files. [default: the day and the topic]"),
             click.option("--participants", metavar="A,B", default="", help="Who took part."),
             click.option("--input", "inputs", metavar="FILE", multiple=True, help="A text of the discussion."),
-            click.option("--run", "run_id", metavar="RUN", help="An experiment's run. Without any input: the newest."),
+            click.option("--run", "run_id", metavar="RUN", help="An experiment's run."),
             click.option(
                 "--local-model",
                 is_flag=True,
@@ -178,6 +181,8 @@ def _execute_step(step: str, files: SessionFiles, topic: str, given: dict[str, A
         if always_reads or not files.contradictions.exists():
             findings = _read_texts(material, given)
     result = run_async(query_database(lambda db: _write_files(db, step, files, material, findings)))
+    if always_reads and not (material.inputs or material.run):
+        result["notes"].append(EMPTY_NOTE)
     if _is_local(given) and not (findings and material.texts):
         result["notes"].append("the local model was not used: it reads --input in the step `contradictions`")
     return result
@@ -295,11 +300,6 @@ async def _read_material(db: Database, topic: str, given: dict[str, Any]) -> Syn
     run = await runs.find_run(db, given["run_id"]) if given["run_id"] else None
     if given["run_id"] and run is None:
         raise ValueError(f"no run {given['run_id']!r}; `chaos-console experiment runs` shows them")
-    if run is None and not inputs:
-        newest = await runs.list_newest_runs(db, 1)
-        run = await runs.find_run(db, newest[0].id) if newest else None
-        if run is None:
-            raise ValueError("nothing to evaluate: no run is kept here; give --input FILE or --run RUN")
     texts = {str(p): _read_input(p) for p in inputs}
     participants = tuple(p.strip() for p in given["participants"].split(",") if p.strip())
     return SynthesisInput(topic, participants, texts, inputs, run)

@@ -138,6 +138,7 @@ def write_summary(files: SessionFiles, record: Decision, found: Sequence[Contrad
         "",
         *(f"- {_escape_text(d)}" for d in record.decision),
         "",
+        *([f"Grounds: {_escape_text('; '.join(record.grounds))}.", ""] if record.grounds else []),
         "## Contradictions",
         "",
         *(line for c in found for line in _format_contradiction(c)),

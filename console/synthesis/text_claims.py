@@ -31,6 +31,8 @@ _OBJECTION_PATTERN = re.compile(
     r"(?i)no, |i (?:disagree|object|doubt (?:that|it)|(?:do not|don.t) (?:agree|think so))|on the contrary"
     r"|(?:(?:that|this)(?:.s| is) )?(?:not (?:true|right|correct)|wrong[,.:])"
 )
+_PROPOSAL_PATTERN = re.compile(r"(?i)\b(?:should|let's|propose|suggest|keep|stay|stick)\b")
+_UNFIT_PATTERN = re.compile(r"(?i)(?:\bnot|n.t) (?:be )?(?:enough|sufficient)\b|\btoo \w+|\binsufficient\b")
 _NO_SPEAKERS = ("action", "decision", "decided")  # labels of lines that follow from the discussion
 Suspicion = tuple[str, str]  # a rule, and how to find out which statement is true
 
@@ -103,6 +105,8 @@ def _find_suspicions(a: Meaning, b: Meaning, mentions: Mapping[str, int]) -> Ite
         yield from _compare_answers(a, b)
     if has_different_names(a, b):
         return
+    if _rejects_amount(a, b) or _rejects_amount(b, a):
+        yield "an amount proposed and rejected", "find out which amount is needed"
     if _denies_subject(a, b) or _denies_subject(b, a):
         yield "present and absent", "look whether it exists"
     for group in load_lexicon().choices:
@@ -192,6 +196,21 @@ def _is_objection(claim: Meaning, reply: Meaning) -> bool:
     if found is None or claim.statement.is_open or claim.statement.source == reply.statement.source:
         return False
     return not (claim.is_negated and found[0].lower() == "no, ")
+
+
+def _rejects_amount(rejection: Meaning, proposal: Meaning) -> bool:
+    """Return whether one speaker calls the very amount too small or too large that another one proposes."""
+    texts = rejection.statement.text, proposal.statement.text
+    if rejection.statement.source == proposal.statement.source or proposal.is_negated:
+        return False
+    is_same_amount = any(ours[:2] == theirs[:2] for ours in rejection.figures[:1] for theirs in proposal.figures[:1])
+    is_dispute = _UNFIT_PATTERN.search(texts[0]) and _PROPOSAL_PATTERN.search(texts[1])
+    return (
+        is_same_amount
+        and bool(is_dispute)
+        and not _UNFIT_PATTERN.search(texts[1])
+        and (rejection.subject <= proposal.subject)
+    )
 
 
 def _denies_subject(denial: Meaning, other: Meaning) -> bool:

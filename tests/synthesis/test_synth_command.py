@@ -57,6 +57,15 @@ def test_from_notes_to_a_seal_that_one_byte_breaks(out: Path) -> None:
     assert "unchanged since it was sealed" in run_synth(out, "verify", "--session", "s1")
 
 
+def test_without_input_the_decision_is_open(out: Path) -> None:
+    assert "the decision is open" in run_synth(out, "--topic", "Roadmap", "--session", "s1", "--participants", "Ann,Bo")
+    record = yaml.safe_load((out / "dao_record_s1.yaml").read_text())
+    assert (record["status"], record["grounds"], record["participants"]) == ("open", [], ["Ann", "Bo"])
+    (out / "dao_record_s1.yaml").write_text(yaml.safe_dump({**record, "status": "decided", "decision": ["Go on"]}))
+    run_synth(out, "notarize", "--session", "s1")
+    assert "- Go on" in (out / "SYNTHESIS_SUMMARY_s1.md").read_text()
+
+
 def test_two_inputs_of_one_name_are_both_read(out: Path) -> None:
     """Both are read under names of their own, and too many inputs are refused."""
     for folder, line in zip(("a", "b"), NOTES.splitlines()[:2], strict=True):
@@ -93,7 +102,6 @@ def test_graphviz_reads_the_map_whatever_the_topic(out: Path) -> None:
     ("words", "code", "said"),
     [
         ((), 2, "--topic"),
-        (("--topic", "x"), 2, "nothing to evaluate"),
         (("--topic", "x", "--run", "nothing"), 2, "no run 'nothing'"),
         (("--topic", "x", "--session", "../../x", "--input", "a"), 2, "cannot name a session"),
         (("--topic", "x", "--input", "nowhere.txt"), 2, "nowhere.txt"),

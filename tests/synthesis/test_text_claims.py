@@ -42,6 +42,8 @@ def test_what_is_no_contradiction(first: str, second: str) -> None:
 
 
 PLAIN_CONTRADICTIONS = [
+    ("We should keep three replicas for every region.", "Three replicas are not enough, we need five."),
+    ("Let's stay with two clients.", "Two clients aren't sufficient."),
     ("The nightly backup finished without errors.", "Last night's backup failed halfway through."),
     ("Write latency has gone up since the migration.", "Write latency improved after the migration."),
     ("We lost no data.", "About 200 orders were lost."),
@@ -66,6 +68,7 @@ PLAIN_CONTRADICTIONS = [
     ("Three stores are enough.", "We need at least five stores."),
 ]
 NO_CONTRADICTIONS = [
+    ("We should keep three replicas for staging.", "Three replicas are not enough for production."),
     ("Is the backup broken?", "No, the backup works."),
     ("The backup did not fail.", "The backup succeeded."),
     ("The failover is manual.", "The failover should be automatic."),
