@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
@@ -146,9 +147,9 @@ class GuidedDemo:
             await self._revert_all("the presenter goes back")
 
     async def _show_health(self, part: ScriptChapter) -> int | None:
-        if not await self._stage.wait_until(self._is_healthy, SETTLE_S, skips=False):
-            await self._repair_lab(part)
-        healthy = await self._stage.wait_until(self._is_healthy, HEALTH_TIMEOUT_S, skips=False)
+        healthy = await self._stage.wait_until(self._is_healthy, SETTLE_S, skips=False)
+        if not healthy and await self._repair_lab(part):
+            healthy = await self._stage.wait_until(self._is_healthy, HEALTH_TIMEOUT_S, skips=False)
         if healthy:
             self._stage.show_caption(Caption(part.shown_caption))
         cluster = self._session.view().cluster
@@ -164,21 +165,24 @@ class GuidedDemo:
         await self._stage.wait_for_presenter(part)
         return None if healthy else ExitCode.NOT_RUN
 
-    async def _repair_lab(self, part: ScriptChapter) -> None:
+    async def _repair_lab(self, part: ScriptChapter) -> bool:
         """Say what is not well. The presenter can have the stopped containers started; an automatic demo starts nothing
-        that somebody may have stopped on purpose."""
+        that somebody may have stopped on purpose. Returns whether the cluster may still become healthy."""
         stopped = await list_stopped_containers(self._session)
         names = ", ".join(c.service for c in stopped)
         if not stopped:
             self._stage.show_caption(Caption(f"The cluster is not healthy yet. {self._describe_unhealthy()}"))
         elif self._options.auto:
-            self._stage.print_line(f"{names} does not run; start it, or play the demo on a screen, where `space` does")
+            command = shlex.join(["docker", "start", *(c.name for c in stopped)])
+            self._stage.print_line(f"{names} does not run; with Docker, `{command}` starts it")
+            return False
         else:
             self._stage.next_step = f"starts {names}"
             self._stage.show_caption(Caption(f"The cluster is not whole: {names} does not run; space starts it."))
             await self._stage.wait_for_presenter(part)
             self._stage.next_step = ""
             await start_containers(self._session, stopped)
+        return True
 
     def _is_healthy(self) -> bool:
         view = self._session.view()

@@ -365,3 +365,11 @@ async def test_the_caption_says_that_space_starts_a_stopped_store(monkeypatch: p
     stage = DemoSession()
     await play_demo(stage, auto=False)
     assert "The cluster is not whole: tikv1 does not run; space starts it." in stage.captions
+
+
+async def test_an_automatic_demo_names_the_command_for_a_stopped_store(monkeypatch: pytest.MonkeyPatch) -> None:
+    stopped = [SimpleNamespace(service="tikv1", name="lab-tikv1-1")]
+    monkeypatch.setattr("console.demo.guided_demo.list_stopped_containers", AsyncMock(return_value=stopped))
+    code, lines, _ = await play_demo(DemoSession(level=Level.YELLOW))
+    assert code == 6
+    assert any("`docker start lab-tikv1-1`" in line for _, line in lines)
