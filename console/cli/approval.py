@@ -25,13 +25,16 @@ def ask_for_approval(experiments: Iterable[Experiment], *, required: bool) -> st
 
     named_by_title = {clean_line(e.title, 200): clean_line(e.approved_by, 200) for e in experiments if e.approved_by}
     has_terminal, titles = _has_terminal(), "; ".join(named_by_title)
-    if not named_by_title or not (has_terminal or required):
+    if not named_by_title:
+        return ""
+    if not (has_terminal or required):
+        click.echo(f"note: nobody was asked to approve {titles}; --approve NAME records who does", err=True)
         return ""
     if not has_terminal:
         record_refusal(titles, NO_TERMINAL)
         raise Failure(f"{titles}: {NO_TERMINAL}", ExitCode.REFUSED)
     for title, named in named_by_title.items():
-        click.echo(f"{title}: it changes data or concerns security. Approved in advance by: {named}.", err=True)
+        click.echo(f"{title}: it changes data or concerns security. Approved by: {named}.", err=True)
     if not click.confirm("Do you approve this run?", err=True):
         record_refusal(titles, "not approved at the terminal")
         raise Failure("not approved, so nothing was run", ExitCode.REFUSED)

@@ -50,4 +50,4 @@ extensions:
       - "throughput >= 90%"
       - "errors <= 0.1%"
       - "recovery < 60 s"
-    approved_by: "the lab's owner; only records named chaos-console-* are written"
+    approved_by: "nobody in advance (only records named chaos-console-* are written)"

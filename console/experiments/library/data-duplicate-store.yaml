@@ -51,4 +51,4 @@ extensions:
       - "errors <= 0.1%"
       - "stores >= 3"
       - "recovery < 60 s"
-    approved_by: "the lab's owner; the second store has a folder of its own"
+    approved_by: "nobody in advance (the second store has a folder of its own)"

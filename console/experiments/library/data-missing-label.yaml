@@ -51,4 +51,4 @@ extensions:
       - "errors <= 0.1%"
       - "stores >= 3"
       - "recovery < 60 s"
-    approved_by: "the lab's owner; only one store's label in PD is changed"
+    approved_by: "nobody in advance (only one store's label in PD is changed)"

@@ -51,4 +51,4 @@ extensions:
     success_criteria:
       - "coverage_late >= 90%"
       - "recovery < 120 s"
-    approved_by: "the lab's owner; only records named chaos-console-* are written"
+    approved_by: "nobody in advance (only records named chaos-console-* are written)"

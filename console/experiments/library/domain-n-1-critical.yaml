@@ -40,8 +40,8 @@ extensions:
     scope: blast-radius
     target_component: store-with-most-leaders
     hypothesis: >-
-      When the store with most leaders is killed, the system should give its regions new leaders within 60
-      seconds and harm no other component.
+      When the store with most leaders is killed, the system should give every region a leader again, move
+      data for less than 60 seconds, keep each store below 80 % CPU and harm no other component.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 45
@@ -51,7 +51,9 @@ extensions:
     success_criteria:
       - "detection < 60 s"
       - "throughput >= 50%"
-      - "coverage_late >= 90%"
+      - "coverage_late >= 100%"
+      - "cpu < 80%"
+      - "moving < 60 s"
       - "affected <= 1"
       - "recovery < 120 s"
     abort_if:
