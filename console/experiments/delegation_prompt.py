@@ -46,7 +46,7 @@ _KIND_BY_SYNONYM = {
 _COUNT_BY_WORD = {"single": 1, "one": 1, "two": 2, "three": 3, "four": 4, "five": 5, "ten": 10}
 _SPELT_TIME = re.compile(rf"(?i)(?<!ty[ -])\b({'|'.join(_COUNT_BY_WORD)})(?= (?:second|minute))")
 _COUNT_PATTERN = re.compile(rf"(?i)(?:at most |only |an? )*({'|'.join(_COUNT_BY_WORD)}|\d{{1,3}})\b(?!\s*%)")
-_AFTER_RESTORE = re.compile(r"(?i)\s+after (?:the )?(?:restor\w+|revert|rollback)")
+_AFTER_RESTORE = re.compile(r"(?i)\s+(?:after|once) (?:the )?(?:\w+ (?:is |was )?)?(?:restor\w+|revert|rollback)")
 # Plain words in a condition, and the console's own for them.
 _PLAIN_WORDS = (
     (r"^the ", ""),
@@ -66,12 +66,16 @@ _PLAIN_WORDS = (
     (r"at least", ">="),
 )
 _INJECTION_FIELD = r".*injection.*"
+_FIGURE_PATTERN = re.compile(r"[<>=]|(?<![\w-])\d")  # an expected output without one is a deliverable
+_TASK_PATTERN = re.compile(r"(?i)\s*(?:as [\w -]{1,40}, )?((?:test|validate|verify) .+?)(?: by |\.\s|\.?$)")
+_BUSIEST_PATTERN = re.compile(r"(?i)\b(?:busiest|(?:highest|most)[ -](?:utili[sz]ed|loaded))\b")
+_INFRASTRUCTURE_FAMILIES = ("process", "network", "resource")
 
 
 @dataclass(frozen=True, slots=True)
 class ExperimentDraft:
     """A drafted experiment. `gaps`: one line per field that is missing or was not understood; `notes`: one
-    per part of the request that has no field, and stands in the description."""
+    per part of the request that stands in the description because it has no field, and per derived field."""
 
     data: dict[str, Any]
     gaps: tuple[str, ...]
@@ -83,9 +87,12 @@ def draft_experiment(text: str) -> ExperimentDraft:
     text = strip_unprintable(text).replace("\N{NO-BREAK SPACE}", " ")  # as pasted from a terminal or a chat
     prompt = PromptFields(text)
     own_block = _read_required_fields(prompt, " ".join(text[:50_000].split()))
+    kind = _find_kind(prompt)
+    derived = {name: value for name, value in _derive_fields(own_block, kind).items() if own_block[name] == FILL_IN}
+    own_block |= derived
     gaps = [f"{name}: {REQUIRED_FIELDS[name]}" for name in REQUIRED_FIELDS if own_block[name] == FILL_IN]
     own_block |= {name: value for name, value in _read_optional_fields(prompt, gaps).items() if value}
-    if (kind := _find_kind(prompt)) is None:
+    if kind is None:
         gaps.append(f"method: no fault is named; one of {', '.join(FAULTS)}")
     if prompt.is_cut:
         gaps.append(f"only the first {MAX_LINES} lines were read")
@@ -93,9 +100,12 @@ def draft_experiment(text: str) -> ExperimentDraft:
     arguments = {"kind": kind or FILL_IN, "target": own_block["target_component"], "duration": duration}
     if kind is not None and (params := _find_params(kind, f"{prompt.find_text('fault')} {_find_injection(prompt)}")):
         arguments["params"] = params
-    title = prompt.title or (f"{kind} on {arguments['target']}" if FILL_IN not in arguments.values() else "")
+    task = _TASK_PATTERN.match(text[:500].strip().partition("\n")[0])
+    title = prompt.title or (task[1][:1].upper() + task[1][1:] if task else "")
+    title = title or (f"{kind} on {arguments['target']}" if FILL_IN not in arguments.values() else "")
     told = [prompt.find_text(name) for name in (r".*(context|background).*", r".*objective.*", _INJECTION_FIELD)]
-    unused = prompt.list_unused()
+    outputs = [entry for entry in prompt.list_entries("expected output") if not _FIGURE_PATTERN.search(entry)]
+    unused = [*prompt.list_unused(), *([f"Expected output: {'; '.join(outputs)}"] if outputs else [])]
     data = {
         "title": clean_line(title, 200) or FILL_IN,
         "description": "\n".join(clean_line(part, 2000) for part in (*told, *unused) if part) or FILL_IN,
@@ -110,7 +120,18 @@ def draft_experiment(text: str) -> ExperimentDraft:
         f"in the description, and checked only where the file has a field for it: {clean_line(part, 100)}"
         for part in unused
     )
+    notes += tuple(f"{name}: not stated, so it follows from the fault and its target" for name in derived)
     return ExperimentDraft(data, tuple(gaps), notes)
+
+
+def _derive_fields(own_block: dict[str, Any], kind: str | None) -> dict[str, Any]:
+    """Return the fields that follow from others: the type of a fault that changes no data, and the smallest radius."""
+    derived: dict[str, Any] = {}
+    if kind is not None and FAULTS[kind].family in _INFRASTRUCTURE_FAMILIES:
+        derived["experiment_type"] = "Infrastructure"
+    if own_block["target_component"] not in (FILL_IN, "n-2"):
+        derived["blast_radius"] = {"max_targets": 1}
+    return derived
 
 
 def _read_required_fields(prompt: PromptFields, whole: str) -> dict[str, Any]:
@@ -152,7 +173,8 @@ def _read_optional_fields(prompt: PromptFields, gaps: list[str]) -> dict[str, An
     early = [entry for entry in aborts if not _AFTER_RESTORE.search(entry)]
     late = [_AFTER_RESTORE.sub("", entry) for entry in aborts if entry not in early]
     late += prompt.list_entries("abort after the restore if")
-    expected = prompt.list_entries("success criteria") or prompt.list_entries("expected output")
+    outputs = [entry for entry in prompt.list_entries("expected output") if _FIGURE_PATTERN.search(entry)]
+    expected = prompt.list_entries("success criteria") or outputs
     expected = expected or find_in_sentences("expectation", prompt.text)
     on_call = prompt.find_text("on call( contact)?").strip(" .")
     return {
@@ -241,7 +263,9 @@ def _find_target(prompt: PromptFields) -> str:
     """Return a selector or a component, from its field or else from the section about the fault."""
     text = prompt.find_text("target|(target )?component", keep=True) or _find_injection(prompt)
     component = _COMPONENT_PATTERN.search(text)
-    spoken = text.lower().replace(" the ", " ")  # `the store with the most leaders`
+    spoken = _BUSIEST_PATTERN.sub("hottest store", text.lower()).replace(
+        " the ", " "
+    )  # `the store with the most leaders`
     named = [r for r in TARGET_KINDS_BY_SELECTOR if _find_word(r, spoken) >= 0]
     if not named and not component:
         named = [r for r in TARGET_KINDS_BY_SELECTOR if _find_word(r.replace("-", " "), spoken) >= 0]

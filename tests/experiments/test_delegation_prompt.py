@@ -50,9 +50,9 @@ def test_a_prompt_in_anybodys_words() -> None:
     assert (e.title, e.environment, e.duration_s, e.max_targets) == ("Lose the busiest store", "staging", 90, 1)
     assert (e.target, [s.kind for s in e.method]) == ("store-with-most-leaders", ["pause"])
     assert e.rollback_plan == ("unpause it", "wait for steady state")
-    assert len(draft.gaps) == 2
+    assert len(draft.gaps) == 1
     assert "boss" in draft.gaps[0]
-    assert "happy" in draft.gaps[1]
+    assert "happy" in draft.notes[0]
 
 
 @pytest.mark.parametrize("path", library.list_files(), ids=lambda p: p.stem)
@@ -195,3 +195,26 @@ def test_dropped_packets_and_a_must_are_read_from_sentences() -> None:
     arguments = draft.data["method"][0]["provider"]["arguments"]
     assert (arguments["kind"], arguments["target"], list(arguments["params"].values())) == ("loss", "tikv2", [20])
     assert draft.data["extensions"][0]["success_criteria"] == ["throughput > 80%"]
+
+
+def test_a_task_with_deliverables_becomes_a_file_that_runs() -> None:
+    draft = draft_experiment(
+        "As the tester, test how the stores cope by removing the most-loaded one.\n\n"
+        "CONTEXT:\n- Environment: Test lab\n\n"
+        "FAILURE INJECTION:\n- Target: Highest-utilized store\n- Failure Type: Complete removal\n- Duration: 30 s\n\n"
+        "HYPOTHESIS:\nWhen it is removed, the others should serve.\n\n"
+        "SAFETY CONSTRAINTS:\n- Rollback: revert the injection\n"
+        "- Abort If: Error rate >5% after connection restored\n\n"
+        "EXPECTED OUTPUT:\n- A full report\n- N-1 pass or fail\n- recovery < 60 s\n"
+    )
+    e = check_data(draft.data)
+    assert not draft.gaps
+    assert (e.title, e.type, e.target, e.max_targets) == (
+        "Test how the stores cope",
+        "Infrastructure",
+        "hottest-store",
+        1,
+    )
+    assert (e.criteria, e.abort_after) == (("recovery < 60 s",), ("errors >5%",))
+    assert "A full report; N-1 pass or fail" in e.description
+    assert sum("not stated" in note for note in draft.notes) == 2
