@@ -10,10 +10,10 @@ from statistics import linear_regression
 from console.model.advice import Proposal
 from console.model.cluster_level import count_well
 from console.model.component import Role, natural_sort_key
-from console.model.component_health import list_components
+from console.model.component_health import Condition, judge_components, list_components
 from console.model.measures import measure_baseline_ops
 from console.model.sizes import format_size, parse_size
-from console.model.text import pluralize
+from console.model.text import join_words, pluralize
 from console.storage import StorageError, runs, store_space
 from console.storage.store_space import StoreSpace
 
@@ -127,13 +127,16 @@ def describe_redundancy(request: AdviceRequest) -> list[Fact]:
     members, members_well = list_components(cluster, Role.PD), count_well(cluster, Role.PD)
     if not stores or well is None:
         return []
-    lines = []
-    for word, number, alive in (("store", len(stores), well), ("PD member", len(members), members_well or 0)):
+    lines, answers = [], []
+    for word, names, alive in (("store", stores, well), ("PD member", members, members_well or 0)):
+        number = len(names)
         spare_count = (
             alive - (number // 2 + 1) if word == "PD member" else (1 if alive == number and number >= 3 else 0)
         )
         held = f"{pluralize(spare_count, word)} may be lost" if spare_count > 0 else f"no {word} may be lost now"
         lines.append(f"- {alive} of {pluralize(number, word)} well: {held}")
+        if named := [name for name in request.question.components if name in names]:
+            answers.append(_judge_loss(request, named, spare_count))
     sizes = [
         (parse_size(s.pd.capacity), parse_size(s.pd.available)) for s in cluster.stores.values() if s.pd is not None
     ]
@@ -143,7 +146,18 @@ def describe_redundancy(request: AdviceRequest) -> list[Fact]:
         lines.append(f"- without the largest store, the others would be {used / left:.0%} full")
     elif len(stores) == 3:
         lines.append("- with three stores, no other store can take the replicas of a lost one; a fourth could")
-    return [Fact("\n".join(lines), format_live_source("health"))]
+    return [Fact("\n\n".join([*answers, "\n".join(lines)]), format_live_source("health"))]
+
+
+def _judge_loss(request: AdviceRequest, named: Sequence[str], spare_count: int) -> str:
+    """Return whether the named components, all of one role, may be taken down together."""
+    healths = (h for role in (Role.STORE, Role.PD) for h in judge_components(request.view.cluster, role))
+    lost = [h.name for h in healths if h.name in named and h.condition is Condition.LOST]
+    if lost and not request.sources.in_drill:
+        return f"Lost already: {join_words(lost)}."
+    if len(named) <= spare_count:
+        return f"{join_words(named)} can be taken down now: a majority remains."
+    return f"Do not take {join_words(named)} down now: a majority could be lost."
 
 
 def describe_balance(request: AdviceRequest) -> list[Fact]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from console.diagnose.signatures import TYPICAL_CLUES, load_signatures
+from console.faults.fault_catalogue import FAULTS
 from console.model.advice import Proposal
 from console.model.diagnosis import Diagnosis
 from console.model.incident import Incident
@@ -13,6 +14,8 @@ from .fact import AdviceRequest, Fact, format_live_source
 from .live_facts import DRILL_NOTICE, MOST_INCIDENTS, describe_cluster_state
 
 MAX_LOG_LINES, MAX_LINE_LENGTH = 5, 160  # lines of a log, and characters of each
+MIN_SURE_CONFIDENCE = 0.9
+_CAUSES = ("disk", "network", "cpu", "memory")
 
 
 def _find_incident(request: AdviceRequest) -> tuple[Incident, Diagnosis] | None:
@@ -35,8 +38,12 @@ async def describe_detection(request: AdviceRequest) -> list[Fact]:
     rows = [f"- {vantage}: after {t - incident.began:.1f} s" for vantage, t in seen]
     silent = [v for v in ("docker", "probe", "pd", "workload") if v not in dict(seen)]
     rows += [f"- {', '.join(silent)}: not detected so far"] if silent else []
-    ago = request.view.cluster.t - (meant[1].onset or incident.began)
-    head = f"{incident.component}: it began {ago:.0f} s ago. Detected by:"
+    onset = meant[1].onset or incident.began
+    head = f"{incident.component}: it began {request.view.cluster.t - onset:.0f} s ago"
+    if onset < 0:
+        head, rows = f"{head}, before this console looked.", ["So it cannot tell how soon the fault was detected."]
+    else:
+        head += ". Detected by:"
     return [
         Fact(
             "\n".join([head, "", *rows]),
@@ -90,7 +97,7 @@ def compare_explanations(request: AdviceRequest) -> list[Fact]:
     if meant is None:
         return []
     incident, verdict = meant
-    said = []
+    said = _answer_either_or(request, verdict)
     for h in verdict.hypotheses[:3]:
         lines = [f"**{h.fault} of {h.component}**, {h.confidence:.0%}"]
         lines += [f"- for: {text}" for text in h.supporting[:3]] + [f"- against: {text}" for text in h.against[:2]]
@@ -99,6 +106,15 @@ def compare_explanations(request: AdviceRequest) -> list[Fact]:
     contest = verdict.contest
     decide = (Proposal("decide", f"runs that test: {contest.test}"),) if contest is not None and contest.probe else ()
     return [Fact("\n\n".join(said), format_live_source(f"{incident.id}, judged by rules"), decide)] if said else []
+
+
+def _answer_either_or(request: AdviceRequest, verdict: Diagnosis) -> list[str]:
+    """Return "Neither" if the question offers two causes, and the rules are sure of a third."""
+    offered = [cause for cause in _CAUSES if cause in request.question.words]
+    fault = FAULTS.get(verdict.fault)
+    if len(offered) < 2 or fault is None or verdict.confidence < MIN_SURE_CONFIDENCE:
+        return []
+    return [] if any(cause in f"{fault.family} {fault.kind}" for cause in offered) else ["Neither."]
 
 
 def describe_action(request: AdviceRequest) -> list[Fact]:

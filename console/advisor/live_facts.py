@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from console.faults.guard import MAX_DURATION_S
 from console.model.advice import Proposal
 from console.model.cluster import Store
@@ -18,6 +20,7 @@ from console.model.diagnosis import format_confidence
 from console.model.fault import Injection
 from console.model.incident import Incident
 from console.model.measures import MEASURES_BY_NAME, find_last_interval, measure_baseline_ops
+from console.model.store_latency import measure_stores_p99_ms
 from console.model.text import pluralize
 from console.model.view import Level, View
 
@@ -25,6 +28,7 @@ from .fact import AdviceRequest, Fact, format_list, format_live_source
 
 MOST_INCIDENTS, MAX_REASONS = 3, 5
 NOTHING_INJECTED = f"Nothing is injected. A fault ends after {MAX_DURATION_S:g} s at most, and `ctrl+r` reverts it."
+PERCENTILE_WORDS = r"\bp99\b|percentile"
 DRILL_NOTICE = "What is wrong is for you to find out: `:answer KIND COMPONENT` says it."
 
 
@@ -152,6 +156,17 @@ def describe_cluster_state(request: AdviceRequest) -> list[Fact]:
     return [Fact(f"The cluster is {view.level.value}: {', '.join(parts)}{load}.{ill}", format_live_source("health"))]
 
 
+def describe_unknown_components(request: AdviceRequest) -> list[Fact]:
+    """Return that the cluster has no store or PD member of a name in the question."""
+    if request.picture is None or not request.view.cluster.stores:
+        return []
+    known = {name.lower() for name in request.question.components}
+    unknown = [w for w in request.question.words if re.fullmatch(r"(tikv|pd)-?\d+", w) and w not in known]
+    return (
+        [Fact(f"This cluster has no {' and no '.join(unknown)}.", format_live_source("components"))] if unknown else []
+    )
+
+
 def describe_components(request: AdviceRequest) -> list[Fact]:
     """Return the state of each named component, with its open incidents."""
     named = request.question.components[:4]
@@ -263,7 +278,28 @@ def describe_regions(request: AdviceRequest) -> list[Fact]:
         return [Fact("PD has not reported the number of regions.", format_live_source("regions"))]
     lacking = [f"{n} {kind}" for kind, n in sorted(found.counts.items()) if n]
     whole = f"with problems: {', '.join(lacking)}" if lacking else "according to PD every one has all its peers"
-    return [Fact(f"{pluralize(found.total, 'region')}; {whole}.", format_live_source("regions"))]
+    if not (lost := _describe_lost_replicas(request)):
+        return [Fact(f"{pluralize(found.total, 'region')}; {whole}.", format_live_source("regions"))]
+    counted = f"PD, which notices later, counts {', '.join(lacking) or 'no problem'}"
+    return [Fact(f"{pluralize(found.total, 'region')}. {lost}. {counted}.", format_live_source("regions"))]
+
+
+def _describe_lost_replicas(request: AdviceRequest) -> str:
+    """Return how many regions have a replica on each lost store; empty if none has, and in a drill."""
+    cluster = request.view.cluster
+    lost = [h.name for h in judge_components(cluster, Role.STORE) if h.condition is Condition.LOST]
+    held = {n: pd.regions for n in lost if n in cluster.stores and (pd := cluster.stores[n].pd) and pd.regions}
+    parts = (f"{count:,} lack their replica on {name}, which is lost" for name, count in held.items())
+    return "" if request.sources.in_drill else "; ".join(parts)
+
+
+def describe_data_safety(request: AdviceRequest) -> list[Fact]:
+    """Return the state of the replicas, and that the console does not see the data itself."""
+    if request.picture is None:
+        return []
+    (regions,) = describe_regions(request)
+    limit = "A write is confirmed once a majority of its replicas has it. Only an experiment reads records back."
+    return [Fact(f"Now: {regions.text} {limit}", regions.source)]
 
 
 def describe_load(request: AdviceRequest) -> list[Fact]:
@@ -284,6 +320,10 @@ def describe_load(request: AdviceRequest) -> list[Fact]:
     said += "" if now["latency"] is None else f", {now['latency']:.1f} ms on average"
     said += "" if now["errors"] is None else f", {now['errors']:.1f} % errors"
     last = find_last_interval(cluster)
+    if (stores_p99 := measure_stores_p99_ms(cluster)) is not None:
+        said += f"; the 99th percentile at the stores is {stores_p99:.1f} ms now, over reads and writes"
+    elif request.question.has_match(PERCENTILE_WORDS):
+        said += "; the stores have not told their present 99th percentile"
     if last is not None and last.p99_us is not None:
         said += f"; the 99th percentile since the client's start is {last.p99_us / 1000:.1f} ms"
     switch = (Proposal("load", "starts or stops it"),) if request.question.has_match(r"\bload\b") else ()
@@ -303,7 +343,7 @@ def describe_injections(request: AdviceRequest) -> list[Fact]:
     found = [f"{i.kind} on {i.component} {_describe_end(i, view)} (id {i.id})" for i in view.active]
     return [
         Fact(
-            f"`ctrl+r` reverts this at once:\n\n{format_list(found)}",
+            f"This console injected a fault, and `ctrl+r` reverts it at once:\n\n{format_list(found)}",
             format_live_source("injections"),
             propose_reverts(view),
         )

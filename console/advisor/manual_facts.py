@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from console.diagnose.signatures import TYPICAL_CLUES, load_signatures
 from console.faults.fault_catalogue import FAULTS
 from console.faults.platforms import DEFAULT_PLATFORM
@@ -15,6 +17,10 @@ from .fact import AdviceRequest, Fact
 _DEFAULT_TARGETS = {TargetKind.STORE: "random", TargetKind.PD: "pd-leader", TargetKind.LOAD: "load"}
 PROPOSED_DURATION_S = 60
 _PD_AS_TARGET = r"\bpd(?:'s)?[ -](?:leader|follower|member|node)"
+_BETWEEN_PEERS = (
+    r"\bbetween (?:(?:the|two|\d) )*(?:stores|nodes|tikvs|tikv-?\d+ and tikv)"  # `partition` cuts off clients too
+)
+_DURATION_PATTERN = re.compile(r"(?i)\bfor (\d{1,4}) ?(s|secs?|seconds?|m|mins?|minutes?)\b")
 _KINDS = DEFAULT_PLATFORM.kinds
 
 
@@ -28,6 +34,8 @@ def describe_faults(request: AdviceRequest) -> list[Fact]:
 def suggest_faults(request: AdviceRequest) -> list[Fact]:
     """Return the kinds that cause the effect which the question asks for, with their signs, or those that it names."""
     kinds = [k for k in request.detail.split(", ") if k in _KINDS]
+    if {"partition", "isolate-peers"} <= set(kinds) and request.question.has_match(_BETWEEN_PEERS):
+        return [_describe_fault(FAULTS["isolate-peers"], request)]
     if not kinds or set(kinds) & set(request.question.faults):
         return describe_faults(request)
     if len(kinds) < 2:
@@ -79,11 +87,9 @@ def propose_injection(spec: Fault, request: AdviceRequest) -> tuple[Proposal, ..
     if TargetKind.PD in spec.targets and TargetKind.STORE in spec.targets and request.question.has_match(_PD_AS_TARGET):
         fitting.append("pd-follower" if request.question.has_match(r"\bfollower") else "pd-leader")
     target = fitting[0] if fitting else next((_DEFAULT_TARGETS[t] for t in spec.targets), "random")
-    return (
-        Proposal(
-            f"inject {spec.kind} {target} {PROPOSED_DURATION_S}", "shows a preview first; the fault expires by itself"
-        ),
-    )
+    asked = _DURATION_PATTERN.search(request.question.text)
+    seconds = int(asked[1]) * (60 if asked[2].lower().startswith("m") else 1) if asked else PROPOSED_DURATION_S
+    return (Proposal(f"inject {spec.kind} {target} {seconds}", "shows a preview first; the fault expires by itself"),)
 
 
 def _can_inject(spec: Fault, name: str, request: AdviceRequest) -> bool:

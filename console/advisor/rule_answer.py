@@ -13,6 +13,7 @@ from console.prompts.advice_mode import AdviceMode, AnswerSection
 from .example_index import OUTSIDE_TOPIC
 from .fact import AdviceRequest, Fact
 from .kept_facts import search_records
+from .live_facts import describe_unknown_components
 from .proposals import is_possible, remove_duplicates
 from .topic_choice import choose_topic, find_page, narrow_request
 from .topics import SECTION_TOPICS, Topic, gather_topic
@@ -47,6 +48,8 @@ async def _gather_for_question(request: AdviceRequest, *, may_guess: bool) -> li
         why = f" ({request.sources.no_cluster})" if request.sources.no_cluster else ""
         return [Fact(f"{NO_CLUSTER}{why}.", "live state")]
     found = await gather_topic(chosen.topic, narrow_request(request, chosen.detail))
+    if found and chosen.topic.reads_cluster:
+        return [*describe_unknown_components(request), *found]
     return found or find_page(request.question, is_outside=chosen.topic.name == OUTSIDE_TOPIC)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import re
 import statistics
 import time
@@ -13,16 +14,18 @@ from pathlib import Path
 import msgspec
 
 from console.boundary import caps, file_bytes, toml_text
+from console.faults.fault_catalogue import FAULTS
 from console.model.text import pluralize
 from console.settings import get_state_dir, load_settings
 from console.storage import StorageError
-from console.storage.advice import count_model_answers, read_cost_today
+from console.storage.advice import count_days_above, count_model_answers, read_cost_today
+from console.storage.audit_counts import list_counts
 from console.storage.step_times import StepTimes, count_used_kinds, list_step_times
 
 from .fact import AdviceRequest, Fact
 
 TENSION_FILE = Path(__file__).with_name("tensions.toml")
-SLOW_INJECTION_S = 5.0
+SLOW_INJECTION_S, SLOW_ANSWER_MS = 5.0, 1000.0
 NOT_MEASURED = "nothing is measured yet"
 _FIGURE_PATTERN = re.compile(r"\{(\w+)\}")
 FigureReader = Callable[[AdviceRequest], Awaitable[str]]
@@ -118,8 +121,24 @@ def _summarize_seconds(values: Sequence[float | None]) -> str:
 async def _count_available_kinds(request: AdviceRequest) -> str:
     view = request.picture
     if view is None or not all(e.availability.known for e in view.faults):
-        return f"{NOT_MEASURED}; `chaos-console faults` checks them"
-    return str(sum(e.availability.ok for e in view.faults))
+        return f"{len(FAULTS)}; `chaos-console faults` checks which work here"
+    return f"{len(view.faults)}, of which {sum(e.availability.ok for e in view.faults)} work here"
+
+
+async def _count_open_folders(request: AdviceRequest) -> str:
+    del request
+    folder = get_state_dir()
+    return "1 of 1" if folder.exists() and folder.stat().st_mode & 0o077 else "0 of 1"
+
+
+async def _count_refusals(request: AdviceRequest) -> str:
+    counts = [] if request.sources.db is None else await list_counts(request.sources.db, 0, math.inf)
+    return f"{sum(c.number for c in counts if c.name == 'refused'):,}"
+
+
+async def _count_costly_days(request: AdviceRequest) -> str:
+    db = request.sources.db
+    return "0" if db is None else str(await count_days_above(db, load_settings().advisor.budget))
 
 
 async def _count_used_kinds(request: AdviceRequest) -> str:
@@ -139,14 +158,24 @@ async def _list_hosts(request: AdviceRequest) -> str:
     return f"{pluralize(len(hosts), 'host')}: {', '.join(hosts)}" if hosts else "1"
 
 
-async def _measure_slowest_answer(request: AdviceRequest) -> str:
+def _list_answer_times(request: AdviceRequest) -> list[tuple[float, str]]:
+    """Return the milliseconds of the last answer on each port, with the name of its component."""
     view = request.picture
     if view is None:
-        return NOT_MEASURED
+        return []
     probes = [(name, store.status.rtt_ms) for name, store in view.cluster.stores.items()]
     probes += [(name, p.rtt_ms) for name, m in view.cluster.members.items() for p in m.probes.values()]
-    slowest = max(((rtt, name) for name, rtt in probes if rtt is not None), default=None)
+    return [(rtt, name) for name, rtt in probes if rtt is not None]
+
+
+async def _measure_slowest_answer(request: AdviceRequest) -> str:
+    slowest = max(_list_answer_times(request), default=None)
     return NOT_MEASURED if slowest is None else f"{slowest[0]:.1f} ms, of {slowest[1]}"
+
+
+async def _count_slow_answers(request: AdviceRequest) -> str:
+    times = _list_answer_times(request)
+    return f"{sum(ms > SLOW_ANSWER_MS for ms, _ in times)} of {len(times)}" if times else NOT_MEASURED
 
 
 FIGURE_READERS: dict[str, FigureReader] = {
@@ -159,6 +188,10 @@ FIGURE_READERS: dict[str, FigureReader] = {
     "available_kinds": _count_available_kinds,
     "used_kinds": _count_used_kinds,
     "model_cost": _read_model_cost,
+    "open_folders": _count_open_folders,
+    "refusals": _count_refusals,
+    "costly_days": _count_costly_days,
+    "slow_answers": _count_slow_answers,
     "hosts": _list_hosts,
     "slowest_answer": _measure_slowest_answer,
 }

@@ -11,7 +11,7 @@ from console.prompts.chat_questions import DOCUMENT_QUESTION
 from . import manual_index, manual_lookup
 from .example_index import OUTSIDE_TOPIC, Match, load_index, split_words
 from .fact import AdviceRequest, Fact
-from .topics import DOCUMENT_TOPIC, QUESTION_TOPICS, Topic
+from .topics import DOCUMENT_TOPIC, LIVE_PAGE_TOPICS, QUESTION_TOPICS, Topic
 from .wording import Question
 
 MIN_SCORE = 1.0  # of the nearest examples; below it a question counts as not understood
@@ -80,7 +80,8 @@ def choose_topic(
         return Choice(QUESTION_TOPICS["faults"], NAMED_FAULT)  # nothing is to be repaired, so the kind is meant
     if not may_guess and len(matches) > 1 and _is_undecided(question, best, matches[1]):
         return Choice(UNDECIDED_TOPIC, "\n".join(m.example for m in matches[:2] if m.topic != OUTSIDE_TOPIC))
-    return Choice(QUESTION_TOPICS[best.topic], _choose_detail(best, question))
+    detail = _choose_detail(best, question)
+    return Choice(LIVE_PAGE_TOPICS.get(detail, QUESTION_TOPICS[best.topic]), detail)
 
 
 def _is_undecided(question: Question, best: Match, second: Match) -> bool:

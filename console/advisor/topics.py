@@ -71,6 +71,15 @@ def quote_manual(request: AdviceRequest) -> list[Fact]:
     return [Fact(found.text, f"{found.where}")] if found is not None else []
 
 
+def _answer_about_data(request: AdviceRequest) -> list[Fact]:
+    return [*quote_manual(request), *live_facts.describe_data_safety(request)]
+
+
+def _weigh_explanations(request: AdviceRequest) -> list[Fact]:
+    """Return the explanations of an incident, or the state of the cluster if there is nothing to explain."""
+    return incident_facts.compare_explanations(request) or live_facts.describe_open_incidents(request)
+
+
 def explain_terms(request: AdviceRequest) -> list[Fact]:
     """Return the glossary's entries for the terms in the question, or the description of a fault."""
     found = manual_lookup.find_definitions(request.question.text)
@@ -94,6 +103,8 @@ def _find_nothing(request: AdviceRequest) -> list[Fact]:  # noqa: ARG001 - whate
 
 
 DOCUMENT_TOPIC = Topic("document", system_facts.write_document, needs_cluster=True)
+# The manual's answers to which the cluster adds something, by the beginning of their heading.
+LIVE_PAGE_TOPICS = {"Is my data safe": Topic("manual", _answer_about_data, prefers_cluster=True)}
 # The names are those in the files of examples.
 QUESTION_TOPICS = {
     t.name: t
@@ -108,7 +119,7 @@ QUESTION_TOPICS = {
         Topic("invitation", system_facts.describe_invitation),
         Topic("regions", live_facts.describe_regions, needs_cluster=True),
         Topic("detection", incident_facts.describe_detection, needs_cluster=True, of_incident=True),
-        Topic("rivals", incident_facts.compare_explanations, needs_cluster=True, of_incident=True),
+        Topic("rivals", _weigh_explanations, needs_cluster=True, of_incident=True),
         Topic("versions", live_facts.describe_versions, needs_cluster=True),
         Topic("log", incident_facts.describe_log, needs_cluster=True),
         Topic("redundancy", capacity_facts.describe_redundancy, needs_cluster=True),

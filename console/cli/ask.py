@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 import time
 from collections.abc import AsyncIterator, Callable
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
     from console.session.options import Options
 
 LOAD_TIMEOUT_S = 4.0  # a rate needs two lines of the client
+SCRAPES_TIMEOUT_S = 12.0  # a percentile needs two scrapes of the stores, which are 5 s apart
 _SHELL_COMMANDS = {"/stats": "kpi", "/search": "search", "/ack": "tickets ack", "/revert": "revert"}
 
 
@@ -155,7 +157,9 @@ async def _open_advisor(options: Options, question: str, mode: str) -> AsyncIter
     Raises Failure.
     """
     from console.advisor.advisor import is_cluster_needed
+    from console.advisor.live_facts import PERCENTILE_WORDS
     from console.diagnose.llm.model_client import build_model_settings
+    from console.model.store_latency import measure_stores_p99_ms
     from console.session.advice_desk import build_offline_advisor
     from console.settings import get_state_dir
     from console.storage import StorageError
@@ -174,6 +178,10 @@ async def _open_advisor(options: Options, question: str, mode: str) -> AsyncIter
             try:
                 await wait_until_observed(session)
                 await session.wait_until(lambda: _is_state_known(session.view()), LOAD_TIMEOUT_S)
+                if re.search(PERCENTILE_WORDS, question, re.IGNORECASE):
+                    await session.wait_until(
+                        lambda: bool(measure_stores_p99_ms(session.view().cluster)), SCRAPES_TIMEOUT_S
+                    )
                 yield session.advisor(from_shell=True)
             finally:
                 await session.close("the question is answered")

@@ -57,6 +57,12 @@ async def count_model_answers(db: Database) -> int:
     return int(rows[0][0])
 
 
+async def count_days_above(db: Database, usd: float) -> int:
+    """Return on how many days (UTC) the answers cost more than this. Raises StorageError."""
+    sql = "SELECT 1 FROM advice GROUP BY CAST(at_wall / ? AS INTEGER) HAVING SUM(usd) > ?"
+    return len(await db.fetch_rows(sql, (DAY_S, usd)))
+
+
 async def read_cost_today(db: Database, now: float) -> float:
     """Return the USD spent since midnight UTC in all labs, which share one budget. Raises StorageError."""
     rows = await db.fetch_rows("SELECT COALESCE(SUM(usd), 0) FROM advice WHERE at_wall >= ?", (now - now % DAY_S,))

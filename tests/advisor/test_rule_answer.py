@@ -247,3 +247,29 @@ async def test_a_demo_does_not_hide_a_failed_experiment(question: str, monkeypat
 
 async def test_a_kind_inside_a_longer_wish_does_not_decide_alone() -> None:
     assert "**loss**" not in (await ask_advisor(None, "simulate a loss of the majority")).text
+
+
+@pytest.mark.parametrize(
+    ("view", "question", "said"),
+    [
+        (fakes.build_view(), "can I take tikv2 down for maintenance?", "tikv2 can be taken down now"),
+        (DIAGNOSED_VIEW, "would it be safe to restart tikv2 now", "Do not take tikv2 down now"),
+        (fakes.build_view(), "how much disk space is left on tikv7", "This cluster has no tikv7."),
+        (fakes.build_view(), "what is the p99 latency right now", "stores"),
+        (DIAGNOSED_VIEW, "is it the disk or the network?", "Neither."),
+        (fakes.build_view(), "is it the disk or the network?", "The cluster is GREEN"),
+        (DIAGNOSED_VIEW, "how many regions are under-replicated", "lack their replica on tikv1"),
+        (DIAGNOSED_VIEW, "are we losing any data", "lack their replica on tikv1"),
+        (DIAGNOSED_VIEW, "is this us or a real outage?", "This console injected"),
+        (None, "if my ssh session dies in the middle of a fault, does it get cleaned up?", "watchdog"),
+        (None, "when will pd start moving replicas off the bad store", "After 30 minutes"),
+        (None, "can I use Chaos Mesh", "through Chaos Mesh"),
+    ],
+)
+async def test_the_question_itself_is_answered(view: View | None, question: str, said: str) -> None:
+    assert said in (await ask_advisor(view, question)).text
+
+
+async def test_a_proposal_has_the_kind_and_the_time_that_were_asked_for() -> None:
+    answer = await ask_advisor(fakes.build_view(), "how do I simulate a partition between two stores for 30 seconds")
+    assert [p.line for p in answer.proposals] == ["inject isolate-peers random 30"]

@@ -11,7 +11,11 @@ import pytest
 from console.advisor.fact import AdviceRequest, FactSources
 from console.advisor.tension_facts import FIGURE_READERS, NOT_MEASURED, describe_tension, load_tensions
 from console.advisor.wording import Question
+from console.model.advice import Advice
+from console.model.diagnosis import DiagnosisStatus
 from console.model.fault import Injection
+from console.storage import audit
+from console.storage.advice import add_advice
 from console.storage.database import open_database
 from console.storage.journal import Journal
 
@@ -33,6 +37,18 @@ async def test_a_record_is_whole_without_any_data(name: str) -> None:
     (fact,) = await describe_tension(_build_request(f"resolve {name}"))
     assert load_tensions()[name].decided in fact.text
     assert "{" not in fact.text
+    assert "Breaches" in fact.text
+
+
+@pytest.mark.parametrize("name", ["simplicity", "openness"])
+async def test_breaches_come_from_the_database(name: str, tmp_path: Path) -> None:
+    async with open_database(tmp_path, repair=True) as db:
+        await audit.append(db, "ann", "refused", {})
+        await add_advice(db, "lab", Advice("why", "ask", "model", DiagnosisStatus.DONE, "so"), 2.0)
+        request = _build_request(name)
+        request.sources.db = db  # type: ignore[misc]
+        (fact,) = await describe_tension(request)
+    assert fact.text.endswith(": 1.")
 
 
 async def test_times_come_from_the_journal(tmp_path: Path) -> None:
