@@ -16,6 +16,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -30,6 +31,7 @@ START_COUNT = 5
 MEASURED_S = 10.0
 KEY_COUNT = 15
 BUSY_PROCESSES = 10  # with the command and its watchdog, a load of 12
+REAL_KILLS, RECOVERY_S = 3, 20.0
 SEED = "1"
 
 
@@ -37,9 +39,14 @@ def main() -> int:
     """Measure and print."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--alone", action="store_true", help="leave out the other programs")
+    parser.add_argument("--project", help="only time a kill of tikv1 in this Compose project, beside docker kill")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="chaos-bench-") as home:
         env = {"CHAOS_CONSOLE_HOME": home, "CHAOS_CONSOLE_CONFIG": f"{home}/none.toml", "PYTHONPATH": os.getcwd()}
+        if options.project:
+            times = _measure_real_kill(options.project, env)
+            print(times | {"inject kill / docker kill": round(times["inject kill s"] / times["docker kill s"], 1)})
+            return 0
         console = [sys.executable, "-m", "console", "run"]
         rows = {"bare textual": _measure_program([sys.executable, "-m", "tests.benchmark.bare_app"], env)}
         if not options.alone:
@@ -50,9 +57,41 @@ def main() -> int:
         code = _measure_inject(env) | _measure_code() | measure_kill_switch() | measure_search()
     machine = f"{platform.machine()}, {os.cpu_count()} cores"
     result = {"machine": machine, "size": list(TERMINAL_SIZE), "rows": rows, "code": code}
+    result["ratios"] = _calculate_ratios(rows)
     Path("bench.json").write_text(json.dumps(result, indent=2) + "\n")
-    _print_table(machine, rows, code)
+    _print_table(machine, rows, code | result["ratios"])
     return 0
+
+
+def _calculate_ratios(rows: dict[str, dict[str, Any]]) -> dict[str, float]:
+    """Return the figures that do not depend on the machine's speed."""
+    console = rows["console"]
+    ratios = {
+        "cluster shown / bare first frame": console["to a living cluster ms"] / rows["bare textual"]["first frame ms"]
+    }
+    for name in rows.keys() & {"posting", "harlequin"}:
+        ratios[f"CPU at rest / {name}'s"] = console["rest CPU %"] / rows[name]["rest CPU %"]
+    return {name: round(ratio, 2) for name, ratio in sorted(ratios.items())}
+
+
+def _measure_real_kill(project: str, env: dict[str, str]) -> dict[str, Any]:
+    """Time `inject kill` and `docker kill` on a store of a lab that runs, in turns. Each is reverted."""
+    own_env, console = {**os.environ, **env}, [sys.executable, "-m", "console"]
+
+    def run(*command: str) -> str:
+        return subprocess.run(command, env=own_env, capture_output=True, text=True, check=True).stdout
+
+    ours, dockers = [], []
+    inject = [*console, "inject", "kill", "tikv1", "--project", project, "--json"]
+    for _ in range(REAL_KILLS):
+        began = time.perf_counter()
+        container = json.loads(run(*inject))["containers"][0]
+        ours.append(time.perf_counter() - began)
+        run(*console, "revert", "--keep-armed")
+        dockers.append(_time_call(partial(run, "docker", "kill", container)))
+        run("docker", "start", container)
+        time.sleep(RECOVERY_S)
+    return {"inject kill s": round(statistics.median(ours), 2), "docker kill s": round(statistics.median(dockers), 2)}
 
 
 @contextmanager

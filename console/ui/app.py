@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import logging
 import os
 import traceback
@@ -35,7 +36,7 @@ from .shutdown import CRASH_EXIT_CODE, Shutdown
 from .status_words import explain_read_only
 from .styles import find_style_sheets
 from .terminal_app import TerminalApp
-from .view_feed import CHECK_PERIOD_S, ViewFeed
+from .view_feed import CHECK_PERIOD_S, FIRST_CHECK_PERIOD_S, FIRST_CHECKS, ViewFeed
 
 SessionConnector = Callable[[], Awaitable[SessionApi]]
 LOG = logging.getLogger(__name__)
@@ -193,8 +194,11 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
         """Draw a newer view as often as there may be one. The loop keeps the common beat, which a Textual timer would
         not."""
         period_s = 1 / self._fps
-        while True:
-            await asyncio.sleep(calculate_beat_delay(period_s) if period_s >= CHECK_PERIOD_S else period_s)
+        for number in itertools.count():
+            if number < FIRST_CHECKS and self.view.cluster.leader is None:  # the first answers do not wait for a beat
+                await asyncio.sleep(FIRST_CHECK_PERIOD_S)
+            else:
+                await asyncio.sleep(calculate_beat_delay(period_s) if period_s >= CHECK_PERIOD_S else period_s)
             if self._exit or not self.is_running:
                 return  # the app is exiting and removes its screens
             self.tick()

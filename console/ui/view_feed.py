@@ -19,6 +19,7 @@ INPUT_FOLLOW_S = 1.0  # after an operator's action, new figures are drawn at onc
 
 
 CHECK_PERIOD_S = BEAT_S  # the period of the check
+FIRST_CHECKS, FIRST_CHECK_PERIOD_S = 50, 0.02  # until PD has answered
 _NEWS_FIELDS = (
     "level",
     "timeline",

@@ -13,7 +13,6 @@ from console.boundary import caps, text_file, yaml_text
 from console.observe.container_facts import ContainerFacts
 
 from .labels import CONFIG_FILES_LABEL
-from .sdk import DockerException, parse_bytes
 
 _VARIABLE_PATTERN = re.compile(r"\$\{(\w+):?-([^}]*)\}")
 _NANO_CPUS_PER_CORE = 1_000_000_000
@@ -44,6 +43,8 @@ def _read_services(path: Path) -> dict[str, Mapping[str, Any]]:
 
 def _parse_limits(service: Mapping[str, Any]) -> dict[str, int]:
     """Return a service's limits: 0 for no limit, without values that cannot be read, such as bare variables."""
+    from .sdk import DockerException, parse_bytes
+
     deployed = service.get("deploy", {}).get("resources", {}).get("limits", {}) if "deploy" in service else {}
     parsers = {
         "Memory": (parse_bytes, service.get("mem_limit", deployed.get("memory", 0))),
