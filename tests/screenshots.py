@@ -10,8 +10,9 @@ import asyncio
 import os
 import sys
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +21,7 @@ from console.demo.tape.camera import draw_svg
 from console.demo.tape.staged_session import play_demo
 from console.model.view import Level, View
 from console.sim.server import SimServer
+from tests.animation import record_frames, write_animation
 
 OUTPUT_FOLDER = Path(__file__).resolve().parents[1] / "screenshots"
 SEED = 1
@@ -43,9 +45,15 @@ DEMO_PICTURES: dict[str, tuple[tuple[int, int], Wanted]] = {
 }
 
 
+@cache
+def play_store_kill() -> Sequence[View]:
+    """Return the views of the demo in which a store is killed."""
+    return play_demo(load_scripts()["store-kill"], SEED).pictures
+
+
 def draw_demo() -> Iterator[tuple[str, str]]:
     """Yield name and SVG of each picture of the demo."""
-    pictures = [replace(p, chapter=None) for p in play_demo(load_scripts()["store-kill"], SEED).pictures]
+    pictures = [replace(p, chapter=None) for p in play_store_kill()]
     for name, (size, wanted) in DEMO_PICTURES.items():
         shown = next(p for p in pictures if wanted(p))
         yield name, asyncio.run(draw_svg(shown, size))
@@ -154,6 +162,7 @@ if __name__ == "__main__":
     OUTPUT_FOLDER.mkdir(exist_ok=True)
     for each in draw_demo():
         _save(*each)
+    write_animation(OUTPUT_FOLDER / "demo.gif", record_frames(play_store_kill()))
     with tempfile.TemporaryDirectory(prefix="chaos-shots-") as home:
         os.environ["CHAOS_CONSOLE_HOME"] = home
         os.environ["CHAOS_CONSOLE_CONFIG"] = f"{home}/none.toml"

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from pytest_textual_snapshot import normalize_svg
 
-from tests.screenshots import OUTPUT_FOLDER, draw_demo
+from tests.animation import build_digest, record_frames
+from tests.screenshots import OUTPUT_FOLDER, draw_demo, play_store_kill
 
 
 def test_the_pictures_are_not_stale() -> None:
@@ -15,3 +16,8 @@ def test_the_pictures_are_not_stale() -> None:
         if normalize_svg((OUTPUT_FOLDER / f"{name}.svg").read_text()) != normalize_svg(picture)
     ]
     assert not stale, "`make screenshots` takes them anew"
+
+
+def test_the_animation_is_not_stale() -> None:
+    digest = build_digest(record_frames(play_store_kill()))
+    assert digest in (OUTPUT_FOLDER / "demo.gif").read_bytes(), "`make screenshots` draws it anew"

@@ -1,0 +1,73 @@
+"""The README's animation: the demo of a killed store as a GIF, with a digest of the frames that it shows."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import os
+from collections.abc import Sequence
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from console.demo.tape.camera import draw_pictures
+from console.model.view import View
+
+SIZE = (120, 40)
+VIEW_STEP, SPEED, LAST_FRAME_S = 4, 2.0, 4.0  # a view a simulated second, shown twice as fast
+FONT_SIZE, CELL_SIZE = 15, (9, 18)
+FONT_VARIABLE, FONT_NAME = "CHAOS_FONT", "DejaVuSansMono.ttf"
+Frame = tuple[float, str]  # the time, and what is written to the terminal then
+
+
+def record_frames(views: Sequence[View]) -> list[Frame]:
+    """Return the frames of a played demo, from the moment at which the whole cluster is known."""
+    running = [view for view in views if view.cluster.leader and view.cluster.regions.total]
+
+    async def record() -> list[Frame]:
+        return [(view.now, text) async for view, text in draw_pictures(running[::VIEW_STEP], SIZE, "chaos")]
+
+    return asyncio.run(record())
+
+
+def build_digest(frames: Sequence[Frame]) -> bytes:
+    """Return the comment by which an animation is known to show these frames."""
+    return b"frames " + hashlib.sha256("".join(text for _, text in frames).encode()).hexdigest().encode()
+
+
+def write_animation(path: Path, frames: Sequence[Frame]) -> None:
+    """Draw the frames as a terminal would. Needs the font DejaVu Sans Mono, or another one in CHAOS_FONT."""
+    import pyte
+    from PIL import Image
+
+    screen = pyte.Screen(*SIZE)
+    stream, images = pyte.Stream(screen), []
+    for _, text in frames:
+        stream.feed(text)
+        image = Image.new("RGB", (SIZE[0] * CELL_SIZE[0], SIZE[1] * CELL_SIZE[1]))
+        for y in range(SIZE[1]):
+            for x in range(SIZE[0]):
+                image.paste(_draw_cell(screen.buffer[y][x]), (x * CELL_SIZE[0], y * CELL_SIZE[1]))
+        images.append(image)
+    # One palette for all frames lets each store only what has changed.
+    samples = images[:: max(1, len(images) // 12)]
+    sheet = Image.new("RGB", (images[0].width, images[0].height * len(samples)))
+    for number, sample in enumerate(samples):
+        sheet.paste(sample, (0, number * sample.height))
+    palette = sheet.quantize(255, Image.Quantize.MAXCOVERAGE)
+    first, *rest = (image.quantize(palette=palette, dither=Image.Dither.NONE) for image in images)
+    ends = [t for t, _ in frames[1:]] + [frames[-1][0] + LAST_FRAME_S * SPEED]
+    durations = [round(1000 * (end - t) / SPEED) for (t, _), end in zip(frames, ends, strict=True)]
+    first.save(path, save_all=True, append_images=rest, duration=durations, loop=0, comment=build_digest(frames))
+
+
+@cache
+def _draw_cell(cell: Any) -> Any:
+    from PIL import Image, ImageDraw, ImageFont
+
+    ink, paper = ("#" + c if c != "default" else plain for c, plain in ((cell.fg, "white"), (cell.bg, "black")))
+    ink, paper = (paper, ink) if cell.reverse else (ink, paper)
+    image = Image.new("RGB", CELL_SIZE, paper)
+    name = os.environ.get(FONT_VARIABLE) or (FONT_NAME.replace(".", "-Bold.") if cell.bold else FONT_NAME)
+    ImageDraw.Draw(image).text((0, 0), cell.data, ink, ImageFont.truetype(name, FONT_SIZE))
+    return image
