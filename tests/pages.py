@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator
 from itertools import groupby
 from pathlib import Path
 
+import click
+
+from console.cli.common import cluster_options
+from console.cli.main import COMMANDS_BY_SECTION, cli
 from console.faults.apply import MAX_LANDING_S
 from console.faults.docker.kinds import KINDS
 from console.faults.platforms import PLATFORMS
+from console.faults.revert_procedure import END_PERIOD_S
 from console.faults.watchdog import CHECK_INTERVAL_S
 from console.model.fault import Fault, InjectionEvent
 from console.session.game_master import GAME_MASTER_SPEC
@@ -50,6 +56,12 @@ FAULTS_INTRODUCTION = """# Faults
 Inject a fault with `f` in the console or with `chaos-console inject KIND TARGET`. The page on [commands](commands.md)
 explains targets and abort conditions. `chaos-console faults` and the Faults pane also show which kinds work on your
 engine and kernel, and why the others do not.
+
+A fault lasts 300 s and works on stores and PD members, unless its entry says otherwise.
+
+The preview (`inject --dry-run`) says how a fault is caused. It also compares a limit with what the target uses now,
+says when no effect is to be expected, and offers a value that has one: `o` takes it. That is an estimate, and needs the
+statistics of a Docker engine.
 """
 FAULTS_REQUIREMENTS = """## Requirements
 
@@ -59,6 +71,7 @@ FAULTS_REQUIREMENTS = """## Requirements
 - `latency` and `reorder` use netem. If the kernel has none, they use NFQUEUE and a program that delays packets, which
   manages about 2,000 packets/s.
 - `duplicate` and `corrupt` need netem.
+- `cpu-stress` and `disk-slow` are refused on a rootless engine, and on Podman under systemd.
 - `chaos-console doctor` reports what is missing.
 """
 
@@ -68,9 +81,7 @@ def build_faults_page() -> str:
     elsewhere = {n: k for platform in PLATFORMS.values() for n, k in platform.kinds.items() if n not in KINDS}
     specs = [*sorted((k.spec for k in (KINDS | elsewhere).values()), key=_get_family_order), GAME_MASTER_SPEC]
     families = {family: [*group] for family, group in groupby(specs, key=lambda s: s.family)}
-    lines = [FAULTS_INTRODUCTION, "| family | kinds |", "| --- | --- |"]
-    lines += [f"| {family} | {', '.join(s.kind for s in group)} |" for family, group in families.items()]
-    lines += ["", FAULTS_REQUIREMENTS]
+    lines = [FAULTS_INTRODUCTION, FAULTS_REQUIREMENTS]
     for family, group in families.items():
         lines += [f"## {family}", ""]
         for spec in group:
@@ -86,16 +97,15 @@ def _get_family_order(spec: Fault) -> int:
 def _format_fault(spec: Fault) -> Iterator[str]:
     yield f"### `{spec.kind}`"
     yield ""
-    yield f"{spec.title}. {spec.help}".strip()
+    targets = " or ".join(t.value for t in spec.targets)
+    own_target = "" if targets == "store or pd" else f" Target: {targets}."
+    own_duration = "" if spec.default_duration_s == 300 else f" Duration: {spec.default_duration_s:g} s."
+    yield f"{spec.help} Signs: {spec.signature}.{own_target}{own_duration}".strip()
     yield ""
-    yield f"- mechanism: {spec.mechanism}"
-    yield f"- signs: {spec.signature}"
-    targets = ", ".join(t.value for t in spec.targets)
-    yield f"- injected into: {targets}; reverted after {spec.default_duration_s:g} s by default"
     for p in spec.params:
         unit = f" {p.unit}" if p.unit else ""
-        yield f"- parameter `{p.name}`: {p.help}; {p.default:g}{unit} by default, {p.low:g} to {p.high:g}"
-    yield ""
+        yield f"- `{p.name}={p.default:g}`{unit} ({p.low:g} to {p.high:g}): {p.help}"
+    yield from [""] * bool(spec.params)
 
 
 INJECTION_STATES_INTRODUCTION = f"""# States of an injection
@@ -115,6 +125,9 @@ intent ───► applying ───► applied ───► verified
 - An engine call **lands** if it takes effect although the engine never answered it, at most {MAX_LANDING_S:g} s later.
 - A **watched** fault is checked every {CHECK_INTERVAL_S:g} s until then, and reverted again if its call has landed.
 - A **stuck** injection needs a human, and blocks new injections until a revert succeeds or its container is removed.
+- A fault **ends early** if something else undoes it: `docker start`, a restart of the container that held it, a deleted
+  object of Chaos Mesh, a removed scheduler. Its console or the watchdog looks every {END_PERIOD_S:g} s,
+  clears up what is left, and says why.
 - The note of an ended injection says what ended it: its duration, an abort condition, an operator or the watchdog.
 
 The journal allows these events and no others. A revert may begin in any state, and its result is always stored.
@@ -132,8 +145,24 @@ def build_injection_states_page() -> str:
     return "\n".join([*lines, ""])
 
 
+def build_commands_page() -> str:
+    """The page as it is, with the options that choose a cluster and the commands as `--help` has them."""
+    page, context = (DOCS_FOLDER / "commands.md").read_text(), click.Context(cli)
+    options = [o.get_help_record(context) for o in cluster_options(click.Command("any")).params]
+    tables = {"Choosing the cluster": ["| option | chooses |", "| --- | --- |"], "Every command": []}
+    tables["Choosing the cluster"] += [f"| `{name}` | {text.partition('  [')[0]} |" for name, text in options]
+    for section, names in COMMANDS_BY_SECTION.items():
+        rows = [f"- `{name}`: {cli.get_command(context, name).get_short_help_str(200)}" for name in names]
+        tables["Every command"] += [f"**{section}**", "", *rows, ""]
+    for heading, lines in tables.items():
+        text = f"## {heading}\n\n" + "\n".join(lines).strip() + "\n\n"
+        page = re.sub(rf"## {heading}\n.*?(?=^## )", lambda _, text=text: text, page, flags=re.DOTALL | re.MULTILINE)
+    return page
+
+
 PAGES: dict[str, Callable[[], str]] = {
     "keys.md": build_keys_page,
+    "commands.md": build_commands_page,
     "faults.md": build_faults_page,
     "injection-states.md": build_injection_states_page,
 }

@@ -115,9 +115,7 @@ def test_every_kind_can_be_staged(kind: str) -> None:
 @pytest.mark.parametrize("kind", KINDS)
 def test_every_kind_is_in_the_manual(kind: str) -> None:
     manual = (ROOT / "docs/faults.md").read_text(encoding="utf-8")
-    assert re.search(rf"[| ,]{re.escape(kind)}[ ,(]", manual), (
-        f"{kind}: `python -m tests.pages` writes docs/faults.md anew"
-    )
+    assert f"### `{kind}`" in manual, f"{kind}: `python -m tests.pages` writes docs/faults.md anew"
 
 
 def test_every_word_of_an_answer_is_in_the_contract() -> None:

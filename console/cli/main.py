@@ -60,6 +60,14 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "export": ("backup", "export"),
     "dev": ("dev", "dev"),
 }
+COMMANDS_BY_SECTION = {
+    "Start": ("run", "tutorial", "demo", "drill", "up", "down", "doctor"),
+    "Look at a cluster": ("status", "regions", "incidents", "diagnose", "spof", "ask"),
+    "Break it, and put it back": ("faults", "inject", "injections", "revert", "arm", "experiment", "verify"),
+    "Look back": ("tickets", "record", "replay", "search", "report", "kpi", "audit", "synth"),
+    "Run as a service": ("watch", "alerts", "schedule", "bot", "services"),
+    "Maintain": ("backup", "export", "completion", "sim", "catalogue", "dev"),
+}
 UNLISTED_COMMANDS = ("eval", "nettools")  # the older spelling of commands in the group `dev`, which goes on working
 
 
@@ -70,6 +78,13 @@ class LazyGroup(click.Group):
         """Return the names of all commands."""
         del ctx
         return [name for name in COMMANDS if name not in UNLISTED_COMMANDS]
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """List the commands by what they are for."""
+        for section, names in COMMANDS_BY_SECTION.items():
+            commands = ((name, self.get_command(ctx, name)) for name in names)
+            with formatter.section(section):
+                formatter.write_dl([(f"{n:<10}", c.get_short_help_str(formatter.width - 16)) for n, c in commands if c])
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         """Import one command."""

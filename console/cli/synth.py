@@ -62,7 +62,7 @@ def _add_step_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @_add_step_options
 @click.pass_context
 def synth(context: click.Context, /, **given: Any) -> int:
-    """Find contradictions, decide, map and seal.
+    """Sum up a run or a discussion: contradictions and decision.
 
     \b
     Examples:

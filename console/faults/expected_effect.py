@@ -25,7 +25,7 @@ _SLOWING_FAULTS = (
 
 @dataclass(frozen=True, slots=True)
 class TargetUse:
-    """What a target uses now; None where the platform does not say. `cores`: of its host."""
+    """The present use of a target; None where the platform does not say. `cores`: of its host."""
 
     name: str
     cpu_percent: float | None = None

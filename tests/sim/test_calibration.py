@@ -1,6 +1,6 @@
-"""Test the simulated physics against the recorded flights and docs/facts: the order of events and their times.
+"""Test the simulated physics against the records and docs/facts: the order of events and their times.
 
-Times vary from seed to seed, so the mean of some seeds is compared. docs/simulator.md has the same table.
+Times vary from seed to seed, so the mean of some seeds is compared.
 """
 
 from __future__ import annotations
