@@ -53,4 +53,5 @@ def _build_gauge(state: RunState, measure: Measure) -> Gauge:
     bound = measure.bound(state.experiment.limits) if measure.bound is not None else None
     within_bound = None if bound is None or live is None else bound.is_kept_by(live)
     baseline = find_phase_median(state.samples, "baseline", measure)
-    return Gauge(measure.label, measure.unit, baseline, live, "" if bound is None else str(bound), within_bound)
+    label = "CPU limit used (max)" if measure.name == "cpu" else measure.label  # steps give percent of a core
+    return Gauge(label, measure.unit, baseline, live, "" if bound is None else str(bound), within_bound)

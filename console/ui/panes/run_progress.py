@@ -27,6 +27,7 @@ GAUGE_COLUMNS = (
 )
 _FINAL_MARKS = {True: ("PASS", "ok"), False: ("FAIL", "bad"), None: ("?   ", "warn")}
 _INTERIM_MARKS = {True: ("✓", "ok"), False: ("✗", "bad"), None: ("·", "dim")}
+_STEP_WORDS = {"putting back": "reverting", "put back": "reverted"}  # stored runs have the words at the left
 _PHASE_MESSAGES = {"": "starting", "baseline": "measuring the steady state", "fault": "the fault is active",
            "recovery": "reverted; waiting for recovery"}  # fmt: skip
 
@@ -99,7 +100,7 @@ def _build_progress(run: ExperimentRun, columns: int) -> list[Line]:
         rows += [*_build_judgements(run, run.verdicts, columns), *gauges]
     rows += [EMPTY_LINE, *_build_judgements(run, run.gates, columns), EMPTY_LINE]
     for t, what, detail in run.steps:
-        head = line((f"{format_clock_tenths(t)} ", "dim"), *pad(line((what, "act")), 15))
+        head = line((f"{format_clock_tenths(t)} ", "dim"), *pad(line((_STEP_WORDS.get(what, what), "act")), 15))
         parts = wrap(detail, columns - measure_width(head)) or [""]
         rows += [
             line(*(head if n == 0 else pad(EMPTY_LINE, measure_width(head))), (p, "t")) for n, p in enumerate(parts)
