@@ -7,6 +7,7 @@ from typing import cast
 
 from rich.color import ColorSystem
 from textual._compositor import LayoutUpdate
+from textual.pilot import Pilot
 
 from console.model.fault import Revert
 from console.model.view import ComponentDetails, View
@@ -17,6 +18,7 @@ from console.ui.terminal_image import TerminalImage, list_pieces
 START_SEQUENCE = "\x1b[?25l\x1b[2J"  # no cursor, an empty screen
 # The last line is cleared for the shell's prompt and the cursor; the picture above it stays.
 END_SEQUENCE = "\x1b[m\x1b[{rows};1H\x1b[K\x1b[?25h"
+MAX_PAUSES = 200  # a view needs a few
 READ_ONLY_NOTICE = "a tape is read-only"
 
 
@@ -73,12 +75,12 @@ async def draw_pictures(
     session = PictureSession(next(rest))
     app, image = ConsoleApp(session, theme=theme), TerminalImage()
     async with app.run_test(size=size) as pilot:
-        await pilot.pause()
+        await _wait_until_settled(pilot)
         yield session.picture, START_SEQUENCE + _draw_changes(app, image)
         for picture in rest:
             session.picture = app.view = picture
             app.current.show_view(picture)
-            await pilot.pause()
+            await _wait_until_settled(pilot)
             if written := _draw_changes(app, image):
                 yield picture, written
 
@@ -87,10 +89,20 @@ async def draw_svg(picture: View, size: tuple[int, int], theme: str = "chaos") -
     """Draw one view as SVG."""
     app = ConsoleApp(PictureSession(picture), theme=theme)
     async with app.run_test(size=size) as pilot:
-        await pilot.pause()
+        await _wait_until_settled(pilot)
         app.current.show_view(picture)
-        await pilot.pause()
+        await _wait_until_settled(pilot)
         return app.export_screenshot(title="Chaos Console")
+
+
+async def _wait_until_settled(pilot: Pilot[int]) -> None:
+    """Wait until a view has had all its effects: it may open a screen or move panes, which then draw anew."""
+    app = pilot.app
+    for _ in range(MAX_PAUSES):
+        await pilot.pause()
+        is_pending = app.screen._layout_required or app.screen._callbacks
+        if not is_pending and all(pump._message_queue.empty() for pump in (app, *app._registry)):
+            return
 
 
 def _draw_changes(app: ConsoleApp, image: TerminalImage) -> str:
