@@ -18,61 +18,50 @@ from console.faults.revert_procedure import END_PERIOD_S
 from console.faults.watchdog import CHECK_INTERVAL_S
 from console.model.fault import Fault, InjectionEvent
 from console.session.game_master import GAME_MASTER_SPEC
-from console.ui.keys import KEY_TABLE, Key
+from console.ui.keys import KEY_TABLE, Key, list_keys
 
 DOCS_FOLDER = Path(__file__).resolve().parents[1] / "docs"
 
 
 KEYS_INTRODUCTION = """# Keys
 
-This page lists every key. In the console, `?` lists those that work on the present screen. The last column of the
-tables is the command that does the same after `:`.
-
-To change the keys of an action, set it under `[screen.keys]` in the [settings](settings.md). The kill switch always
-keeps `ctrl+r`.
+`?` lists the keys of the present screen. In brackets stand the name of the action, for `[screen.keys]` in the
+[settings](settings.md), and its command. The kill switch always keeps `ctrl+r`.
 """
 
 
 def build_keys_page() -> str:
     """Every key, by the place where it works."""
     lines = [KEYS_INTRODUCTION]
-    for where, group in groupby(KEY_TABLE, key=lambda k: k.where):
-        lines += [f"## {where.value}", "", "| key | does | action | after `:` |", "| --- | --- | --- | --- |"]
-        lines += [_format_key(k) for k in group if k.keys or k.verb]
-        lines.append("")
+    for where in dict.fromkeys(k.where for k in KEY_TABLE):
+        lines += [f"## {where.value}", "", *(_format_key(k) for k in list_keys(where) if k.keys or k.verb), ""]
     return "\n".join(lines)
 
 
 def _format_key(key: Key) -> str:
-    shown = f"`{key.key_text}`" if key.keys else ""
-    verb = f"`{' '.join(filter(None, (key.verb, key.usage)))}`" if key.verb else ""
-    return f"| {shown} | {key.help} | `{key.id}` | {verb} |".replace("|TARGET", "\\|TARGET").replace(
-        "[TARGET|ID]", "[TARGET\\|ID]"
-    )
+    command = f":{key.verb} {key.usage}".strip()
+    if not key.keys:
+        return f"- `{command}`: {key.help} (`{key.id}`)"
+    return f"- `{key.key_text}`: {key.help} (`{key.id}`{f', `{command}`' if key.verb else ''})"
 
 
 FAULTS_INTRODUCTION = """# Faults
 
-Inject a fault with `f` in the console or with `chaos-console inject KIND TARGET`. The page on [commands](commands.md)
-explains targets and abort conditions. `chaos-console faults` and the Faults pane also show which kinds work on your
-engine and kernel, and why the others do not.
+A fault lasts 300 s and works on stores and PD members, unless its entry says otherwise. `chaos-console faults` shows
+which kinds work on your engine and kernel, and why the others do not. [Commands](commands.md#targets) explains targets.
 
-A fault lasts 300 s and works on stores and PD members, unless its entry says otherwise.
-
-The preview (`inject --dry-run`) says how a fault is caused. It also compares a limit with what the target uses now,
-says when no effect is to be expected, and offers a value that has one: `o` takes it. That is an estimate, and needs the
-statistics of a Docker engine.
+The preview (`inject --dry-run`) says when a value will have no effect, and offers a better one. That is an estimate,
+and needs the statistics of a Docker engine.
 """
 FAULTS_REQUIREMENTS = """## Requirements
 
-- Network, disk and stress faults run in a helper container in the target's own network namespace.
-  `chaos-console dev nettools` (or `make nettools`) builds its image on the engine from a small Dockerfile, whose base
-  image is pinned by digest. The console never pulls an image while a fault is active.
+- In Docker, most network, disk and stress faults run in a helper container in the target's network namespace.
+  `chaos-console dev nettools` builds its image on the engine, from a base image that is pinned by digest.
+  The console never pulls an image while a fault is active.
 - `latency` and `reorder` use netem. If the kernel has none, they use NFQUEUE and a program that delays packets, which
   manages about 2,000 packets/s.
 - `duplicate` and `corrupt` need netem.
 - `cpu-stress` and `disk-slow` are refused on a rootless engine, and on Podman under systemd.
-- `chaos-console doctor` reports what is missing.
 """
 
 
@@ -128,32 +117,31 @@ intent ───► applying ───► applied ───► verified
 - A fault **ends early** if something else undoes it: `docker start`, a restart of the container that held it, a deleted
   object of Chaos Mesh, a removed scheduler. Its console or the watchdog looks every {END_PERIOD_S:g} s,
   clears up what is left, and says why.
-- The note of an ended injection says what ended it: its duration, an abort condition, an operator or the watchdog.
 
 The journal allows these events and no others. A revert may begin in any state, and its result is always stored.
-
-| caused by | from | to | when |
-| --- | --- | --- | --- |"""
+"""
 
 
 def build_injection_states_page() -> str:
     """The events of an injection, as the journal allows them."""
     lines = [INJECTION_STATES_INTRODUCTION]
-    for event in InjectionEvent:
-        before = f"`{event.before.value}`" if event.before is not None else "any state"
-        lines.append(f"| {event.by} | {before} | `{event.after.value}` | {event.meaning} |")
-    return "\n".join([*lines, ""])
+    for by, events in groupby(InjectionEvent, key=lambda e: e.by):
+        lines += [f"Caused by {by}:", ""]
+        for event in events:
+            before = f"`{event.before.value}` to " if event.before is not None else ""
+            lines.append(f"- {before}`{event.after.value}`: {event.meaning}")
+        lines.append("")
+    return "\n".join(lines)
 
 
 def build_commands_page() -> str:
-    """The page as it is, with the options that choose a cluster and the commands as `--help` has them."""
+    """The page as it is, with the options that choose a cluster and the names of the commands."""
     page, context = (DOCS_FOLDER / "commands.md").read_text(), click.Context(cli)
     options = [o.get_help_record(context) for o in cluster_options(click.Command("any")).params]
-    tables = {"Choosing the cluster": ["| option | chooses |", "| --- | --- |"], "Every command": []}
-    tables["Choosing the cluster"] += [f"| `{name}` | {text.partition('  [')[0]} |" for name, text in options]
-    for section, names in COMMANDS_BY_SECTION.items():
-        rows = [f"- `{name}`: {cli.get_command(context, name).get_short_help_str(200)}" for name in names]
-        tables["Every command"] += [f"**{section}**", "", *rows, ""]
+    tables = {
+        "Choosing the cluster": [f"- `{name}`: {text.partition('  [')[0]}" for name, text in reversed(options)],
+        "Every command": [f"- {title}: `{'`, `'.join(names)}`" for title, names in COMMANDS_BY_SECTION.items()],
+    }
     for heading, lines in tables.items():
         text = f"## {heading}\n\n" + "\n".join(lines).strip() + "\n\n"
         page = re.sub(rf"## {heading}\n.*?(?=^## )", lambda _, text=text: text, page, flags=re.DOTALL | re.MULTILINE)

@@ -31,7 +31,9 @@ _DEFINITION_WORDS = re.compile(
     r"\b(what|whats|is|are|does|do|means?|meaning|definition|define|explain|of|an?|the (word|term)|please|pls|to me"
     r"|stands? for|in (one|a few|simple|plain|short)? ?(words?|sentences?)|simply|briefly|shortly)\b"
 )
-_KEY_DETAILS = re.compile(r"; action: `[^`]*`")
+_KEY_ENTRY = re.compile(
+    r"^- `(?P<keys>[^`]+)`: (?P<help>.*) \(`(?P<action>[^`]+)`(?:, (?P<command>`.+`))?\)$", re.MULTILINE
+)
 
 
 def list_questions() -> tuple[str, ...]:
@@ -98,21 +100,21 @@ def find_named_keys(text: str) -> tuple[str, ...]:
 
 def describe_key(name: str) -> list[str]:
     """Return what a key does, one line for each place where it works."""
-    return [_format_key(s) for s in manual_index.list_sections(KEYS_PAGE) if name in _read_keys(s.text)]
+    return [_format_key(place, e) for place, e in _list_key_entries() if name in (e["keys"], *e["keys"].split("/"))]
 
 
 def describe_key_of(action: str) -> list[str]:
     """Return the key for an action of the page of keys, one line for each place that has it."""
-    return [_format_key(s) for s in manual_index.list_sections(KEYS_PAGE) if f"; action: `{action}`" in s.text]
+    return [_format_key(place, entry) for place, entry in _list_key_entries() if entry["action"] == action]
 
 
-def _format_key(section: Section) -> str:
-    """Return a row of the page of keys with its place, such as `esc` (Every screen): back."""
-    key, _, rest = section.text.partition(": ")
-    return f"{key} ({section.title}): {_KEY_DETAILS.sub('', rest)}"
+def _list_key_entries() -> list[tuple[str, re.Match[str]]]:
+    """Return each entry of the page of keys with its heading."""
+    sections = manual_index.read_whole_sections(KEYS_PAGE)
+    return [(place, entry) for place, text in sections.items() for entry in _KEY_ENTRY.finditer(text)]
 
 
-def _read_keys(row: str) -> set[str]:
-    """Return the keys of a row: `ctrl+q/ctrl+c` as the page has them, and each alone."""
-    cell = row.split("`")[1] if row.startswith("`") else ""
-    return {cell, *cell.split("/")} - {""}
+def _format_key(place: str, entry: re.Match[str]) -> str:
+    """Return an entry of the page of keys with its place, such as `esc` (Every screen): back."""
+    command = f"; as a command: {entry['command']}" if entry["command"] else ""
+    return f"`{entry['keys']}` ({place}): {entry['help']}{command}"
