@@ -124,3 +124,15 @@ def test_links_that_are_late_meet_in_one_store() -> None:
     assert set(ledger.active) == {(Vantage.PD, Symptom.NETWORK_SCORE, "tikv1")}
     run_detector(detector, ledger, report_link_scores(40, {0: {1: 13}, 1: {0: 29, 2: 13}, 2: {1: 5}}))
     assert not ledger.active, "scores that only fall are old"
+
+
+@pytest.mark.parametrize(("append_ms", "is_found"), [(80.0, True), (2.5, False)])
+def test_a_disk_that_was_slow_from_the_start_is_told_by_the_others(append_ms: float, is_found: bool) -> None:
+    def report(t: float, score: int) -> Cluster:
+        cluster, stores = report_scores(t, 1, score, 1), {}
+        for name, store in cluster.stores.items():
+            rates = {"append_n": 100.0, "append_s": (append_ms if name == "tikv1" else 2.0) / 10}
+            stores[name] = replace(store, metrics=StoreMetrics(t, {"append_n": 1.0}, rates))
+        return replace(cluster, stores=stores)
+
+    assert (judge_scores(report(0, 1), report(10, 16)) is not None) == is_found

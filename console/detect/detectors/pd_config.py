@@ -93,7 +93,7 @@ class PdConfigDetector(Detector):
 
 
 SETTLED_S = 20.0  # a revert releases its store within this time
-_HOLD_SYMPTOMS = (Symptom.HELD_AS_SLOW, Symptom.LEADERS_LEFT, Symptom.SLOW_SCORE)
+_HOLD_SYMPTOMS = (Symptom.HELD_AS_SLOW, Symptom.LEADERS_LEFT)
 
 
 class SlowHoldDetector(Detector):

@@ -14,7 +14,7 @@ from console.detect.symptoms import Witness
 from console.model.cluster import Cluster, PdStore, Store
 from console.model.vocabulary import Symptom
 
-from .metrics import FRESH_SCRAPE_S
+from .metrics import FRESH_SCRAPE_S, WAIT_TUNING, calculate_mean_ms
 from .pd_stores import HEARTBEAT_PERIOD_S
 from .store_links import Link, find_common_store
 
@@ -47,7 +47,8 @@ class SlowScoreDetector(Detector):
             return
         rising = {n for n, pd in described.items() if self._has_risen((n, None), pd.slow_score or 0, pd.at)}
         for name, pd in described.items():
-            self._judge_disk(cluster.stores[name], pd, name in rising and not len(rising) == len(described) > 1, ledger)
+            is_rising = name in rising and not len(rising) == len(described) > 1
+            self._judge_disk(cluster, cluster.stores[name], pd, is_rising, ledger)
         names = {pd.id: name for name, pd in described.items()}
         for name, pd in fresh:
             is_first = name not in self._slow_links
@@ -68,12 +69,12 @@ class SlowScoreDetector(Detector):
         self._scores[key] = score, at if score > before else rose_at
         return at - self._scores[key][1] <= RECENT_RISE_S
 
-    def _judge_disk(self, store: Store, pd: PdStore, is_rising: bool, ledger: Ledger) -> None:
+    def _judge_disk(self, cluster: Cluster, store: Store, pd: PdStore, is_rising: bool, ledger: Ledger) -> None:
         name, score, is_scraped = store.name, pd.slow_score or 0, _is_scraped(store, pd.at, "append_n")
         if score < MIN_SCORE:
             self._healthy_at[name] = pd.at
         writes = store.metrics is not None and is_scraped and store.metrics.rates.get("append_n", 0.0) >= MIN_APPENDS
-        is_healthy = score < MIN_SCORE or (writes and not ledger.find(Symptom.DISK_WAITS, name))
+        is_healthy = score < MIN_SCORE or (writes and not _has_slow_writes(store, cluster, ledger))
         if not is_healthy and (is_rising or (score >= MAX_SCORE and ledger.find(Symptom.SLOW_SCORE, name))):
             # A score that is high already rises with every hiccup. A store that is not probed is on another host.
             alone = not is_scraped or pd.at - self._healthy_at.get(name, -math.inf) <= RECENT_RISE_S
@@ -81,6 +82,14 @@ class SlowScoreDetector(Detector):
             ledger.report(Symptom.SLOW_SCORE, name, onset, value=score, alone=alone, is_extreme=not store.status.at)
         else:
             ledger.clear(Symptom.SLOW_SCORE, name, pd.at)
+
+
+def _has_slow_writes(store: Store, cluster: Cluster, ledger: Ledger) -> bool:
+    """Return whether a store writes slower than it did, or than all others: it may have been slow from the start."""
+    waits = {n: calculate_mean_ms(s.metrics, "append_s", "append_n") for n, s in cluster.stores.items() if s.metrics}
+    own, others = waits.pop(store.name, None) or 0.0, max(filter(None, waits.values()), default=math.inf)
+    is_slowest = own >= max(others * WAIT_TUNING.ratio, others + WAIT_TUNING.least)
+    return is_slowest or ledger.find(Symptom.DISK_WAITS, store.name) is not None
 
 
 def _is_scraped(store: Store, t: float, series: str) -> bool:
