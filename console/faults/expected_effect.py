@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from console.model.cluster import Cluster
 from console.model.fault import Effect, Fault
@@ -14,8 +14,10 @@ from console.model.vocabulary import FaultWord
 
 from .fault_catalogue import MIN_FREE_MB
 
-# A process uses its resources in bursts, and does with less by batching: a limit is felt well below the present use.
-MAX_FELT_SHARE, OFFERED_SHARE = 0.5, 0.2
+OFFERED_SHARE = 0.25  # of the present use: a process does with less by batching
+MIN_LOOPS_A_CORE = 2  # of the CPU limit: they use it up in half of each period
+# TiKV 8.5.7: with appends of 400 ms on a store that led half of the regions, the clients' latency stayed the same.
+HIDDEN_DISK = "Clients may not notice one slow disk at all, because the other replicas commit without it"
 BYTES_PER_MIB = 1 << 20
 _SLOWING_FAULTS = (
     *(FaultWord.CPU, FaultWord.CPU_STRESS, FaultWord.DISK_SLOW, FaultWord.BANDWIDTH),
@@ -63,6 +65,8 @@ def predict_effect(fault: Fault, params: Mapping[str, float], use: TargetUse) ->
     """Return whether the fault is expected to be felt. The text is empty where that cannot be told."""
     rule = None if fault.kind == FaultWord.DISK_FULL and fault.takes_away else _RULE_BY_KIND.get(fault.kind)
     effect = rule(fault, params, use) if rule is not None else Effect()
+    if fault.kind == FaultWord.DISK_SLOW and effect.text and use.capacity_bytes:
+        effect = replace(effect, text=f"{effect.text}. {HIDDEN_DISK}")
     if use.leads_nothing and fault.kind in _SLOWING_FAULTS:
         idle = f"{use.name} leads no region, so clients will hardly feel this"
         return Effect("; ".join(filter(None, (idle, effect.text))), False, effect.offer)
@@ -74,36 +78,32 @@ def needs_rates(kind: str) -> bool:
     return kind in (FaultWord.CPU, FaultWord.MEMORY, FaultWord.DISK_SLOW, FaultWord.BANDWIDTH)
 
 
-def _compare_limit(fault: Fault, params: Mapping[str, float], who: str, used: float | None, share: float) -> Effect:
-    """Compare the fault's only parameter, a limit, with the present use. `share` of that use is felt."""
+def _compare_limit(fault: Fault, params: Mapping[str, float], who: str, used: float | None) -> Effect:
+    """Compare the fault's only parameter, a limit, with the present use."""
     if used is None:
         return Effect()
     param = fault.params[0]
     present = f"{who} {used:,.0f} {param.unit} now"
-    if params[param.name] <= share * used:
+    if params[param.name] <= used:
         return Effect(f"{present}, so it will feel the limit")
-    offered = max(param.low, float(f"{used * OFFERED_SHARE * share / MAX_FELT_SHARE:.2g}") // 1)
-    if offered > share * used:
+    offered = max(param.low, float(f"{used * OFFERED_SHARE:.2g}") // 1)
+    if offered > used:
         return Effect(f"{present}, so no value is expected to have an effect; raise the load first", False)
     return Effect(f"{present}, so little or no effect is expected", False, {param.name: offered})
 
 
 def _predict_stress(fault: Fault, params: Mapping[str, float], use: TargetUse) -> Effect:
-    """The scheduler prefers threads that sleep much, so loops hurt only by using up the CPU limit early in each
-    period, or by far outnumbering the cores."""
+    """The scheduler prefers threads that sleep much, so loops hurt only by using up the CPU limit."""
     if use.cores is None:
         return Effect()
-    limit, workers = use.cpu_limit, params["workers"]
-    if limit is not None and use.cores >= limit / MAX_FELT_SHARE:
-        needed, present = math.ceil(limit / OFFERED_SHARE), f"{use.name} may use {limit:g} of {use.cores} cores"
-        is_felt = workers >= limit / MAX_FELT_SHARE
-    else:
-        needed, present = use.cores * CROWDING_LOOPS, f"the host of {use.name} has {use.cores} cores"
-        is_felt = workers >= needed
-    if is_felt:
-        return Effect(f"{present}, so it will feel {workers:g} loops")
-    offer = {"workers": float(min(needed, fault.params[0].high))}
-    return Effect(f"{present}, so {workers:g} loops leave it enough; little or no effect is expected", False, offer)
+    limit, workers = use.cpu_limit or use.cores, params["workers"]
+    present, needed = f"{use.name} may use {limit:g} of {use.cores} cores", math.ceil(limit * MIN_LOOPS_A_CORE)
+    if use.cores < needed:
+        return Effect(f"{present}, so no value is expected to have an effect; the fault `cpu` has one", False)
+    if workers >= needed:
+        return Effect(f"{present}, so it will feel {workers:g} loops, if the host has idle cores for them")
+    offer = {"workers": float(min(2 * needed, fault.params[0].high))}
+    return Effect(f"{present}, and {workers:g} loops leave it enough; little or no effect is expected", False, offer)
 
 
 def _predict_fill(_fault: Fault, params: Mapping[str, float], use: TargetUse) -> Effect:
@@ -126,12 +126,11 @@ def _predict_fill(_fault: Fault, params: Mapping[str, float], use: TargetUse) ->
     )
 
 
-CROWDING_LOOPS = 8
 _RULE_BY_KIND: Mapping[str, Callable[[Fault, Mapping[str, float], TargetUse], Effect]] = {
-    FaultWord.CPU: lambda f, p, use: _compare_limit(f, p, f"{use.name} uses", use.cpu_percent, MAX_FELT_SHARE),
-    FaultWord.MEMORY: lambda f, p, use: _compare_limit(f, p, f"{use.name} uses", use.memory_mb, 1.0),
-    FaultWord.DISK_SLOW: lambda f, p, use: _compare_limit(f, p, f"{use.name} writes", use.written_kb, MAX_FELT_SHARE),
-    FaultWord.BANDWIDTH: lambda f, p, use: _compare_limit(f, p, f"{use.name} sends", use.sent_kbit, MAX_FELT_SHARE),
+    FaultWord.CPU: lambda f, p, use: _compare_limit(f, p, f"{use.name} uses", use.cpu_percent),
+    FaultWord.MEMORY: lambda f, p, use: _compare_limit(f, p, f"{use.name} uses", use.memory_mb),
+    FaultWord.DISK_SLOW: lambda f, p, use: _compare_limit(f, p, f"{use.name} writes", use.written_kb),
+    FaultWord.BANDWIDTH: lambda f, p, use: _compare_limit(f, p, f"{use.name} sends", use.sent_kbit),
     FaultWord.CPU_STRESS: _predict_stress,
     FaultWord.DISK_FULL: _predict_fill,
 }

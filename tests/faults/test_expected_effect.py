@@ -11,7 +11,7 @@ from console.faults.fault_catalogue import FAULTS
 from console.faults.guard import describe_wrong_parameter
 
 GIB = 1 << 30
-IDLE = TargetUse("tikv1", 12.0, 1.5, 8, 100.0, 300.0, 900.0, 99 * GIB, 100 * GIB)
+IDLE = TargetUse("tikv1", 8.0, 1.5, 8, 100.0, 300.0, 900.0, 99 * GIB, 100 * GIB)
 
 
 def list_defaults(kind: str) -> dict[str, float]:
@@ -21,7 +21,7 @@ def list_defaults(kind: str) -> dict[str, float]:
 @pytest.mark.parametrize(
     ("kind", "said"),
     [
-        ("cpu", "tikv1 uses 12 % of a core now"),
+        ("cpu", "tikv1 uses 8 % of a core now"),
         ("cpu-stress", "tikv1 may use 1.5 of 8 cores"),
         ("memory", "tikv1 uses 100 MB now"),
         ("disk-slow", "tikv1 writes 300 kB/s now"),
@@ -40,7 +40,11 @@ def test_a_default_without_an_effect_comes_with_a_value_that_has_one(kind: str, 
 
 @pytest.mark.parametrize(
     ("kind", "use"),
-    [("disk-slow", replace(IDLE, written_kb=0.0)), ("disk-full", replace(IDLE, capacity_bytes=4 * GIB))],
+    [
+        ("cpu-stress", replace(IDLE, cores=2)),
+        ("disk-slow", replace(IDLE, written_kb=0.0)),
+        ("disk-full", replace(IDLE, capacity_bytes=4 * GIB)),
+    ],
 )
 def test_where_no_value_has_an_effect_none_is_offered(kind: str, use: TargetUse) -> None:
     effect = predict_effect(FAULTS[kind], list_defaults(kind), use)
