@@ -22,8 +22,8 @@ from pathlib import Path
 from typing import Any
 
 from console.faults import revert_procedure
-from console.faults.docker.kinds import KINDS
-from console.observe.engine import EngineError, find_endpoint
+from console.platforms.docker.engine import EngineError, find_endpoint
+from console.platforms.docker.faults.kinds import KINDS
 from console.session.cluster_search import OpenError
 from console.session.factory import open_session
 from console.session.offline_revert import revert_labs

@@ -92,7 +92,7 @@ def count_skipped(report: Path) -> Counter[str]:
 
 async def find_missing_engine() -> str:
     """Return why no Docker engine can be used, or an empty text."""
-    from console.observe.engine import Engine, EngineError, find_endpoint
+    from console.platforms.docker.engine import Engine, EngineError, find_endpoint
 
     try:
         engine = Engine(find_endpoint())

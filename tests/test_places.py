@@ -25,7 +25,6 @@ from console.evaluate.eval_case import EvalCase
 from console.evaluate.flight import FlightIncident, FlightResult, ModeResult
 from console.evaluate.score import FlightScore, score_flight
 from console.evaluate.staged_faults import ACT_BY_NAME
-from console.faults.docker.kinds import KINDS
 from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import FaultKind
 from console.faults.platforms import PLATFORMS
@@ -42,6 +41,7 @@ from console.model.vocabulary import (
     is_correct_diagnosis,
 )
 from console.observe.record import FlightRecord
+from console.platforms.docker.faults.kinds import KINDS
 from console.replay.judge import build_report
 
 ROOT = Path(__file__).parent.parent

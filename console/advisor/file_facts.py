@@ -13,7 +13,7 @@ from console.boundary import caps, json_text, text_file, toml_text, yaml_text
 from console.boundary.shapes import read_mapping
 from console.model.advice import AttachedFile
 from console.model.text import clean_line
-from console.observe.engine.labels import CONFIG_FILES_LABEL
+from console.platforms.docker.engine.labels import CONFIG_FILES_LABEL
 from console.settings import get_config_path
 
 from .checks import change_plan, compose_file, diff_file, experiment_file, log_text, postmortem_text, settings_file

@@ -182,7 +182,7 @@ def build_kube_address(context: str | None, namespace: str | None, cluster: str 
     """Return the address of a cluster on Kubernetes; without a context it is the current one. Raises Failure."""
     if any("/" in name for name in (namespace or "", cluster or "")):
         raise Failure("--namespace and --cluster take plain names", ExitCode.USAGE)
-    from console.observe.kubernetes.kube_pods import format_kube_address
+    from console.platforms.kubernetes.namespace import format_kube_address
 
     return format_kube_address(context or "", namespace or "", cluster or "")
 

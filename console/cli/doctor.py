@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 import click
 
 if TYPE_CHECKING:
-    from console.faults.docker.docker_lab import DockerLab
-    from console.observe.engine import EngineEndpoint
+    from console.platforms.docker.engine import EngineEndpoint
+    from console.platforms.docker.lab import DockerLab
     from console.storage import Database
 
 from console.model.exit_codes import ExitCode
@@ -78,10 +78,10 @@ def _check_machine() -> list[DoctorCheck]:
 
 async def _check_kubernetes(address: str) -> list[DoctorCheck]:
     """Check the rights, the namespace and every kind of fault."""
-    from console.faults.kubernetes.kube_lab import KubeLab
-    from console.faults.kubernetes.preconditions import check_all
-    from console.model.platform_error import PlatformError
-    from console.observe.kubernetes.kube_pods import KubePods
+    from console.model.platform import PlatformError
+    from console.platforms.kubernetes.faults.preconditions import check_all
+    from console.platforms.kubernetes.lab import KubeLab
+    from console.platforms.kubernetes.namespace import KubePods
     from console.settings import SettingsError, load_settings
     from console.tikv.tls import TlsError
 
@@ -101,9 +101,9 @@ async def _check_kubernetes(address: str) -> list[DoctorCheck]:
 
 async def _check_engines(address: str | None) -> list[DoctorCheck]:
     """Check the engine, or each of several, and Compose."""
-    from console.model.platform_error import PlatformError
-    from console.observe.engine import find_endpoints
-    from console.observe.engine.compose import ComposeError, find_compose_command
+    from console.model.platform import PlatformError
+    from console.platforms.docker.engine import find_endpoints
+    from console.platforms.docker.engine.compose import ComposeError, find_compose_command
     from console.settings import SettingsError, load_settings
 
     lines = []
@@ -124,10 +124,10 @@ async def _check_engines(address: str | None) -> list[DoctorCheck]:
 
 
 async def _check_engine(endpoint: EngineEndpoint) -> list[DoctorCheck]:
-    from console.faults.docker.docker_lab import DockerLab
-    from console.model.platform_error import PlatformError
-    from console.observe.engine import Engine
-    from console.observe.engine.project import ComposeProject
+    from console.model.platform import PlatformError
+    from console.platforms.docker.engine import Engine
+    from console.platforms.docker.engine.project import ComposeProject
+    from console.platforms.docker.lab import DockerLab
 
     name = f"engine {endpoint.host}" if endpoint.host else "docker engine"
     engine = Engine(endpoint)
@@ -156,9 +156,9 @@ async def _check_engine(endpoint: EngineEndpoint) -> list[DoctorCheck]:
 
 async def _check_helper(lab: DockerLab) -> list[DoctorCheck]:
     """Check the image that network, disk and stress faults need, and what the engine's kernel supports in it."""
-    from console.faults.docker import helper
     from console.model.fault import Availability
-    from console.model.platform_error import PlatformError
+    from console.model.platform import PlatformError
+    from console.platforms.docker.faults import helper
 
     try:
         abilities = await helper.read_kernel_abilities(lab)

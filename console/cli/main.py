@@ -33,8 +33,8 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "services": ("services", "services"),
     "doctor": ("doctor", "doctor"),
     "spof": ("spof", "spof"),
-    "up": ("compose", "up"),
-    "down": ("compose", "down"),
+    "up": ("..platforms.docker.commands", "up"),
+    "down": ("..platforms.docker.commands", "down"),
     "faults": ("inject", "faults"),
     "inject": ("inject", "inject"),
     "revert": ("injections", "revert"),
@@ -92,7 +92,7 @@ class LazyGroup(click.Group):
         if cmd_name not in COMMANDS:
             return None
         module, attribute = COMMANDS[cmd_name]
-        command = getattr(importlib.import_module(f"console.cli.{module}"), attribute)
+        command = getattr(importlib.import_module(module if "." in module else f".{module}", __package__), attribute)
         assert isinstance(command, click.Command)
         return command
 

@@ -20,11 +20,11 @@ def nettools(docker_host: str | None) -> int:
 async def _build_image(host: str | None) -> int:
     from pathlib import Path
 
-    import console.faults
-    from console.faults.docker.helper import HELPER_IMAGE
-    from console.observe.engine import Engine, EngineError, find_endpoint
+    import console.platforms.docker
+    from console.platforms.docker.engine import Engine, EngineError, find_endpoint
+    from console.platforms.docker.faults.helper import HELPER_IMAGE
 
-    folder = Path(console.faults.__file__).parent / "nettools"
+    folder = Path(console.platforms.docker.__file__).parent / "nettools"
     try:
         engine = Engine(find_endpoint(host))
     except EngineError as error:

@@ -65,7 +65,7 @@ def rehearse(name: str, hold: float, limit: int | None, dry: bool, as_json: bool
 async def _rehearse_experiment(
     options: Options, experiment: Experiment, hold: float, dry: bool, quiet: bool
 ) -> list[RehearsedStep]:
-    from console.model.platform_error import PlatformError
+    from console.model.platform import PlatformError
     from console.runs.rehearsal import Rehearsal
     from console.storage import Database, StorageError
 

@@ -74,9 +74,9 @@ def run(read_only: bool, theme: str | None, no_mouse: bool, fps: float, web: boo
 
 def _log_in_before_screen(options: Options) -> None:
     """Let a kubeconfig's plugin ask its questions while the terminal is free. Raises Failure."""
-    from console.model.platform_error import PlatformError
-    from console.observe.kubernetes.kube_login import log_in_ahead
-    from console.observe.kubernetes.kube_pods import parse_kube_address
+    from console.model.platform import PlatformError
+    from console.platforms.kubernetes.api.login import log_in_ahead
+    from console.platforms.kubernetes.namespace import parse_kube_address
     from console.session.cluster_search import find_kube_address
 
     if sys.stdin.isatty() and not options.sim and not options.pd and (address := find_kube_address(options)):

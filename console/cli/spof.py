@@ -65,7 +65,7 @@ async def _read_redundancy(options: Any) -> tuple[ClusterRedundancy, list[str]]:
     from console.faults.single_points import ClusterRedundancy
     from console.model.component import Role
     from console.model.component_health import Condition, judge_components
-    from console.model.platform_error import PlatformError
+    from console.model.platform import PlatformError
 
     session = await start_session(options)
     try:

@@ -100,7 +100,7 @@ async def _check_cluster(
 async def _check_session(
     db: Database, session: Session, run: StoredRun | None, begun: BegunRun | None
 ) -> list[CheckResult]:
-    from console.model.platform_error import PlatformError
+    from console.model.platform import PlatformError
     from console.runs.verification import CheckResult, check_cluster, check_logs, check_traces
 
     actor = session.components.actor

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from console.model.component import Role
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
 from console.observe.own_labels import ALLOW_LABEL
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from console.model.cluster_level import is_console_delayed
 from console.model.drill_sheet import ANSWER_FIELDS, DrillSheet
 from console.model.fault import InjectionRequest
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
 from console.model.view import Chapter, Level
 
 from . import drill_score

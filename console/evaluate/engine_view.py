@@ -9,10 +9,10 @@ from console.model.component import Role
 from console.model.observation import DOCKER
 from console.observe.container_facts import ContainerFacts
 from console.observe.container_rows import build_row
-from console.observe.docker import reduce_stats
-from console.observe.engine import EngineEndpoint, parse_container
 from console.observe.pace import PERIODS, Pace, RepeatedQuestion
 from console.observe.ycsb import LogThinner
+from console.platforms.docker.engine import EngineEndpoint, parse_container
+from console.platforms.docker.source import reduce_stats
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.engine.events import SimEngineEvent
 from console.sim.physics.engine.log import LogLine

@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Any
 
 from console.model.fault import Injection, InjectionEvent
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
 from console.storage import StorageError
 from console.storage.leases import read_boot_clock
 

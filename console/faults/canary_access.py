@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from console.model.component import Role
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
 from console.observe.container_facts import ContainerFacts
 from console.tikv.address import join_address
 from console.tikv.canary import CanaryError, LoadClient

@@ -11,7 +11,7 @@ from typing import Any
 from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.fault import Effect, Injection, InjectionRequest, Preview, Refusal, Target
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.model.weight import describe_load
 from console.observe.container_facts import ContainerFacts

@@ -12,7 +12,7 @@ from typing import Any, ClassVar, Generic, TypeVar
 from console.model.cluster import Cluster
 from console.model.fault import Availability, Fault
 from console.model.finite_number import parse_whole
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
 from console.model.store_return import StoreSigns, find_missing_sign
 from console.observe.container_facts import ContainerFacts
 

@@ -14,7 +14,7 @@ from typing import Any, ClassVar, TypeVar
 
 from console.model.component import Role
 from console.model.observation import PROXY_FORBIDS
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
 from console.observe.container_facts import ContainerFacts
 from console.observe.own_labels import MISSING_PERMISSION
 from console.settings import Settings

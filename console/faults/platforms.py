@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from .docker.docker_platform import DockerPlatform
-from .kubernetes.kube_platform import KubePlatform
+from console.platforms.docker.platform import DockerPlatform
+from console.platforms.kubernetes.platform import KubePlatform
+
 from .lab import Lab
 from .platform import Platform
 

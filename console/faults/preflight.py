@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from console.model.fault import Availability
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
 
 from .kind import FaultKind
 from .lab import Lab

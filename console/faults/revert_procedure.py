@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from console.model.fault import ENDED_EARLY, Injection, InjectionEvent, InjectionState, Outcome, Revert
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
 from console.storage import StorageError
 from console.storage.journal import Journal, Overtaken
 from console.storage.leases import read_boot_clock, read_boot_id

@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from console.model.fault import DETACHED_OWNER, Injection, InjectionState
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
 from console.settings import Settings, SettingsError, load_settings
 from console.storage import Database, StorageError, audit
 from console.storage.journal import Journal

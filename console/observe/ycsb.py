@@ -8,7 +8,7 @@ from typing import Protocol
 
 from console.boundary import caps
 from console.model.observation import YCSB, Observation
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
 from console.observe.container_facts import ContainerFacts
 from console.tikv.interval_output import parse_interval
 from console.tikv.ycsb_output import is_decoration, parse_rows, strip_line

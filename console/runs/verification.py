@@ -17,7 +17,7 @@ from console.faults.platforms import get_platform
 from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.component_health import ComponentHealth, Condition, judge_components
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
 from console.model.text import clean_line
 from console.observe.container_facts import ContainerFacts
 from console.storage import Database, audit, runs_begun

@@ -6,14 +6,14 @@ import asyncio
 import socket
 from collections.abc import Sequence
 
-from console.faults.docker.docker_lab import build_component_map
 from console.model.exit_codes import ExitCode
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
 from console.model.text import clean_line
-from console.observe.engine import Engine, EngineEndpoint, find_endpoints
-from console.observe.engine.project import find_projects
-from console.observe.kubernetes.kube_pods import KUBE_SCHEME, format_kube_address
 from console.observe.own_labels import ALLOW_LABEL
+from console.platforms.docker.engine import Engine, EngineEndpoint, find_endpoints
+from console.platforms.docker.engine.project import find_projects
+from console.platforms.docker.lab import build_component_map
+from console.platforms.kubernetes.namespace import KUBE_SCHEME, format_kube_address
 
 from .options import Options
 

@@ -10,7 +10,7 @@ import msgspec
 
 from console.boundary.shapes import read_list
 from console.diagnose.pipeline import DiagnosisPipeline
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
 from console.model.text import clean_block, clean_line, clean_lines, clean_structure
 from console.model.view import ComponentDetails
 from console.observe.container_facts import ContainerFacts

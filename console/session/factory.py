@@ -17,27 +17,27 @@ from typing import TYPE_CHECKING
 from console.boundary.shapes import read_mapping
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.faults.actor import Actor
-from console.faults.docker.docker_lab import DockerLab
-from console.faults.kubernetes.kube_lab import KubeLab
 from console.faults.lab import Lab, build_tls
 from console.faults.lab_control import Policy
 from console.faults.watchdog import ensure_watchdog_running
 from console.model.component import Role
 from console.model.exit_codes import ExitCode
 from console.model.fault import DETACHED_OWNER
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
 from console.model.session_events import Noted
 from console.model.view import Mode
 from console.observe.clock import Clock
 from console.observe.container_facts import ContainerFacts
-from console.observe.docker import DockerSource
-from console.observe.engine import Engine, find_endpoints
-from console.observe.engine.project import MEMBERS_MARK, ComposeProject
-from console.observe.kubernetes.kube_api import KubeApi
-from console.observe.kubernetes.kube_config import load_access
-from console.observe.kubernetes.kube_pods import KUBE_SCHEME, KubePods
-from console.observe.kubernetes.pod_source import PodSource
 from console.observe.plan import BuildSource, ContainerReader, Plan
+from console.platforms.docker.engine import Engine, find_endpoints
+from console.platforms.docker.engine.project import MEMBERS_MARK, ComposeProject
+from console.platforms.docker.lab import DockerLab
+from console.platforms.docker.source import DockerSource
+from console.platforms.kubernetes.api.client import KubeApi
+from console.platforms.kubernetes.api.config import load_access
+from console.platforms.kubernetes.lab import KubeLab
+from console.platforms.kubernetes.namespace import KUBE_SCHEME, KubePods
+from console.platforms.kubernetes.source import PodSource
 from console.settings import remove_cluster_settings
 from console.storage import Database, StorageError
 from console.storage.labs import EMBEDDED_PREFIX, close_ended_simulations, remember_lab

@@ -12,7 +12,7 @@ from console.faults.orphan import Sweep, describe_sweep
 from console.faults.platforms import get_platform
 from console.model.common_beat import calculate_beat_delay
 from console.model.fault import DETACHED_OWNER
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
 from console.model.session_events import Noted, Reverted, SessionEvent
 from console.model.text import pluralize
 from console.storage import Database, StorageError

@@ -16,7 +16,7 @@ from console.model.component_health import is_load_running
 from console.model.fault import Injection, Revert
 from console.model.incident import Incident
 from console.model.observation import Observation
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
 from console.model.region_list import REGION_LIST_KIND
 from console.model.session_api import Demo
 from console.model.session_events import Noted, SessionEvent

@@ -16,9 +16,9 @@ from console.faults.watchdog import ensure_watchdog_running
 from console.model.correlation import correlate_call
 from console.model.fault import Injection, InjectionState, Refusal, Revert
 from console.model.own_process import build_own_command, build_own_environment
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
 from console.model.text import clean_line
-from console.observe.engine.project import MEMBERS_MARK
+from console.platforms.docker.engine.project import MEMBERS_MARK
 from console.settings import Settings, SettingsError, get_state_dir, load_settings
 from console.storage import Database, StorageError
 from console.storage.arming import set_disarmed

@@ -23,7 +23,7 @@ from console.model.fault import (
     Refusal,
     Revert,
 )
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
 from console.model.session_events import (
     FaultRemoved,
     Injected,

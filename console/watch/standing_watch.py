@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from console.boundary import caps
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
 from console.model.view import Level
 from console.session.live import Session
 from console.settings import ScheduleSettings, Settings

@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Any
 
 from console.faults.actor import Actor
-from console.faults.docker.docker_lab import DockerLab
 from console.faults.lab_control import Policy
 from console.model.cluster import Cluster, SourceHealth
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal
-from console.observe.engine import Engine, find_endpoint
+from console.platforms.docker.engine import Engine, find_endpoint
+from console.platforms.docker.lab import DockerLab
 from console.sim.server import SimServer
 from console.storage import Database
 

@@ -11,9 +11,9 @@ from collections.abc import AsyncIterator, Iterator
 import pytest
 import pytest_asyncio
 
-from console.observe.engine import find_endpoint
-from console.observe.engine.compose import ComposeError, find_compose_command
-from console.observe.engine.endpoint import DEADLINE_VARIABLE
+from console.platforms.docker.engine import find_endpoint
+from console.platforms.docker.engine.compose import ComposeError, find_compose_command
+from console.platforms.docker.engine.endpoint import DEADLINE_VARIABLE
 from tests.faults.bed import DOCKER
 from tests.faults.fixtures import hand, hands, lab, sessions, shell  # noqa: F401 - fixtures of every test here
 from tests.faults.test_every_kind import CASES

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import IO
 
 ENGINE_FOLDER = Path(__file__).parent
-NETTOOLS_FOLDER = ENGINE_FOLDER.parents[1] / "console" / "faults" / "nettools"
+NETTOOLS_FOLDER = ENGINE_FOLDER.parents[1] / "console" / "platforms" / "docker" / "nettools"
 SHELL_PROGRAM = "busybox"
 NETWORK_TOOLS = (SHELL_PROGRAM, "tc", "ip", "iptables")
 STANDIN_SCRIPTS = {"pd-server": "pd.py", "tikv-server": "store.py", "go-ycsb": "go-ycsb.py"}
@@ -60,7 +60,7 @@ def pack_standins(into: IO[bytes]) -> None:
 
 
 def pack_nettools(into: IO[bytes]) -> None:
-    """Pack what console/faults/nettools/Dockerfile installs, and the two programs chx and chx-delay."""
+    """Pack what the helper's Dockerfile installs, and the two programs chx and chx-delay."""
     with tarfile.open(fileobj=into, mode="w") as tar:
         tree = _Tree(tar)
         tree.add_python()

@@ -16,8 +16,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import IO, Any
 
-from console.faults.docker.helper import HELPER_IMAGE, LAB_LABEL
-from console.faults.docker.kinds import KINDS
+from console.platforms.docker.faults.helper import HELPER_IMAGE, LAB_LABEL
+from console.platforms.docker.faults.kinds import KINDS
 from tests.faults.bed import LOAD, MEMBERS, SERVICES, STORES, Bed
 
 from . import images

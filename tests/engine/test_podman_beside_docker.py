@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from console.faults.docker.docker_lab import DockerLab
 from console.model.fault import Outcome
-from console.observe.engine import Engine, find_endpoints
+from console.platforms.docker.engine import Engine, find_endpoints
+from console.platforms.docker.lab import DockerLab
 from console.session.live import Session
 from tests.faults.bed import LOAD
 from tests.faults.test_every_kind import test_there_and_back  # noqa: F401  (every target runs on Podman)

@@ -13,8 +13,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from console.faults.docker.helper import LAB_LABEL
 from console.observe.own_labels import HELPER_LABEL
+from console.platforms.docker.faults.helper import LAB_LABEL
 from tests.faults.bed import LOAD, MEMBERS, SERVICES, STORES
 
 from .realbed import RealBed

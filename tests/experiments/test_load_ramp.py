@@ -14,12 +14,12 @@ from console.experiments.chaoslib_journal import build_journal
 from console.experiments.parser import parse_document
 from console.experiments.problems import FileProblem
 from console.experiments.validation import check_experiment
-from console.faults.docker.overload import Overload
 from console.faults.kind import Order
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Interval, StoreMetrics
 from console.model.experiment import Experiment, Status
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal, Revert
+from console.platforms.docker.faults.overload import Overload
 from console.reports.run_report import build_report
 
 from .test_protocol import FakeWorld, run_experiment

@@ -19,13 +19,13 @@ from pathlib import Path
 from typing import Any
 
 from console.faults.actor import Actor
-from console.faults.docker.docker_lab import DockerLab
-from console.faults.docker.kinds import KINDS
 from console.faults.lab_control import Policy
 from console.faults.watchdog_process import spawn_watchdog
 from console.model.cluster import Cluster, SourceHealth
 from console.model.fault import Injection, InjectionRequest
-from console.observe.engine import Engine, EngineError, find_endpoint
+from console.platforms.docker.engine import Engine, EngineError, find_endpoint
+from console.platforms.docker.faults.kinds import KINDS
+from console.platforms.docker.lab import DockerLab
 from console.storage import Database
 from console.storage.journal import Journal
 from console.storage.labs import remember_lab

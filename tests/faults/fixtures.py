@@ -12,12 +12,12 @@ from typing import Any
 import pytest_asyncio
 
 from console.faults.actor import Actor
-from console.faults.docker.docker_lab import DockerLab
 from console.faults.lab_control import Policy
 from console.faults.revert_procedure import RevertPace
 from console.model.cluster import Cluster, SourceHealth
 from console.model.fault import Injection, InjectionRequest, Refusal
-from console.observe.engine import Engine, find_endpoint
+from console.platforms.docker.engine import Engine, find_endpoint
+from console.platforms.docker.lab import DockerLab
 from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import Options

@@ -6,8 +6,8 @@ import asyncio
 import signal
 from pathlib import Path
 
-from console.faults.docker.docker_platform import DockerPlatform
-from console.faults.docker.kinds import KINDS
+from console.platforms.docker.faults.kinds import KINDS
+from console.platforms.docker.platform import DockerPlatform
 from console.session import game_master
 from tests import unhurried
 

@@ -6,8 +6,8 @@ import time
 
 import pytest
 
-from console.faults.docker import composite
 from console.model.fault import InjectionRequest, Outcome, Refusal
+from console.platforms.docker.faults import composite
 
 from .bed import Bed
 from .fixtures import Hand, Hands, Sessions, build_monitored_cluster

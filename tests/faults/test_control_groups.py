@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from console.faults.docker.kinds import KINDS
 from console.faults.kind import Order
+from console.platforms.docker.faults.kinds import KINDS
 
 from .fixtures import Hand
 

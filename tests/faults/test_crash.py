@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from console.faults.docker.kinds import KINDS
+from console.platforms.docker.faults.kinds import KINDS
 
 from . import crashing
 from .bed import LOAD, MEMBERS, STORES, Bed

@@ -13,11 +13,11 @@ import pytest
 import pytest_asyncio
 
 from console.faults.actor import Actor
-from console.faults.docker.docker_lab import DockerLab
 from console.faults.lab_control import Policy
 from console.faults.watchdog import run_watchdog
 from console.model.fault import InjectionRequest, Outcome, Refusal
-from console.observe.engine import Engine, find_endpoint
+from console.platforms.docker.engine import Engine, find_endpoint
+from console.platforms.docker.lab import DockerLab
 from console.storage import Database
 
 from .bed import Bed

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from console.faults.docker.kinds import KINDS
 from console.model.fault import InjectionState, Outcome, Refusal, TargetKind
+from console.platforms.docker.faults.kinds import KINDS
 
 from .bed import Bed
 from .feeling import EFFECT_CHECKS, InjectedFault

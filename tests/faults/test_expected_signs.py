@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from console.faults.docker.kinds import KINDS
 from console.model.cluster import Cluster, Container, ContainerStats
 from console.model.component import Role
+from console.platforms.docker.faults.kinds import KINDS
 
 
 @pytest.mark.parametrize(("sent", "sees_it"), [(90_000.0, False), (200_000.0, True), (None, True)])

@@ -6,7 +6,6 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from console.faults.docker.kinds import KINDS
 from console.faults.guard import REFUSAL_CODES, Situation, describe_quorum_effect, find_refusal
 from console.faults.replica_shortage import ReplicaShortage
 from console.model.changed_copy import replace
@@ -15,6 +14,7 @@ from console.model.fault import Availability, Injection, InjectionState, Target
 from console.model.observation import Reach
 from console.observe.container_facts import ContainerFacts
 from console.observe.own_labels import ALLOW_LABEL, ENVIRONMENT_LABEL
+from console.platforms.docker.faults.kinds import KINDS
 from console.tikv.names import guess_role
 
 SERVICE_NAMES = ("pd0", "pd1", "pd2", "tikv0", "tikv1", "tikv2", "ycsb")

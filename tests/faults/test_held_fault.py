@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from console.faults.docker.kinds import KINDS
 from console.model.fault import Outcome
-from console.observe.engine import Engine, EngineError
+from console.platforms.docker.engine import Engine, EngineError
+from console.platforms.docker.faults.kinds import KINDS
 
 from .bed import Bed
 from .fixtures import Hand

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from console.faults.docker.docker_lab import DockerLab
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
+from console.platforms.docker.lab import DockerLab
 from console.tikv.pd_answers import reduce_flow
 from console.tikv.pd_client import PdAnswer
 

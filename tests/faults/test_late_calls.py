@@ -14,11 +14,11 @@ import pytest_asyncio
 
 from console.faults import revert_procedure, revert_scheduler
 from console.faults.actor import Actor
-from console.faults.docker import helper, orphans
-from console.faults.docker.docker_lab import DockerLab
 from console.faults.lab_control import Policy
 from console.model.fault import InjectionEvent, InjectionState, Refusal
-from console.observe.engine import Engine, EngineError, find_endpoint
+from console.platforms.docker.engine import Engine, EngineError, find_endpoint
+from console.platforms.docker.faults import helper, orphans
+from console.platforms.docker.lab import DockerLab
 from console.storage import Database
 
 from . import crashing

@@ -8,16 +8,16 @@ from typing import Any
 
 import pytest
 
-from console.cli import compose as lab_commands
 from console.faults import revert_procedure
-from console.faults.docker.docker_lab import DockerLab
-from console.faults.docker.drift import find_drift
-from console.faults.docker.helper import HELPER_IMAGE, LAB_LABEL
-from console.faults.docker.kinds import KINDS
 from console.faults.kind import Check
 from console.model.fault import InjectionEvent, InjectionState, Outcome
-from console.observe.engine import compose
 from console.observe.own_labels import HELPER_LABEL
+from console.platforms.docker import commands as lab_commands
+from console.platforms.docker.engine import compose
+from console.platforms.docker.faults.drift import find_drift
+from console.platforms.docker.faults.helper import HELPER_IMAGE, LAB_LABEL
+from console.platforms.docker.faults.kinds import KINDS
+from console.platforms.docker.lab import DockerLab
 from console.session.offline_revert import close_removed_lab
 from console.settings import get_state_dir
 from console.storage import Database

@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 
 from console.faults import helper_owner
-from console.faults.docker import helper, orphans
-from console.faults.docker.docker_lab import DockerLab
 from console.faults.orphan import Orphan, describe_sweep
 from console.model.fault import Injection
-from console.observe.engine import Engine, EngineError, find_endpoint
-from console.observe.engine.project import ComposeProject
 from console.observe.own_labels import HELPER_LABEL
+from console.platforms.docker.engine import Engine, EngineError, find_endpoint
+from console.platforms.docker.engine.project import ComposeProject
+from console.platforms.docker.faults import helper, orphans
+from console.platforms.docker.lab import DockerLab
 from console.storage import Database
 
 from .bed import Bed

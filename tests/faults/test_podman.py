@@ -7,10 +7,10 @@ from collections.abc import AsyncIterator
 import pytest
 import pytest_asyncio
 
-from console.faults.docker.docker_lab import DockerLab
-from console.faults.docker.kinds import KINDS
 from console.faults.kind import Order
-from console.observe.engine import Engine, find_endpoint
+from console.platforms.docker.engine import Engine, find_endpoint
+from console.platforms.docker.faults.kinds import KINDS
+from console.platforms.docker.lab import DockerLab
 from console.sim.server import SimServer
 
 

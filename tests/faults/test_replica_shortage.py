@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from console.faults.docker.docker_lab import DockerLab
 from console.faults.replica_shortage import MAX_REGIONS_READ, REGION_CHECKS, ReplicaShortage, find_short_regions
-from console.observe.engine import Engine, find_endpoint
+from console.platforms.docker.engine import Engine, find_endpoint
+from console.platforms.docker.lab import DockerLab
 from console.sim.physics.world import World
 from console.tikv.pd_client import PdClient, use_fixed_members
 from tests.tikv.test_pd_client import build_http_answer, serve_handler

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from console.faults.docker.overload import HotKeys, Overload, add_properties
 from console.faults.kind import Order
-from console.observe.engine import EngineError
+from console.platforms.docker.engine import EngineError
+from console.platforms.docker.faults.overload import HotKeys, Overload, add_properties
 from console.sim.physics.client.other_clients import parse_foreign_load
 
 LAB_COMMAND = "go-ycsb load tikv -p recordcount=20000; exec go-ycsb run tikv -P /workloada -p recordcount=20000"

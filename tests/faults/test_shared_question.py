@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from console.faults.docker.docker_lab import DockerLab
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
+from console.platforms.docker.lab import DockerLab
 
 
 async def test_an_error_after_its_only_caller_has_gone_is_neither_kept_nor_complained_of(lab: DockerLab) -> None:

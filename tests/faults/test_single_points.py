@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
-from console.faults.docker.docker_lab import DockerLab
 from console.faults.single_points import ClusterRedundancy, find_single_points
+from console.platforms.docker.lab import DockerLab
 from console.tikv.pd_answers import reduce_labels
 
 from .bed import MEMBERS, STORES, SimBed

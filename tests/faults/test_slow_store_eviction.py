@@ -11,7 +11,7 @@ from console.faults.lab import Lab
 from console.faults.pd import pd_admin
 from console.faults.pd.slow_store_eviction import CONFIG_PATH, SCHEDULER, describe_eviction
 from console.model.fault import Outcome
-from console.observe.engine import EngineError
+from console.platforms.docker.engine import EngineError
 
 from .bed import Bed, SimBed
 from .fixtures import Hand

@@ -11,12 +11,12 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from console.faults.docker.docker_lab import DockerLab
-from console.faults.docker.shaping import list_addresses
 from console.faults.kind import Order
 from console.model.cluster import Cluster
 from console.model.fault import InjectionRequest, Outcome, Refusal
-from console.observe.engine import Engine, EngineError, find_endpoints
+from console.platforms.docker.engine import Engine, EngineError, find_endpoints
+from console.platforms.docker.faults.shaping import list_addresses
+from console.platforms.docker.lab import DockerLab
 from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import Options

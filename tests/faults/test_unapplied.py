@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 
 from console.faults import revert_procedure
-from console.faults.docker.docker_lab import DockerLab
-from console.faults.docker.kinds import KINDS
 from console.faults.kind import FaultKind, Order, TargetGone
 from console.model.fault import InjectionEvent, InjectionState, Outcome, Refusal
-from console.observe.engine import EngineError
+from console.platforms.docker.engine import EngineError
+from console.platforms.docker.faults.kinds import KINDS
+from console.platforms.docker.lab import DockerLab
 from console.storage.journal import Journal
 
 from .bed import SERVICES, Bed

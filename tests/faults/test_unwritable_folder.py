@@ -7,9 +7,9 @@ import time
 import pytest
 
 from console.faults.actor import Actor
-from console.faults.docker.docker_lab import DockerLab
 from console.faults.lab_control import Policy
 from console.model.fault import InjectionRequest, Outcome, Refusal
+from console.platforms.docker.lab import DockerLab
 from console.session.offline_revert import list_injections, revert_labs
 from console.storage import Database
 from console.storage.labs import remember_lab

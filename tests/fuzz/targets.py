@@ -27,13 +27,13 @@ from console.experiments import campaign_file, library, parser, validation
 from console.experiments.other_tools.converter import convert_documents
 from console.experiments.other_tools.recognition import describe_content
 from console.model.text import clean_line
-from console.observe.docker import _trim_event, build_row, reduce_stats
-from console.observe.engine import EngineEndpoint, parse_container
-from console.observe.engine.project import name_components
 from console.observe.pd import LOCAL_QUESTIONS, SLOW_QUESTIONS, STORE_QUESTIONS, VIEW_QUESTIONS, reduce_answer
 from console.observe.record import RecordError, read_record
 from console.observe.tikv_metrics import reduce_metrics
 from console.observe.ycsb import LogThinner
+from console.platforms.docker.engine import EngineEndpoint, parse_container
+from console.platforms.docker.engine.project import name_components
+from console.platforms.docker.source import _trim_event, build_row, reduce_stats
 from console.replay.judge import build_report
 from console.session.container_details import build_rows as container_rows
 from console.session.container_details import format_inspection as container_text

@@ -13,8 +13,8 @@ from typing import Any
 
 from aiohttp import web
 
-from console.observe.kubernetes.kube_api import KubeApi
-from console.observe.kubernetes.kube_config import PLUGIN_VERSIONS, load_access
+from console.platforms.kubernetes.api.client import KubeApi
+from console.platforms.kubernetes.api.config import PLUGIN_VERSIONS, load_access
 from tests.pki import build_server_context
 
 CERTIFICATE = {"client-certificate": "cert.pem", "client-key": "key.pem"}

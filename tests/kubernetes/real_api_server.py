@@ -17,10 +17,10 @@ from typing import Any
 
 from aiohttp import web
 
-from console.faults.kubernetes.chaos_objects import GROUP_PATH, RESOURCE_BY_KIND
-from console.model.platform_error import PlatformError
-from console.observe.kubernetes.kube_api import KubeApi
-from console.observe.kubernetes.kube_config import load_access
+from console.model.platform import PlatformError
+from console.platforms.kubernetes.api.client import KubeApi
+from console.platforms.kubernetes.api.config import load_access
+from console.platforms.kubernetes.faults.chaos_objects import GROUP_PATH, RESOURCE_BY_KIND
 from tests.pki import create_certificates
 
 PATIENCE_S, POLL_S = 180, 0.2

@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from console.model.own_process import build_own_environment
-from console.model.platform_error import PlatformError
-from console.observe.kubernetes import kube_config
-from console.observe.kubernetes.kube_config import UserEntry, load_access
-from console.observe.kubernetes.kube_credentials import FILE_CACHE_S
-from console.observe.kubernetes.kube_login import KubeLogin
-from console.observe.kubernetes.kube_proxy import choose_proxy
+from console.model.platform import PlatformError
+from console.platforms.kubernetes.api import config as kube_config
+from console.platforms.kubernetes.api.config import UserEntry, load_access
+from console.platforms.kubernetes.api.credentials import FILE_CACHE_S
+from console.platforms.kubernetes.api.login import KubeLogin
+from console.platforms.kubernetes.api.proxy import choose_proxy
 
 LAB = """
 current-context: lab

@@ -6,8 +6,8 @@ import re
 
 import pytest
 
-from console.faults.kubernetes.chaos_kinds import ChaosFault
-from console.faults.kubernetes.kube_kinds import CHAOS_KINDS
+from console.platforms.kubernetes.faults.chaos_kinds import ChaosFault
+from console.platforms.kubernetes.faults.kube_kinds import CHAOS_KINDS
 
 DOCKER_ONLY = re.compile(r"helper|engine|qdisc|aliases|code 137|does not resolve")
 

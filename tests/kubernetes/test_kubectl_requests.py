@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from console.faults.kubernetes import chaos_objects
-from console.faults.kubernetes.preconditions import REVIEWS_PATH
-from console.observe.kubernetes.kube_api import KubeApi
-from console.observe.kubernetes.kube_config import load_access
-from console.observe.kubernetes.kube_pods import KubePods
+from console.platforms.kubernetes.api.client import KubeApi
+from console.platforms.kubernetes.api.config import load_access
+from console.platforms.kubernetes.faults import chaos_objects
+from console.platforms.kubernetes.faults.preconditions import REVIEWS_PATH
+from console.platforms.kubernetes.namespace import KubePods
 from console.sim.server import SimServer
 from console.sim.wire.kubernetes.kube_server import KubeServer
 

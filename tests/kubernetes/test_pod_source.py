@@ -6,9 +6,9 @@ import asyncio
 from unittest import mock
 
 from console.model.fault import InjectionRequest, Refusal
-from console.observe.kubernetes import pod_source
-from console.observe.kubernetes.kube_pods import KubePods
-from console.observe.kubernetes.pods import parse_pod
+from console.platforms.kubernetes import source as pod_source
+from console.platforms.kubernetes.namespace import KubePods
+from console.platforms.kubernetes.pods import parse_pod
 from console.session.live import Session
 from console.sim.server import SimServer
 from console.sim.wire.kubernetes.kube_server import KubeServer

@@ -14,16 +14,16 @@ import pytest_asyncio
 
 from console.cli.doctor import _check_kubernetes
 from console.faults.kind import Order
-from console.faults.kubernetes.clock_skew import PodClockSkew
-from console.faults.kubernetes.kube_lab import KubeLab
-from console.faults.kubernetes.preconditions import TUNNEL_RIGHTS
 from console.model.component import Role
 from console.model.component_health import judge_components
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.observation import HttpAnswer, Reach
 from console.observe import probe
-from console.observe.kubernetes import tunnel_pool
-from console.observe.kubernetes.kube_pods import KubePods
+from console.platforms.kubernetes.api import tunnel_pool
+from console.platforms.kubernetes.faults.clock_skew import PodClockSkew
+from console.platforms.kubernetes.faults.preconditions import TUNNEL_RIGHTS
+from console.platforms.kubernetes.lab import KubeLab
+from console.platforms.kubernetes.namespace import KubePods
 from console.session.factory import open_session
 from console.session.options import Options
 from console.settings import Settings, TlsSettings

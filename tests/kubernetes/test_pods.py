@@ -8,7 +8,7 @@ import pytest
 
 from console.model.component import Role
 from console.observe.container_facts import ContainerFacts
-from console.observe.kubernetes.pods import parse_pod
+from console.platforms.kubernetes.pods import parse_pod
 
 PD_PORT = {"ports": [{"containerPort": 2379}]}
 

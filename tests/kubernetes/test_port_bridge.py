@@ -11,8 +11,8 @@ import pytest_asyncio
 from console.model.observation import KUBE, HttpAnswer, Reach
 from console.model.view import Level
 from console.observe import probe
-from console.observe.kubernetes import port_bridge
-from console.observe.kubernetes.kube_pods import KubePods
+from console.platforms.kubernetes.api import port_bridge
+from console.platforms.kubernetes.namespace import KubePods
 from console.session.live import Session
 from console.sim.server import SimServer
 from console.sim.wire.kubernetes.kube_server import KubeServer

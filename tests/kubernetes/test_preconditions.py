@@ -10,12 +10,12 @@ import pytest
 import pytest_asyncio
 
 from console.faults.kind import Order
-from console.faults.kubernetes.kube_kinds import CHAOS_KINDS
-from console.faults.kubernetes.kube_lab import KubeLab
-from console.faults.kubernetes.kube_platform import KubePlatform
-from console.faults.kubernetes.preconditions import NEEDED_RIGHTS, PROXY_RIGHTS, Right, check_all
-from console.model.platform_error import PlatformError
-from console.observe.kubernetes.kube_pods import KubePods
+from console.model.platform import PlatformError
+from console.platforms.kubernetes.faults.kube_kinds import CHAOS_KINDS
+from console.platforms.kubernetes.faults.preconditions import NEEDED_RIGHTS, PROXY_RIGHTS, Right, check_all
+from console.platforms.kubernetes.lab import KubeLab
+from console.platforms.kubernetes.namespace import KubePods
+from console.platforms.kubernetes.platform import KubePlatform
 from console.settings import Settings
 from console.sim.server import SimServer
 from console.sim.wire.kubernetes.kube_server import KubeServer

@@ -11,13 +11,13 @@ import pytest
 import pytest_asyncio
 import yaml
 
-from console.faults.kubernetes.kube_lab import KubeLab
-from console.faults.kubernetes.preconditions import NEEDED_RIGHTS, PROXY_RIGHTS, ROLE_FILE, check_all
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.observation import KUBE
-from console.observe.kubernetes.kube_pods import KubePods
-from console.observe.kubernetes.pod_source import Outdated, PodSource
 from console.observe.pace import FIXED_PACE
+from console.platforms.kubernetes.faults.preconditions import NEEDED_RIGHTS, PROXY_RIGHTS, ROLE_FILE, check_all
+from console.platforms.kubernetes.lab import KubeLab
+from console.platforms.kubernetes.namespace import KubePods
+from console.platforms.kubernetes.source import Outdated, PodSource
 from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import Options

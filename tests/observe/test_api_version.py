@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from console.observe.engine import Engine, EngineError, find_endpoint, parse_container
-from console.observe.engine.api_version import choose_version
+from console.platforms.docker.engine import Engine, EngineError, find_endpoint, parse_container
+from console.platforms.docker.engine.api_version import choose_version
 from console.sim.server import SimServer
 from console.sim.wire.docker.profile import ENGINE_PROFILES
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 
 from console.model.observation import Observation
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
 from console.observe import ycsb
 from console.observe.clock import Clock
 from console.observe.ycsb import YcsbSource

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.observe.engine.compose import _describe_cause
+from console.platforms.docker.engine.compose import _describe_cause
 
 RUNC_ERROR = (
     "failed to create shim task: OCI runtime create failed: runc create failed: unable to start container process:"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.observe.docker import reduce_stats
+from console.platforms.docker.source import reduce_stats
 
 
 @pytest.mark.parametrize(

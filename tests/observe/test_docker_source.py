@@ -10,13 +10,13 @@ import pytest
 import pytest_asyncio
 
 from console.model.observation import Observation
-from console.observe import docker
 from console.observe.addresses import ComponentAddresses
 from console.observe.clock import Clock
-from console.observe.docker import DockerSource
-from console.observe.engine import Engine, EngineError, find_endpoint
-from console.observe.engine.project import ComposeProject
 from console.observe.pace import PERIODS, Periods, RepeatedQuestion
+from console.platforms.docker import source as docker
+from console.platforms.docker.engine import Engine, EngineError, find_endpoint
+from console.platforms.docker.engine.project import ComposeProject
+from console.platforms.docker.source import DockerSource
 from tests.faults.bed import SERVICES, SimBed
 
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from console.observe.engine import EngineError, find_endpoint, find_endpoints
-from console.observe.engine.endpoint import format_addresses
+from console.platforms.docker.engine import EngineError, find_endpoint, find_endpoints
+from console.platforms.docker.engine.endpoint import format_addresses
 
 
 @pytest.fixture

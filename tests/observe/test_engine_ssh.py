@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from console.observe.engine import Engine, EngineError, find_endpoint
+from console.platforms.docker.engine import Engine, EngineError, find_endpoint
 from console.sim.server import SimServer
 
 SSHD_PATH = shutil.which("sshd") or ("/usr/sbin/sshd" if Path("/usr/sbin/sshd").exists() else None)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from console.observe.engine import Engine, EngineError, find_endpoint
+from console.platforms.docker.engine import Engine, EngineError, find_endpoint
 from console.sim.server import SimServer
 from tests.pki import build_server_context
 

@@ -6,8 +6,8 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from console.observe.engine import EngineError
-from console.observe.engine.local_statistics import LocalStatistics
+from console.platforms.docker.engine import EngineError
+from console.platforms.docker.engine.local_statistics import LocalStatistics
 
 
 async def read_answer(status, body):

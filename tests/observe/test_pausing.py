@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from console.observe.engine import Engine, EngineError, find_endpoint
+from console.platforms.docker.engine import Engine, EngineError, find_endpoint
 
 GIVEN_UP = "Cannot pause container c: OCI runtime pause failed: unable to freeze: unknown"
 

@@ -9,12 +9,12 @@ import yaml
 
 from console.experiments.parser import parse_document
 from console.experiments.validation import check_experiment
-from console.faults.docker.docker_lab import DockerLab
-from console.faults.docker.kinds import KINDS
 from console.faults.kind import Undo
 from console.faults.revert_procedure import RevertPace
 from console.model.experiment import Experiment
 from console.model.fault import Outcome, Refusal
+from console.platforms.docker.faults.kinds import KINDS
+from console.platforms.docker.lab import DockerLab
 from console.runs.rehearsal import Rehearsal, RehearsedStep, choose_exit_code, list_differences
 from console.session.factory import open_session
 from console.session.live import Session

@@ -12,11 +12,11 @@ import pytest
 
 from console.cli.main import run as command
 from console.experiments.chaoslib_journal import build_journal
-from console.faults.docker.docker_lab import _parse_time
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Member, PdStore, Probe, Regions, Store
 from console.model.fault import Injection, InjectionState, Target
 from console.model.observation import Reach
+from console.platforms.docker.lab import _parse_time
 from console.runs.experiment import write_run_files
 from console.runs.verification import REPORT_FILES, CheckResult, check_cluster, check_evidence, find_errors
 from console.storage import Database, audit, runs, runs_begun

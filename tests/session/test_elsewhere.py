@@ -12,7 +12,6 @@ from typing import Any, cast
 import pytest
 
 from console.faults.actor import Actor
-from console.faults.docker.docker_lab import DockerLab
 from console.faults.lab_control import Policy
 from console.faults.revert_scheduler import OTHER_PROCESS_GRACE_S
 from console.model.cluster import Cluster
@@ -20,6 +19,7 @@ from console.model.fault import Injection, InjectionEvent, InjectionState, Targe
 from console.model.observation import LAB, Observation
 from console.model.session_events import Injected, RevertBegun, SessionEvent
 from console.observe.record import read_record
+from console.platforms.docker.lab import DockerLab
 from console.session.components import Components
 from console.session.detection_timer import DetectionTiming
 from console.session.diagnoser import Diagnoser

@@ -10,7 +10,7 @@ import pytest
 
 from console.model.exit_codes import ExitCode
 from console.model.view import Mode
-from console.observe.engine import find_endpoint as docker_endpoint
+from console.platforms.docker.engine import find_endpoint as docker_endpoint
 from console.session import cluster_search
 from console.session.cluster_search import OpenError
 from console.session.factory import open_session

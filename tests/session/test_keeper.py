@@ -13,12 +13,12 @@ from typing import Any, cast
 import pytest
 
 from console.faults.actor import Actor
-from console.faults.docker import orphans
 from console.faults.lab_control import Policy
 from console.faults.orphan import Orphan
 from console.model.fault import DETACHED_OWNER, Injection, InjectionState, Outcome, Revert, Target
 from console.model.session_events import Noted, Reverted, SessionEvent
-from console.observe.engine import EngineError
+from console.platforms.docker.engine import EngineError
+from console.platforms.docker.faults import orphans
 from console.session import keeper as keeping
 from console.session.keeper import Keeper
 from console.storage import Database, StorageError, leases

@@ -9,11 +9,12 @@ from typing import Any
 
 import pytest
 
-from console.cli import compose as lab_commands
 from console.faults import revert_procedure
-from console.faults.docker import docker_platform, orphans
 from console.model.fault import Injection, InjectionEvent, InjectionState, Outcome, Refusal, Revert, Target
-from console.observe.engine import EngineError, find_endpoints
+from console.platforms.docker import commands as lab_commands
+from console.platforms.docker import platform as docker_platform
+from console.platforms.docker.engine import EngineError, find_endpoints
+from console.platforms.docker.faults import orphans
 from console.session import offline_revert
 from console.session.offline_revert import RevertReport, arm_labs, list_injections, revert_labs
 from console.settings import Settings, get_state_dir

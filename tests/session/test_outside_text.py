@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from console.model.observation import Observation
-from console.observe.engine import EngineEndpoint, parse_container
 from console.observe.record import read_record
+from console.platforms.docker.engine import EngineEndpoint, parse_container
 from console.session import container_details
 from console.session.factory import open_session
 from console.session.live import Session

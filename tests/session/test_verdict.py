@@ -10,11 +10,11 @@ import pytest
 from console.demo.tape.staged_session import open_staged_session
 from console.demo.tape.virtual_time import run_in_virtual_time
 from console.diagnose.pipeline import JudgedIncident
-from console.faults.docker.kinds import KINDS
 from console.model.diagnosis import Diagnosis
 from console.model.fault import Injection, InjectionRequest, Outcome, Revert, Target
 from console.model.incident import Finding, Incident, Vantage
 from console.model.vocabulary import Symptom, find_answer_word
+from console.platforms.docker.faults.kinds import KINDS
 from console.session.verdict import describe_verdict, score_injection
 
 

@@ -16,7 +16,7 @@ import yaml
 from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
-from console.cli.compose import COMPOSE_PROFILES
+from console.platforms.docker.commands import COMPOSE_PROFILES
 from console.sim.server import SimServer
 from console.watch.figures import MetricsCollector
 from tests.ui import fakes

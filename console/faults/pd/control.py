@@ -9,7 +9,7 @@ from console.faults.kind import Check, FaultKind, NoEffect, Order, Undo, build_u
 from console.faults.lab import Lab
 from console.model.component import Role
 from console.model.fault import Availability, Fault
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.container_facts import ContainerFacts
 from console.tikv.ports import PD_PORT

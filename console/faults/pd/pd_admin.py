@@ -6,7 +6,7 @@ from typing import Any
 
 from console.faults.lab import Lab
 from console.model.observation import PROXY_AWAY
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
 
 ORDER_TIMEOUT_S = 4.0  # a request may have to wait for a new leader
 

@@ -19,7 +19,7 @@ from console.faults.kind import Check, Undo, finish_despite_cancel
 from console.faults.lab import Lab
 from console.model.component import Role
 from console.model.finite_number import parse_whole
-from console.model.platform_error import PlatformError
+from console.model.platform import PlatformError
 from console.model.standing_trouble import SLOW_SCORE, may_be_held
 from console.tikv.pd_answers import reduce_slow_stores
 

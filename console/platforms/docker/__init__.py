@@ -1,0 +1,1 @@
+"""Docker as a platform: a Compose project on one engine or on several."""

@@ -1,0 +1,181 @@
+"""The commands `up` and `down`: start and remove the lab in Docker, with Compose."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+import shlex
+import time
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+import click
+
+from console.cli.common import Failure, Seconds, T, build_options, run_async, start_session
+from console.model.component import Role
+from console.model.exit_codes import ExitCode
+from console.model.platform import PlatformError
+from console.model.readiness import LOADING_WORDS, describe_wait
+from console.model.text import clean_line
+
+if TYPE_CHECKING:
+    from console.session.live import Session
+
+    from .engine import Engine
+
+COMPOSE_PROFILES = ("observability",)  # all of the shipped Compose file
+PROGRESS_PERIOD_S = 5.0
+_FIGURE_PATTERN = re.compile(r"[\d,]")
+ENGINE_DEADLINE_S = 20.0  # nobody watches a cluster meanwhile, and a busy engine is none that is missing
+
+
+@click.command()
+@click.option("--project", default="chaos-console", show_default=True, help="Compose project name.")
+@click.option("--profile", multiple=True, metavar="NAME", help="Compose profile, such as observability.")
+@click.option("--timeout", type=Seconds(10, 1800), default=240.0, help="Seconds to wait without progress.")
+def up(project: str, profile: tuple[str, ...], timeout: float) -> int:
+    """Start the lab and wait until it can take a fault."""
+    return run_async(_start_lab(project, profile, timeout))
+
+
+async def _start_lab(project: str, profiles: tuple[str, ...], timeout_s: float) -> int:
+    from console.settings import get_state_dir
+
+    from .engine.compose import DEFAULT_PROJECT, ComposeError, run_compose
+
+    await _ask_engine(lambda engine: engine.read_version())
+    profile_arguments = [word for p in profiles for word in ("--profile", p)]
+    try:
+        build_arguments = ["--build"] if profiles else []  # their configuration may be newer than their images
+        async for line in run_compose(
+            project, *profile_arguments, "up", "-d", *build_arguments, console_data=get_state_dir()
+        ):
+            click.echo(f"  {clean_line(line, 200)}")
+    except ComposeError as error:
+        project_option = "" if project == DEFAULT_PROJECT else f" --project {shlex.quote(project)}"
+        remedy = f"what was created remains: `chaos-console down --volumes{project_option}` removes it"
+        raise Failure(f"{error}; {remedy}", ExitCode.UNREACHABLE) from error
+    return await _wait_until_ready(project, timeout_s)
+
+
+async def _ask_engine(ask: Callable[[Engine], Awaitable[T]]) -> T:
+    """Return the engine's answer. Raises Failure with one line; Compose reports a missing engine in twenty."""
+    from .engine import Engine, EngineError, find_endpoint
+
+    try:
+        endpoint = find_endpoint()
+        engine = Engine(replace(endpoint, deadline_s=max(endpoint.deadline_s, ENGINE_DEADLINE_S)))
+        try:
+            return await ask(engine)
+        finally:
+            await engine.close()
+    except EngineError as error:
+        raise Failure(f"no Docker engine can be used: {error}", ExitCode.UNREACHABLE) from error
+
+
+async def _wait_until_ready(project: str, timeout_s: float) -> int:
+    """Wait until the lab can take a fault. The time limit begins anew with each step forward of the loading."""
+    session = await start_session(build_options(project=project, read_only=True, record=False))
+    began = progressed = time.monotonic()
+    shown, shown_at, loaded = "", 0.0, 0
+    try:
+        while (now := time.monotonic()) - progressed < timeout_s:
+            cluster = session.view().cluster
+            if not (lacking := describe_wait(cluster)):
+                click.echo("the lab is healthy; `chaos-console` opens on it")
+                return ExitCode.OK
+            if lacking.startswith(LOADING_WORDS) and (count := cluster.workload.counters.count or 0) > loaded:
+                loaded, progressed = count, now
+            is_next_step = _FIGURE_PATTERN.sub("", lacking) != _FIGURE_PATTERN.sub("", shown)
+            if is_next_step or (lacking != shown and now - shown_at >= PROGRESS_PERIOD_S):
+                shown, shown_at = lacking, now
+                click.echo(f"  {now - began:5.1f} s  {lacking}")
+            await asyncio.sleep(0.5)
+        remedy = await _explain_client(session) if shown.startswith("the client") else ""
+    finally:
+        await session.close("the lab is up")
+    raise Failure(f"the lab is not healthy after {now - began:.0f} s: {shown}{remedy}", ExitCode.NOT_RUN)
+
+
+async def _explain_client(session: Session) -> str:
+    """Return the client's last line, and the way to another build of it."""
+    client = next(c for c in session.view().cluster.containers.values() if c.role is Role.LOAD)
+    lines: list[str] = []
+    if (containers := session.components.plan.containers) is not None:
+        with contextlib.suppress(PlatformError):
+            lines = (await containers.read_log_tail(client.id, 50)).strip().splitlines()
+    last = next((line for line in reversed(lines) if line.startswith("panic")), lines[-1] if lines else "nothing")
+    return f"; it said: {clean_line(last, 200)}; YCSB_IMAGE names another build of go-ycsb"
+
+
+@click.command()
+@click.option("--project", default="chaos-console", show_default=True, help="Compose project name.")
+@click.option("--volumes", is_flag=True, help="Remove the data, too.")
+def down(project: str, volumes: bool) -> int:
+    """Revert what is injected, then stop and remove the lab."""
+    return run_async(_remove_lab(project, volumes))
+
+
+async def _remove_lab(project: str, volumes: bool) -> int:
+    from .engine.compose import ComposeError, run_compose
+
+    await _ask_engine(lambda engine: engine.read_version())
+    await _revert_all(project)
+    every_profile = [word for p in COMPOSE_PROFILES for word in ("--profile", p)]  # Compose leaves the others running
+    try:
+        async for line in run_compose(project, *every_profile, "down", *(["-v"] if volumes else [])):
+            click.echo(f"  {clean_line(line, 200)}")
+    except ComposeError as error:
+        raise Failure(str(error), ExitCode.UNREACHABLE) from error
+    code = await _close_injections(project, volumes)
+    if left := await _list_remaining_containers(project):
+        more = f" and {len(left) - 3} more" if len(left) > 3 else ""
+        raise Failure(
+            f"{', '.join(left[:3])}{more} of project {clean_line(project, 80)} do not belong to the shipped lab and "
+            "remain: remove them with the Compose file that created them",
+            code or ExitCode.NOT_RUN,
+        )
+    return code
+
+
+async def _list_remaining_containers(project: str) -> list[str]:
+    """List the project's containers that the shipped Compose file does not define. Raises Failure."""
+    from .engine.project import list_project_containers
+
+    rows = await _ask_engine(lambda engine: list_project_containers(engine, project))
+    return sorted(clean_line(str((r.get("Names") or ["?"])[0]).lstrip("/"), 100) for r in rows)
+
+
+async def _close_injections(project: str, volumes: bool) -> int:
+    """Close the injections that were removed with the lab, and report those that remain in its volumes."""
+    from console.session.offline_revert import close_removed_lab
+    from console.storage import StorageError
+
+    from .engine import EngineError
+
+    try:
+        left = await close_removed_lab(project, with_data=volumes)
+    except (StorageError, EngineError) as error:
+        raise Failure(f"the lab was removed, but the journal was not updated: {error}", ExitCode.NOT_RUN) from error
+    for i in left:
+        remedy = "remains in the data on its volumes; run `chaos-console up`, then `chaos-console revert`"
+        click.echo(f"chaos-console: {i.kind} on {clean_line(i.component, 100)} {remedy}", err=True)
+    return ExitCode.ROLLBACK if left else ExitCode.OK
+
+
+async def _revert_all(project: str) -> None:
+    """Revert everything. What cannot be reverted is reported and does not stop `down`: the lab is removed anyway."""
+    from console.session.offline_revert import revert_labs
+    from console.storage import StorageError
+
+    try:
+        done = await revert_labs(None, project=project, disarm=False, reason="the lab is removed")
+    except StorageError as error:
+        click.echo(f"chaos-console: {clean_line(error, 600)}", err=True)
+        return
+    for r in done.results:
+        click.echo(f"  {r.kind} on {r.component}: {r.outcome.value}")
+    for why in (*done.failed, *done.unreachable, *done.write_errors):
+        click.echo(f"chaos-console: {clean_line(why, 600)}", err=True)

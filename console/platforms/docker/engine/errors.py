@@ -1,0 +1,41 @@
+"""Errors of the Docker engine."""
+
+from __future__ import annotations
+
+import re
+
+from console.model.platform import PlatformError
+
+_FULL_ID = re.compile(r"[0-9a-f]{64}")
+
+
+class EngineError(PlatformError):
+    """The Docker engine refused, failed or did not answer."""
+
+
+def shorten_id(container: str) -> str:
+    """Return how an error names a container: by its whole name, or by its id as short as `docker ps` shows it."""
+    return container[:12] if _FULL_ID.fullmatch(container) else container
+
+
+def describe_engine_error(error: BaseException) -> str:
+    """Return one line for the operator in place of urllib3's nested exceptions."""
+    text = str(getattr(error, "explanation", None) or error)  # the engine's own words, without the request's address
+    for known, message in (
+        ("FileNotFoundError", "the engine socket does not exist"),
+        ("Connection refused", "connection refused"),
+        ("Permission denied", "permission denied on the engine socket; join the group `docker` or use sudo"),
+        ("CERTIFICATE_VERIFY_FAILED", "its certificate is not signed by the CA of this context"),
+        ("certificate required", "it requires a client certificate, and this context has none"),
+        ("HTTP response to HTTPS", "it does not speak TLS"),
+        ("WRONG_VERSION_NUMBER", "it does not speak TLS"),
+        ("unknown ca", "it does not know the CA of the client certificate"),
+        ("timed out", "no answer in time"),
+        ("RemoteDisconnected", "the engine closed the connection"),
+        ("Connection aborted", "the engine closed the connection"),
+        ("Errno -2", "host name not found"),
+        ("Errno -3", "host name not found"),
+    ):
+        if known in text or known in type(error).__name__:
+            return message
+    return text.splitlines()[0][:200] if text else type(error).__name__

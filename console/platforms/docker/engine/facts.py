@@ -1,0 +1,179 @@
+"""The facts about a container: `docker inspect` reduced to what the console needs, with reachable port addresses."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
+from urllib.parse import urlsplit
+
+from console.boundary.shapes import read_list, read_mapping
+from console.model.component import Role
+from console.model.finite_number import parse_whole
+from console.observe.container_facts import ContainerFacts
+from console.tikv.address import join_address
+from console.tikv.command_line import (
+    find_bound_port,
+    find_program_role,
+    list_advertised_addresses,
+    read_pd_name,
+    split_command,
+)
+from console.tikv.names import extract_service_name, guess_role
+from console.tikv.ports import PD_PORT, STATUS_PORT
+
+from .endpoint import EngineEndpoint
+from .labels import PROJECT_LABEL, SERVICE_LABEL
+
+_LIMIT_NAMES = (
+    "CpuQuota",
+    "CpuPeriod",
+    "CpuShares",
+    "NanoCpus",
+    "Memory",
+    "MemorySwap",
+    "MemoryReservation",
+    "BlkioWeight",
+    "PidsLimit",
+)
+
+
+def parse_container(inspected: Mapping[str, Any], where: EngineEndpoint) -> ContainerFacts:
+    """Read one inspect answer. Fields that the engine leaves out get their empty value."""
+    state = read_mapping(inspected.get("State"))
+    config = read_mapping(inspected.get("Config"))
+    host = read_mapping(inspected.get("HostConfig"))
+    settings = read_mapping(inspected.get("NetworkSettings"))
+    labels = {str(k): str(v) for k, v in read_mapping(config.get("Labels")).items()}
+    name = str(inspected.get("Name", "")).lstrip("/")
+    service = labels.get(SERVICE_LABEL) or extract_service_name(name)
+    image, command = str(config.get("Image", "")), _read_command(inspected, config)
+    networks = {str(k): dict(read_mapping(v)) for k, v in read_mapping(settings.get("Networks")).items()}
+    return ContainerFacts(
+        id=str(inspected.get("Id", "")),
+        name=name,
+        service=service,
+        role=_find_role(service, image, command),
+        project=labels.get(PROJECT_LABEL, ""),
+        host=where.host,
+        image=image,
+        command=command,
+        state=_normalize_state(str(state.get("Status", "unknown"))),
+        running=bool(state.get("Running")),
+        paused=bool(state.get("Paused")),
+        exit_code=_parse_int(state.get("ExitCode")),
+        oom=bool(state.get("OOMKilled")),
+        unhealthy=read_mapping(state.get("Health")).get("Status") == "unhealthy",
+        started_at=str(state.get("StartedAt", "")),
+        restart_count=_parse_int(inspected.get("RestartCount")),
+        restart_policy=str(read_mapping(host.get("RestartPolicy")).get("Name", "")),
+        pid=_parse_int(state.get("Pid")),
+        network_mode=str(host.get("NetworkMode", "")),
+        log_driver=str(read_mapping(host.get("LogConfig")).get("Type", "")),
+        labels=labels,
+        networks=networks,
+        limits={k: _parse_int(host.get(k)) for k in _LIMIT_NAMES},
+        published=(
+            published := _list_published_ports(read_mapping(settings.get("Ports")), where)
+            or _list_host_ports(host, where, command)
+        ),
+        own_addresses=()
+        if where.remote
+        else tuple(a for n in networks.values() if (a := _parse_ip(n.get("IPAddress")))),
+        addresses=_list_addresses(inspected, (service, name), networks, published, command),
+        extra_hosts=dict(str(line).partition(":")[::2] for line in read_list(host.get("ExtraHosts"))),
+    )
+
+
+# Podman's Docker-compatible answers contain these words of its own.
+_PODMAN_STATES = {"stopped": "exited", "configured": "created", "initialized": "created", "stopping": "running"}
+
+
+def _normalize_state(status: str) -> str:
+    return _PODMAN_STATES.get(status, status)
+
+
+def _find_role(service: str, image: str, command: Sequence[str]) -> Role:
+    """Return the role by the service's name, which an operator chose, else by the program that runs."""
+    named = guess_role(service)
+    return named if named is not Role.OTHER else find_program_role(image, command)
+
+
+def _read_command(inspected: Mapping[str, Any], config: Mapping[str, Any]) -> tuple[str, ...]:
+    environment = dict(str(e).partition("=")[::2] for e in read_list(config.get("Env")))
+    entrypoint, arguments = read_list(config.get("Entrypoint")), read_list(config.get("Cmd"))
+    return tuple(split_command([*entrypoint, *arguments], environment)) or tuple(
+        split_command(read_list(inspected.get("Args")))
+    )
+
+
+def _list_addresses(
+    inspected: Mapping[str, Any],
+    names: Iterable[str],
+    networks: Mapping[str, Mapping[str, Any]],
+    published: Mapping[str, tuple[str, int]],
+    command: Sequence[str],
+) -> tuple[str, ...]:
+    """Return everything that may refer to this container: names, aliases and own addresses in its networks, the
+    addresses on its command line, and its published ports on this host."""
+    found = [*names, str(read_mapping(inspected.get("Config")).get("Hostname", "")), str(inspected.get("Id", ""))[:12]]
+    found.append(read_pd_name(command))
+    hosts = {"127.0.0.1", "localhost"}
+    for network in networks.values():
+        found += [str(a) for key in ("Aliases", "DNSNames") for a in read_list(network.get(key))]
+        found += [_parse_ip(network.get(key)) for key in ("IPAddress", "GlobalIPv6Address")]
+        if gateway := _parse_ip(network.get("Gateway")):
+            hosts.add(gateway)
+    for host, port in published.values():
+        found += [join_address(h, port) for h in sorted({host, *hosts})]
+    return tuple(dict.fromkeys(a for a in (*found, *list_advertised_addresses(command)) if a))
+
+
+def _parse_ip(value: Any) -> str:
+    """Return a valid address or an empty string: engines write "invalid IP" and worse for a container without one."""
+    try:
+        return str(ipaddress.ip_address(str(value or "")))
+    except ValueError:
+        return ""
+
+
+def _parse_int(value: Any) -> int:
+    return value if isinstance(value, int) and not isinstance(value, bool) else 0
+
+
+def _list_published_ports(ports: Mapping[str, Any], where: EngineEndpoint) -> dict[str, tuple[str, int]]:
+    """Return the published ports with their addresses as seen from this machine, without those on the loopback of a
+    remote engine."""
+    reachable: dict[str, tuple[str, int]] = {}
+    for port, bindings in ports.items():
+        for binding in bindings if isinstance(bindings, list) else ():
+            number = parse_whole(str(read_mapping(binding).get("HostPort", "")))
+            address = str(read_mapping(binding).get("HostIp", "")) or "0.0.0.0"  # noqa: S104 - what the engine says it bound
+            if number is None or (where.remote and re.match(r"^(127\.|::1$|localhost)", address)):
+                continue
+            if address in ("0.0.0.0", "::"):  # noqa: S104
+                address = _find_engine_host(where)
+            reachable.setdefault(str(port), (address, number))
+    return reachable
+
+
+_BIND_FLAGS = {PD_PORT: "--client-urls", STATUS_PORT: "--status-addr"}
+
+
+def _list_host_ports(
+    host: Mapping[str, Any], where: EngineEndpoint, command: Sequence[str]
+) -> dict[str, tuple[str, int]]:
+    """Return the ports of a container in its host's network, which publishes none: they are the host's own ports, with
+    the numbers on the command line, else the default ones."""
+    if str(host.get("NetworkMode", "")) != "host":
+        return {}
+    usual = {port: int(port.partition("/")[0]) for port in _BIND_FLAGS}
+    return {
+        port: (_find_engine_host(where), find_bound_port(command, flag) or usual[port])
+        for port, flag in _BIND_FLAGS.items()
+    }
+
+
+def _find_engine_host(where: EngineEndpoint) -> str:
+    return (urlsplit(where.url).hostname or "127.0.0.1") if where.remote else "127.0.0.1"

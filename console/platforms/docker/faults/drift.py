@@ -1,0 +1,89 @@
+"""Deviations of a cluster from its normal state that carry no mark of this console.
+
+They may be faults that a lost journal recorded, or somebody else's work, so they are reported and never changed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
+
+from console.faults.pd import pd_admin
+from console.faults.pd.control import SCHEDULE_LIMITS, list_evicted_stores
+from console.model.platform import PlatformError
+from console.observe.container_facts import ContainerFacts
+from console.platforms.docker.engine import EngineError
+from console.platforms.docker.engine.declared_limits import read_declared_limits
+
+from ..lab import DockerLab
+
+NO_RATES_STATUS = 400  # of a PD whose store limits are of version 2: those are no rates
+
+
+async def find_drift(lab: DockerLab) -> list[str]:
+    """Return one message per deviation. Raises EngineError where the engine does not answer."""
+    containers = await lab.list_containers()
+    declared = await asyncio.to_thread(read_declared_limits, containers)
+    found = [
+        f"{container.service} is {container.state_text}"
+        for container in containers
+        if container.paused or not container.running
+    ]
+    found += [f"{box.service} is on no network" for box in containers if box.running and not box.networks]
+    for box in containers:
+        found += _compare_limits(box, declared.get(box.service) or _find_peer_limits(box, containers))
+    try:
+        return found + await _find_pd_drift(lab)
+    except EngineError as error:
+        return [*found, f"PD's settings could not be read: {error}"]
+
+
+def _compare_limits(container: ContainerFacts, expected: Mapping[str, int]) -> list[str]:
+    wrong = [
+        (name, _normalize_limit(container.limits.get(name)), _normalize_limit(value))
+        for name, value in expected.items()
+    ]
+    return [f"{container.service}: {name} is {now}, not {usual}" for name, now, usual in wrong if now != usual]
+
+
+def _find_peer_limits(container: ContainerFacts, containers: Sequence[ContainerFacts]) -> dict[str, int]:
+    """Return the most common limits among containers of the same role, for when no Compose file can be read."""
+    peers = [b.limits for b in containers if b.role is container.role]
+    return {name: _find_most_common(_normalize_limit(p.get(name)) for p in peers) for name in container.limits}
+
+
+async def _find_pd_drift(lab: DockerLab) -> list[str]:
+    """Return evictions, schedule limits of 0, and stores whose rates differ from the others'. Raises EngineError."""
+    names = {row["id"]: str(row["component"] or row["addr"]) for row in await lab.list_stores()}
+    found = [
+        f"PD evicts the leaders of {names.get(number, number)}" for number in sorted(await list_evicted_stores(lab))
+    ]
+    schedule = await pd_admin.ask(lab, "GET", "/config/schedule")
+    if isinstance(schedule, dict):
+        found += [f"PD's {k} is 0" for k in SCHEDULE_LIMITS if schedule.get(k) == 0]
+    try:
+        rates: Any = await pd_admin.ask(lab, "GET", "/stores/limit")
+    except PlatformError as error:
+        if error.status != NO_RATES_STATUS:
+            raise
+        rates = {}
+    rates = {k: v for k, v in rates.items() if isinstance(v, dict)} if isinstance(rates, dict) else {}
+    for move in sorted({name for rate in rates.values() for name in rate}):
+        usual = _find_most_common(rate.get(move) for rate in rates.values())
+        found += [
+            f"PD's {move} limit of {names.get(int(store), store)} is {rate.get(move)}, not {usual}"
+            for store, rate in rates.items()
+            if rate.get(move) != usual
+        ]
+    return found
+
+
+def _find_most_common(values: Iterable[Any]) -> Any:
+    return Counter(values).most_common(1)[0][0]
+
+
+def _normalize_limit(limit: int | None) -> int:
+    """Return 0 for no limit: engines report that as 0, as -1 or as a missing value."""
+    return max(0, limit or 0)

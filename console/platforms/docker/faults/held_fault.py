@@ -1,0 +1,99 @@
+"""Faults that a helper container holds. They are shown and reverted inside that container: a slow or full disk may keep
+the engine from starting another one."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+from console.faults.kind import Check, NoEffect, Undo, check_running
+from console.platforms.docker.engine import EngineError
+
+from ..lab import DockerLab
+from . import helper
+
+_log = logging.getLogger(__name__)
+
+
+def _list_lines(output: str) -> list[str]:
+    return [line for line in output.splitlines() if line.strip()]
+
+
+@dataclass(frozen=True, slots=True)
+class HeldFault:
+    """The `chx` commands that show and revert one held fault.
+
+    `find_traces` returns the lines of `show` that belong to the fault. `spec`: the helper that runs the commands if the
+    one that held the fault was killed.
+    """
+
+    show: tuple[str, ...]
+    revert: tuple[str, ...]
+    spec: helper.HelperSpec
+    find_traces: Callable[[str], list[str]] = _list_lines
+
+
+async def check_effect(lab: DockerLab, undo: Undo, held: HeldFault, absent: str) -> list[str]:
+    """Return the traces of the fault. Raises NoEffect with the message `absent` if there are none."""
+    traces = held.find_traces(await _run_command(lab, undo, held, held.show))
+    if not traces:
+        raise NoEffect(absent)
+    return traces
+
+
+async def revert(lab: DockerLab, undo: Undo, held: HeldFault) -> None:
+    """Revert the fault, read back that it is gone, and only then remove its helper. Raises EngineError."""
+    name = helper.build_helper_name(undo["id"])
+    if not undo.get("seen_clean") and not await _has_ended_itself(lab, name):
+        await _run_command(lab, undo, held, held.revert)
+        if traces := held.find_traces(await _run_command(lab, undo, held, held.show)):
+            raise EngineError(f"still there: {traces[0][:120]}")
+    undo["seen_clean"] = True
+    await lab.engine.remove(name)
+
+
+async def verify(lab: DockerLab, undo: Undo, held: HeldFault, clean: str) -> list[Check]:
+    """Check that neither the fault nor its helper is left, and that the target is well. `clean`: the message if nothing
+    is left.
+
+    A fault that `revert` has seen gone can only come back with its helper, so it is not looked for again.
+    """
+    if await _read_state(lab, helper.build_helper_name(undo["id"])):
+        return [Check(False, "its helper is still there", final=False)]
+    if not undo.get("seen_clean"):
+        if traces := held.find_traces(await helper.run_once(lab, undo, held.show, held.spec)):
+            return [Check(False, f"still there: {traces[0][:120]}", final=False)]
+        undo["seen_clean"] = True
+    return [Check(True, clean), *await check_running(lab, undo)]
+
+
+async def _run_command(lab: DockerLab, undo: Undo, held: HeldFault, command: tuple[str, ...]) -> str:
+    """Run a `chx` command in the helper that holds the fault, or in a new one if that helper was killed."""
+    name = helper.build_helper_name(undo["id"])
+    if not (await _read_state(lab, name)).get("Running"):
+        _log.info("%s does not run; a new helper runs chx %s", name, command[0])
+        return await helper.run_once(lab, undo, command, held.spec)
+    code, output = await lab.engine.execute(name, ["chx", *command])
+    if code:
+        raise EngineError(f"{name}: {output.strip()[-200:] or f'chx {command[0]} ended with code {code}'}")
+    return output
+
+
+async def _has_ended_itself(lab: DockerLab, name: str) -> bool:
+    """Return whether the helper's time was up, and it reverted its fault."""
+    state = await _read_state(lab, name)
+    if not state or state.get("Running") or state.get("ExitCode"):
+        return False
+    return "undone" in (await lab.engine.read_log_tail(name, 20)).splitlines()
+
+
+async def _read_state(lab: DockerLab, name: str) -> dict[str, Any]:
+    """Return the state of a container as the engine reports it; empty if the container does not exist."""
+    try:
+        return dict((await lab.engine.inspect(name, urgent=True)).get("State") or {})
+    except EngineError as error:
+        if error.missing:
+            return {}
+        raise

@@ -1,0 +1,195 @@
+"""Helper containers: one per injection, in the target's network namespace, labelled, reverting itself at its end.
+
+The helper runs `chx` (nettools/chx). No image is ever pulled: if the helper image is not on the engine, the kinds that
+need it are unavailable, and the reason says so.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from dataclasses import dataclass
+from typing import Any
+
+from console.faults import helper_owner
+from console.faults.kind import Undo, finish_despite_cancel
+from console.model.fault import Availability
+from console.observe.container_facts import ContainerFacts
+from console.observe.own_labels import HELPER_LABEL
+from console.platforms.docker.engine import EngineError
+
+from ..lab import DockerLab
+
+HELPER_IMAGE = "chaos-console/nettools:1"
+BUILD_IMAGE_HINT = "`chaos-console dev nettools` builds it on the engine"
+LAB_LABEL = "chaos-console.lab"
+READY_TIMEOUT_S = 12.0
+EXTRA_LIFETIME_S = 8.0  # the helper ends by itself this long after the end of its injection
+ONE_SHOT_TIMEOUT_S = 8.0
+REMOVAL_GRACE_S = 20.0  # after the helper's end, the time its maker has to remove it before it counts as abandoned
+_MEMORY_BYTES = 96 << 20
+_log = logging.getLogger(__name__)
+
+
+def build_helper_name(injection: str, role: str = "hold") -> str:
+    """Return the name of an injection's helper container."""
+    return f"chaos-console-{role}-{injection}"
+
+
+def is_one_shot(container: str) -> bool:
+    """Return whether the helper runs a single command, so that its maker may still be reading the output."""
+    return container.startswith(build_helper_name("", "once"))
+
+
+@dataclass(frozen=True, slots=True)
+class HelperSpec:
+    """How a helper is run. `join`: the container whose network namespace it enters; empty for no network."""
+
+    join: str
+    command: tuple[str, ...]
+    capabilities: tuple[str, ...] = ("NET_ADMIN",)
+    volumes_from: str = ""
+    binds: tuple[str, ...] = ()
+    cgroup_parent: str = ""
+    sees_control_groups: bool = False  # from a namespace of its own, version 2 lets no process move to another group
+
+
+def build_labels(lab: DockerLab, injection: str, seconds: float, *, held: bool = True) -> dict[str, str]:
+    """Return the labels of a helper that is needed for `seconds`. `held`: the journal lists it; False for one
+    command."""
+    owner = helper_owner.build_owner_labels(lab.folder if held else None, seconds + REMOVAL_GRACE_S)
+    return {HELPER_LABEL: injection, LAB_LABEL: lab.id, **owner}
+
+
+def _build_container_config(spec: HelperSpec, labels: dict[str, str]) -> dict[str, Any]:
+    host: dict[str, Any] = {
+        "NetworkMode": f"container:{spec.join}" if spec.join else "none",
+        "CapAdd": list(spec.capabilities),
+        "Memory": _MEMORY_BYTES,
+        "MemorySwap": _MEMORY_BYTES,
+        "PidsLimit": 128,
+        "RestartPolicy": {"Name": "no"},
+        "LogConfig": {"Type": "json-file", "Config": {"max-size": "64k", "max-file": "1"}},
+    }
+    if spec.volumes_from:
+        host["VolumesFrom"] = [spec.volumes_from]
+    if spec.binds:
+        host["Binds"] = list(spec.binds)
+    if spec.cgroup_parent:
+        host["CgroupParent"] = spec.cgroup_parent
+    if spec.sees_control_groups:
+        host["CgroupnsMode"] = "host"
+    return {"HostConfig": host, "Labels": labels, "StopSignal": "SIGTERM"}
+
+
+async def start_helper(lab: DockerLab, undo: Undo, spec: HelperSpec) -> None:
+    """Start the helper and wait until it has applied its fault. Raises EngineError with the last line of its log."""
+    engine, name = lab.engine, build_helper_name(undo["id"])
+    labels = build_labels(lab, undo["id"], float(undo["seconds"]))
+    await engine.create(name, HELPER_IMAGE, list(spec.command), _build_container_config(spec, labels))
+    await engine.start(name)
+    deadline = time.monotonic() + READY_TIMEOUT_S
+    while time.monotonic() < deadline:
+        log = (await engine.read_log_tail(name, 20)).strip()
+        if "applied" in log.splitlines():
+            return
+        state = (await engine.inspect(name, urgent=True)).get("State", {})
+        if not state.get("Running"):
+            raise EngineError(f"the helper could not apply the fault: {log.splitlines()[-1] if log else 'no output'}")
+        await asyncio.sleep(0.1)
+    raise EngineError(f"the helper did not apply the fault within {READY_TIMEOUT_S:g} s")
+
+
+async def run_once(lab: DockerLab, undo: Undo, command: tuple[str, ...], spec: HelperSpec | None = None) -> str:
+    """Run one `chx` command in a short-lived helper and return its output."""
+    engine, name = lab.engine, build_helper_name(undo["id"], f"once-{time.monotonic_ns() % 10**9}")
+    spec = spec or HelperSpec(join=str(undo.get("container", "")), command=command, **_build_mounts(undo))
+    labels = build_labels(lab, undo["id"], ONE_SHOT_TIMEOUT_S, held=False)
+    creating = asyncio.create_task(
+        engine.create(name, HELPER_IMAGE, list(command), _build_container_config(spec, labels))
+    )
+    try:
+        await asyncio.shield(creating)
+        await engine.start(name)
+        deadline = time.monotonic() + ONE_SHOT_TIMEOUT_S
+        while time.monotonic() < deadline:
+            state = (await engine.inspect(name, urgent=True)).get("State", {})
+            if not state.get("Running") and state.get("Status") != "created":
+                output = await engine.read_log_tail(name, 400)
+                if state.get("ExitCode"):
+                    raise EngineError(
+                        f"the helper failed: {output.strip().splitlines()[-1] if output.strip() else '?'}"
+                    )
+                return output
+            await asyncio.sleep(0.05)
+        raise EngineError("the helper did not end in time")
+    finally:
+        await finish_despite_cancel(lab.start_cleanup(_remove_container(lab, name, creating)))
+
+
+async def _remove_container(lab: DockerLab, name: str, creating: asyncio.Task[str]) -> None:
+    await asyncio.wait({creating})  # a cancelled call still creates the container, so removing has to wait for it
+    if not creating.cancelled() and (error := creating.exception()) is not None:
+        _log.info("%s: %s; should it be made after all, a sweep finds it", name, error)
+    deadline = time.monotonic() + ONE_SHOT_TIMEOUT_S
+    while True:
+        try:
+            return await lab.engine.remove(name)
+        except EngineError as error:  # the engine refuses while a container starts or ends ("device or resource busy")
+            if error.away or time.monotonic() > deadline:
+                raise
+        await asyncio.sleep(0.2)
+
+
+def _build_mounts(undo: Undo) -> dict[str, Any]:
+    return {"volumes_from": str(undo["volumes_from"])} if undo.get("volumes_from") else {}
+
+
+async def is_process_alive(lab: DockerLab, undo: Undo) -> bool:
+    """Return whether the target's process still runs: its namespace and control group end with it, and with them all
+    rules and limits."""
+    facts = await lab.inspect_container(str(undo["container"]))
+    return facts is not None and facts.running and facts.started_at == undo["started_at"]
+
+
+async def find_data_volume(lab: DockerLab, target: ContainerFacts) -> str | None:
+    """Return the named volume with the target's data; None if the data is in the container's own layer."""
+    mounts = (await lab.engine.inspect(target.id)).get("Mounts") or []
+    named = [m for m in mounts if m.get("Type") == "volume" and m.get("RW")]
+    data = [m for m in named if "data" in str(m.get("Destination", ""))]
+    return str((data or named)[0]["Name"]) if named else None
+
+
+async def check_kernel_support(lab: DockerLab, *needs: tuple[str, ...]) -> Availability:
+    """Return whether the engine's kernel supports the helper's work; each of `needs` is a list of alternatives."""
+    kernel_abilities = await read_kernel_abilities(lab)
+    if isinstance(kernel_abilities, Availability):
+        return kernel_abilities
+    for alternatives in needs:
+        if not any(kernel_abilities.get(name) == "" for name in alternatives):
+            name = alternatives[0]
+            return Availability(False, f"the engine's kernel has no {name}: {kernel_abilities.get(name, 'not probed')}")
+    return Availability(True)
+
+
+async def read_kernel_abilities(lab: DockerLab) -> dict[str, str] | Availability:
+    """Return what `chx probe` says of the engine's kernel: ability -> why it is missing, empty if it is there.
+
+    The kernel is probed once per lab.
+    """
+    if await lab.engine.find_image(HELPER_IMAGE) is None:
+        return Availability(False, f"the helper image {HELPER_IMAGE} is not on this engine", BUILD_IMAGE_HINT)
+    return await lab.ask_once(f"what the kernel can do {lab.host}", lambda: _probe_kernel(lab))
+
+
+async def _probe_kernel(lab: DockerLab) -> dict[str, str]:
+    undo: Undo = {"id": f"probe{time.monotonic_ns() % 10**6}"}
+    output = await run_once(lab, undo, ("probe",), HelperSpec(join="", command=("probe",)))
+    kernel_abilities = {}
+    for line in output.splitlines():
+        name, _, rest = line.partition(" ")
+        verdict, _, why = rest.partition(" ")
+        if verdict in ("ok", "no"):
+            kernel_abilities[name] = "" if verdict == "ok" else why or "refused"
+    return kernel_abilities

@@ -1,0 +1,129 @@
+"""The network partition: a container is disconnected from all its networks."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Mapping
+from typing import Any, ClassVar
+
+from console.faults.fault_catalogue import FAULTS
+from console.faults.kind import (
+    Check,
+    FaultKind,
+    NoEffect,
+    Order,
+    Undo,
+    build_undo,
+    check_running,
+    find_lost_effect,
+    require_container,
+)
+from console.model.fault import Fault
+from console.model.vocabulary import FaultWord
+from console.observe.container_facts import ContainerFacts
+from console.platforms.docker.engine import EngineError
+
+from ..lab import DockerLab
+
+
+class Partition(FaultKind[DockerLab]):
+    """A fault that disconnects the container from all its networks; the revert restores its names and addresses."""
+
+    spec: ClassVar[Fault] = FAULTS[FaultWord.PARTITION].done_by(
+        "docker network disconnect, from every network it is on"
+    )
+
+    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
+        del order
+        # Podman does not say which addresses were fixed, and gives a new one to who comes back without.
+        keeps_address = await lab.engine.is_podman()
+        return {
+            **build_undo(target),
+            "networks": {name: _read_endpoint(target, n, keeps_address) for name, n in target.networks.items()},
+        }
+
+    async def apply(self, lab: DockerLab, undo: Undo) -> None:
+        for network in undo["networks"]:
+            await lab.engine.disconnect(network, undo["container"])
+
+    async def check_effect(self, lab: DockerLab, undo: Undo) -> str:
+        facts = await require_container(lab, undo)
+        still = sorted(set(facts.networks) & set(undo["networks"]))
+        if still:
+            raise NoEffect(f"{facts.service} is still on {', '.join(still)}")
+        return f"{facts.service} is on no network"
+
+    async def find_end(self, lab: DockerLab, undo: Undo) -> str:
+        return await find_lost_effect(self, lab, undo)
+
+    async def revert(self, lab: DockerLab, undo: Undo) -> None:
+        facts = await require_container(lab, undo)
+        failed: EngineError | None = None
+        for name, endpoint in undo["networks"].items():
+            present = facts.networks.get(name)
+            if present is not None and not _list_missing(present, endpoint):
+                continue
+            try:
+                if present is not None:  # attached by hand without its alias, so nobody can find it by name
+                    await lab.engine.disconnect(name, facts.id)
+                await lab.engine.connect(name, facts.id, **_build_connect_arguments(endpoint))
+            except EngineError as error:
+                if "already exists" not in str(error):
+                    failed = error  # a missing network must not stop the container from joining the others
+        if failed is not None:
+            raise failed
+
+    async def verify(self, lab: DockerLab, undo: Undo) -> list[Check]:
+        facts = await require_container(lab, undo)
+        checks = []
+        for name, endpoint in undo["networks"].items():
+            present = facts.networks.get(name)
+            lacking = _list_missing(present, endpoint) if present is not None else ["the network itself"]
+            state = f"lacks {', '.join(lacking)} on {name}" if lacking else f"is on {name} with its aliases"
+            checks.append(Check(not lacking, f"{facts.service} {state}", final=not lacking))
+        if facts.started_at != undo["started_at"] and not facts.running:
+            return [*checks, Check(True, f"{facts.service} is {facts.state_text}, not by this console")]
+        return [*checks, *await check_running(lab, undo)]
+
+    def describe_revert(self, undo: Undo) -> str:
+        lines = []
+        for name, endpoint in undo["networks"].items():
+            options = [word for alias in endpoint["aliases"] for word in ("--alias", alias)]
+            if endpoint["ipv4"]:
+                options += ["--ip", endpoint["ipv4"]]
+            lines.append(shlex.join(["docker", "network", "connect", *options, name, undo["name"]]))
+        return "; ".join(lines)
+
+
+def _read_endpoint(target: ContainerFacts, endpoint: Mapping[str, Any], keeps_address: bool) -> dict[str, Any]:
+    """Return what identifies the container on a network, without the short id that the engine adds to the aliases.
+    `keeps_address`: its present address counts as fixed."""
+    aliases = [a for a in endpoint.get("Aliases") or () if a and not target.id.startswith(a)]
+    ipam = endpoint.get("IPAMConfig") or {}
+    return {
+        "aliases": aliases,
+        "links": list(endpoint.get("Links") or ()),
+        "ipv4": ipam.get("IPv4Address") or (endpoint.get("IPAddress") if keeps_address else None) or None,
+        "ipv6": ipam.get("IPv6Address") or (endpoint.get("GlobalIPv6Address") if keeps_address else None) or None,
+        "driver_opt": endpoint.get("DriverOpts") or None,
+    }
+
+
+def _build_connect_arguments(endpoint: Mapping[str, Any]) -> dict[str, Any]:
+    given = {
+        "aliases": endpoint["aliases"],
+        "ipv4_address": endpoint["ipv4"],
+        "ipv6_address": endpoint["ipv6"],
+        "driver_opt": endpoint["driver_opt"],
+        "links": [tuple(link.split(":", 1)) for link in endpoint["links"]] or None,
+    }
+    return {k: v for k, v in given.items() if v}
+
+
+def _list_missing(present: Mapping[str, Any], endpoint: Mapping[str, Any]) -> list[str]:
+    have = set(present.get("Aliases") or ())
+    lacking = [f"alias {a}" for a in endpoint["aliases"] if a not in have]
+    address = (present.get("IPAMConfig") or {}).get("IPv4Address") or present.get("IPAddress")
+    if endpoint["ipv4"] and address != endpoint["ipv4"]:
+        lacking.append(f"address {endpoint['ipv4']}")
+    return lacking

@@ -1,0 +1,177 @@
+"""Leftovers of dead consoles that carry this console's mark: helpers, rules, queueing disciplines, files.
+
+They are found without a journal. A leftover is removed only if it belongs to no live injection, and nothing else is
+touched; whatever another data folder's journal lists is left alone (`helper_owner.py`). Unmarked changes, such as a
+paused container, a changed limit or a PD scheduler, can only be found through the journal.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from typing import Any, TypeVar
+
+from console.faults import helper_owner
+from console.faults.orphan import Orphan, Sweep
+from console.observe.container_facts import ContainerFacts
+from console.observe.own_labels import HELPER_LABEL
+from console.platforms.docker.engine import EngineError
+
+from ..lab import DockerLab
+from . import helper
+
+HELPER_GRACE_S = 20.0  # a new helper may belong to a console that is about to write its journal
+MAX_PARALLEL_SCANS, LARGE_LAB_CONTAINERS, MAX_PARALLEL_SCANS_LARGE_LAB = (
+    8,
+    16,
+    2,
+)  # parallel scan helpers; fewer in a large lab, so that they put no load on it
+T = TypeVar("T")
+
+
+async def sweep(lab: DockerLab, live: Collection[str], containers: Collection[str]) -> Sweep:
+    """Remove every leftover that belongs to none of the `live` injections.
+
+    Returns what was found, each with the error if it could not be removed. `containers`: ids of the containers that
+    carry live injections; they are not scanned.
+    """
+    swept = await sweep_helpers(lab, live)
+    injections, joined_containers = await _find_owned_elsewhere(lab)
+    live, containers = {*live, *injections}, {*containers, *joined_containers}
+    return swept + await _scan_containers(lab, containers, lambda container: _sweep_container(lab, container, live))
+
+
+async def sweep_helpers(lab: DockerLab, live: Collection[str]) -> Sweep:
+    """Remove leftover helper containers only, which costs one query. Raises EngineError.
+
+    They are helpers that were created late, or whose maker died while it used them.
+    """
+    return [(o, await _try_removal(lab.engine.remove(o.container_id))) for o in await list_orphaned_helpers(lab, live)]
+
+
+async def list_orphans(lab: DockerLab, live: Collection[str], containers: Collection[str]) -> list[Orphan]:
+    """Return what `sweep` would remove, without removing it. Raises EngineError."""
+    injections, joined_containers = await _find_owned_elsewhere(lab)
+    live, containers = {*live, *injections}, {*containers, *joined_containers}
+
+    async def find_unknown_marks(container: ContainerFacts) -> list[Orphan]:
+        return [o for o in await _find_marks(lab, container) if o.injection not in live]
+
+    return await list_orphaned_helpers(lab, live) + await _scan_containers(lab, containers, find_unknown_marks)
+
+
+async def _scan_containers(
+    lab: DockerLab, left_alone: Collection[str], ask: Callable[[ContainerFacts], Awaitable[list[T]]]
+) -> list[T]:
+    """Return the answers for every running container that is not to be left alone."""
+    if await lab.engine.find_image(helper.HELPER_IMAGE) is None:
+        return []  # without the helper image no fault can be in a namespace, and no scan is possible
+    here = [c for c in await lab.list_reachable() if c.host == lab.host]
+    looked_at = [c for c in here if c.running and c.id not in left_alone]
+    gate = asyncio.Semaphore(
+        MAX_PARALLEL_SCANS if len(looked_at) <= LARGE_LAB_CONTAINERS else MAX_PARALLEL_SCANS_LARGE_LAB
+    )
+
+    async def scan_with_limit(container: ContainerFacts) -> list[T]:
+        async with gate:
+            return await ask(container)
+
+    async with asyncio.TaskGroup() as group:  # when cancelled, it waits until every scan has removed its helper
+        looks = [group.create_task(scan_with_limit(c)) for c in looked_at]
+    return [answer for task in looks for answer in task.result()]
+
+
+async def list_orphaned_helpers(lab: DockerLab, live: Collection[str]) -> list[Orphan]:
+    """Return the helper containers in this lab whose injection is unknown. Raises EngineError."""
+    orphans, lead = [], await lab.read_clock_lead(lab.host)
+    for row in await _list_helper_rows(lab):
+        labels = row.get("Labels") or {}
+        injection, name = str(labels.get(HELPER_LABEL, "")), str((row.get("Names") or [row["Id"][:12]])[0]).lstrip("/")
+        if (
+            injection not in live
+            and not _may_be_in_use(row, name, lead)
+            and not helper_owner.is_owned_elsewhere(labels, lab.folder)
+        ):
+            orphans.append(Orphan("helper", str(row["Id"]), name, injection))
+    return orphans
+
+
+async def _list_helper_rows(lab: DockerLab) -> list[dict[str, Any]]:
+    return await lab.engine.list_containers({HELPER_LABEL: None, helper.LAB_LABEL: lab.id})
+
+
+def _may_be_in_use(row: Mapping[str, Any], name: str, lead: float) -> bool:
+    """Return whether the helper is new and its maker runs, and may still write to the journal or read the output.
+
+    `lead`: seconds by which the engine's clock is ahead.
+    """
+    in_use = row.get("State") in ("created", "running") or helper.is_one_shot(name)
+    young = -1 <= time.time() + lead - float(row.get("Created") or 0) < HELPER_GRACE_S
+    return in_use and young and helper_owner.is_maker_alive(row.get("Labels") or {})
+
+
+async def _find_owned_elsewhere(lab: DockerLab) -> tuple[set[str], set[str]]:
+    """Return the injections that other data folders own, and the containers whose namespaces they are in."""
+    theirs = [
+        r for r in await _list_helper_rows(lab) if helper_owner.is_owned_elsewhere(r.get("Labels") or {}, lab.folder)
+    ]
+    modes = [str((r.get("HostConfig") or {}).get("NetworkMode", "")) for r in theirs]
+    joined = {mode.removeprefix("container:") for mode in modes if mode.startswith("container:")}
+    return {str(r["Labels"][HELPER_LABEL]) for r in theirs}, joined
+
+
+async def _sweep_container(lab: DockerLab, container: ContainerFacts, live: Collection[str]) -> Sweep:
+    undo: dict[str, Any] = {"id": "scan", "container": container.id}
+    marks = [o for o in await _find_marks(lab, container) if o.injection not in live]
+    orphans = [o for o in marks if not o.unchecked_reason]
+    if not orphans:
+        return [(o, o.unchecked_reason) for o in marks]
+    try:
+        spec = await _build_scan_spec(lab, container)
+    except EngineError as why:
+        return [(o, str(why)) for o in orphans]
+    done: Sweep = []
+    for injection in sorted({o.injection or "scan" for o in orphans}):
+        error = await _try_removal(helper.run_once(lab, undo, ("undo", injection), spec))
+        done += [(o, error) for o in orphans if (o.injection or "scan") == injection]
+    return done
+
+
+async def _find_marks(lab: DockerLab, container: ContainerFacts) -> list[Orphan]:
+    """Return everything with this console's mark in a container's namespaces and on its volume."""
+    undo: dict[str, Any] = {"id": "scan", "container": container.id}
+    try:
+        output = await helper.run_once(lab, undo, ("marks",), await _build_scan_spec(lab, container))
+    except EngineError as error:
+        with contextlib.suppress(EngineError):
+            now = await lab.inspect_container(container.id)
+            if now is None or not now.running or now.started_at != container.started_at:
+                return []  # the container ended meanwhile, and its namespace with it
+        return [Orphan("unseen", container.id, container.service, unchecked_reason=str(error))]
+    return _parse_marks(output, container)
+
+
+def _parse_marks(output: str, container: ContainerFacts) -> list[Orphan]:
+    """Parse the output of `chx marks`: an injection's id, `qdisc`, or `file ID`, a line each."""
+    orphans = []
+    for words in (line.split() for line in output.splitlines() if line.strip()):
+        what = words[0] if words[0] in ("qdisc", "file") else "rules"
+        injection = words[-1] if what != "qdisc" else ""
+        orphans.append(Orphan(what, container.id, container.service, injection))
+    return orphans
+
+
+async def _build_scan_spec(lab: DockerLab, container: ContainerFacts) -> helper.HelperSpec:
+    """Return a helper that sees the container's network namespace and its data volume, if it has one."""
+    volume = await helper.find_data_volume(lab, container)
+    return helper.HelperSpec(join=container.id, command=(), binds=(f"{volume}:/fill",) if volume else ())
+
+
+async def _try_removal(work: Any) -> str:
+    try:
+        await work
+    except EngineError as error:
+        return str(error)
+    return ""

@@ -1,0 +1,101 @@
+"""Workload faults that add load: a second client of the same image runs beside the first."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from typing import ClassVar
+
+from console.faults.fault_catalogue import FAULTS
+from console.faults.kind import Check, FaultKind, NoEffect, Order, Undo, find_lost_effect
+from console.model.fault import Fault
+from console.model.vocabulary import FaultWord
+from console.observe.container_facts import ContainerFacts
+from console.observe.own_labels import HELPER_LABEL
+from console.platforms.docker.engine import EngineError
+
+from ..lab import DockerLab
+from . import second_container
+from .helper import build_helper_name
+
+CLIENT_MEMORY_BYTES = 512 << 20
+
+
+class _SecondClient(FaultKind[DockerLab]):
+    """The base of kinds that start a copy of the load generator with other properties; the revert removes it."""
+
+    slows_store: ClassVar[bool] = True
+
+    def build_properties(self, order: Order) -> list[str]:
+        """Return the go-ycsb properties that differ; the last one given wins."""
+        raise NotImplementedError
+
+    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
+        undo = await second_container.plan_container(lab, target, order)
+        command = add_properties(undo["entrypoint"], undo["command"], self.build_properties(order))
+        return {**undo, "command": command}
+
+    async def apply(self, lab: DockerLab, undo: Undo) -> None:
+        await second_container.start_container(lab, undo, "load", CLIENT_MEMORY_BYTES)
+
+    async def check_effect(self, lab: DockerLab, undo: Undo) -> str:
+        state = await second_container.read_state(lab, undo, "load")
+        if not state.get("Running"):
+            raise NoEffect(f"the second client ended with code {state.get('ExitCode')}")
+        return "a second client is at work"
+
+    async def find_end(self, lab: DockerLab, undo: Undo) -> str:
+        return await find_lost_effect(self, lab, undo)
+
+    async def revert(self, lab: DockerLab, undo: Undo) -> None:
+        await lab.engine.remove(build_helper_name(undo["id"], "load"))
+
+    async def verify(self, lab: DockerLab, undo: Undo) -> list[Check]:
+        listed = await lab.engine.list_containers({HELPER_LABEL: undo["id"]})
+        sentence = "the second client is still there" if listed else "the second client is gone"
+        return [Check(not listed, sentence, final=not listed)]
+
+    def describe_revert(self, undo: Undo) -> str:
+        return f"docker rm -f {build_helper_name(undo['id'], 'load')}"
+
+
+def add_properties(entry: Sequence[str], command: Sequence[str], properties: Sequence[str]) -> list[str]:
+    """Return a go-ycsb command with the properties added. Raises EngineError for a command that is not a go-ycsb one.
+
+    `sh -c "... exec go-ycsb run ..."` gets them at the end of its text, an argument list as further arguments.
+    """
+    words = [*entry, *command]
+    flags = [word for p in properties for word in ("-p", p)]
+    if len(words) >= 3 and words[0].rsplit("/", 1)[-1] in ("sh", "bash", "ash") and "-c" in words[:-1]:
+        if not command or "go-ycsb" not in command[-1]:
+            raise EngineError("the load generator's command is not a go-ycsb one")
+        last = command[-1].rsplit(";", 1)[-1].strip()  # only the run: the records are loaded already
+        return [*command[:-1], f"{last} {' '.join(flags)}"]
+    if not any("go-ycsb" in word for word in words):
+        raise EngineError("the load generator's command is not a go-ycsb one")
+    return [*command, *flags]
+
+
+class Overload(_SecondClient):
+    """A second client with many more threads, unthrottled or at a given rate."""
+
+    spec: ClassVar[Fault] = FAULTS[FaultWord.OVERLOAD].done_by(
+        "a second go-ycsb of the same image with many threads, and no target unless a rate is given"
+    )
+
+    def build_properties(self, order: Order) -> list[str]:
+        return [f"threadcount={int(order.params['threads'])}", f"target={math.ceil(order.params['rate'])}"]
+
+
+class HotKeys(_SecondClient):
+    """A second client whose requests all go to one record, and so to one region and one store."""
+
+    spec: ClassVar[Fault] = FAULTS[FaultWord.HOT_KEYS].done_by("a second go-ycsb whose requests all go to one record")
+
+    def build_properties(self, order: Order) -> list[str]:
+        # go-ycsb's own hotspot takes a share of the records, whose keys are hashed, so it would load all regions.
+        hot = ["recordcount=1", "insertstart=0", "insertcount=1", "requestdistribution=uniform"]
+        return [f"threadcount={int(order.params['threads'])}", "target=0", *hot]
+
+
+WORKLOAD_KINDS: tuple[FaultKind[DockerLab], ...] = (Overload(), HotKeys())

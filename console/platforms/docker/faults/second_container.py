@@ -1,0 +1,62 @@
+"""A second container beside a target: same image and network, but no volume and no restart policy.
+
+It carries the labels of a helper, by which every revert finds it.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from console.faults.kind import Order, Undo, build_undo
+from console.observe.container_facts import ContainerFacts
+from console.platforms.docker.engine import EngineError
+
+from ..lab import DockerLab
+from .helper import EXTRA_LIFETIME_S, build_helper_name, build_labels
+
+_RESOLVER_KEYS = ("ExtraHosts", "Dns", "DnsSearch", "DnsOptions")  # the target may find PD by these alone
+
+
+async def plan_container(lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
+    """Return what the container is made of: `image`, `entrypoint`, `command`, `env`, `network`, `resolver`, `seconds`.
+    Raises EngineError."""
+    if not target.networks:
+        raise EngineError(f"{target.service} has no network of its own, so a second container could not use its ports")
+    inspected = await lab.engine.inspect(target.id)
+    config, host = inspected.get("Config") or {}, inspected.get("HostConfig") or {}
+    return {
+        **build_undo(target),
+        "id": order.id,
+        "image": config.get("Image") or inspected.get("Image"),
+        "entrypoint": list(config.get("Entrypoint") or []),
+        "command": list(config.get("Cmd") or []),
+        "env": list(config.get("Env") or []),
+        "network": sorted(target.networks)[0],
+        "resolver": {key: host[key] for key in _RESOLVER_KEYS if host.get(key)},
+        "seconds": order.duration_s + EXTRA_LIFETIME_S,
+    }
+
+
+async def start_container(lab: DockerLab, undo: Undo, role: str, memory: int) -> None:
+    """Create and start the container. `memory`: its limit in bytes, swap included. Raises EngineError."""
+    name = build_helper_name(undo["id"], role)
+    body: dict[str, Any] = {
+        "Entrypoint": undo["entrypoint"],
+        "Env": undo["env"],
+        "Labels": build_labels(lab, undo["id"], float(undo["seconds"])),
+        "HostConfig": {
+            **undo["resolver"],
+            "NetworkMode": undo["network"],
+            "Memory": memory,
+            "MemorySwap": memory,
+            "RestartPolicy": {"Name": "no"},
+            "LogConfig": {"Type": "json-file", "Config": {"max-size": "256k", "max-file": "1"}},
+        },
+    }
+    await lab.engine.create(name, undo["image"], undo["command"], body)
+    await lab.engine.start(name)
+
+
+async def read_state(lab: DockerLab, undo: Undo, role: str) -> dict[str, Any]:
+    """Return the container's state as the engine reports it: `Running`, `ExitCode`."""
+    return dict((await lab.engine.inspect(build_helper_name(undo["id"], role))).get("State") or {})

@@ -1,0 +1,322 @@
+"""Network faults inside the target's namespace, applied by a helper container: cuts, loss, delay, limits, flapping."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import ClassVar
+
+from console.faults.fault_catalogue import FAULTS
+from console.faults.kind import (
+    Check,
+    FaultKind,
+    Order,
+    TargetGone,
+    Undo,
+    build_undo,
+    find_restart,
+    require_container,
+)
+from console.model.cluster import Cluster
+from console.model.component import Role
+from console.model.fault import Availability, Fault
+from console.model.vocabulary import FaultWord
+from console.observe.container_facts import ContainerFacts
+from console.platforms.docker.engine import EngineError
+from console.tikv.address import get_host, is_ip_address
+from console.tikv.command_line import list_advertised_addresses
+
+from ..lab import DockerLab
+from . import held_fault, helper
+from .held_fault import HeldFault
+
+_DIRECTION_WORDS = ("in", "out", "both")
+
+
+class NamespaceFault(FaultKind[DockerLab]):
+    """The base of kinds that act in one network namespace only. Subclasses return the arguments of `chx hold`."""
+
+    ends_by_itself: ClassVar[bool] = True
+    needs: ClassVar[tuple[tuple[str, ...], ...]] = (("iptables",), ("comment",))
+
+    async def check_availability(self, lab: DockerLab) -> Availability:
+        return await helper.check_kernel_support(lab, *self.needs)
+
+    async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
+        """Return the fault and its arguments for `chx hold`."""
+        raise NotImplementedError
+
+    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
+        words = await self.build_arguments(lab, target, order)
+        seconds = int(order.duration_s + helper.EXTRA_LIFETIME_S)
+        return {**build_undo(target), "id": order.id, "words": words, "seconds": seconds}
+
+    async def apply(self, lab: DockerLab, undo: Undo) -> None:
+        command = ("hold", undo["id"], str(undo["seconds"]), *undo["words"])
+        await helper.start_helper(lab, undo, helper.HelperSpec(join=undo["container"], command=command))
+
+    async def check_effect(self, lab: DockerLab, undo: Undo) -> str:
+        absent = "the target's namespace has no rule of this console"
+        lines = await held_fault.check_effect(lab, undo, _hold(undo), absent)
+        return f"{self.spec.title.lower()} is in effect ({len(lines)} lines in the namespace of {undo['service']})"
+
+    async def find_end(self, lab: DockerLab, undo: Undo) -> str:
+        return await find_restart(lab, undo)
+
+    async def revert(self, lab: DockerLab, undo: Undo) -> None:
+        if await helper.is_process_alive(lab, undo):
+            await held_fault.revert(lab, undo, _hold(undo))
+        else:
+            await lab.engine.remove(helper.build_helper_name(undo["id"]))
+
+    async def verify(self, lab: DockerLab, undo: Undo) -> list[Check]:
+        facts = await require_container(lab, undo)
+        if facts.started_at != undo["started_at"] or not facts.running:
+            raise TargetGone(
+                f"the namespace of {undo['name']} ended with its process: {facts.state_text}, not by this console"
+            )
+        clean = f"no rule and no qdisc of this console in the namespace of {undo['service']}"
+        return await held_fault.verify(lab, undo, _hold(undo), clean)
+
+    def describe_revert(self, undo: Undo) -> str:
+        return f"removing this fault's iptables chain and qdisc from the network namespace of {undo['name']}"
+
+
+def _hold(undo: Undo) -> HeldFault:
+    spec = helper.HelperSpec(join=undo["container"], command=())
+    return HeldFault(show=("show", undo["id"]), revert=("undo", undo["id"]), spec=spec)
+
+
+def _get_direction(order: Order) -> str:
+    return _DIRECTION_WORDS[int(order.params["direction"])]
+
+
+def list_addresses(target: ContainerFacts, others: Iterable[ContainerFacts], order: Order) -> str:
+    """Return the others' addresses as the target reaches them, comma separated. Raises PlatformError if there is none,
+    if one on another host is unknown, or if they cannot be told apart from those of containers that are not meant."""
+    meant = [o for o in others if o.id != target.id]
+    for other in meant:
+        if other.running and other.host != target.host and not _list_reached(target, other):
+            raise EngineError(
+                f"{target.service} cannot be cut off from {other.service} on {other.host}, whose address is unknown: "
+                f"let it advertise an IP address, or name it in the extra_hosts of {target.service}"
+            )
+    found = {a for other in meant for a in _list_reached(target, other)}
+    if not found:
+        raise EngineError(
+            f"there is no container to cut {target.service} off from: none has an address on its networks"
+        )
+    rest = [o for o in order.others if o.id != target.id and o.id not in {m.id for m in meant}]
+    for other in rest:
+        if shared := found & _list_reached(target, other):
+            raise EngineError(
+                f"{target.service} reaches {other.service} at {min(shared)} too, so it would be cut off as well"
+            )
+    return ",".join(sorted(found))
+
+
+def _list_reached(target: ContainerFacts, other: ContainerFacts) -> set[str]:
+    """Return the IP addresses at which the target reaches another container: on a network that both are on, or across
+    hosts the addresses that it advertises or that the target's hosts file has for it."""
+    shared = {
+        str(endpoint["IPAddress"])
+        for name, endpoint in other.networks.items()
+        if name in target.networks
+        and endpoint.get("IPAddress")
+        and (other.host == target.host or endpoint.get("NetworkID") == target.networks[name].get("NetworkID"))
+    }
+    if shared or other.host == target.host:
+        return shared
+    hosts = {get_host(a) for a in list_advertised_addresses(other.command)}
+    hosts = {target.extra_hosts.get(name, name) for name in hosts or {other.service}}
+    return {h for h in hosts if is_ip_address(h) and h not in ("127.0.0.1", "0.0.0.0", "::1", "::")}  # noqa: S104
+
+
+class _Isolate(NamespaceFault):
+    """The base of kinds that cut the target off from one group of containers, by their addresses, in both
+    directions."""
+
+    def list_isolated_from(self, target: ContainerFacts, order: Order) -> tuple[ContainerFacts, ...]:
+        """Return the containers to cut the target off from."""
+        raise NotImplementedError
+
+    async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
+        del lab
+        return ["drop", "both", list_addresses(target, self.list_isolated_from(target, order), order)]
+
+
+class IsolatePd(_Isolate):
+    """A cut between a store and PD: the store still serves, but its heartbeats do not arrive."""
+
+    spec: ClassVar[Fault] = FAULTS[FaultWord.ISOLATE_PD].done_by(
+        "iptables DROP to and from every PD address, in the target's namespace"
+    )
+
+    def list_isolated_from(self, target: ContainerFacts, order: Order) -> tuple[ContainerFacts, ...]:
+        del target
+        return tuple(o for o in order.others if o.role is Role.PD)
+
+
+class IsolatePeers(_Isolate):
+    """A cut between the target and members of its own kind: a store from stores, a PD member from PD members."""
+
+    spec: ClassVar[Fault] = FAULTS[FaultWord.ISOLATE_PEERS].done_by(
+        "iptables DROP to and from the other stores (or PD members), in the target's namespace"
+    )
+
+    def list_isolated_from(self, target: ContainerFacts, order: Order) -> tuple[ContainerFacts, ...]:
+        return tuple(o for o in order.others if o.role is target.role)
+
+
+class IsolateClients(_Isolate):
+    """A cut between the target and the load generator only."""
+
+    spec: ClassVar[Fault] = FAULTS[FaultWord.ISOLATE_CLIENTS].done_by(
+        "iptables DROP to and from the load generator, in the target's namespace"
+    )
+
+    def list_isolated_from(self, target: ContainerFacts, order: Order) -> tuple[ContainerFacts, ...]:
+        del target
+        return tuple(o for o in order.others if o.role is Role.LOAD)
+
+
+class OneWay(NamespaceFault):
+    """A cut in one direction between the target and its peers; TCP needs both directions."""
+
+    spec: ClassVar[Fault] = FAULTS[FaultWord.ONE_WAY].done_by(
+        "iptables DROP of one direction between the target and its peers"
+    )
+
+    async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
+        del lab
+        peers = tuple(o for o in order.others if o.role is target.role)
+        return ["drop", _get_direction(order), list_addresses(target, peers, order)]
+
+
+class PacketLoss(NamespaceFault):
+    """A fault that drops a random share of packets."""
+
+    needs: ClassVar[tuple[tuple[str, ...], ...]] = (("iptables",), ("statistic",))
+    spec: ClassVar[Fault] = FAULTS[FaultWord.LOSS].done_by("iptables statistic match, DROP of a random share")
+
+    async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
+        del lab, target
+        return ["loss", _get_direction(order), f"{order.params['percent']:g}"]
+
+
+class Latency(NamespaceFault):
+    """A delay for every packet that leaves the target."""
+
+    needs: ClassVar[tuple[tuple[str, ...], ...]] = (("netem", "nfqueue"), ("netem", "python"))
+    spec: ClassVar[Fault] = FAULTS[FaultWord.LATENCY].done_by(
+        "netem where the kernel has it, else NFQUEUE and a delayer (about 2,000 packets/s at most)"
+    )
+
+    async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
+        del target
+        delay, jitter = order.params["delay"], order.params["jitter"]
+        if await _has_netem(lab):
+            return ["netem", "delay", f"{delay:g}ms", f"{jitter:g}ms"]
+        return ["delay", f"{delay:g}", f"{jitter:g}", "0"]
+
+
+class Reorder(NamespaceFault):
+    """A delay for most packets, so that the others overtake them."""
+
+    needs: ClassVar[tuple[tuple[str, ...], ...]] = Latency.needs
+    spec: ClassVar[Fault] = FAULTS[FaultWord.REORDER].done_by(
+        "netem reorder where the kernel has it, else the NFQUEUE delayer letting some packets pass"
+    )
+
+    async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
+        del target
+        percent, delay = order.params["percent"], order.params["delay"]
+        if await _has_netem(lab):
+            return ["netem", "delay", f"{delay:g}ms", "reorder", f"{percent:g}%", "50%"]
+        return ["delay", f"{delay:g}", "0", f"{percent:g}"]
+
+
+class _NetemOnly(NamespaceFault):
+    """The base of kinds that only the kernel's own network emulator (netem) supports."""
+
+    needs: ClassVar[tuple[tuple[str, ...], ...]] = (("netem",),)
+    netem_word: ClassVar[str]
+
+    async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
+        del lab, target
+        return ["netem", self.netem_word, f"{order.params['percent']:g}%"]
+
+
+class Duplicate(_NetemOnly):
+    """A fault that sends a share of packets twice."""
+
+    netem_word: ClassVar[str] = "duplicate"
+    spec: ClassVar[Fault] = FAULTS[FaultWord.DUPLICATE].done_by("tc netem duplicate")
+
+
+class Corrupt(_NetemOnly):
+    """A fault that flips a bit in a share of packets; TCP's checksum detects most of them."""
+
+    netem_word: ClassVar[str] = "corrupt"
+    spec: ClassVar[Fault] = FAULTS[FaultWord.CORRUPT].done_by("tc netem corrupt")
+
+
+class Bandwidth(NamespaceFault):
+    """A limit on the rate at which data leaves the target."""
+
+    needs: ClassVar[tuple[tuple[str, ...], ...]] = (("tbf",),)
+    spec: ClassVar[Fault] = FAULTS[FaultWord.BANDWIDTH].done_by("tc tbf at the target's interface, on the way out")
+
+    async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
+        del lab, target
+        return ["rate", f"{int(order.params['rate'])}"]
+
+    def predict_signs(self, cluster: Cluster, targets: Sequence[str], params: Mapping[str, float]) -> str:
+        """A cap above the present traffic shows nothing."""
+        stats = [container.stats for t in targets if (container := cluster.containers.get(t)) is not None]
+        sent = max((s.tx_rate or 0.0 for s in stats if s is not None), default=0.0) * 8 / 1000  # kbit/s, as the cap
+        if 0 < sent < params["rate"]:
+            return f"none at present: {' and '.join(targets)} sent {sent:,.0f} kbit/s, less than the cap"
+        return super().predict_signs(cluster, targets, params)
+
+
+class DnsFailure(NamespaceFault):
+    """A fault that blocks name resolution; open connections are not affected."""
+
+    spec: ClassVar[Fault] = FAULTS[FaultWord.DNS].done_by("iptables DROP to the engine's resolver and to port 53")
+
+    async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
+        del lab, target, order
+        return ["dns"]
+
+
+class Flapping(NamespaceFault):
+    """A cut that comes and goes faster than PD reports a store as disconnected."""
+
+    spec: ClassVar[Fault] = FAULTS[FaultWord.FLAPPING].done_by(
+        "iptables DROP of everything, on and off in turn, by the helper"
+    )
+
+    async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
+        del lab, target
+        return ["flap", f"{int(order.params['on'])}", f"{int(order.params['off'])}"]
+
+
+async def _has_netem(lab: DockerLab) -> bool:
+    abilities = await helper.read_kernel_abilities(lab)
+    return isinstance(abilities, dict) and abilities.get("netem") == ""
+
+
+SHAPING_KINDS: tuple[NamespaceFault, ...] = (
+    IsolatePd(),
+    IsolatePeers(),
+    IsolateClients(),
+    OneWay(),
+    PacketLoss(),
+    Latency(),
+    Reorder(),
+    Duplicate(),
+    Corrupt(),
+    Bandwidth(),
+    DnsFailure(),
+    Flapping(),
+)

@@ -1,0 +1,176 @@
+"""A lab on Docker engines: the containers of one Compose project."""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import re
+import time
+from collections.abc import Iterable
+from datetime import datetime
+from typing import Any, ClassVar
+
+from console.faults.lab import Lab, Machine, build_tls
+from console.model.finite_number import parse_whole
+from console.observe.container_facts import ContainerFacts
+from console.observe.own_labels import HELPER_LABEL
+from console.settings import Settings
+from console.tikv.tls import NO_TLS, TlsAccess
+
+from .engine import Engine, EngineError
+from .engine.endpoint import format_addresses
+from .engine.project import ComponentMap, ComposeProject
+
+DOCKER_PLATFORM = "docker"
+CLOCK_CACHE_S = 60.0
+GRACE_S = 10  # until a container that is restarted by hand is killed
+# The parts of a container's configuration that a fault may change.
+_REVERTED_LIMITS = (
+    "Memory", "MemorySwap", "NanoCpus", "CpuQuota", "CpuPeriod", "CpuShares", "BlkioWeight", "PidsLimit",
+)  # fmt: skip
+
+
+def build_component_map(settings: Settings) -> ComponentMap:
+    """Return the roles and addresses of components that the settings give."""
+    return ComponentMap(settings.map.roles, settings.map.addresses)
+
+
+class DockerLab(Lab):
+    """One Compose project, on one engine or on several.
+
+    A fault acts on one host: `at_host` returns the lab as seen from there, whose `engine` is that host's.
+    """
+
+    platform: ClassVar[str] = DOCKER_PLATFORM
+
+    def __init__(self, lab_id: str, compose: ComposeProject, tls: TlsAccess = NO_TLS) -> None:
+        super().__init__(lab_id, compose.address, compose.full_name, tls)
+        self.compose = compose
+        self.host = next(iter(compose.engines)) if len(compose.engines) == 1 else ""
+
+    @staticmethod
+    async def create(engines: Engine | Iterable[Engine], project: str, settings: Settings | None = None) -> DockerLab:
+        """Return the lab of a project. Raises TlsError, and EngineError where a single engine does not answer.
+
+        A single engine names its lab itself. Several need not all be there, so their addresses do.
+        """
+        several = [engines] if isinstance(engines, Engine) else list(engines)
+        place = await several[0].read_identity() if len(several) == 1 else format_addresses(e.where for e in several)
+        return DockerLab.create_from_settings(f"{place}/{project}", several, project, settings or Settings())
+
+    @staticmethod
+    def create_from_settings(lab_id: str, engines: Iterable[Engine], project: str, settings: Settings) -> DockerLab:
+        """Return a lab with the names and certificates of the settings. Raises TlsError."""
+        return DockerLab(lab_id, ComposeProject(project, engines, build_component_map(settings)), build_tls(settings))
+
+    @property
+    def hosts(self) -> tuple[str, ...]:
+        return tuple(self.compose.engines)
+
+    def at_host(self, host: str) -> DockerLab:
+        if host == self.host or host not in self.compose.engines:
+            return self
+        lab = copy.copy(self)  # it shares questions, answers and connections with this one
+        lab.host = host
+        return lab
+
+    @property
+    def engine(self) -> Engine:
+        """The engine of this host."""
+        return self.compose.engines[self.host]
+
+    async def read_clock_lead(self, host: str) -> float:
+        return await self.ask_once(f"clock of {host}", lambda: self._measure_clock_lead(host), CLOCK_CACHE_S)
+
+    async def _measure_clock_lead(self, host: str) -> float:
+        asked = time.time()
+        info = await self.compose.engines[host].read_info()
+        clock = _parse_time(str(info.get("SystemTime", "")))
+        return 0.0 if clock is None else clock - (asked + time.time()) / 2
+
+    async def count_cores(self) -> int | None:
+        return parse_whole((await self.ask_once(f"info of {self.host}", self.engine.read_info)).get("NCPU"))
+
+    async def list_containers(self) -> list[ContainerFacts]:
+        return await self.compose.list_containers()
+
+    async def list_reachable(self) -> list[ContainerFacts]:
+        return await self.compose.list_containers(reachable=True)
+
+    async def inspect_container(self, container: str) -> ContainerFacts | None:
+        return await self.compose.inspect_container(container, self.compose.engines.get(self.host))
+
+    async def start_container(self, container: str) -> None:
+        await self.compose.find_engine(container).start(container)
+
+    async def stop_container(self, container: str, grace_s: int) -> None:
+        await self.compose.find_engine(container).stop(container, grace_s)
+
+    async def repair_container(self, repair: str, container: ContainerFacts) -> str:
+        engine = self.compose.find_engine(container.id)
+        if repair == "connect":
+            return await self._connect_container(engine, container)
+        if repair == "restart":
+            await engine.restart(container.id, GRACE_S)
+        else:
+            await (engine.unpause if repair == "unpause" else engine.start)(container.id)
+        return f"{repair} {container.service}: done"
+
+    async def _connect_container(self, engine: Engine, container: ContainerFacts) -> str:
+        """Attach a container to every network of the others, under its own name."""
+        others = [c for c in await self.list_containers() if c.id != container.id and c.host == container.host]
+        missing = sorted({n for c in others for n in c.networks} - set(container.networks))
+        for network in missing:
+            await engine.connect(network, container.id, aliases=[container.service])
+        where = f"it is on {', '.join(missing)} again" if missing else "it is on every network of the others already"
+        return f"connect {container.service}: {where}"
+
+    async def read_log_tail(self, container: str, lines: int) -> str:
+        return await self.compose.read_log_tail(container, lines)
+
+    async def execute(self, container: str, command: list[str]) -> tuple[int, str]:
+        return await self.compose.find_engine(container).execute(container, command)
+
+    async def list_machines(self) -> list[Machine]:
+        engines = self.compose.engines.values()
+        answers = await asyncio.gather(*(e.read_info() for e in engines), return_exceptions=True)
+        found = []
+        for engine, info in zip(engines, answers, strict=True):
+            if isinstance(info, dict):
+                name = engine.where.host or str(info.get("Name") or engine.where.url)
+                found.append(Machine(name, _parse_time(str(info.get("SystemTime", "")))))
+            elif not isinstance(info, EngineError):
+                raise info
+        if not found:
+            raise next(a for a in answers if isinstance(a, EngineError))
+        return found
+
+    async def take_snapshot(self) -> dict[str, Any]:
+        helpers = [r for e in self.compose.engines.values() for r in await e.list_containers({HELPER_LABEL: None})]
+        seen: dict[str, Any] = {"helpers": sorted(str(r["Id"]) for r in helpers)}
+        for container in await self.list_containers():
+            raw = await self.compose.inspect(container.id)
+            state, host = raw.get("State") or {}, raw.get("HostConfig") or {}
+            networks = (raw.get("NetworkSettings") or {}).get("Networks") or {}
+            seen[container.service] = {
+                "container": raw.get("Id"),
+                "state": {k: state.get(k) for k in ("Status", "Paused", "StartedAt", "Pid")},
+                "limits": {k: host.get(k) for k in _REVERTED_LIMITS},
+                "restart": host.get("RestartPolicy"),
+                "networks": {
+                    n: (end.get("IPAddress"), sorted(end.get("Aliases") or ())) for n, end in networks.items()
+                },
+            }
+        return seen
+
+    async def disconnect(self) -> None:
+        await self.close()
+        await self.compose.close()
+
+
+def _parse_time(text: str) -> float | None:
+    """Return an engine's time in Unix seconds; it has nanoseconds, which Python cannot parse."""
+    try:
+        return datetime.fromisoformat(re.sub(r"(\.\d{6})\d*", r"\1", text).replace("Z", "+00:00")).timestamp()
+    except ValueError:
+        return None

@@ -1,0 +1,256 @@
+"""The Docker engines as a source: events as they happen, containers and statistics by polling."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+from console.boundary.shapes import read_list, read_mapping
+from console.model.finite_number import parse_whole
+from console.model.observation import DOCKER, Observation, name_engine_source, read_network_event
+from console.observe.addresses import ComponentAddresses
+from console.observe.clock import Clock
+from console.observe.container_facts import ContainerFacts
+from console.observe.container_rows import build_row
+from console.observe.own_labels import HELPER_LABEL
+from console.observe.pace import FIXED_PACE, PERIODS, Pace, RepeatedQuestion
+from console.observe.supervised_source import Emit, HealthReporter, repeat_every, supervise
+
+from .engine import Engine, EngineError, parse_container
+from .engine.labels import PROJECT_LABEL
+from .engine.project import NO_COMPOSE_PROJECT, ComposeProject, list_project_containers
+
+INSPECT_PERIOD_S = 30.0  # event notices cover every change, so in between only the list of containers is read
+MAX_PARALLEL_CALLS = 8  # the engine answers no more calls in parallel; a deadline begins when the call is sent
+MAX_PARALLEL_SAMPLES = MAX_PARALLEL_CALLS - 1  # each may take a second, for which no list of containers is to wait
+SAMPLES_PER_CALL = 16  # containers that one call reads one after the other, from an engine that samples at once
+UNOBSERVABLE = "unobservable"  # the state of a container whose engine does not answer
+
+
+class DockerSource:
+    """The source of everything that the engines of one project show. Each engine is observed on its own."""
+
+    def __init__(
+        self,
+        project: ComposeProject,
+        directory: ComponentAddresses,
+        clock: Clock,
+        emit: Emit,
+        probes: Pace = FIXED_PACE,
+    ) -> None:
+        """Create the source. `probes`: the pace of the cluster's own ports, which tells whether all is calm."""
+        self._project, self._directory, self._clock, self._emit = project, directory, clock, emit
+        self._away: set[str] = set()  # hosts whose engine does not answer, while others do
+        self._watches = [
+            _EngineWatch(engine, project, directory, clock, emit, probes, self) for engine in project.engines.values()
+        ]
+
+    async def run(self) -> None:
+        """Observe the engines until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            for watch in self._watches:
+                group.create_task(watch.run())
+
+    def publish(self, host: str, containers: Sequence[ContainerFacts], report_ok: Callable[[], None]) -> None:
+        """Pass on what a host's engine shows now, together with the containers of the other hosts."""
+        self._away.discard(host)
+        named = self._project.adopt(host, containers)
+        self._directory.update(named)
+        report_ok()  # before the observation: whoever acts on that checks first whether monitoring works
+        self._emit_containers(named)
+
+    def mark_away(self, host: str) -> None:
+        """Show the containers of a host as unobservable, where there are others to show. They may well run."""
+        if len(self._watches) > 1 and host not in self._away:
+            self._away.add(host)
+            self._emit_containers(list(self._directory.containers.values()))
+
+    def _emit_containers(self, containers: Sequence[ContainerFacts]) -> None:
+        rows = [{**build_row(c), "name": _qualify_name(c.name, c.host)} for c in containers]
+        rows = [{**r, "state": UNOBSERVABLE} if r.get("host") in self._away else r for r in rows]
+        self._emit(Observation(self._clock.now(), DOCKER, "containers", rows))
+
+
+class _EngineWatch:
+    """The observation of one engine: its events as they happen, containers and statistics by polling."""
+
+    def __init__(
+        self,
+        engine: Engine,
+        project: ComposeProject,
+        directory: ComponentAddresses,
+        clock: Clock,
+        emit: Emit,
+        probes: Pace,
+        source: DockerSource,
+    ) -> None:
+        self._engine, self._project, self._directory, self._source = engine, project, directory, source
+        self._clock, self._emit, self._host = clock, emit, engine.where.host
+        name = name_engine_source(self._host)
+        self._health = HealthReporter(name, emit, clock, PERIODS[RepeatedQuestion.CONTAINERS].full)
+        self._events = HealthReporter(f"{name} events", emit, clock, PERIODS[RepeatedQuestion.CONTAINERS].full)
+        self._counters = HealthReporter(f"{name} stats", emit, clock, PERIODS[RepeatedQuestion.STATISTICS].full)
+        self._pace, self._probes = Pace(lambda: len(directory.containers)), probes
+        self._gate = asyncio.Semaphore(MAX_PARALLEL_CALLS)
+        self._sample_gate = asyncio.Semaphore(MAX_PARALLEL_SAMPLES)
+        self._look = asyncio.Event()
+        self._answered = asyncio.Event()  # set while the engine answers
+        self._hears_events = False  # whether the engine's events are received
+        self._all_sampled = False  # whether the last read got all statistics; if not, each container is read on its own
+        self._containers: list[ContainerFacts] = []  # the result of the last inspection
+        self._inspected = -INSPECT_PERIOD_S
+
+    async def run(self) -> None:
+        """Observe the engine until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(supervise(self._health.name, self._health, self._list_repeatedly))
+            group.create_task(supervise(self._events.name, self._events, self._follow_events))
+            group.create_task(
+                supervise(
+                    self._counters.name,
+                    self._counters,
+                    lambda: repeat_every(self._clock, self._get_stats_period, self._read_stats),
+                )
+            )
+
+    def _get_stats_period(self) -> float:
+        return self._probes.get_period(RepeatedQuestion.STATISTICS, share=self._pace.get_share())
+
+    async def _list_repeatedly(self) -> None:
+        changed = True
+        while True:
+            self._look.clear()
+            try:
+                await self._list_containers(changed)
+            except EngineError:
+                self._answered.clear()
+                self._source.mark_away(self._host)
+                raise
+            self._answered.set()
+            try:
+                # Without the engine's events, only the list tells of a change.
+                full_s = PERIODS[RepeatedQuestion.CONTAINERS].full
+                self._health.period_s = (
+                    self._probes.get_period(RepeatedQuestion.CONTAINERS) if self._hears_events else full_s
+                )
+                async with asyncio.timeout(self._clock.to_real_seconds(self._health.period_s)):
+                    await self._look.wait()
+                await self._clock.sleep(0.1)  # a kill causes several events, which need only one look
+                changed = True
+            except TimeoutError:
+                changed = False
+
+    async def _list_containers(self, changed: bool) -> None:
+        listed = await list_project_containers(self._engine, self._project.name, self._project.mapping)
+        if changed or not self._is_unchanged(listed):
+            answers = await asyncio.gather(*(self._inspect_container(str(c["Id"])) for c in listed))
+            self._containers = [b for b in answers if b is not None]
+            self._inspected = self._clock.now()
+        self._source.publish(self._host, self._containers, self._health.report_ok)
+
+    def _is_unchanged(self, listed: Sequence[Mapping[str, Any]]) -> bool:
+        """Return whether the last inspection still holds: it is recent, no event came, and the states are the same."""
+        if not self._hears_events or self._clock.now() - self._inspected > INSPECT_PERIOD_S * self._pace.get_share():
+            return False
+        return {(b.id, b.state) for b in self._containers} == {(str(c["Id"]), str(c.get("State"))) for c in listed}
+
+    async def _inspect_container(self, container: str) -> ContainerFacts | None:
+        try:
+            async with self._gate:
+                return parse_container(await self._engine.inspect(container), self._engine.where)
+        except EngineError as error:
+            if error.missing:
+                return None  # the container was removed between list and inspect
+            raise
+
+    async def _follow_events(self) -> None:
+        await self._answered.wait()  # a stream that cannot be opened would be reported as back, and as lost again
+        self._events.report_ok()
+        self._hears_events = True
+        try:
+            async for event in self._engine.follow_events({}):
+                if self._is_from_project(event):
+                    self._emit(Observation(self._clock.now(), DOCKER, "event", _trim_event(event, self._host)))
+                    self._look.set()
+                    self._probes.resume_full_pace()
+                self._events.report_ok()
+        finally:
+            self._hears_events = False
+        raise EngineError("the event stream ended")
+
+    def _is_from_project(self, event: Mapping[str, Any]) -> bool:
+        attributes = read_mapping(read_mapping(event.get("Actor")).get("Attributes"))
+        if event.get("Type") == "network":
+            known = {f.id for f in self._directory.containers.values()}
+            return read_network_event(event)[0] in known
+        if HELPER_LABEL in attributes or str(event.get("Action", "")).startswith("exec_"):
+            return False
+        if self._project.name == NO_COMPOSE_PROJECT:
+            return str(read_mapping(event.get("Actor")).get("ID", "")) in {
+                b.id for b in self._directory.containers.values()
+            }
+        return attributes.get(PROJECT_LABEL) == self._project.name
+
+    async def _read_stats(self) -> None:
+        running = [f for f in self._directory.containers.values() if f.running and f.host == self._host]
+        together = SAMPLES_PER_CALL if self._all_sampled and self._engine.samples_at_once else 1
+        self._all_sampled = False
+        await asyncio.gather(*(self._read_samples(running[n : n + together]) for n in range(0, len(running), together)))
+        self._all_sampled = True
+        self._counters.period_s = self._get_stats_period()
+        self._counters.report_ok()
+
+    async def _read_samples(self, containers: Sequence[ContainerFacts]) -> None:
+        async with self._sample_gate:
+            samples = await self._engine.read_stats([c.id for c in containers])
+        for container in containers:
+            if (sample := samples.get(container.id)) is not None:
+                kind = f"stats/{_qualify_name(container.name, self._host)}"
+                self._emit(Observation(self._clock.now(), DOCKER, kind, reduce_stats(sample)))
+
+
+def _read_count(values: Mapping[str, Any], name: str) -> int:
+    return parse_whole(values.get(name)) or 0
+
+
+def _trim_event(event: Mapping[str, Any], host: str) -> dict[str, Any]:
+    """Return an event as a flight record holds it; among several hosts the container's name says which one it is on."""
+    kept = {k: event[k] for k in ("Type", "Action", "Actor", "time", "timeNano") if k in event}
+    if host and event.get("Type") == "container":
+        actor = read_mapping(event.get("Actor"))
+        attributes = dict(read_mapping(actor.get("Attributes")))
+        kept["Actor"] = {**actor, "Attributes": {**attributes, "name": _qualify_name(attributes.get("name"), host)}}
+    return kept
+
+
+def _qualify_name(container: object, host: str) -> str:
+    """Return the name of a container that no other host has: Compose gives the same names on each."""
+    return f"{host}/{container}" if host else str(container)
+
+
+def reduce_stats(sample: Mapping[str, Any]) -> dict[str, int]:
+    """Return an engine's statistics as the flight record's counters, all zero for a stopped container."""
+    cpu, memory = read_mapping(sample.get("cpu_stats")), read_mapping(sample.get("memory_stats"))
+    used, kept = _read_count(memory, "usage"), read_mapping(memory.get("stats"))
+    # The page cache that the kernel would give back is not in use: cgroup version 1, then 2, as `docker stats` does it.
+    cache = _read_count(kept, "total_inactive_file") or _read_count(kept, "inactive_file")
+    throttling = read_mapping(cpu.get("throttling_data"))
+    networks = [read_mapping(n) for n in read_mapping(sample.get("networks")).values()]
+    disk = [
+        read_mapping(e) for e in read_list(read_mapping(sample.get("blkio_stats")).get("io_service_bytes_recursive"))
+    ]
+    return {
+        "cpu_total_ns": _read_count(read_mapping(cpu.get("cpu_usage")), "total_usage"),
+        "throttled_ns": _read_count(throttling, "throttled_time"),
+        "throttled_periods": _read_count(throttling, "throttled_periods"),
+        "mem": used - cache if cache < used else used,
+        "mem_limit": _read_count(memory, "limit"),
+        "rx_bytes": sum(_read_count(n, "rx_bytes") for n in networks),
+        "tx_bytes": sum(_read_count(n, "tx_bytes") for n in networks),
+        "rx_packets": sum(_read_count(n, "rx_packets") for n in networks),
+        "tx_packets": sum(_read_count(n, "tx_packets") for n in networks),
+        "disk_read": sum(_read_count(e, "value") for e in disk if str(e.get("op")).lower() == "read"),
+        "disk_written": sum(_read_count(e, "value") for e in disk if str(e.get("op")).lower() == "write"),
+        "pids": _read_count(read_mapping(sample.get("pids_stats")), "current"),
+    }

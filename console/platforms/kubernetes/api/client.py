@@ -1,0 +1,271 @@
+"""Requests to a Kubernetes API server: limited in time and size, with its refusals as one line."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import random
+import ssl
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from typing import TYPE_CHECKING, Any
+
+from console.boundary import caps, http_body, json_text
+from console.model.finite_number import parse_whole
+from console.model.platform import PlatformError
+from console.model.text import clean_line
+
+from .config import KubeAccess
+from .credentials import Credentials
+from .failures import (
+    describe_connection_error,
+    describe_foreign_answer,
+    may_be_foreign,
+    quote_body,
+    read_status_message,
+)
+from .login import KubeLogin
+from .proxy import SOCKS_SCHEMES, describe_proxy
+
+if TYPE_CHECKING:
+    import aiohttp
+
+DEADLINE_S = 10.0
+KEEPALIVE_S = 30.0
+CLOSE_DEADLINE_S = 1.0  # for the other side's answer to the end of a WebSocket
+MAX_WAIT_S = 5.0  # of a server that asks to come back later
+MAX_REFUSAL_BYTES = 20_000
+JSON_TYPE, MERGE_PATCH = "application/json", "application/merge-patch+json"
+SWITCHING_STATUS, UNAUTHORIZED_STATUS, FORBIDDEN_STATUS, NOT_FOUND_STATUS, TOO_MANY_REQUESTS = 101, 401, 403, 404, 429
+LogIn = Callable[[], Awaitable[Credentials]]
+
+
+class KubeApi:
+    """One API server. `path` of a request begins with `/api` or `/apis`. Raises PlatformError for credentials that
+    cannot be used."""
+
+    def __init__(self, access: KubeAccess) -> None:
+        self.access, self._login = access, KubeLogin(access)
+        self._is_socks = (access.proxy or "").partition(":")[0] in SOCKS_SCHEMES
+        self._session: aiohttp.ClientSession | None = None
+
+    async def ask(
+        self,
+        method: str,
+        path: str,
+        body: Any = None,
+        *,
+        parameters: Mapping[str, str] | None = None,
+        headers: Mapping[str, str] | None = None,
+        deadline_s: float = DEADLINE_S,
+    ) -> Any:
+        """Return the decoded answer. Waits as long as a busy server asks for. The time of a login does not count
+        against the deadline. Raises PlatformError."""
+        what, status, loop = f"{method} {path}", None, asyncio.get_running_loop()
+
+        async def log_in() -> Credentials:
+            left_s = (deadline.when() or 0.0) - loop.time()
+            deadline.reschedule(None)
+            credentials = await self._login.wait_for_credentials()
+            deadline.reschedule(loop.time() + left_s)
+            return credentials
+
+        try:
+            async with asyncio.timeout(deadline_s) as deadline:
+                while True:
+                    async with self._open(method, path, body, parameters, headers, log_in) as answer:
+                        raw = await http_body.read_body(_Raw(answer), caps.KUBE_ANSWER)
+                    if answer.status != TOO_MANY_REQUESTS:
+                        return self._read_answer(answer, raw, what)
+                    status = answer.status
+                    await wait_as_asked(answer)
+        except TimeoutError as error:
+            failure = f"was too busy (HTTP {status}) for" if status else "did not answer within"
+            way = f" behind the proxy {describe_proxy(self.access.proxy)}" if self.access.proxy else ""
+            raise PlatformError(f"the API server{way} {failure} {deadline_s:g} s: {what}", status, away=True) from error
+        except caps.Excess as error:
+            raise PlatformError(f"{what}: {error}") from error
+
+    def open(
+        self,
+        method: str,
+        path: str,
+        body: Any = None,
+        *,
+        parameters: Mapping[str, str] | None = None,
+        headers: Mapping[str, str] | None = None,
+        waits_for_login: bool = True,
+    ) -> contextlib.AbstractAsyncContextManager[aiohttp.ClientResponse]:
+        """Yield an answer whose body has not been read yet. `body`: sent as JSON_TYPE, or as it is if it is bytes.
+
+        Raises PlatformError if there is no answer, if it is a gateway's, or if the credentials are refused.
+        """
+        log_in = self._login.wait_for_credentials if waits_for_login else self._get_credentials
+        return self._open(method, path, body, parameters, headers, log_in)
+
+    async def _get_credentials(self) -> Credentials:
+        return self._login.get_credentials()
+
+    @contextlib.asynccontextmanager
+    async def _open(
+        self,
+        method: str,
+        path: str,
+        body: Any,
+        parameters: Mapping[str, str] | None,
+        headers: Mapping[str, str] | None,
+        log_in: LogIn,
+    ) -> AsyncIterator[aiohttp.ClientResponse]:
+        import aiohttp
+
+        data = body if isinstance(body, bytes) or body is None else _encode(body)
+        content = {} if data is None else {"Content-Type": JSON_TYPE if method != "PATCH" else MERGE_PATCH}
+        sent = {**http_body.PLAIN_ONLY, **content, **(headers or {})}
+        credentials = await log_in()
+        try:
+            for is_last in (False, True):
+                async with self._get_session().request(
+                    method, self.access.server + path, data=data, params=parameters, allow_redirects=False,
+                    **self._build_options(credentials, sent),
+                ) as answer:  # fmt: skip
+                    if answer.status != UNAUTHORIZED_STATUS and not may_be_foreign(answer):
+                        self._login.note_acceptance(credentials)
+                        yield answer
+                        return
+                    refusal = await self._read_refusal(answer, credentials, f"{method} {path}")
+                if answer.status != UNAUTHORIZED_STATUS:
+                    raise refusal
+                self._login.note_refusal(credentials)
+                if is_last or credentials == (credentials := await log_in()):
+                    said = "; ".join(filter(None, (str(refusal), self._login.reread_failure)))
+                    raise PlatformError(said, UNAUTHORIZED_STATUS, away=True)
+        except (aiohttp.ClientError, OSError) as error:
+            raise self._build_failure(error, credentials) from error
+
+    async def _read_refusal(self, answer: aiohttp.ClientResponse, credentials: Credentials, what: str) -> PlatformError:
+        """Return the error for a 401, a gateway's answer or a refused WebSocket. A gateway's status says nothing about
+        an object."""
+        raw = b""
+        with contextlib.suppress(caps.Excess, TimeoutError):
+            async with asyncio.timeout(MAX_WAIT_S):
+                raw = await http_body.read_body(_Raw(answer), caps.KUBE_ANSWER, MAX_REFUSAL_BYTES)
+        message = read_status_message(raw)
+        if answer.status == UNAUTHORIZED_STATUS:
+            who = "a gateway" if may_be_foreign(answer) else "the API server"
+            said = f"HTTP 401, {message or quote_body(raw) or 'Unauthorized'}"
+            return PlatformError(f"{who} refuses {clean_line(credentials.origin)} ({said})", answer.status, away=True)
+        if message is not None:
+            return PlatformError(f"{what}: {message}", answer.status)
+        return PlatformError(describe_foreign_answer(self.access, answer, raw), away=True)
+
+    def _read_answer(self, answer: aiohttp.ClientResponse, raw: bytes, what: str) -> Any:
+        """Return the decoded body. Raises PlatformError with the server's own message for a refusal."""
+        if answer.status < 400:
+            try:
+                return json_text.decode_json(raw, caps.KUBE_ANSWER) if raw else None
+            except caps.Excess:
+                raise
+            except ValueError:
+                pass
+        elif (message := read_status_message(raw)) is not None:
+            raise PlatformError(f"{what}: {message}", answer.status)
+        elif answer.status == NOT_FOUND_STATUS:  # the API server has no Status for a path that it does not know
+            raise PlatformError(f"{what}: {quote_body(raw) or 'HTTP 404'}", answer.status)
+        raise PlatformError(describe_foreign_answer(self.access, answer, raw), away=True)
+
+    @contextlib.asynccontextmanager
+    async def connect(
+        self, path: str, parameters: Mapping[str, str], protocol: str
+    ) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
+        """Yield a WebSocket that the API server connects with a pod. Raises PlatformError."""
+        import aiohttp
+
+        credentials = await self._login.wait_for_credentials()
+        try:
+            async with self._get_session().ws_connect(
+                self.access.server + path, params=parameters, protocols=(protocol,),
+                timeout=aiohttp.ClientWSTimeout(ws_close=CLOSE_DEADLINE_S), **self._build_options(credentials, {}),
+            ) as connection:  # fmt: skip
+                yield connection
+        except _NoUpgrade as refused:
+            with contextlib.closing(refused.answer) as answer:
+                refusal = await self._read_refusal(answer, credentials, path)
+            if answer.status == UNAUTHORIZED_STATUS:
+                self._login.note_refusal(credentials)
+            raise refusal from None
+        except (aiohttp.ClientError, OSError) as error:
+            raise self._build_failure(error, credentials) from error
+
+    def _build_options(self, credentials: Credentials, headers: Mapping[str, str]) -> dict[str, Any]:
+        return {
+            "headers": [*headers.items(), *credentials.headers],
+            "ssl": credentials.tls or True,
+            "server_hostname": (self.access.cluster.tls_server_name or None) if credentials.tls else None,
+            "proxy": None if self._is_socks else self.access.proxy,
+        }
+
+    def _build_failure(self, error: Exception, credentials: Credentials) -> PlatformError:
+        if isinstance(error.__cause__ or error, ssl.SSLError):
+            self._login.note_refusal(credentials)  # a certificate may have been replaced in its file
+        return PlatformError(describe_connection_error(self.access, error), away=True)
+
+    def _get_session(self) -> aiohttp.ClientSession:
+        import aiohttp
+
+        from .socks_connector import SocksConnector
+
+        if self._session is None:
+            self._session = aiohttp.ClientSession(
+                connector=SocksConnector(self.access.proxy or "", KEEPALIVE_S)
+                if self._is_socks
+                else aiohttp.TCPConnector(limit=0, keepalive_timeout=KEEPALIVE_S),
+                timeout=aiohttp.ClientTimeout(total=None, sock_connect=DEADLINE_S),
+                cookie_jar=aiohttp.DummyCookieJar(),
+                auto_decompress=False,
+                middlewares=(_demand_upgrade,),
+            )
+        return self._session
+
+    async def close(self) -> None:
+        """Close all connections, and end a plugin that still runs. Idempotent."""
+        await self._login.close()
+        session, self._session = self._session, None
+        if session is not None:
+            await session.close()
+
+
+class _NoUpgrade(Exception):
+    """The answer to a request for a WebSocket that is none."""
+
+    def __init__(self, answer: aiohttp.ClientResponse) -> None:
+        self.answer = answer
+
+
+async def _demand_upgrade(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
+    """Raise _NoUpgrade before aiohttp follows a redirect of a WebSocket, or drops the words of a refusal."""
+    answer = await send(request)
+    if "Upgrade" in request.headers and answer.status != SWITCHING_STATUS:
+        raise _NoUpgrade(answer)
+    return answer
+
+
+class _Raw:
+    """An answer of aiohttp as `http_body` reads it."""
+
+    def __init__(self, answer: aiohttp.ClientResponse) -> None:
+        self.headers: Mapping[str, str] = answer.headers
+        self._answer = answer
+
+    def aiter_raw(self) -> AsyncIterator[bytes]:
+        return self._answer.content.iter_any()
+
+
+async def wait_as_asked(answer: aiohttp.ClientResponse) -> None:
+    """Wait as long as a busy server asks for, and a little at random: requests refused together would meet again."""
+    wait_s = min(parse_whole(answer.headers.get("Retry-After", "")) or 1, MAX_WAIT_S)
+    await asyncio.sleep(wait_s * random.uniform(1.0, 1.25))
+
+
+def _encode(body: Any) -> bytes:
+    import msgspec
+
+    return msgspec.json.encode(body)

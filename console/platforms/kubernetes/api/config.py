@@ -1,0 +1,276 @@
+"""The kubeconfig: which API server, as whom, in which namespace. It is found, merged and read as kubectl does it.
+
+The client libraries at hand ignore `as`, and need many times the time for a list of pods. docs/kubeconfig.md has the
+meaning of each field.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Literal, TypeVar
+from urllib.parse import urlsplit
+
+import msgspec
+from msgspec import Struct, field
+
+from console.boundary import caps, file_bytes, json_text, text_file, yaml_text
+from console.boundary.shapes import read_mapping
+from console.model.platform import PlatformError
+from console.model.text import clean_line
+
+from .proxy import choose_proxy
+
+T = TypeVar("T")
+SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+PLUGIN_VERSIONS = ("client.authentication.k8s.io/v1", "client.authentication.k8s.io/v1beta1")
+_NAMESPACE_PATTERN = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
+
+
+class Extension(Struct, frozen=True):
+    """A value that a cluster's entry holds for another program."""
+
+    name: str = ""
+    extension: Any = None
+
+
+class ClusterEntry(Struct, frozen=True, rename="kebab"):
+    """An entry of `clusters`."""
+
+    server: str = ""
+    tls_server_name: str = ""
+    insecure_skip_tls_verify: bool = False
+    certificate_authority: str = ""
+    certificate_authority_data: str = ""
+    proxy_url: str = ""
+    disable_compression: bool = False  # only a plugin is told: the console never asks for compression
+    extensions: tuple[Extension, ...] = ()
+
+
+class Variable(Struct, frozen=True):
+    """A variable of a plugin's environment."""
+
+    name: str
+    value: str = ""
+
+
+class PluginEntry(Struct, frozen=True, rename="camel"):
+    """The field `exec` of a user."""
+
+    command: str = ""
+    api_version: str = ""
+    args: tuple[str, ...] = ()
+    env: tuple[Variable, ...] = ()
+    install_hint: str = ""
+    provide_cluster_info: bool = False
+    interactive_mode: Literal["", "Never", "IfAvailable", "Always"] = ""
+
+
+class ProviderEntry(Struct, frozen=True):
+    """The field `auth-provider` of a user."""
+
+    name: str = ""
+    config: dict[str, Any] = {}
+
+
+class UserEntry(Struct, frozen=True, rename="kebab"):
+    """An entry of `users`."""
+
+    client_certificate: str = ""
+    client_certificate_data: str = ""
+    client_key: str = ""
+    client_key_data: str = ""
+    token: str = ""
+    token_file: str = field(default="", name="tokenFile")
+    username: str = ""
+    password: str = ""
+    as_user: str = field(default="", name="as")
+    as_uid: str = ""
+    as_groups: tuple[str, ...] = ()
+    as_user_extra: dict[str, tuple[str, ...]] = {}
+    auth_provider: ProviderEntry | None = None
+    exec: PluginEntry | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class KubeAccess:
+    """The way to one API server. The paths in `cluster` and `user` are relative to their folders. `files`: the files
+    from which all this can be read again; none for a service account."""
+
+    context: str
+    server: str
+    namespace: str
+    proxy: str | None
+    cluster: ClusterEntry
+    cluster_folder: Path
+    user: UserEntry
+    user_folder: Path
+    files: tuple[Path, ...] = ()
+
+
+def load_access(context: str = "", namespace: str = "", files: Sequence[Path] = ()) -> KubeAccess:
+    """Return the access of a context, or of the current one; in a pod without a kubeconfig, that of its service
+    account. `files`: instead of the ones that kubectl reads. Raises PlatformError with one line that names file and
+    field."""
+    files = files or list_files()
+    merged = _MergedFiles(files)
+    if not merged.entries and (own := _load_service_account(namespace)):
+        return own
+    if not files:
+        raise PlatformError("there is no kubeconfig: neither KUBECONFIG nor ~/.kube/config names a file")
+    try:
+        return _choose_access(merged, context or merged.current_context, namespace)
+    except ValueError as error:
+        raise PlatformError(f"{os.pathsep.join(map(str, files))}: {clean_line(error, 400)}") from error
+
+
+def list_files() -> list[Path]:
+    """Return the files that kubectl reads."""
+    named = [Path(p) for p in os.environ.get("KUBECONFIG", "").split(os.pathsep) if p]
+    return [p.absolute() for p in (named or [Path.home() / ".kube" / "config"]) if file_bytes.has_file(p)]
+
+
+class _MergedFiles:
+    """Several files as one: the first that has a name, or a current context, counts. Raises PlatformError."""
+
+    def __init__(self, files: Sequence[Path]) -> None:
+        self.files, self.current_context = tuple(files), ""
+        self.entries: dict[tuple[str, str], tuple[Any, Path]] = {}  # by kind and name, each with its folder
+        for file in files:
+            try:
+                self._add_file(file)
+            except ValueError as error:
+                line = f"line {error.line}: " if isinstance(error, yaml_text.NoYaml) else ""
+                raise PlatformError(f"{file}: {line}{clean_line(error, 300)}") from error
+
+    def _add_file(self, file: Path) -> None:
+        content = decode_document(text_file.decode_text(read_file(file), caps.KUBECONFIG)) or {}
+        if not isinstance(content, dict):
+            raise ValueError("it is no kubeconfig, which has clusters, users and contexts")
+        self.current_context = self.current_context or str(content.get("current-context") or "")
+        found: dict[tuple[str, str], tuple[Any, Path]] = {}
+        for kind in ("context", "cluster", "user"):
+            listed = content.get(f"{kind}s") or []
+            if not isinstance(listed, list):
+                raise ValueError(f"{kind}s must be a list")
+            for entry in map(read_mapping, listed):
+                name = str(entry.get("name", ""))
+                if (kind, name) in found:
+                    raise ValueError(f"two {kind}s have the name {name!r}")
+                found[kind, name] = entry.get(kind) or {}, file.parent
+        self.entries = found | self.entries
+
+    def read_entry(self, kind: str, name: str, shape: type[T]) -> tuple[T, Path]:
+        """Return an entry and its folder; an empty entry for an unknown name. Raises ValueError."""
+        entry, folder = self.entries.get((kind, name), ({}, Path()))
+        try:
+            return msgspec.convert(_drop_nulls(entry), shape), folder
+        except msgspec.ValidationError as error:
+            raise ValueError(f"the {kind} {name!r}: {str(error).replace('`$.', '`')}") from error
+
+
+def decode_document(text: str) -> Any:
+    """Return the first document of JSON or YAML; PyYAML does not read all JSON. Raises ValueError."""
+    try:
+        return json_text.decode_json(text.encode(), caps.KUBECONFIG)
+    except ValueError:
+        return next((value for value, _ in yaml_text.decode_yaml_documents(text, caps.KUBECONFIG)), None)
+
+
+def _drop_nulls(value: Any) -> Any:
+    if isinstance(value, Mapping):
+        return {name: _drop_nulls(item) for name, item in value.items() if item is not None}
+    return [_drop_nulls(item) for item in value] if isinstance(value, list) else value
+
+
+def _choose_access(merged: _MergedFiles, chosen: str, namespace: str) -> KubeAccess:
+    """Return the access of a context. Raises ValueError."""
+    if not chosen:
+        raise ValueError("current-context is not set; name a context: --kube CONTEXT")
+    if ("context", chosen) not in merged.entries:
+        known = ", ".join(sorted(name for kind, name in merged.entries if kind == "context")) or "none"
+        raise ValueError(f"there is no context {chosen!r} (there are: {known})")
+    context = read_mapping(merged.entries["context", chosen][0])
+    cluster_name, user_name = str(context.get("cluster") or ""), str(context.get("user") or "")
+    cluster, cluster_folder = merged.read_entry("cluster", cluster_name, ClusterEntry)
+    user, user_folder = merged.read_entry("user", user_name, UserEntry)
+    if not cluster.server:
+        raise ValueError(f"the context {chosen!r} names the cluster {cluster_name!r}, which has no server")
+    server = _parse_server(cluster.server)
+    if server.startswith("https:"):
+        if user_name and ("user", user_name) not in merged.entries:
+            raise ValueError(f"the context {chosen!r} names the user {user_name!r}, which no file has")
+        if cluster.insecure_skip_tls_verify and (cluster.certificate_authority or cluster.certificate_authority_data):
+            raise ValueError("insecure-skip-tls-verify and certificate-authority exclude each other")
+    if flaw := _find_flaw(user):
+        raise ValueError(f"the user {user_name!r}: {flaw}")
+    namespace = namespace or str(context.get("namespace") or "default")
+    if not _NAMESPACE_PATTERN.fullmatch(namespace):
+        raise ValueError(f"{namespace!r} is not the name of a namespace")
+    proxy = choose_proxy(server, cluster.proxy_url)
+    return KubeAccess(chosen, server, namespace, proxy, cluster, cluster_folder, user, user_folder, merged.files)
+
+
+def _parse_server(text: str) -> str:
+    """Return the URL that comes before `/api`. Without a scheme kubectl speaks plain HTTP. Raises ValueError."""
+    try:
+        parts = urlsplit(text.strip() if "://" in text else f"http://{text.strip()}")
+        is_valid = parts.scheme in ("http", "https") and bool((parts.hostname or "").encode("idna")) and parts.port != 0
+    except ValueError:
+        is_valid = False
+    if not is_valid or " " in parts.netloc or not text.strip().isprintable():
+        raise ValueError(f"server must have the form https://HOST:PORT, not {text.rpartition('@')[2]!r}")
+    if "@" in parts.netloc:
+        raise ValueError("a login in the URL of server is not supported; use username and password")
+    return f"{parts.scheme}://{parts.netloc}{parts.path.rstrip('/')}"
+
+
+def _find_flaw(user: UserEntry) -> str:
+    """Return why kubectl or the console cannot act as this user, or an empty text."""
+    plugin, provider = user.exec, user.auth_provider
+    has_certificate = user.client_certificate or user.client_certificate_data
+    flaws = (
+        ((user.token or user.token_file) and user.username, "token and username exclude each other"),
+        (has_certificate and not (user.client_key or user.client_key_data), "client-certificate needs a client-key"),
+        (
+            (user.as_uid or user.as_groups or user.as_user_extra) and not user.as_user,
+            "as-uid, as-groups and as-user-extra need a user in `as`",
+        ),
+        (plugin and provider, "exec and auth-provider exclude each other"),
+        (plugin and not plugin.command, "exec has no command"),
+        (
+            plugin and plugin.api_version not in PLUGIN_VERSIONS,
+            f"the apiVersion {plugin and plugin.api_version!r} of exec is not supported; use {PLUGIN_VERSIONS[0]}",
+        ),
+        (
+            provider and provider.name != "oidc",
+            f"the auth-provider {provider and provider.name!r} is not supported, nor by kubectl; use its exec plugin",
+        ),
+    )
+    return next((message for is_found, message in flaws if is_found), "")
+
+
+def _load_service_account(namespace: str) -> KubeAccess | None:
+    host, port = os.environ.get("KUBERNETES_SERVICE_HOST", ""), os.environ.get("KUBERNETES_SERVICE_PORT", "443")
+    if not host or not file_bytes.has_file(SERVICE_ACCOUNT / "token"):
+        return None
+    try:
+        server = _parse_server(f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}")
+        proxy = choose_proxy(server, "")
+        namespace = namespace or os.environ.get("POD_NAMESPACE") or read_file(SERVICE_ACCOUNT / "namespace").decode()
+    except ValueError as error:
+        raise PlatformError(f"the pod's service account: {error}") from error
+    cluster, user = ClusterEntry(server, certificate_authority="ca.crt"), UserEntry(token_file="token")  # noqa: S106
+    return KubeAccess("in-cluster", server, namespace.strip(), proxy, cluster, SERVICE_ACCOUNT, user, SERVICE_ACCOUNT)
+
+
+def read_file(path: Path, named_by: str = "") -> bytes:
+    """Return a kubeconfig, or the file of its field `named_by`. Raises PlatformError."""
+    try:
+        return file_bytes.read_file(path, caps.KUBECONFIG)
+    except (OSError, ValueError) as error:
+        origin = f"the kubeconfig's {named_by} " if named_by else ""
+        raise PlatformError(clean_line(f"{origin}{path}: {getattr(error, 'strerror', error)}")) from error

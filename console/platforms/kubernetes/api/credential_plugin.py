@@ -1,0 +1,165 @@
+"""One run of a kubeconfig's credential plugin (`exec`), by the protocol `client.authentication.k8s.io`."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import contextlib
+import json
+import os
+import signal
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from datetime import datetime
+from typing import Any
+
+import msgspec
+
+from console.boundary import caps
+from console.boundary.shapes import read_mapping
+from console.model.platform import PlatformError
+from console.model.text import clean_line
+
+from .config import KubeAccess, PluginEntry, decode_document
+from .login_prompts import is_screen_open, show_prompt
+
+ATTENDED_TIMEOUT_S = 300.0  # a person may be logging in
+SILENT_TIMEOUT_S = 45.0  # of a plugin that has printed nothing and has no person before it
+QUIET_WAIT_S = 5.0  # then the person is told what the console waits for
+POLL_S = 0.02
+MAX_SHOWN_BYTES = 64_000
+CLUSTER_EXTENSION = "client.authentication.k8s.io/exec"
+
+
+class PluginAnswer(msgspec.Struct, frozen=True, rename="camel"):
+    """The `status` of a plugin's answer."""
+
+    token: str | None = None
+    client_certificate_data: str | None = None
+    client_key_data: str | None = None
+    expiration_timestamp: datetime | None = None
+
+
+async def run_plugin(plugin: PluginEntry, access: KubeAccess, authority: bytes) -> PluginAnswer:
+    """Run the plugin and return its credentials. Raises PlatformError, in the plugin's own words if it has any."""
+    is_interactive = plugin.interactive_mode != "Never" and os.isatty(0) and not is_screen_open()
+    spec: dict[str, Any] = {"interactive": is_interactive}
+    if plugin.provide_cluster_info:
+        spec["cluster"] = _describe_cluster(access, authority)
+    question = json.dumps({"apiVersion": plugin.api_version, "kind": "ExecCredential", "spec": spec}, default=str)
+    environment = {**os.environ, **{v.name: v.value for v in plugin.env}, "KUBERNETES_EXEC_INFO": question}
+    command = str(access.user_folder / plugin.command) if "/" in plugin.command else plugin.command
+    try:
+        if plugin.interactive_mode == "Always" and not is_interactive:
+            why = "the screen holds it; quit and start again" if is_screen_open() else "standard input is none"
+            raise ValueError(f"needs a terminal (interactiveMode: Always), and {why}")
+        output = await _run_command([command, *plugin.args], environment, is_interactive=is_interactive)
+        return _parse_answer(output, plugin.api_version)
+    except OSError as error:
+        hint = f"; {' '.join(plugin.install_hint.split())}" if plugin.install_hint else ""
+        failure = f"cannot be run: {error.strerror}{hint}"
+    except ValueError as error:
+        failure = str(error)
+    raise PlatformError(f"the kubeconfig's plugin {clean_line(plugin.command)} {clean_line(failure, 600)}")
+
+
+def _describe_cluster(access: KubeAccess, authority: bytes) -> dict[str, Any]:
+    cluster = access.cluster
+    fields = {
+        "server": cluster.server,
+        "tls-server-name": cluster.tls_server_name,
+        "insecure-skip-tls-verify": cluster.insecure_skip_tls_verify,
+        "certificate-authority-data": base64.b64encode(authority).decode(),
+        "proxy-url": cluster.proxy_url,
+        "disable-compression": cluster.disable_compression,
+    }
+    config = next((e.extension for e in cluster.extensions if e.name == CLUSTER_EXTENSION), None)
+    return {**{name: value for name, value in fields.items() if value}, "config": config}
+
+
+async def _run_command(words: list[str], environment: dict[str, str], *, is_interactive: bool) -> bytes:
+    """Return the standard output, and show the standard error as it comes. Raises OSError and ValueError.
+
+    The end of the process counts, not that of its pipes: a browser that it opened keeps them.
+    """
+    has_terminal = (os.isatty(0) or os.isatty(2)) and not is_screen_open()
+    output, said = bytearray(), bytearray()
+
+    def show(piece: bytes) -> None:
+        if len(said) < MAX_SHOWN_BYTES:
+            said.extend(piece)
+            show_prompt(piece.decode("utf-8", "replace"))
+
+    with _start_process(words, environment, is_interactive, has_terminal) as process:
+        began, has_told = time.monotonic(), False
+        while True:
+            code = process.poll()
+            _read_waiting(process.stdout, output.extend)
+            _read_waiting(process.stderr, show)
+            if len(output) > caps.KUBECONFIG.most_bytes:
+                raise ValueError(f"printed more than {caps.KUBECONFIG.most_bytes} bytes")
+            if code is not None:
+                break
+            waited_s = time.monotonic() - began
+            limit_s = ATTENDED_TIMEOUT_S if said or has_terminal or is_screen_open() else SILENT_TIMEOUT_S
+            if waited_s > limit_s:
+                raise ValueError(f"gave no credentials within {limit_s:g} s")
+            if waited_s > QUIET_WAIT_S and not (said or has_told):
+                has_told = True
+                show_prompt(f"waiting for the kubeconfig's plugin {words[0]}\n")
+            await asyncio.sleep(POLL_S)
+    if code:
+        raise ValueError(f"failed with exit code {code}{_quote_output(said or output)}")
+    return bytes(output)
+
+
+@contextlib.contextmanager
+def _start_process(
+    words: list[str], environment: dict[str, str], is_interactive: bool, has_terminal: bool
+) -> Iterator[subprocess.Popen[bytes]]:
+    """Yield the process, and kill it if it still runs at the end. In a session of its own it cannot open /dev/tty."""
+    with subprocess.Popen(
+        words, env=environment, stdin=None if is_interactive else subprocess.DEVNULL,
+        stdout=subprocess.PIPE, stderr=subprocess.PIPE, start_new_session=not has_terminal,
+    ) as process:  # fmt: skip
+        try:
+            yield process
+        finally:
+            if process.poll() is None:
+                (os.kill if has_terminal else os.killpg)(process.pid, signal.SIGKILL)
+
+
+def _read_waiting(pipe: Any, take: Callable[[bytes], None]) -> None:
+    os.set_blocking(pipe.fileno(), False)
+    with contextlib.suppress(BlockingIOError):
+        if piece := os.read(pipe.fileno(), caps.KUBECONFIG.most_bytes):
+            take(piece)
+
+
+def _quote_output(output: bytes | bytearray) -> str:
+    """Return the first and the last line that are words, which credentials are not."""
+    lines = [line.strip() for line in output.decode("utf-8", "replace").partition('{"')[0].splitlines()]
+    worded = [line[:250] for line in lines if (" " in line or 0 < len(line) < 16) and line[0] not in '{}"']
+    return f": {' … '.join(dict.fromkeys((worded[0], worded[-1])))}" if worded else ""
+
+
+def _parse_answer(output: bytes, version: str) -> PluginAnswer:
+    """Return the credentials in a plugin's output, which is JSON or YAML. Raises ValueError."""
+    try:
+        answer = read_mapping(decode_document(output.decode("utf-8-sig")))
+    except ValueError:
+        answer = {}
+    if answer.get("kind") != "ExecCredential":
+        raise ValueError(f"printed no ExecCredential object{_quote_output(output)}")
+    if answer.get("apiVersion") != version:
+        raise ValueError(f"answered with the apiVersion {answer.get('apiVersion')}, but the kubeconfig has {version}")
+    try:
+        status = msgspec.convert(answer.get("status") or {}, PluginAnswer)
+    except msgspec.ValidationError as error:
+        raise ValueError(f"gave a wrong status: {str(error).replace('`$.', '`')}") from error
+    if bool(status.client_certificate_data) != bool(status.client_key_data):
+        raise ValueError("gave only one of clientCertificateData and clientKeyData")
+    if not ((status.token or "").strip() or status.client_key_data):
+        raise ValueError("gave neither a token nor a certificate")
+    return status

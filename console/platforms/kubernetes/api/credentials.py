@@ -1,0 +1,151 @@
+"""The headers and certificates of a request to an API server, made from a kubeconfig's entries."""
+
+from __future__ import annotations
+
+import base64
+import math
+import re
+import ssl
+import tempfile
+import time
+from dataclasses import dataclass, field
+from functools import lru_cache
+from pathlib import Path
+from urllib.parse import quote
+
+from console.model.platform import PlatformError
+from console.tikv.tls import build_client_context
+
+from .config import KubeAccess, PluginEntry, UserEntry, read_file
+from .credential_plugin import PluginAnswer
+
+FILE_CACHE_S = 60.0  # the kubelet renews the token of a pod, and other programs renew certificates
+_CERTIFICATE_PATTERN = re.compile(rb"-----BEGIN CERTIFICATE-----[\sA-Za-z0-9+/=]+-----END CERTIFICATE-----")
+_CONTROL_CHARACTER = re.compile(r"[\x00-\x1f\x7f\ud800-\udfff]")
+_HEADER_PUNCTUATION = "!#$&'*+^`|"  # what a header's name may have beside letters, digits and `-._~`
+
+
+@dataclass(frozen=True, slots=True)
+class Credentials:
+    """`tls` None: the server has no TLS. `origin`: what they are, in the words of a message. `expires`: Unix time."""
+
+    headers: tuple[tuple[str, str], ...] = field(repr=False)
+    tls: ssl.SSLContext | None
+    origin: str = field(compare=False)
+    expires: float = field(default=math.inf, compare=False)
+
+
+def find_plugin(access: KubeAccess) -> PluginEntry | None:
+    """Return the plugin that has to be run. kubectl runs none if the user has other credentials."""
+    user = access.user
+    others = (user.token, user.token_file, user.username, user.client_certificate, user.client_certificate_data)
+    return user.exec if access.server.startswith("https:") and not any(others) else None
+
+
+def build_credentials(access: KubeAccess, answer: PluginAnswer | None = None) -> Credentials:
+    """Return the credentials of the kubeconfig and its files, or of its plugin's answer. Raises PlatformError."""
+    user, folder = access.user, access.user_folder
+    headers = _list_impersonation(user)
+    if not access.server.startswith("https:"):
+        return Credentials(headers, None, "a request without credentials (they are sent only to an https:// server)")
+    expires = time.time() + FILE_CACHE_S if user.token_file or user.client_certificate else math.inf
+    if answer is None:
+        authorization, origin = _choose_authorization(user, folder)
+        pair = (
+            _read_data("client-certificate", user.client_certificate_data, user.client_certificate, folder),
+            _read_data("client-key", user.client_key_data, user.client_key, folder),
+        )
+    else:
+        origin = f"the credentials of the plugin {user.exec and user.exec.command}"
+        authorization = _format_bearer(answer.token or "", origin)
+        pair = (answer.client_certificate_data or "").encode(), (answer.client_key_data or "").encode()
+        expires = answer.expiration_timestamp.timestamp() if answer.expiration_timestamp else math.inf
+    holder = "the plugin's clientCertificateData" if answer else "the kubeconfig's client-certificate"
+    tls = _build_tls(read_authority(access), access.cluster.insecure_skip_tls_verify, *pair, holder)
+    if authorization:
+        return Credentials((("Authorization", authorization), *headers), tls, origin, expires)
+    return Credentials(headers, tls, holder if pair[0] else "a request without credentials", expires)
+
+
+def read_authority(access: KubeAccess) -> bytes:
+    """Return the cluster's authority, or nothing. Raises PlatformError."""
+    data, file = access.cluster.certificate_authority_data, access.cluster.certificate_authority
+    return _read_data("certificate-authority", data, file, access.cluster_folder)
+
+
+def _list_impersonation(user: UserEntry) -> tuple[tuple[str, str], ...]:
+    extras = {f"Extra-{quote(key, _HEADER_PUNCTUATION)}": values for key, values in user.as_user_extra.items()}
+    named = {"User": (user.as_user,), "Uid": (user.as_uid,), "Group": user.as_groups, **extras}
+    headers = tuple((f"Impersonate-{name}", value) for name, values in named.items() for value in values if value)
+    if any(_CONTROL_CHARACTER.search(value) or not value.strip() for _, value in headers):
+        raise PlatformError("the kubeconfig's as, as-uid, as-groups or as-user-extra is blank or has a line break")
+    return headers
+
+
+def _choose_authorization(user: UserEntry, folder: Path) -> tuple[str, str]:
+    """Return the header's value, which may be empty, and its origin. A token's file counts before the token."""
+    if user.token_file:
+        origin = f"the token in the kubeconfig's tokenFile {folder / user.token_file}"
+        try:
+            token = read_file(folder / user.token_file, "tokenFile").decode("utf-8-sig", "replace")
+            if not token.strip():
+                raise PlatformError(f"{origin} is empty")
+            return _format_bearer(token, origin), origin
+        except PlatformError:
+            if not user.token:
+                raise
+    if user.token.strip():
+        return _format_bearer(user.token, "the kubeconfig's token"), "the kubeconfig's token"
+    if user.username:
+        pair = base64.b64encode(f"{user.username}:{user.password}".encode()).decode()
+        return f"Basic {pair}", "the kubeconfig's username and password"
+    if user.auth_provider is not None:
+        # A refresh uses up the refresh-token, so it is left to kubectl, which writes the next one into the file.
+        origin = "the id-token of the auth-provider oidc (only kubectl renews it: run any kubectl command)"
+        if not (token := str(user.auth_provider.config.get("id-token") or "")):
+            raise PlatformError(f"the kubeconfig lacks {origin}")
+        return _format_bearer(token, origin), origin
+    return "", ""
+
+
+def _format_bearer(token: str, origin: str) -> str:
+    token = token.strip()
+    if _CONTROL_CHARACTER.search(token):
+        raise PlatformError(f"there is a line break or a control character inside {origin}")
+    return f"Bearer {token}" if token else ""
+
+
+def _read_data(name: str, data: str, file: str, folder: Path) -> bytes:
+    """Return a certificate or key that an entry holds as base64, or names as a file."""
+    if not data:
+        return read_file(folder / file, name) if file else b""
+    try:
+        return base64.b64decode("".join(data.split()), validate=True)
+    except ValueError as error:
+        raise PlatformError(f"the kubeconfig's {name}-data is not base64") from error
+
+
+@lru_cache(maxsize=4)  # connections are kept as long as the context is the same
+def _build_tls(authority: bytes, is_insecure: bool, certificate: bytes, key: bytes, holder: str) -> ssl.SSLContext:
+    try:
+        trusted = b"\n".join(_CERTIFICATE_PATTERN.findall(authority)).decode()
+        if authority and not trusted:
+            raise ValueError("it holds no certificate in PEM")
+        context = build_client_context(cadata=trusted or None)
+    except (OSError, ValueError) as error:
+        raise PlatformError(f"the kubeconfig's certificate-authority cannot be used: {error}") from error
+    if is_insecure:
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    if certificate:
+        try:
+            with tempfile.NamedTemporaryFile() as file:  # Python reads a key from a file only; this one has mode 0600
+                file.write(certificate + b"\n" + key)
+                file.flush()
+                context.load_cert_chain(file.name, password=_refuse_password)
+        except (OSError, ValueError) as error:
+            raise PlatformError(f"{holder} and its key cannot be used: {error}") from error
+    return context
+
+
+def _refuse_password() -> str:
+    raise ValueError("the key is encrypted")  # OpenSSL would ask on the terminal

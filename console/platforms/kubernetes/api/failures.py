@@ -1,0 +1,97 @@
+"""The failure of a request to an API server as one line that names who failed: a proxy, a gateway, or the server."""
+
+from __future__ import annotations
+
+import html
+import os
+import re
+import ssl
+from typing import TYPE_CHECKING
+
+from console.boundary import caps, json_text
+from console.boundary.shapes import read_mapping
+from console.model.text import clean_line
+
+from .config import KubeAccess
+from .proxy import describe_proxy
+
+if TYPE_CHECKING:
+    import aiohttp
+
+PROXY_LOGIN_STATUS = 407
+_GATEWAY_STATUSES = (502, 504)  # neither PD nor a store answers so, and the API server only with a Status
+_TITLE_PATTERN = re.compile(r"<title[^<>]*>([^<]+)", re.IGNORECASE)
+_TAG_PATTERN = re.compile(r"<[^<>]*>")
+
+
+def read_status_message(raw: bytes) -> str | None:
+    """Return the message of the API server's own refusal; None for any other body."""
+    try:
+        body = read_mapping(json_text.decode_json(raw, caps.KUBE_OBJECT))
+    except (caps.Excess, ValueError):
+        return None
+    return clean_line(str(body.get("message")), 400) if body.get("kind") == "Status" else None
+
+
+def may_be_foreign(answer: aiohttp.ClientResponse) -> bool:
+    """Return whether status or type of an answer are those of a gateway: a redirect, a page, a failure to pass on."""
+    is_redirect = 300 <= answer.status < 400
+    return is_redirect or answer.status in (PROXY_LOGIN_STATUS, *_GATEWAY_STATUSES) or "html" in answer.content_type
+
+
+def describe_foreign_answer(access: KubeAccess, answer: aiohttp.ClientResponse, raw: bytes) -> str:
+    """Return who answered in the API server's place, and its words."""
+    if location := answer.headers.get("Location"):
+        said = f"a redirect to {clean_line(location.partition('?')[0], 200)}, which is not followed"
+    else:
+        said = quote_body(raw) or clean_line(answer.reason or "no text", 100)
+    is_proxy = access.proxy and (answer.status == PROXY_LOGIN_STATUS or access.server.startswith("http:"))
+    who = f"the proxy {describe_proxy(access.proxy or '')}" if is_proxy else f"a gateway at {access.server}"
+    return f"{who} answers in place of Kubernetes with HTTP {answer.status}: {said}"
+
+
+def quote_body(raw: bytes) -> str:
+    """Return the words of a body; of a page, its title and the beginning of its text."""
+    text = raw[:20_000].decode("utf-8", "replace")
+    title = found[1] if (found := _TITLE_PATTERN.search(text)) else ""
+    body = re.split(r"(?i)<(?:script|style)", re.split(r"(?i)</head>|</title>", text)[-1])[0]
+    words = " ".join(html.unescape(_TAG_PATTERN.sub(" ", body)).split())
+    title = " ".join(html.unescape(title).split())
+    return clean_line(words if title in words else f"{title}: {words}".removesuffix(": "), 200)
+
+
+def describe_connection_error(access: KubeAccess, error: Exception) -> str:
+    """Return why a request got no answer."""
+    import aiohttp
+
+    from .socks_connector import SocksError
+
+    proxy, why = describe_proxy(access.proxy or ""), _describe_cause(error)
+    if isinstance(error, aiohttp.ClientHttpProxyError):
+        return (
+            f"the proxy {proxy} refuses to connect to {access.server}: HTTP {error.status} {clean_line(error.message)}"
+        )
+    if isinstance(error, aiohttp.ClientProxyConnectionError | SocksError):
+        return f"the proxy {proxy} cannot be used: {why}"
+    if proxy:
+        return f"the API server at {access.server} cannot be reached through the proxy {proxy}: {why}"
+    hint = "" if "://" in access.cluster.server else "; `server` has no scheme, so this is plain HTTP: write https://"
+    return f"the API server at {access.server} cannot be reached: {why}{hint}"
+
+
+def _describe_cause(error: BaseException) -> str:
+    import aiohttp
+
+    if isinstance(error, aiohttp.ClientPayloadError):
+        return "the connection was cut"
+    cause = error if isinstance(error, ssl.SSLError) and error.__cause__ is None else error.__cause__
+    if isinstance(cause, ssl.SSLCertVerificationError):
+        field = "tls-server-name" if "mismatch" in cause.verify_message else "certificate-authority"
+        return f"its certificate is not accepted ({clean_line(cause.verify_message)}); see the kubeconfig's {field}"
+    if isinstance(cause, ssl.SSLError):
+        return f"TLS failed: {str(cause.reason or cause).lower().replace('_', ' ')}"
+    if isinstance(cause, ConnectionError) and cause.errno:
+        return os.strerror(cause.errno).lower()
+    if isinstance(error, aiohttp.ClientResponseError):  # its own text has the whole request
+        return f"the answer is not HTTP ({clean_line(' '.join(error.message.split()), 100)})"
+    return clean_line(str(error) or type(error).__name__, 200)

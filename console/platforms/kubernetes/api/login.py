@@ -1,0 +1,148 @@
+"""The credentials of all requests to one API server: one renewal serves them all, and a failed one is followed by a
+growing pause."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from console.model.platform import PlatformError
+
+from .config import KubeAccess, list_files, load_access
+from .credential_plugin import run_plugin
+from .credentials import FILE_CACHE_S, Credentials, build_credentials, find_plugin, read_authority
+
+FIRST_PAUSE_S, MAX_PAUSE_S = 1.0, 30.0
+PROVEN_S = 2.0  # without a refusal for so long credentials are good: one of several servers may refuse them
+LEAD_MARGIN_S = 2.0  # a renewal begins so long before the expiry, and twice the time that the last one took
+LOG = logging.getLogger(__name__)
+_handed_over: list[tuple[KubeAccess, Credentials]] = []
+
+
+async def log_in_ahead(context: str) -> None:
+    """Run the plugin, if there is one, and keep its credentials for the next login of this process: a plugin can ask
+    questions only before a screen takes the terminal. Raises PlatformError."""
+    try:
+        access = None if _has_pipe(list_files()) else load_access(context)
+    except PlatformError:
+        return  # the screen reports a kubeconfig that cannot be read, and can read it again
+    if access is not None and find_plugin(access) is not None:
+        _handed_over[:] = [(access, await KubeLogin(access).wait_for_credentials())]
+
+
+def _has_pipe(files: Sequence[Path]) -> bool:
+    """Return whether one of the files can be read only once."""
+    return any(os.path.exists(file) and not os.path.isfile(file) for file in files)
+
+
+class KubeLogin:
+    """The login of one context. Raises PlatformError for credentials in files that cannot be used."""
+
+    def __init__(self, access: KubeAccess) -> None:
+        self.access = access
+        self._present: Credentials | None = None  # None until the plugin has run, and after a refusal
+        self._refused: Credentials | None = None  # the last refused ones, until others are accepted
+        self._failure: PlatformError | None = None  # of the last renewal
+        self.reread_failure = ""  # why the kubeconfig could not be read again
+        self._renewal: asyncio.Task[None] | None = None
+        self._renew_at = 0.0  # Unix time, as an expiry is: it goes on while the machine sleeps
+        self._adopted_at, self._paused_until = 0.0, 0.0  # monotonic
+        self._pause_s = 0.0
+        if find_plugin(access) is None:
+            self._adopt(build_credentials(access), 0.0)
+        elif _handed_over and replace(_handed_over[0][0], namespace=access.namespace) == access:
+            self._adopt(_handed_over.pop()[1], 0.0)
+
+    def get_credentials(self) -> Credentials:
+        """Return the present credentials without waiting, and begin a renewal that is due. Raises PlatformError if
+        there are none.
+
+        Expired ones serve until the next are there: the server decides whether they still hold.
+        """
+        self._begin_due_renewal()
+        if self._present is not None:
+            return self._present
+        if self._renewal is None and self._failure is None and self._refused is not None:
+            return self._refused  # the server's own refusal is the best message during the pause
+        raise PlatformError(str(self._failure or "the console waits for the kubeconfig's login"), away=True)
+
+    async def wait_for_credentials(self) -> Credentials:
+        """Return credentials, after the renewal if there are no valid ones. Raises PlatformError."""
+        self._begin_due_renewal()
+        if self._renewal is not None and (self._present is None or self._present.expires <= time.time()):
+            await asyncio.wait({self._renewal})
+            if self._present is not None:
+                return self._present
+        return self.get_credentials()
+
+    def note_refusal(self, credentials: Credentials) -> None:
+        """Record that the server refused these credentials. A late refusal of earlier ones changes nothing."""
+        if credentials is self._present:
+            self._present, self._refused = None, credentials
+
+    def note_acceptance(self, credentials: Credentials) -> None:
+        """Record that the server accepted these credentials, which ends the growth of the pause."""
+        if credentials is self._refused and self._present is None and self._renewal is None:
+            self._present, self._adopted_at = credentials, time.monotonic()
+        if credentials is self._present and self._failure is None and time.monotonic() > self._adopted_at + PROVEN_S:
+            self._refused, self._pause_s, self._paused_until = None, 0.0, 0.0
+
+    def _begin_due_renewal(self) -> None:
+        is_due = self._present is None or time.time() >= self._renew_at
+        if is_due and self._renewal is None and time.monotonic() >= self._paused_until:
+            self._renewal = asyncio.create_task(self._renew(), name="login")
+
+    async def _renew(self) -> None:
+        began, is_after_trouble = time.monotonic(), self._refused is not None or self._failure is not None
+        try:
+            if is_after_trouble:
+                self._reread_access()
+            plugin = find_plugin(self.access)
+            answer = await run_plugin(plugin, self.access, read_authority(self.access)) if plugin else None
+            self._adopt(build_credentials(self.access, answer), time.monotonic() - began)
+            self._failure = None
+        except PlatformError as error:
+            LOG.warning("%s", error)
+            self._failure = error
+        finally:
+            self._renewal = None
+        if is_after_trouble or self._failure is not None:
+            longest_s = MAX_PAUSE_S if find_plugin(self.access) else FIRST_PAUSE_S  # reading files disturbs nobody
+            self._pause_s = min(max(2 * self._pause_s, FIRST_PAUSE_S), longest_s)
+            self._paused_until = time.monotonic() + self._pause_s
+
+    def _reread_access(self) -> None:
+        """Adopt what a new login wrote into the kubeconfig."""
+        before = self.access
+        if not before.files or _has_pipe(before.files):
+            return
+        try:
+            now = load_access(before.context, before.namespace, before.files)
+            if (now.server, now.proxy) != (before.server, before.proxy):
+                raise PlatformError(f"the context {before.context!r} leads to another server or proxy now")
+            self.access, self.reread_failure = now, ""
+        except PlatformError as error:
+            self.reread_failure = str(error)
+
+    def _adopt(self, credentials: Credentials, took_s: float) -> None:
+        now = time.time()
+        if credentials.expires <= now:  # a clock is wrong, and each request would run the plugin
+            credentials = replace(credentials, expires=now + FILE_CACHE_S)
+        left_s = credentials.expires - now
+        # A plugin may answer from its cache until the token's very end.
+        is_same = self._present is not None and self._present.expires == credentials.expires
+        lead_s = 0.0 if is_same else min(2 * took_s + LEAD_MARGIN_S, left_s / 4)
+        self._present, self._renew_at = credentials, credentials.expires - lead_s
+        self._adopted_at = time.monotonic()
+
+    async def close(self) -> None:
+        """End a plugin that still runs."""
+        if (renewal := self._renewal) is not None:
+            renewal.cancel()
+            await asyncio.wait({renewal})
+            self._renewal = None

@@ -1,0 +1,165 @@
+"""One HTTPS connection to a pod's port, inside a port-forward of the API server.
+
+Each message begins with the number of its channel: 0 for data, 1 for an error. The first message on a channel names the
+port.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ssl
+from collections.abc import AsyncIterator, Mapping
+from typing import TYPE_CHECKING
+
+import h11
+
+from console.model.platform import PlatformError
+
+from .client import KubeApi
+
+if TYPE_CHECKING:
+    import aiohttp
+
+TUNNEL_PROTOCOL = "v4.channel.k8s.io"
+DATA_CHANNEL, ERROR_CHANNEL = 0, 1
+PIECE_SIZE = 64 * 1024
+MAX_WAITING_PIECES = 8
+HANDSHAKE_DEADLINE_S = 8.0  # with its port-forward; a port that needs longer is silent
+_CLOSED_BY_SERVER = 1000  # the code of a WebSocket that the other side ended in order
+
+
+class PodTunnel:
+    """A connection that serves one request after the other. A call that is cancelled loses no bytes.
+
+    Calls raise ConnectionError if the pod's side has ended, PlatformError if the API server's has, and ssl.SSLError.
+    Whoever opens a tunnel has to close it: a store's status port serves nobody else while a handshake is open.
+    """
+
+    def __init__(self, api: KubeApi, pod_path: str, port: int, context: ssl.SSLContext, name: str) -> None:
+        self._host = f"{name}:{port}"
+        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=name)
+        self._http = h11.Connection(h11.CLIENT)
+        self._socket: aiohttp.ClientWebSocketResponse | None = None
+        self._pieces: asyncio.Queue[bytes] = asyncio.Queue(MAX_WAITING_PIECES)  # an empty one only wakes the reader
+        self._end: Exception | None = None
+        self._carrier = asyncio.create_task(self._carry_bytes(api, pod_path, port), name="port-forward")
+
+    @property
+    def is_forwarded(self) -> bool:
+        """Whether the API server has opened the port-forward."""
+        return self._socket is not None
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether it can take a request."""
+        return self._end is None and self._http.our_state is h11.IDLE
+
+    @property
+    def is_answering(self) -> bool:
+        """Whether an answer, or the rest of one, is still to come."""
+        return self._http.our_state is not h11.IDLE and self._http.their_state in (h11.SEND_RESPONSE, h11.SEND_BODY)
+
+    async def shake_hands(self) -> None:
+        """Wait for the port-forward, and do the TLS handshake."""
+        while True:
+            await self._receive_piece()
+            try:
+                self._tls.do_handshake()
+                return
+            except ssl.SSLWantReadError:
+                continue
+            finally:
+                await self._flush()
+
+    async def send_request(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> h11.Response:
+        """Send a request and return the head of its answer."""
+        length = {"Content-Length": str(len(body))} if body or method != "GET" else {}
+        head = h11.Request(method=method, target=target, headers=[*{"Host": self._host, **headers, **length}.items()])
+        self._tls.write(b"".join(self._http.send(e) or b"" for e in (head, h11.Data(body), h11.EndOfMessage())))
+        await self._flush()
+        while not isinstance(event := await self._read_event(), h11.Response):
+            continue
+        return event
+
+    async def read_body(self) -> AsyncIterator[bytes]:
+        """Yield what is left of the answer's body."""
+        while self.is_answering:
+            if isinstance(event := await self._read_event(), h11.Data):
+                yield bytes(event.data)
+        if self._http.our_state is self._http.their_state is h11.DONE:
+            self._http.start_next_cycle()
+
+    async def _read_event(self) -> object:
+        try:
+            while (event := self._http.next_event()) is h11.NEED_DATA:
+                try:
+                    self._http.receive_data(self._tls.read(PIECE_SIZE))
+                except ssl.SSLWantReadError:
+                    await self._receive_piece()
+        except h11.RemoteProtocolError as error:
+            raise ConnectionResetError(str(error)) from error
+        return event
+
+    async def _receive_piece(self) -> None:
+        if self._end is not None and self._pieces.empty():
+            raise self._end
+        self._incoming.write(await self._pieces.get())
+
+    async def _flush(self) -> None:
+        if self._socket is not None and self._end is None and (data := self._outgoing.read()):
+            with contextlib.suppress(ConnectionError):  # the next read tells which side has ended
+                await self._socket.send_bytes(bytes([DATA_CHANNEL]) + data)
+
+    async def _carry_bytes(self, api: KubeApi, pod_path: str, port: int) -> None:
+        try:
+            async with api.connect(f"{pod_path}/portforward", {"ports": str(port)}, TUNNEL_PROTOCOL) as self._socket:
+                self._pieces.put_nowait(b"")
+                self._set_end(await self._receive_messages(self._socket))
+        except PlatformError as error:
+            self._set_end(error)
+
+    async def _receive_messages(self, socket: aiohttp.ClientWebSocketResponse) -> Exception:
+        """Queue the pod's bytes, and return why no more come."""
+        opened: set[int] = set()
+        async for message in socket:
+            if not isinstance(message.data, bytes) or not message.data:
+                continue
+            channel, piece = message.data[0], message.data[1:]
+            if channel not in opened:
+                opened.add(channel)
+            elif channel == DATA_CHANNEL:
+                await self._pieces.put(piece)
+            elif channel == ERROR_CHANNEL:
+                return ConnectionResetError(piece[:200].decode("utf-8", "replace"))
+        if opened and socket.close_code == _CLOSED_BY_SERVER:
+            return ConnectionResetError("the pod closed the connection")
+        return PlatformError(f"the port-forward to {self._host} was cut", away=True)
+
+    def _set_end(self, reason: Exception) -> None:
+        self._end = self._end or reason
+        with contextlib.suppress(asyncio.QueueFull):
+            self._pieces.put_nowait(b"")
+
+    def close(self) -> asyncio.Task[None]:
+        """End the port-forward. Returns the task that is done when it has ended."""
+        self._set_end(PlatformError("the port-forward was closed", away=True))
+        if not self._carrier.cancelling():
+            self._carrier.cancel()
+        return self._carrier
+
+
+async def is_tls_port(api: KubeApi, pod_path: str, port: int) -> bool:
+    """Return whether a pod's port answers a TLS handshake, without verifying its certificate. Sends no request."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    tunnel = PodTunnel(api, pod_path, port, context, "localhost")
+    try:
+        async with asyncio.timeout(HANDSHAKE_DEADLINE_S):
+            await tunnel.shake_hands()
+    except (OSError, PlatformError) as error:
+        return isinstance(error, ssl.SSLError) and "ALERT" in str(error)  # it wants a client certificate
+    finally:
+        await asyncio.wait({tunnel.close()})
+    return True

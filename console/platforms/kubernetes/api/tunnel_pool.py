@@ -1,0 +1,173 @@
+"""The kept tunnels to one port of a pod: one, and another only while a long request keeps the others busy.
+
+A tunnel is opened by a task of its own, and an answer that nobody waits for any more is still read. So a request that
+gives up costs no port-forward, and never leaves a handshake half done.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ssl
+import time
+from collections.abc import AsyncIterator, Coroutine
+from typing import Any
+
+from console.model.platform import PlatformError
+from console.observe.probe import describe_tls_error
+from console.tikv.tls import TlsAccess
+
+from .client import KubeApi
+from .pod_tunnel import HANDSHAKE_DEADLINE_S, PodTunnel
+
+MAX_TUNNELS = 6  # so many kinds of requests go to a PD member at once
+SHARING_WAIT_S = 0.1  # for a busy tunnel, before another one is opened
+ABANDONED_DEADLINE_S, MAX_ABANDONED_BYTES = 10.0, 4_000_000  # of an answer that nobody waits for
+RETRY_PAUSE_S, REFUSED_PAUSE_S = 1.0, 10.0  # after a closed port, and after a refused certificate or port-forward
+NO_POD_STATUSES = (400, 404)  # the pod has no node or no address yet, or does not exist
+_NO_UPGRADE = "Upgrade request required"  # the words of a 400 behind a gateway that passes no WebSocket on
+
+
+class TunnelPool:
+    """The tunnels to one port. `url`: the key under which `tls` knows the names of its certificate."""
+
+    def __init__(self, api: KubeApi, pod_path: str, port: int, tls: TlsAccess, url: str) -> None:
+        self._api, self._pod_path, self._port, self._tls, self._url = api, pod_path, port, tls, url
+        self._free: list[PodTunnel] = []
+        self._busy: dict[PodTunnel, str] = {}  # each with its request
+        self._is_opening = False
+        self._failure: Exception | None = None  # holds until a tunnel opens or answers; TimeoutError for silence
+        self._paused_until = 0.0
+        self._changed = asyncio.Event()
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    @contextlib.asynccontextmanager
+    async def lend_tunnel(self, request: str, patience_s: float) -> AsyncIterator[PodTunnel]:
+        """Yield a tunnel for one request. Waits without end as long as the pod is silent.
+
+        Raises ConnectionError for a closed port. Raises PlatformError if the pod could not be asked, also if a tunnel
+        takes more than `patience_s` to open: that time says nothing about the pod.
+        """
+        tunnel = await self._take_tunnel(request, patience_s)
+        self._busy[tunnel] = request
+        try:
+            yield tunnel
+        except ssl.SSLError as error:  # with TLS 1.3 a client's certificate is refused after the handshake
+            raise self._note_failure(error) from error
+        finally:
+            if tunnel.is_answering:
+                self._start_task(self._finish_answer(tunnel))
+            else:
+                self._release(tunnel)
+
+    async def _take_tunnel(self, request: str, patience_s: float) -> PodTunnel:
+        began = time.monotonic()
+        while True:
+            if request in self._busy.values():  # the pod owes this very answer, and another tunnel would not help
+                await self._wait_for_change(None)
+                began = time.monotonic()
+                continue
+            while self._free:
+                if (tunnel := self._free.pop(0)).is_ready:  # in turn: a gateway may drop an idle one unnoticed
+                    return tunnel
+                self._close_tunnel(tunnel)
+            waited_s = time.monotonic() - began
+            if not self._busy or waited_s >= SHARING_WAIT_S:
+                self._begin_opening()
+            is_over = waited_s >= patience_s or not (self._is_opening or self._busy)
+            if is_over and not isinstance(self._failure, TimeoutError):
+                opening = PlatformError("the port-forward is being opened", away=True)
+                raise (self._failure or opening).with_traceback(None)
+            await self._wait_for_change(SHARING_WAIT_S)
+
+    async def _wait_for_change(self, timeout_s: float | None) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                await self._changed.wait()
+
+    def _announce_change(self) -> None:
+        self._changed.set()
+        self._changed = asyncio.Event()
+
+    def _begin_opening(self) -> None:
+        if not self._is_opening and len(self._busy) < MAX_TUNNELS and time.monotonic() >= self._paused_until:
+            self._is_opening = True
+            self._start_task(self._open_tunnel())
+
+    async def _open_tunnel(self) -> None:
+        try:
+            self._free.append(await self._tls.connect_by_name(self._url, self._connect))
+            self._failure = None
+        except (OSError, PlatformError) as error:
+            self._note_failure(error)
+        finally:
+            self._is_opening = False
+            self._announce_change()
+
+    async def _connect(self, name: str) -> PodTunnel:
+        assert self._tls.context is not None
+        tunnel = PodTunnel(self._api, self._pod_path, self._port, self._tls.context, name)
+        try:
+            async with asyncio.timeout(HANDSHAKE_DEADLINE_S):
+                await tunnel.shake_hands()
+        except BaseException as error:
+            self._close_tunnel(tunnel)
+            if isinstance(error, TimeoutError) and not tunnel.is_forwarded:
+                late = f"the API server opened no port-forward within {HANDSHAKE_DEADLINE_S:g} s"
+                raise PlatformError(late, away=True) from error
+            raise
+        return tunnel
+
+    def _note_failure(self, error: Exception) -> Exception:
+        """Keep a failure for the requests of the next moments, and return it as they get it."""
+        if isinstance(error, ssl.SSLError):
+            error = PlatformError(describe_tls_error(error))
+        elif isinstance(error, PlatformError) and error.status in NO_POD_STATUSES and _NO_UPGRADE not in str(error):
+            error = ConnectionResetError(str(error))
+        is_refused = isinstance(error, PlatformError) and not error.away
+        self._failure, self._paused_until = error, time.monotonic() + (REFUSED_PAUSE_S if is_refused else RETRY_PAUSE_S)
+        return error
+
+    async def _finish_answer(self, tunnel: PodTunnel) -> None:
+        size = 0
+        try:
+            async with asyncio.timeout(ABANDONED_DEADLINE_S):
+                async for piece in tunnel.read_body():
+                    if (size := size + len(piece)) > MAX_ABANDONED_BYTES:
+                        break
+        except TimeoutError as error:
+            self._failure = self._failure if self._free else error
+        except (OSError, PlatformError):
+            pass  # the next request opens a tunnel, and learns why this one has ended
+        finally:
+            self._release(tunnel)
+
+    def _release(self, tunnel: PodTunnel) -> None:
+        del self._busy[tunnel]
+        if tunnel.is_ready:
+            self._free.append(tunnel)
+            self._failure = None
+        else:
+            self._close_tunnel(tunnel)
+        self._announce_change()
+
+    def _close_tunnel(self, tunnel: PodTunnel) -> None:
+        self._keep_task(tunnel.close())
+
+    def _start_task(self, work: Coroutine[Any, Any, None]) -> None:
+        self._keep_task(asyncio.create_task(work))
+
+    def _keep_task(self, task: asyncio.Task[None]) -> None:
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def close(self) -> None:
+        """End all port-forwards, and wait until they have ended."""
+        self._paused_until = float("inf")
+        for task in self._tasks:
+            if not task.cancelling():
+                task.cancel()
+        for tunnel in (*self._free, *self._busy):
+            self._close_tunnel(tunnel)
+        while self._tasks:
+            await asyncio.wait(self._tasks)

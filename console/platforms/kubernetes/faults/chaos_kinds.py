@@ -1,0 +1,391 @@
+"""The faults that Chaos Mesh causes, each by one object for one pod, so that each can be taken back alone."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from typing import Any, ClassVar
+
+from console.boundary.shapes import read_list, read_mapping
+from console.faults.fault_catalogue import DISK_RATE_TIMES_DELAY, FAULTS
+from console.faults.kind import Check, FaultKind, NoEffect, Order, TargetGone, Undo, build_undo, check_running
+from console.model.component import Role
+from console.model.fault import Availability, Fault
+from console.model.platform import PlatformError
+from console.model.vocabulary import FaultWord
+from console.observe.container_facts import ContainerFacts
+from console.platforms.kubernetes.pods import get_container_name
+
+from ..lab import KubeLab
+from . import chaos_objects, object_owner
+from .pod_end import check_ended, wait_until_ended
+
+EXTRA_LIFETIME_S = 10  # Chaos Mesh ends a fault by itself this long after the end of its injection
+AVAILABILITY_CACHE_S = 5.0  # several kinds are objects of one resource, and are asked for at once
+MAX_PD_S = 240  # TiDB Operator v1 replaces a PD member, with its data, that was ill for five minutes
+OPERATOR_2_LABEL = "pingcap.com/managed-by"
+PROCESSOR_LABEL = "kubernetes.io/arch"
+BURST_S, QUEUE_S, MIN_BURST_BYTES = 0.016, 0.4, 10_000  # of a bandwidth cap, as on Docker; a burst holds a large packet
+_DATA_WARNING = "Chaos Mesh warns that its faults of disks can damage data."
+
+
+class ChaosFault(FaultKind[KubeLab]):
+    """The base of these kinds. Subclasses return the part of the object's `spec` that makes the fault."""
+
+    outlives_container: ClassVar[bool] = True  # the object stays when its pod is replaced
+    ends_by_itself: ClassVar[bool] = True
+    object_kind: ClassVar[str] = "NetworkChaos"
+    ends_with_process: ClassVar[bool] = False  # the pod's next container does not have the fault, nor gets it anew
+
+    async def check_availability(self, lab: KubeLab) -> Availability:
+        try:
+            await lab.ask_once(f"objects of {self.object_kind}", lambda: self._list_one(lab), AVAILABILITY_CACHE_S)
+        except PlatformError as error:
+            return Availability(False, chaos_objects.NOT_INSTALLED if error.missing else str(error))
+        return Availability(True)
+
+    async def _list_one(self, lab: KubeLab) -> Any:
+        path = chaos_objects.get_path(lab.pods, self.object_kind)
+        return await lab.pods.api.ask("GET", path, parameters={"limit": "1"})
+
+    def choose_duration(self, targets: Sequence[ContainerFacts]) -> float:
+        most = MAX_PD_S if any(self._is_limited(t) for t in targets) else math.inf
+        return min(self.spec.default_duration_s, most)
+
+    def _is_limited(self, target: ContainerFacts) -> bool:
+        """Return whether the operator would replace the target if the fault lasted too long."""
+        return target.role is Role.PD and self.spec.takes_away and not self.spec.momentary
+
+    def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
+        """Return the action with its parameters. Raises PlatformError if it is not possible here."""
+        raise NotImplementedError
+
+    async def plan(self, lab: KubeLab, target: ContainerFacts, order: Order) -> Undo:
+        """The server and Chaos Mesh judge the very object before anything is injected."""
+        if self._is_limited(target) and order.duration_s > MAX_PD_S:
+            raise PlatformError(
+                f"{order.duration_s:g} s are too long for a PD member: TiDB Operator replaces one that is ill for five "
+                f"minutes, so {MAX_PD_S} s is the most"
+            )
+        lasting = {} if self.spec.momentary else {"duration": f"{int(order.duration_s) + EXTRA_LIFETIME_S}s"}
+        spec = {"mode": "all", "selector": select_pods(lab, [target]), **self.build_spec(lab, target, order), **lasting}
+        owner = object_owner.build_annotations(lab, order.duration_s + EXTRA_LIFETIME_S)
+        chaos = chaos_objects.build_object(self.object_kind, order.id, spec, owner)
+        await chaos_objects.create(lab.pods, chaos, dry=True)
+        return {**build_undo(target), "id": order.id, "object": chaos}
+
+    async def apply(self, lab: KubeLab, undo: Undo) -> None:
+        await chaos_objects.create(lab.pods, undo["object"])
+        await chaos_objects.wait_until_injected(lab.pods, self.object_kind, chaos_objects.get_name(undo["id"]))
+
+    async def check_effect(self, lab: KubeLab, undo: Undo) -> str:
+        pod = await lab.pods.find_pod(undo["name"])
+        if pod is None or pod.id != undo["container"]:
+            raise NoEffect(f"the pod {undo['name']} was replaced, and the fault went with the old one")
+        return f"Chaos Mesh has injected it in {undo['name']}"
+
+    async def find_end(self, lab: KubeLab, undo: Undo) -> str:
+        name = chaos_objects.get_name(undo["id"])
+        pod, chaos = await lab.pods.find_pod(undo["name"]), await chaos_objects.read(lab.pods, self.object_kind, name)
+        if pod is None or pod.id != undo["container"]:
+            return f"the pod {undo['name']} was {'removed' if pod is None else 'replaced'}"
+        if chaos is None or chaos_objects.is_stopped(chaos):
+            return f"the object {name} was {'deleted' if chaos is None else 'paused'}"
+        is_new = self.ends_with_process and pod.running and pod.started_at != undo["started_at"]
+        return f"the container of {undo['name']} was started anew" if is_new else ""
+
+    async def revert(self, lab: KubeLab, undo: Undo) -> None:
+        name = chaos_objects.get_name(undo["id"])
+        await chaos_objects.recover(lab.pods, self.object_kind, name, one_shot=self.spec.momentary)
+
+    async def verify(self, lab: KubeLab, undo: Undo) -> list[Check]:
+        name = chaos_objects.get_name(undo["id"])
+        if await chaos_objects.read(lab.pods, self.object_kind, name) is not None:
+            return [Check(False, f"the object {name} is still there", final=False)]
+        pod = await lab.pods.find_pod(undo["name"])
+        if pod is None:
+            raise TargetGone(f"the pod {undo['name']} was removed")
+        gone = Check(True, f"Chaos Mesh has recovered {undo['name']}, and its object is gone")
+        checks = [gone, *await check_running(lab, {**undo, "container": pod.id})]
+        if pod.id != undo["container"] and all(c.ok for c in checks):
+            raise TargetGone(f"the pod {undo['name']} was replaced, which ended the fault early; the new one is well")
+        return checks
+
+    def describe_revert(self, undo: Undo) -> str:
+        resource = chaos_objects.RESOURCE_BY_KIND[self.object_kind]
+        return f"pausing its {resource} object until it has recovered, then deleting it"
+
+
+def select_pods(lab: KubeLab, pods: Iterable[ContainerFacts]) -> dict[str, Any]:
+    """Return the selector that names exactly these pods. Raises PlatformError for none: it would mean all."""
+    names = sorted(p.name for p in pods)
+    if not names:
+        raise PlatformError("there is no pod to cut it off from")
+    return {"pods": {lab.pods.namespace: names}}
+
+
+class _PodFault(ChaosFault):
+    ends_with_process: ClassVar[bool] = True
+    object_kind: ClassVar[str] = "PodChaos"
+
+
+class PodFailure(_PodFault):
+    """A pod that is dead for a while: its container runs a program that does nothing."""
+
+    spec: ClassVar[Fault] = FAULTS[FaultWord.KILL].done_by(
+        "Chaos Mesh pod-failure: another image takes its place",
+        signs="the pod is not ready and counts restarts; its ports refuse; PD reports it after 10-20 s",
+        about="The kubelet ends the process by SIGTERM; the pod gets its own image back on revert.",
+    )
+
+    def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
+        if target.labels.get(OPERATOR_2_LABEL):
+            raise PlatformError("TiDB Operator v2 puts the pod right within seconds; use restart, stop or partition")
+        return {"action": "pod-failure"}
+
+
+class ContainerKill(_PodFault):
+    """A process that is killed; the kubelet starts it again in the same pod."""
+
+    spec: ClassVar[Fault] = FAULTS[FaultWord.RESTART].done_by(
+        "Chaos Mesh container-kill (SIGKILL)",
+        about="The process is killed once and the kubelet starts it again; there is nothing to revert.",
+    )
+
+    def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
+        return {"action": "container-kill", "containerNames": [get_container_name(lab.pods.get_pod(target.id))]}
+
+    async def apply(self, lab: KubeLab, undo: Undo) -> None:
+        """No revert follows a fault that ends with its call, so the object is deleted here."""
+        await super().apply(lab, undo)
+        await self.revert(lab, undo)
+        await wait_until_ended(lab, undo)
+
+    async def check_effect(self, lab: KubeLab, undo: Undo) -> str:
+        return await check_ended(lab, undo)
+
+
+class _Cut(ChaosFault):
+    """The base of cuts: from everybody, or from the pods that `list_others` returns."""
+
+    def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
+        others = self.list_others(target, order)
+        cut: dict[str, Any] = {"action": "partition", "direction": "both"}
+        return cut if others is None else {**cut, "target": {"mode": "all", "selector": select_pods(lab, others)}}
+
+    def list_others(self, target: ContainerFacts, order: Order) -> list[ContainerFacts] | None:
+        """Return the pods to cut the target off from; None for everybody."""
+        del target, order
+        return None
+
+
+class PodPartition(_Cut):
+    """A pod that nobody reaches."""
+
+    spec: ClassVar[Fault] = FAULTS[FaultWord.PARTITION].done_by(
+        "Chaos Mesh partition, from everybody",
+        signs="the pod runs and keeps its address, but answers nobody; PD reports it after 10-20 s",
+        about="The pod's packets are dropped; the rules are removed on revert.",
+    )
+
+
+class PodIsolatePd(_Cut):
+    """A cut between a store and PD."""
+
+    spec: ClassVar[Fault] = FAULTS[FaultWord.ISOLATE_PD].done_by("Chaos Mesh partition, from the PD members")
+
+    def list_others(self, target: ContainerFacts, order: Order) -> list[ContainerFacts] | None:
+        return [o for o in order.others if o.role is Role.PD]
+
+
+class PodIsolatePeers(_Cut):
+    """A cut between the target and the others of its kind."""
+
+    spec: ClassVar[Fault] = FAULTS[FaultWord.ISOLATE_PEERS].done_by("Chaos Mesh partition, from the others of its kind")
+
+    def list_others(self, target: ContainerFacts, order: Order) -> list[ContainerFacts] | None:
+        return [o for o in order.others if o.role is target.role and o.id != target.id]
+
+
+class PodIsolateClients(_Cut):
+    """A cut between the target and the load generators in the namespace."""
+
+    spec: ClassVar[Fault] = FAULTS[FaultWord.ISOLATE_CLIENTS].done_by("Chaos Mesh partition, from the load generators")
+
+    def list_others(self, target: ContainerFacts, order: Order) -> list[ContainerFacts] | None:
+        return [o for o in order.others if o.role is Role.LOAD]
+
+
+class PodOneWay(PodIsolatePeers):
+    """A cut in one direction between the target and the others of its kind."""
+
+    spec: ClassVar[Fault] = FAULTS[FaultWord.ONE_WAY].done_by("Chaos Mesh partition in one direction")
+
+    def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
+        return {**super().build_spec(lab, target, order), "direction": ("from", "to")[int(order.params["direction"])]}
+
+
+class _Netem(ChaosFault):
+    """The base of faults of the kernel's network emulator on the node, for packets that leave the pod."""
+
+    def build_emulation(self, order: Order) -> dict[str, Any]:
+        """Return the blocks of the emulation. Chaos Mesh accepts an action without its block, and never ends it."""
+        raise NotImplementedError
+
+    def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
+        return {"action": "netem", "direction": "to", **self.build_emulation(order)}
+
+
+class PodLoss(_Netem):
+    """A random share of packets is lost."""
+
+    spec: ClassVar[Fault] = FAULTS[FaultWord.LOSS].done_by("Chaos Mesh netem: loss, on the way out")
+
+    def build_emulation(self, order: Order) -> dict[str, Any]:
+        return {"loss": {"loss": f"{order.params['percent']:g}"}}
+
+
+class PodLatency(_Netem):
+    """Every packet leaves late."""
+
+    spec: ClassVar[Fault] = FAULTS[FaultWord.LATENCY].done_by(
+        "Chaos Mesh netem: delay",
+        signs=f"{FAULTS[FaultWord.LATENCY].signature}; under load also loss, because the queue holds 1,000 packets",
+        about="Packets leave late, with jitter.",
+    )
+
+    def build_emulation(self, order: Order) -> dict[str, Any]:
+        return {"delay": {"latency": f"{order.params['delay']:g}ms", "jitter": f"{order.params['jitter']:g}ms"}}
+
+
+class PodReorder(_Netem):
+    """A share of packets overtakes the others."""
+
+    spec: ClassVar[Fault] = FAULTS[FaultWord.REORDER].done_by("Chaos Mesh netem: delay with reordering")
+
+    def build_emulation(self, order: Order) -> dict[str, Any]:
+        reorder = {"reorder": f"{order.params['percent']:g}", "gap": 5}
+        return {"delay": {"latency": f"{order.params['delay']:g}ms", "reorder": reorder}}
+
+
+class PodDuplicate(_Netem):
+    """A share of packets is sent twice."""
+
+    spec: ClassVar[Fault] = FAULTS[FaultWord.DUPLICATE].done_by("Chaos Mesh netem: duplicate")
+
+    def build_emulation(self, order: Order) -> dict[str, Any]:
+        return {"duplicate": {"duplicate": f"{order.params['percent']:g}"}}
+
+
+class PodCorrupt(_Netem):
+    """A bit of a share of packets is flipped."""
+
+    spec: ClassVar[Fault] = FAULTS[FaultWord.CORRUPT].done_by("Chaos Mesh netem: corrupt")
+
+    def build_emulation(self, order: Order) -> dict[str, Any]:
+        return {"corrupt": {"corrupt": f"{order.params['percent']:g}"}}
+
+
+class PodBandwidth(ChaosFault):
+    """A limit on the rate at which data leaves the pod."""
+
+    spec: ClassVar[Fault] = FAULTS[FaultWord.BANDWIDTH].done_by(
+        "Chaos Mesh bandwidth: a token bucket on the way out", about="The pod sends no faster than the rate."
+    )
+
+    def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
+        # Chaos Mesh before 2.7 knows no unit of bits; `bps` is bytes. A queue of minutes would make the cap a cut.
+        rate = int(order.params["rate"] * 1000 / 8)
+        burst = max(MIN_BURST_BYTES, int(rate * BURST_S))
+        bucket = {"rate": f"{rate}bps", "limit": burst + int(rate * QUEUE_S), "buffer": burst}
+        return {"action": "bandwidth", "direction": "to", "bandwidth": bucket}
+
+
+class PodCpuStress(ChaosFault):
+    """Busy loops in the control group of the container."""
+
+    object_kind: ClassVar[str] = "StressChaos"
+    ends_with_process: ClassVar[bool] = True
+    slows_store: ClassVar[bool] = True
+    spec: ClassVar[Fault] = FAULTS[FaultWord.CPU_STRESS].done_by(
+        "Chaos Mesh stress: busy loops in the container", about="Another process uses the container's CPU time."
+    )
+
+    def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
+        stressors = {"cpu": {"workers": int(order.params["workers"]), "load": 100}}
+        return {"containerNames": [get_container_name(lab.pods.get_pod(target.id))], "stressors": stressors}
+
+
+class _DiskFault(ChaosFault):
+    """The base of faults of the data volume: each call goes through a file system of Chaos Mesh."""
+
+    object_kind: ClassVar[str] = "IOChaos"
+    ends_with_process: ClassVar[bool] = True
+
+    async def plan(self, lab: KubeLab, target: ContainerFacts, order: Order) -> Undo:
+        processor = (await lab.pods.read_node_labels(target.host)).get(PROCESSOR_LABEL, "amd64")
+        if processor != "amd64":
+            raise PlatformError(f"Chaos Mesh has faults of disks for amd64 only, and {target.host} is {processor}")
+        return await super().plan(lab, target, order)
+
+    def build_action(self, order: Order) -> dict[str, Any]:
+        """Return what happens to a call."""
+        raise NotImplementedError
+
+    def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
+        pod = lab.pods.get_pod(target.id)
+        name = get_container_name(pod)
+        where = {"containerNames": [name], "volumePath": _find_data_path(pod, name), "percent": 100}
+        return {**where, **self.build_action(order)}
+
+
+class PodDiskSlow(_DiskFault):
+    """Every call to the data volume takes longer: the lower the write rate that was asked for, the longer."""
+
+    slows_store: ClassVar[bool] = True
+    spec: ClassVar[Fault] = FAULTS[FaultWord.DISK_SLOW].done_by(
+        "Chaos Mesh I/O latency on the data volume",
+        about="Calls to the data volume are delayed; the lower the rate, the longer. " + _DATA_WARNING,
+    )
+
+    def build_action(self, order: Order) -> dict[str, Any]:
+        delay_ms = max(1, round(DISK_RATE_TIMES_DELAY / order.params["kilobytes"]))
+        return {"action": "latency", "delay": f"{delay_ms}ms"}
+
+
+class PodDiskFull(_DiskFault):
+    """Writes fail as on a full disk. TiKV and PD end when a write to their log fails, so this is a crash."""
+
+    spec: ClassVar[Fault] = replace(
+        FAULTS[FaultWord.DISK_FULL].done_by(
+            "Chaos Mesh I/O fault: writes fail with ENOSPC",
+            signs="the process crashes at its first write; the kubelet starts it again, and that ends the fault",
+            about="A crash by a failed write; no file is written. " + _DATA_WARNING,
+        ),
+        takes_away=True,
+    )
+
+    def build_action(self, order: Order) -> dict[str, Any]:
+        return {"action": "fault", "errno": 28, "methods": ["write", "create"]}
+
+
+def _find_data_path(pod: Any, container: str) -> str:
+    """Return where the data volume is mounted: Chaos Mesh takes no other folder, and never lets go of a wrong one."""
+    containers = map(read_mapping, read_list(read_mapping(pod.get("spec")).get("containers")))
+    mounts = next((read_list(c.get("volumeMounts")) for c in containers if c.get("name") == container), ())
+    paths = [str(read_mapping(m).get("mountPath")) for m in mounts if not read_mapping(m).get("readOnly")]
+    found = next((p for p in paths if "lib" in p or "data" in p), None)
+    if found is None:
+        raise PlatformError(f"no data volume is mounted in the container {container}")
+    return found
+
+
+class PodDnsFailure(ChaosFault):
+    """Names cannot be resolved any more."""
+
+    object_kind: ClassVar[str] = "DNSChaos"
+    spec: ClassVar[Fault] = FAULTS[FaultWord.DNS].done_by("Chaos Mesh DNS: every name fails")
+
+    def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
+        return {"action": "error", "containerNames": [get_container_name(lab.pods.get_pod(target.id))]}

@@ -1,0 +1,130 @@
+"""A process whose clock is wrong. Its own answers prove it: each one carries the time at which it was sent.
+
+The date of a store never goes back, because its HTTP library keeps it until the clock has passed it. So a date that
+stands still proves a step back.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Mapping
+from email.utils import parsedate_to_datetime
+from typing import Any, ClassVar
+
+from console.faults.fault_catalogue import FAULTS
+from console.faults.kind import Check, NoEffect, Order, Undo
+from console.model.component import Role
+from console.model.fault import Fault
+from console.model.observation import PROXY_AWAY
+from console.model.platform import PlatformError
+from console.model.vocabulary import FaultWord
+from console.observe.container_facts import ContainerFacts
+from console.platforms.kubernetes.pods import get_container_name
+from console.tikv.http_connections import HttpConnections, HttpError
+from console.tikv.ports import HEALTH_PORTS
+from console.tikv.tls import NO_TLS
+
+from ..lab import KubeLab
+from .chaos_kinds import ChaosFault
+
+TICK_S = 1.1  # a date that runs has changed after this time
+TOLERANCE_S = 2.5  # an answer tells whole seconds, and is compared with another one
+MIN_OFFSET_S = 5.0
+CLOCK_TIMEOUT_S = 5.0
+
+
+class PodClockSkew(ChaosFault):
+    """A clock that is ahead or behind."""
+
+    object_kind: ClassVar[str] = "TimeChaos"
+    ends_with_process: ClassVar[bool] = True
+    spec: ClassVar[Fault] = FAULTS[FaultWord.CLOCK_SKEW].done_by("Chaos Mesh TimeChaos: another real-time clock")
+
+    def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
+        offset_s = int(order.params["offset"])
+        if abs(offset_s) < MIN_OFFSET_S:
+            raise PlatformError(f"an offset under {MIN_OFFSET_S:g} s cannot be told from the clock's own inaccuracy")
+        container = get_container_name(lab.pods.get_pod(target.id))
+        return {"containerNames": [container], "timeOffset": f"{offset_s}s"}
+
+    async def plan(self, lab: KubeLab, target: ContainerFacts, order: Order) -> Undo:
+        undo = await super().plan(lab, target, order)
+        lead = await _read_lead(lab, undo)
+        if lead is None:
+            raise PlatformError(f"the date of {undo['name']} still stands after an earlier skew, so it proves no other")
+        return {**undo, "offset": int(order.params["offset"]), "lead": lead}
+
+    async def check_effect(self, lab: KubeLab, undo: Undo) -> str:
+        injected = await super().check_effect(lab, undo)
+        lead = await _read_lead(lab, undo)
+        if lead is None and undo["offset"] < 0:
+            return f"the clock of {undo['name']} went back: the date of its answers stands still"
+        skew = 0.0 if lead is None else lead - undo["lead"]
+        if abs(skew - undo["offset"]) > TOLERANCE_S:
+            raise NoEffect(f"{injected}, but its clock is {_describe_skew(skew)}")
+        return f"the clock of {undo['name']} is {_describe_skew(skew)}"
+
+    async def verify(self, lab: KubeLab, undo: Undo) -> list[Check]:
+        checks = await super().verify(lab, undo)
+        if not all(c.ok for c in checks):
+            return checks
+        lead = await _read_lead(lab, undo)
+        if lead is None and undo["offset"] > 0:
+            return [*checks, Check(True, f"the clock of {undo['name']} went back again: its date stands still")]
+        skew = undo["offset"] if lead is None else lead - undo["lead"]
+        if abs(skew) > TOLERANCE_S:
+            remedy = f"`kubectl -n {lab.pods.namespace} delete pod {undo['name']}` gives it a new one"
+            message = f"the clock of {undo['name']} is still {_describe_skew(skew)}; {remedy}"
+            return [*checks, Check(False, message, final=False)]
+        return [*checks, Check(True, f"the clock of {undo['name']} is right again")]
+
+
+async def _read_lead(lab: KubeLab, undo: Undo) -> float | None:
+    """Return how many seconds a pod's clock is ahead of the API server's; None if its date stands still. Raises
+    PlatformError."""
+    date = await _read_pod_date(lab, undo)
+    if undo["role"] == Role.STORE.value:
+        await asyncio.sleep(TICK_S)
+        before, date = date, await _read_pod_date(lab, undo)
+        if date == before:
+            return None
+    async with _explain_failure("the API server"), lab.pods.api.open("GET", "/version") as answer:
+        return date - _parse_date(answer.status, answer.headers)
+
+
+async def _read_pod_date(lab: KubeLab, undo: Undo) -> float:
+    port, path = HEALTH_PORTS[Role(undo["role"])]
+    pod, connections = await lab.pods.find_pod(undo["name"]), HttpConnections(NO_TLS)
+    async with _explain_failure(undo["name"]):
+        if pod is None or (url := pod.build_url(port)) is None:
+            raise ValueError("it has no port")
+        try:
+            while True:
+                async with connections.stream("GET", url + path, deadline_s=CLOCK_TIMEOUT_S) as answer:
+                    if answer.status_code != PROXY_AWAY:  # as while its tunnel is being opened
+                        return _parse_date(answer.status_code, answer.headers)
+                await asyncio.sleep(TICK_S)
+        finally:
+            await connections.close()
+
+
+def _parse_date(status: int, headers: Mapping[str, str]) -> float:
+    """Return the time at which an answer was sent, in Unix seconds. Raises ValueError."""
+    if status != 200 or "Date" not in headers:
+        raise ValueError(f"HTTP {status}" if status != 200 else "its answer has no date")
+    return parsedate_to_datetime(headers["Date"]).timestamp()
+
+
+@contextlib.asynccontextmanager
+async def _explain_failure(party: str) -> AsyncIterator[None]:
+    try:
+        async with asyncio.timeout(CLOCK_TIMEOUT_S):
+            yield
+    except (TimeoutError, HttpError, ValueError) as error:
+        why = str(error) or "no answer"
+        raise PlatformError(f"the clock of {party} cannot be read, so no skew can be confirmed: {why}") from error
+
+
+def _describe_skew(seconds: float) -> str:
+    return f"{abs(seconds):.0f} s {'ahead' if seconds > 0 else 'behind'}" if abs(seconds) > TOLERANCE_S else "right"

@@ -1,0 +1,83 @@
+"""The end of a pod, which needs no Chaos Mesh: it is deleted, and its controller makes another one of the same name."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from dataclasses import replace
+from typing import ClassVar
+
+from console.faults.fault_catalogue import FAULTS
+from console.faults.kind import (
+    Check,
+    FaultKind,
+    NoEffect,
+    Order,
+    TargetGone,
+    Undo,
+    build_undo,
+    check_running,
+    finish_despite_cancel,
+)
+from console.model.fault import Fault
+from console.model.vocabulary import FaultWord
+from console.observe.container_facts import ContainerFacts
+
+from ..lab import KubeLab
+
+KUBELET_DELAY_S, POLL_S = 15.0, 0.3  # a kubelet reports the end of a process seconds later
+
+
+async def check_ended(lab: KubeLab, undo: Undo) -> str:
+    """Return a sentence if the process that was the target has ended. Raises NoEffect."""
+    pod = await lab.pods.find_pod(undo["name"])
+    if pod is not None and pod.running and (pod.id, pod.started_at) == (undo["container"], undo["started_at"]):
+        raise NoEffect(f"{undo['name']} still runs")
+    return f"the process of {undo['name']} has ended"
+
+
+async def wait_until_ended(lab: KubeLab, undo: Undo, grace_s: float = 0.0) -> None:
+    """Wait until the pod's status shows the end of the process, or should have. Raises PlatformError."""
+    deadline = time.monotonic() + grace_s + KUBELET_DELAY_S
+    while time.monotonic() < deadline:
+        with contextlib.suppress(NoEffect):
+            await check_ended(lab, undo)
+            return
+        await asyncio.sleep(POLL_S)
+
+
+class PodEnd(FaultKind[KubeLab]):
+    """A pod that is deleted."""
+
+    interruptible: ClassVar[bool] = True
+    outlives_container: ClassVar[bool] = True  # what follows is seen on the next pod
+    spec: ClassVar[Fault] = replace(
+        FAULTS[FaultWord.STOP].done_by(
+            "the pod is deleted in order, and its controller makes another one",
+            about="The pod ends in order and is replaced; there is nothing to revert.",
+        ),
+        momentary=True,
+    )
+
+    async def plan(self, lab: KubeLab, target: ContainerFacts, order: Order) -> Undo:
+        return {**build_undo(target), "grace": int(order.params["grace"])}
+
+    async def apply(self, lab: KubeLab, undo: Undo) -> None:
+        await finish_despite_cancel(lab.pods.delete_pod(undo["name"], undo["container"], undo["grace"]))
+        await wait_until_ended(lab, undo, undo["grace"])
+
+    async def check_effect(self, lab: KubeLab, undo: Undo) -> str:
+        return await check_ended(lab, undo)
+
+    async def revert(self, lab: KubeLab, undo: Undo) -> None:
+        """Nothing is left to take back: the controller has to bring the pod."""
+
+    async def verify(self, lab: KubeLab, undo: Undo) -> list[Check]:
+        pod = await lab.pods.find_pod(undo["name"])
+        if pod is None:
+            raise TargetGone(f"the pod {undo['name']} was not made anew")
+        return await check_running(lab, {**undo, "container": pod.id})
+
+    def describe_revert(self, undo: Undo) -> str:
+        return f"the controller of {undo['name']}, which makes the pod anew"

@@ -1,0 +1,233 @@
+"""The needs of the console in a Kubernetes cluster: each right by an access review, each fault by a dry run."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from console.boundary.shapes import read_list, read_mapping
+from console.faults.kind import Order
+from console.model.component import Role
+from console.model.platform import PlatformError
+from console.observe.container_facts import ContainerFacts
+from console.observe.own_labels import ALLOW_LABEL
+from console.platforms.kubernetes.pods import ZONE_LABEL, to_kube_label
+from console.tikv.command_line import read_flags
+
+from ..lab import KubeLab
+from .chaos_kinds import ChaosFault
+from .chaos_objects import FILTER_ANNOTATION, POD_RESOURCE_BY_KIND, RESOURCE_BY_KIND
+from .kube_kinds import CHAOS_KINDS
+
+REVIEWS_PATH = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
+DAEMON_NAMESPACE = "chaos-mesh"
+ROLE_FILE = "docs/kubernetes-role.yaml"
+CHAOS_GROUP = "chaos-mesh.org"
+TRIED_DURATION_S = 60.0
+_NO_WEBHOOK = "the API server does not reach Chaos Mesh's webhook, so its faults can neither begin nor end"
+
+
+@dataclass(frozen=True, slots=True)
+class Right:
+    """A right in the namespace. `resource` may have a subresource, as in `pods/log`. `purpose`: what fails without."""
+
+    verb: str
+    resource: str
+    purpose: str
+    group: str = ""
+
+
+_USED_CHAOS = sorted({RESOURCE_BY_KIND[kind.object_kind] for kind in CHAOS_KINDS})
+NEEDED_RIGHTS: tuple[Right, ...] = (
+    *(Right(verb, "pods", "nothing is seen") for verb in ("get", "list", "watch")),
+    Right("delete", "pods", "no stop"),
+    Right("get", "pods/log", "clients and logs are not read"),
+    Right("get", "namespaces", f"the label {to_kube_label(ALLOW_LABEL)} is not seen, so no fault is allowed"),
+    *(
+        Right(verb, resource, "no fault of this kind", CHAOS_GROUP)
+        for resource in _USED_CHAOS
+        for verb in ("get", "list", "create", "patch", "delete")
+    ),
+)
+# Without these, faults work; only one that a node cannot apply has to be withdrawn by hand.
+WITHDRAWAL_RIGHTS = tuple(
+    Right(verb, resource, "a fault that a node cannot apply locks the lab", CHAOS_GROUP)
+    for resource in POD_RESOURCE_BY_KIND.values()
+    for verb in ("get", "patch")
+)
+PROXY_RIGHTS = (
+    Right("get", "pods/proxy", "PD and the stores are not asked"),
+    Right("create", "pods/proxy", "no fault of PD's settings"),
+    Right("delete", "pods/proxy", "no fault of PD's settings can be taken back"),
+)
+# Older API servers ask for `get`, newer ones for `create` as well.
+TUNNEL_RIGHTS = tuple(Right(v, "pods/portforward", "PD and the stores are not asked") for v in ("get", "create"))
+
+
+@dataclass(frozen=True, slots=True)
+class Precondition:
+    """The result of one check. `met` None: it could not be found out."""
+
+    name: str
+    met: bool | None
+    message: str
+    remedy: str = ""
+
+
+async def check_all(lab: KubeLab) -> list[Precondition]:
+    """Check rights, permission and every kind of fault. Raises PlatformError if the API server does not answer."""
+    version = read_mapping(await lab.pods.api.ask("GET", "/version"))
+    served = f"{version.get('gitVersion')} at {lab.pods.api.access.server}, context {lab.pods.api.access.context}"
+    ways = PROXY_RIGHTS if lab.pods.bridge.tls.context is None else TUNNEL_RIGHTS
+    rights = (*NEEDED_RIGHTS, *WITHDRAWAL_RIGHTS, *ways)
+    missing = [r for r, allowed in zip(rights, await _review(lab, rights), strict=True) if not allowed]
+    all_there = Precondition("rights", True, f"all {len(rights)} that the console uses")
+    found = [Precondition("kubernetes", True, served), *(_describe_rights(missing) or [all_there])]
+    if any(r.resource == "pods" and r.verb != "delete" for r in missing):
+        return found
+    pods = await lab.list_containers()
+    count = {role: sum(p.role is role for p in pods) for role in (Role.PD, Role.STORE, Role.LOAD)}
+    text = f"{count[Role.PD]} PD members, {count[Role.STORE]} stores and {count[Role.LOAD]} load clients"
+    if not count[Role.PD] or not count[Role.STORE]:
+        return [*found, await _explain_missing_pods(lab, text)]
+    found += [Precondition("pods", True, text), _check_permission(lab)]
+    return [
+        *found,
+        _check_zones(pods),
+        *await _check_kinds(lab, pods),
+        await _check_runtime(lab),
+        *await _check_namespace_filter(lab),
+    ]
+
+
+async def _review(lab: KubeLab, rights: Sequence[Right]) -> list[bool]:
+    async def ask(right: Right) -> bool:
+        resource, _, subresource = right.resource.partition("/")
+        asked = {"verb": right.verb, "group": right.group, "resource": resource, "subresource": subresource}
+        body = {
+            "apiVersion": "authorization.k8s.io/v1",
+            "kind": "SelfSubjectAccessReview",
+            "spec": {"resourceAttributes": {**asked, "namespace": lab.pods.namespace}},
+        }
+        answer = read_mapping(await lab.pods.api.ask("POST", REVIEWS_PATH, body))
+        return read_mapping(answer.get("status")).get("allowed") is True
+
+    return list(await asyncio.gather(*(ask(r) for r in rights)))
+
+
+def _describe_rights(missing: Sequence[Right]) -> list[Precondition]:
+    by_resource: dict[tuple[str, str, str], list[str]] = {}
+    for right in missing:
+        by_resource.setdefault((right.group, right.resource, right.purpose), []).append(right.verb)
+    return [
+        Precondition(
+            "rights",
+            None if resource in POD_RESOURCE_BY_KIND.values() else False,
+            f"{purpose}: the right to {', '.join(verbs)} {resource} is missing",
+            f'{{apiGroups: ["{group}"], resources: [{resource}], verbs: [{", ".join(verbs)}]}}; all: {ROLE_FILE}',
+        )
+        for (group, resource, purpose), verbs in by_resource.items()
+    ]
+
+
+async def _explain_missing_pods(lab: KubeLab, text: str) -> Precondition:
+    """Explain that the namespace has no cluster: an API server lists the pods of one that does not exist as none."""
+    where = f"the namespace {lab.pods.namespace}"
+    try:
+        await lab.pods.api.ask("GET", f"/api/v1/namespaces/{lab.pods.namespace}")
+    except PlatformError as error:
+        if error.missing:
+            return Precondition("pods", False, f"{where} does not exist", "name another one: --namespace NS")
+    named = f" of the cluster {lab.pods.cluster}" if lab.pods.cluster else ""
+    return Precondition("pods", False, f"{where} has {text}{named}", "name another one: --namespace NS, --cluster NAME")
+
+
+def _check_permission(lab: KubeLab) -> Precondition:
+    label = to_kube_label(ALLOW_LABEL)
+    if lab.pods.permissions.get(ALLOW_LABEL, "").lower() == "true":
+        return Precondition("permission", True, f"the namespace has the label {label}=true")
+    remedy = f"kubectl label namespace {lab.pods.namespace} {label}=true"
+    return Precondition("permission", None, f"the namespace has no label {label}=true, so nothing is injected", remedy)
+
+
+def _check_zones(pods: Sequence[ContainerFacts]) -> Precondition:
+    if zones := sorted({p.zone for p in pods if p.zone}):
+        return Precondition("zones", True, ", ".join(zones))
+    remedy = "a ClusterRole with the right to list nodes shows them, if the nodes have the label"
+    return Precondition("zones", None, f"no pod or node shows its {ZONE_LABEL}", remedy)
+
+
+async def _check_kinds(lab: KubeLab, pods: Sequence[ContainerFacts]) -> list[Precondition]:
+    """Let the server, its webhooks and Chaos Mesh judge an object of each kind; nothing is injected."""
+    target = next((p for p in pods if p.role is Role.STORE), None)
+    if target is None:
+        return []
+
+    async def try_kind(kind: ChaosFault) -> str:
+        defaults = {p.name: p.default for p in kind.spec.params}
+        try:
+            await kind.plan(lab, target, Order("doctor", defaults, TRIED_DURATION_S, pods))
+        except PlatformError as error:
+            return _NO_WEBHOOK if "failed calling webhook" in str(error) else str(error)
+        return ""
+
+    errors = dict(zip(CHAOS_KINDS, await asyncio.gather(*(try_kind(k) for k in CHAOS_KINDS)), strict=True))
+    fine = [kind.spec.kind for kind, why in errors.items() if not why]
+    found = [Precondition("faults", True, f"accepted in a dry run: {', '.join(fine)}")] if fine else []
+    reasons: dict[str, list[str]] = {}
+    for kind, why in errors.items():
+        if why:
+            reasons.setdefault(why, []).append(kind.spec.kind)
+    if reasons.pop(_NO_WEBHOOK, None):
+        remedy = f"kubectl -n {DAEMON_NAMESPACE} rollout restart deployment chaos-controller-manager"
+        found.append(Precondition("faults", False, _NO_WEBHOOK, remedy))
+    return [*found, *(Precondition("faults", None, f"{', '.join(kinds)}: {why}") for why, kinds in reasons.items())]
+
+
+async def _check_runtime(lab: KubeLab) -> Precondition:
+    """Compare the nodes' container runtime with the one that chaos-daemon expects: Docker, unless it was set."""
+    path = f"/apis/apps/v1/namespaces/{DAEMON_NAMESPACE}/daemonsets/chaos-daemon"
+    try:
+        nodes = read_mapping(await lab.pods.api.ask("GET", "/api/v1/nodes"))
+        daemon = read_mapping(await lab.pods.api.ask("GET", path))
+    except PlatformError:
+        hint = "without rights on nodes and on its namespace it cannot be compared with the nodes' runtime"
+        return Precondition("chaos-daemon", None, hint)
+    statuses = [read_mapping(read_mapping(n).get("status")) for n in read_list(nodes.get("items"))]
+    versions = [str(read_mapping(s.get("nodeInfo")).get("containerRuntimeVersion", "")) for s in statuses]
+    runtimes = sorted({v.partition(":")[0].replace("-", "") for v in versions} - {""})  # cri-o calls itself so
+    expected = _read_expected_runtime(daemon)
+    text = f"it expects {expected}, the nodes run {', '.join(runtimes) or 'an unknown runtime'}"
+    if any(r != expected for r in runtimes):
+        remedy = f"helm upgrade chaos-mesh ... --set chaosDaemon.runtime={runtimes[0]}"
+        return Precondition("chaos-daemon", False, text, remedy)
+    return Precondition("chaos-daemon", True, text)
+
+
+async def _check_namespace_filter(lab: KubeLab) -> list[Precondition]:
+    """Report a Chaos Mesh that leaves this namespace alone, if its settings may be read. A dry run passes there."""
+    path = f"/apis/apps/v1/namespaces/{DAEMON_NAMESPACE}/deployments/chaos-controller-manager"
+    try:
+        controller = read_mapping(await lab.pods.api.ask("GET", path))
+        namespace = read_mapping(await lab.pods.api.ask("GET", f"/api/v1/namespaces/{lab.pods.namespace}"))
+    except PlatformError:
+        return []
+    settings = [e for c in _list_containers(controller) for e in read_list(c.get("env"))]
+    marked = read_mapping(read_mapping(namespace.get("metadata")).get("annotations")).get(FILTER_ANNOTATION)
+    if marked == "enabled" or {"name": "ENABLE_FILTER_NAMESPACE", "value": "true"} not in settings:
+        return []
+    remedy = f"kubectl annotate namespace {lab.pods.namespace} {FILTER_ANNOTATION}=enabled"
+    return [Precondition("faults", False, "Chaos Mesh's namespace filter leaves this namespace out", remedy)]
+
+
+def _list_containers(workload: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    template = read_mapping(read_mapping(workload.get("spec")).get("template"))
+    return [read_mapping(c) for c in read_list(read_mapping(template.get("spec")).get("containers"))]
+
+
+def _read_expected_runtime(daemon: Mapping[str, Any]) -> str:
+    containers = _list_containers(daemon)
+    words = [str(w) for c in containers for key in ("command", "args") for w in read_list(c.get(key))]
+    return read_flags(words).get("--runtime", "docker")

@@ -1,0 +1,197 @@
+"""The pods of one cluster: PD, stores and load clients of a namespace, by the operator's labels, ports or programs."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Iterable, Mapping
+from dataclasses import replace
+from typing import Any
+from urllib.parse import quote, unquote
+
+from console.boundary.shapes import read_list, read_mapping
+from console.model.component import Role, natural_sort_key
+from console.model.open_files import allow_files_for
+from console.model.platform import PlatformError
+from console.observe.container_facts import ContainerFacts
+from console.observe.own_labels import ALLOW_LABEL, ENVIRONMENT_LABEL
+
+from .api.client import KubeApi
+from .api.config import load_access
+from .api.port_bridge import PortBridge
+from .pods import ZONE_LABEL, get_container_name, list_ports, parse_pod, to_kube_label
+
+KUBE_SCHEME = "kube://"
+LOG_LINE_LIMIT = 64_000
+NAMES_ONLY = {"Accept": "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"}  # a node has many kB else
+
+
+def format_kube_address(context: str, namespace: str, cluster: str) -> str:
+    """Return the address that `KubePods.find` reads. A context may hold slashes."""
+    return f"{KUBE_SCHEME}{quote(context, safe='')}/{namespace}/{cluster}"
+
+
+def parse_kube_address(address: str) -> tuple[str, str, str]:
+    """Return context, namespace and cluster of an address."""
+    context, namespace, cluster = (*address.removeprefix(KUBE_SCHEME).split("/"), "", "")[:3]
+    return unquote(context), namespace, cluster
+
+
+class KubePods:
+    """The pods of one namespace that belong to one cluster. `cluster` empty: all PD members, stores and load
+    clients."""
+
+    def __init__(self, api: KubeApi, cluster: str = "") -> None:
+        self.api, self.cluster, self.namespace = api, cluster, api.access.namespace
+        self.path = f"/api/v1/namespaces/{self.namespace}/pods"
+        self.permissions: dict[str, str] = {}  # the console's own labels on the namespace
+        self._labels_by_node: dict[str, Mapping[str, Any]] = {}
+        self._may_list_nodes = True
+        self.watched: list[ContainerFacts] = []  # the cluster's pods, as long as a watch keeps them up to date
+        self.last_list: tuple[list[Mapping[str, Any]], str] | None = None  # the last answer of `list_pods`
+        self.bridge = PortBridge(api)
+        self._pods: dict[str, Mapping[str, Any]] = {}  # by uid, as listed last
+        self._facts: dict[tuple[str, ...], ContainerFacts] = {}  # of these, by `_get_key`
+
+    @staticmethod
+    def find(address: str) -> KubePods:
+        """Return the pods at an address `kube://CONTEXT/NAMESPACE/CLUSTER`, of which each part may be empty. Raises
+        PlatformError."""
+        context, namespace, cluster = parse_kube_address(address)
+        return KubePods(KubeApi(load_access(context, namespace)), cluster)
+
+    @property
+    def address(self) -> str:
+        """Return the address by which another process finds them, with the same kubeconfig."""
+        return format_kube_address(self.api.access.context, self.namespace, self.cluster)
+
+    async def read_permissions(self) -> None:
+        """Read the labels of the namespace. Without the right to do so nothing may be injected. Raises
+        PlatformError if the API server does not answer."""
+        try:
+            answer = read_mapping(await self.api.ask("GET", f"/api/v1/namespaces/{self.namespace}"))
+        except PlatformError as error:
+            if error.away:
+                raise
+            answer = {}
+        labels = read_mapping(read_mapping(answer.get("metadata")).get("labels"))
+        self.permissions = {n: str(labels.get(to_kube_label(n), "")) for n in (ALLOW_LABEL, ENVIRONMENT_LABEL)}
+
+    async def read_node_labels(self, node: str) -> Mapping[str, Any]:
+        """Return the labels of a node; none without the right to list nodes. They are read once."""
+        if node and node not in self._labels_by_node and self._may_list_nodes:
+            try:
+                answer = read_mapping(await self.api.ask("GET", "/api/v1/nodes", headers=NAMES_ONLY))
+            except PlatformError as error:
+                if error.away:
+                    return {}
+                self._may_list_nodes, answer = False, {}
+            nodes = [read_mapping(read_mapping(n).get("metadata")) for n in read_list(answer.get("items"))]
+            self._labels_by_node |= {node: {}} | {str(n.get("name")): read_mapping(n.get("labels")) for n in nodes}
+        return self._labels_by_node.get(node, {})
+
+    async def list_pods(self) -> tuple[list[Mapping[str, Any]], str]:
+        """Return all pods of the namespace, and the version from which a watch goes on. Raises PlatformError."""
+        answer = read_mapping(await self.api.ask("GET", self.path, deadline_s=30.0))
+        pods = [read_mapping(p) for p in read_list(answer.get("items"))]
+        self.last_list = pods, str(read_mapping(answer.get("metadata")).get("resourceVersion", ""))
+        return self.last_list
+
+    async def adopt(self, pods: Iterable[Mapping[str, Any]]) -> list[ContainerFacts]:
+        """Return the cluster's pods, sorted by name, with ports that can be reached from here."""
+        keyed = {self._get_key(pod): pod for pod in pods}
+        read = {key: self._facts.get(key) or parse_pod(pod, self.permissions) for key, pod in keyed.items()}
+        ours = {key: f for key, f in read.items() if f.role is not Role.OTHER and self.cluster in ("", f.project)}
+        self._pods = {f.id: keyed[key] for key, f in ours.items()}
+        allow_files_for(len(ours))
+        for node in {f.host for f in ours.values() if not f.zone} - self._labels_by_node.keys():
+            if not await self.read_node_labels(node):
+                break  # the others would fail alike
+        self._facts = {key: f if f.published and f.zone else await self._publish(f) for key, f in ours.items()}
+        return sorted(self._facts.values(), key=lambda f: natural_sort_key(f.service))
+
+    def _get_key(self, pod: Mapping[str, Any]) -> tuple[str, ...]:
+        """Return a value that changes whenever the facts about a pod do."""
+        metadata = read_mapping(pod.get("metadata"))
+        return str(metadata.get("uid")), str(metadata.get("resourceVersion")), *self.permissions.values()
+
+    async def _publish(self, facts: ContainerFacts) -> ContainerFacts:
+        path = f"{self.path}/{facts.name}"
+        ports = {
+            port: ("127.0.0.1", await self.bridge.open(path, int(port.partition("/")[0]), facts.addresses))
+            for port in (list_ports(facts.role) if facts.host else ())  # nothing listens before a pod has a node
+        }
+        zone = facts.zone or str(self._labels_by_node.get(facts.host, {}).get(ZONE_LABEL, ""))
+        return replace(facts, published=ports, zone=zone)
+
+    async def list_containers(self) -> list[ContainerFacts]:
+        """Return the cluster's pods, sorted by name, with the namespace's present permissions. Raises
+        PlatformError."""
+        (pods, _), _ = await asyncio.gather(self.list_pods(), self.read_permissions())
+        return await self.adopt(pods)
+
+    async def find_pod(self, name: str) -> ContainerFacts | None:
+        """Return the present pod of this name, which may be another one than before; None if there is none."""
+        try:
+            pod = read_mapping(await self.api.ask("GET", f"{self.path}/{name}"))
+        except PlatformError as error:
+            if error.missing:
+                return None
+            raise
+        return await self._publish(parse_pod(pod, self.permissions))
+
+    async def delete_pod(self, name: str, uid: str, grace_s: int) -> None:
+        """Delete exactly this pod, not another one of its name. Raises PlatformError."""
+        options = {"gracePeriodSeconds": grace_s, "preconditions": {"uid": uid}}
+        await self.api.ask("DELETE", f"{self.path}/{name}", {"apiVersion": "v1", "kind": "DeleteOptions", **options})
+
+    def get_pod(self, uid: str) -> Mapping[str, Any]:
+        """Return a pod as it was listed last. Raises PlatformError for an unknown one."""
+        if uid not in self._pods:
+            raise PlatformError(f"there is no pod with the uid {uid[:40]}", 404)
+        return self._pods[uid]
+
+    def find_name(self, uid: str) -> str | None:
+        """Return the name of a pod as it was listed last, None for an unknown one."""
+        return _get_name(self._pods[uid]) if uid in self._pods else None
+
+    def parse_description(self, inspected: Mapping[str, Any]) -> ContainerFacts:
+        """Return the facts in a pod's description."""
+        return parse_pod(inspected, self.permissions)
+
+    async def inspect(self, container: str) -> Mapping[str, Any]:
+        """Return the API server's whole description of a pod."""
+        name = _get_name(self.get_pod(container))
+        return read_mapping(await self.api.ask("GET", f"{self.path}/{name}"))
+
+    async def read_log_tail(self, container: str, lines: int) -> str:
+        """Return the last lines of the main container's output."""
+        return "\n".join([line async for line in self._read_log(container, lines, follow=False)])
+
+    def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:
+        """Yield the lines of the main container's output as they are written, until it ends."""
+        return self._read_log(container, tail, follow=True)
+
+    async def _read_log(self, uid: str, lines: int, *, follow: bool) -> AsyncIterator[str]:
+        pod = self.get_pod(uid)
+        name = _get_name(pod)
+        asked = {"container": get_container_name(pod), "tailLines": str(lines), "follow": str(follow).lower()}
+        async with self.api.open("GET", f"{self.path}/{name}/log", parameters=asked) as answer:
+            if answer.status != 200:
+                raise PlatformError(f"the log of {name} cannot be read: HTTP {answer.status}", answer.status)
+            rest = b""
+            async for piece in answer.content.iter_any():
+                *whole, rest = (rest + piece).split(b"\n")
+                for line in whole:
+                    yield line.decode("utf-8", "replace")
+                rest = rest[-LOG_LINE_LIMIT:]
+            if rest:
+                yield rest.decode("utf-8", "replace")
+
+    async def close(self) -> None:
+        """Close the ports and the connections to the API server."""
+        await self.bridge.close()
+        await self.api.close()
+
+
+def _get_name(pod: Mapping[str, Any]) -> str:
+    return str(read_mapping(pod.get("metadata")).get("name", ""))

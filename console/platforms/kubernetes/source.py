@@ -1,0 +1,166 @@
+"""The API server as a source: the pods are listed once and then watched, and each change is passed on."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Mapping
+from typing import Any
+
+from console.boundary import caps, json_text
+from console.boundary.shapes import read_mapping
+from console.model.observation import KUBE, Observation
+from console.model.platform import PlatformError
+from console.observe.addresses import ComponentAddresses
+from console.observe.clock import Clock
+from console.observe.container_facts import ContainerFacts
+from console.observe.container_rows import build_row
+from console.observe.pace import Pace
+from console.observe.supervised_source import Emit, HealthReporter, supervise
+
+from .api.client import TOO_MANY_REQUESTS, wait_as_asked
+from .api.failures import read_status_message
+from .namespace import KubePods
+
+WATCH_S = 60  # then the server ends the watch, and it is asked for again
+WATCH_GRACE_S = 10.0  # a watch that is open for so much longer has lost its connection without a sign
+CHECK_PERIOD_S = 5.0  # a quiet watch does not tell whether the server still answers
+SETTLE_S = 0.1  # a change of a pod comes in several pieces
+GONE_STATUS = 410  # the version to go on from is too old
+
+
+class Outdated(Exception):
+    """The watch cannot go on from this version: the pods have to be listed again."""
+
+
+class PodSource:
+    """The source of everything that the API server shows of one cluster's pods."""
+
+    def __init__(self, pods: KubePods, directory: ComponentAddresses, clock: Clock, emit: Emit, probes: Pace) -> None:
+        self._pods, self._directory, self._clock, self._emit, self._probes = pods, directory, clock, emit, probes
+        self._health = HealthReporter(KUBE, emit, clock, CHECK_PERIOD_S)
+        self._known: dict[str, Mapping[str, Any]] = {}  # pods by name
+        self._before: list[ContainerFacts] = []
+        self._first_list = pods.last_list  # by which the cluster was found
+        self._is_watching = False
+        self._changed = asyncio.Event()
+
+    async def run(self) -> None:
+        """Observe the pods until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(supervise(KUBE, self._health, self._list_and_watch))
+            group.create_task(self._publish_changes())
+
+    async def _list_and_watch(self) -> None:
+        listed, self._first_list = self._first_list, None
+        if listed is None:
+            await self._pods.read_permissions()
+        pods, version = listed or await self._pods.list_pods()
+        self._is_watching = True
+        self._known = {_get_name(p): p for p in pods}
+        self._changed.set()
+        try:
+            async with asyncio.TaskGroup() as group:
+                checking = group.create_task(self._check_server())
+                try:
+                    while True:
+                        async with asyncio.timeout(WATCH_S + WATCH_GRACE_S):
+                            version = await self._watch(version)
+                except (Outdated, TimeoutError):
+                    return  # the supervisor begins anew
+                finally:
+                    checking.cancel()
+        except ExceptionGroup as errors:
+            raise errors.exceptions[0] from errors  # its message is shown to the operator
+        finally:
+            self._is_watching, self._pods.watched = False, []
+
+    async def _check_server(self) -> None:
+        while True:
+            try:
+                await self._pods.api.ask("GET", "/version", deadline_s=CHECK_PERIOD_S)
+                self._health.report_ok()
+            except PlatformError as error:
+                if error.status != TOO_MANY_REQUESTS:
+                    raise
+                self._health.report_failure(str(error))  # the open watch goes on, and a new one would be refused
+            await self._clock.sleep(CHECK_PERIOD_S)
+
+    async def _watch(self, version: str) -> str:
+        """Adopt changes until the server ends the watch. Returns the version from which to go on. Raises Outdated."""
+        asked = {
+            "watch": "true",
+            "allowWatchBookmarks": "true",
+            "resourceVersion": version,
+            "timeoutSeconds": str(WATCH_S),
+        }
+        async for change in self._read_changes(asked):
+            kind, pod = str(change.get("type")), read_mapping(change.get("object"))
+            if kind == "ERROR":
+                if pod.get("code") == GONE_STATUS:
+                    raise Outdated
+                raise PlatformError(f"the watch of the pods failed: {pod.get('message')}")
+            version = str(read_mapping(pod.get("metadata")).get("resourceVersion") or version)
+            if kind == "DELETED":
+                self._known.pop(_get_name(pod), None)
+            elif kind in ("ADDED", "MODIFIED"):
+                self._known[_get_name(pod)] = pod
+            if kind != "BOOKMARK":
+                self._changed.set()
+        return version
+
+    async def _read_changes(self, asked: Mapping[str, str]) -> AsyncIterator[Mapping[str, Any]]:
+        async with self._pods.api.open("GET", self._pods.path, parameters=asked) as answer:
+            if answer.status == GONE_STATUS:
+                raise Outdated
+            if answer.status == TOO_MANY_REQUESTS:  # a new list would burden the server more
+                await wait_as_asked(answer)
+                return
+            if answer.status != 200:
+                why = read_status_message(await answer.content.read(4096)) or f"HTTP {answer.status}"
+                raise PlatformError(f"the pods cannot be watched: {why}", answer.status)
+            rest = b""
+            async for piece in answer.content.iter_any():
+                *lines, rest = (rest + piece).split(b"\n")
+                caps.KUBE_OBJECT.check_size(len(rest))
+                for line in lines:
+                    if line.strip():
+                        yield read_mapping(json_text.decode_json(line, caps.KUBE_OBJECT))
+
+    async def _publish_changes(self) -> None:
+        while True:
+            await self._changed.wait()
+            await self._clock.sleep(SETTLE_S if self._before else 0)
+            self._changed.clear()
+            facts = await self._pods.adopt(list(self._known.values()))
+            self._pods.watched = facts if self._is_watching else []
+            self._directory.update(facts)
+            self._health.report_ok()
+            self._report_events(facts)
+            self._emit(Observation(self._clock.now(), KUBE, "containers", [build_row(f) for f in facts]))
+
+    def _report_events(self, facts: list[ContainerFacts]) -> None:
+        """Report starts and ends as an engine does, from the difference to the pods before."""
+        was, now = _map_processes(self._before), _map_processes(facts)
+        present = {f.id: f for f in facts}
+        if self._before:
+            for ended in (pod for process, pod in was.items() if process not in now):
+                left = present.get(ended.id)
+                self._emit_event("die", ended, None if left is None or left.reason else left.exit_code)
+            for begun in (pod for process, pod in now.items() if process not in was):
+                self._emit_event("start", begun)
+        self._before = facts
+
+    def _emit_event(self, action: str, facts: ContainerFacts, exit_code: int | None = None) -> None:
+        attributes = {"name": facts.name} | ({} if exit_code is None else {"exitCode": str(exit_code)})
+        event = {"Type": "container", "Action": action, "Actor": {"ID": facts.id, "Attributes": attributes}}
+        self._emit(Observation(self._clock.now(), KUBE, "event", event))
+        self._probes.resume_full_pace()
+
+
+def _map_processes(facts: list[ContainerFacts]) -> dict[tuple[str, str], ContainerFacts]:
+    """Return the processes that run: a pod's uid and the start time tell them apart."""
+    return {(f.id, f.started_at): f for f in facts if f.running}
+
+
+def _get_name(pod: Mapping[str, Any]) -> str:
+    return str(read_mapping(pod.get("metadata")).get("name", ""))
