@@ -158,13 +158,13 @@ services:
   # `--profile observability`: docs/observability.md. Each image is the pinned one with its configuration copied in.
   prometheus:
     <<: *observability
-    build: { context: "${OBSERVABILITY:-./console/observability}", target: prometheus }
+    build: { context: "${OBSERVABILITY:-./console/extras/watch/observability}", target: prometheus }
     mem_limit: 512m
     extra_hosts: ["host.docker.internal:host-gateway"]
     ports: ["127.0.0.1:${PROMETHEUS_PORT:-9090}:9090"]
   grafana:
     <<: *observability
-    build: { context: "${OBSERVABILITY:-./console/observability}", target: grafana }
+    build: { context: "${OBSERVABILITY:-./console/extras/watch/observability}", target: grafana }
     environment:
       # Everybody who reaches it looks, and nobody logs in: there is no password to be guessed.
       GF_AUTH_ANONYMOUS_ENABLED: "true"
@@ -176,11 +176,11 @@ services:
     ports: ["127.0.0.1:${GRAFANA_PORT:-3000}:3000"]
   loki:
     <<: *observability
-    build: { context: "${OBSERVABILITY:-./console/observability}", target: loki }
+    build: { context: "${OBSERVABILITY:-./console/extras/watch/observability}", target: loki }
     ports: ["127.0.0.1:${LOKI_PORT:-3100}:3100"]
   alloy:
     <<: *observability
-    build: { context: "${OBSERVABILITY:-./console/observability}", target: alloy }
+    build: { context: "${OBSERVABILITY:-./console/extras/watch/observability}", target: alloy }
     command: run --storage.path=/var/lib/alloy/data --disable-reporting /etc/alloy/config.alloy
     environment: { PROJECT: "${COMPOSE_PROJECT_NAME:-chaos-console}" }
     volumes:
@@ -188,7 +188,7 @@ services:
       - "${CONSOLE_DATA:-console-data}:/console:ro"
   traefik:
     <<: *observability
-    build: { context: "${OBSERVABILITY:-./console/observability}", target: traefik }
+    build: { context: "${OBSERVABILITY:-./console/extras/watch/observability}", target: traefik }
     environment: { DOMAIN: "${DOMAIN:-localhost}", TRAEFIK_USERS: "${TRAEFIK_USERS:-}" }
     extra_hosts: ["host.docker.internal:host-gateway"]
     volumes: ["acme:/acme"]

@@ -119,7 +119,7 @@ def _get_phase(live: Any) -> str:
 
 
 async def _create_app(**options: Any) -> tuple[Any, Callable[[], Any]]:
-    from console.runs.in_session import install_experiments
+    from console.experiments.runs.in_session import install_experiments
     from console.session.factory import open_session
     from console.session.options import Options
     from console.ui.app import ConsoleApp

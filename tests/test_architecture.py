@@ -19,7 +19,7 @@ DOCUMENTS = [
 _QUOTED = re.compile(r"`([\w./-]+\.py)`")
 _WHOLE = re.compile(r"(?<![\w/.-])(console/[\w/-]+\.py)\b")
 _ROOM = re.compile(r"^\| `console/(?P<room>\w+)(?P<end>/|\.py)` \|(?P<row>.*)$", re.MULTILINE)
-_ORDER = re.compile(r"^`cli` /.*?`model`$", re.MULTILINE | re.DOTALL)
+_ORDER = re.compile(r"^`extras` /.*?`model`$", re.MULTILINE | re.DOTALL)
 
 
 def list_files(root: Path) -> set[str]:
@@ -72,7 +72,7 @@ def read_layers() -> list[list[str]]:
     contracts = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["tool"]["importlinter"][
         "contracts"
     ]
-    (order,) = [c["layers"] for c in contracts if c["type"] == "layers"]
+    (order,) = [c["layers"] for c in contracts if c.get("containers") == ["console"]]
     return [[room.strip() for room in layer.split("|")] for layer in order]
 
 

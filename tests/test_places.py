@@ -21,10 +21,6 @@ from console.detect.detectors import DETECTORS
 from console.detect.ledger import Detector
 from console.detect.symptoms import SYMPTOMS, Standing
 from console.diagnose.signatures import Clue, load_signatures
-from console.evaluate.eval_case import EvalCase
-from console.evaluate.flight import FlightIncident, FlightResult, ModeResult
-from console.evaluate.score import FlightScore, score_flight
-from console.evaluate.staged_faults import ACT_BY_NAME
 from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import FaultKind
 from console.faults.platforms import PLATFORMS
@@ -42,7 +38,11 @@ from console.model.vocabulary import (
 )
 from console.observe.record import FlightRecord
 from console.platforms.docker.faults.kinds import KINDS
-from console.replay.judge import build_report
+from console.session.replay.judge import build_report
+from console.sim.evaluate.eval_case import EvalCase
+from console.sim.evaluate.flight import FlightIncident, FlightResult, ModeResult
+from console.sim.evaluate.score import FlightScore, score_flight
+from console.sim.evaluate.staged_faults import ACT_BY_NAME
 
 ROOT = Path(__file__).parent.parent
 CONTRACT = ROOT / "docs/flight-record.md"
@@ -108,7 +108,7 @@ def test_every_kind_can_be_named_by_a_diagnosis(kind: str) -> None:
 @pytest.mark.parametrize("kind", KINDS)
 def test_every_kind_can_be_staged(kind: str) -> None:
     assert kind in ACT_BY_NAME, (
-        f"{kind}: add an act to ACT_BY_NAME in console/evaluate/staged_faults.py, so that it can be flown"
+        f"{kind}: add an act to ACT_BY_NAME in console/sim/evaluate/staged_faults.py, so that it can be flown"
     )
 
 

@@ -80,8 +80,8 @@ def ask(
       chaos-console ask --ticket T3 and how often did that happen
       chaos-console ask /docs
     """
-    from console.advisor.unknown_command import describe_unknown_command
-    from console.prompts.chat_questions import translate_question
+    from console.extras.advisor.prompts.chat_questions import translate_question
+    from console.extras.advisor.unknown_command import describe_unknown_command
 
     if list_modes:
         return _print_modes(as_json)
@@ -112,7 +112,7 @@ def ask(
 
 
 def _print_modes(as_json: bool) -> int:
-    from console.prompts.advice_mode import load_modes
+    from console.extras.advisor.prompts.advice_mode import load_modes
 
     if as_json:
         emit_json(
@@ -142,7 +142,7 @@ async def _stream_answer(options: Options, request: AskRequest, write: Callable[
 
 
 async def _read_standard_input(mode: str) -> AttachedFile:
-    from console.advisor.attachment import read_attachment
+    from console.extras.advisor.attachment import read_attachment
 
     try:
         return await read_attachment(sys.stdin.buffer, "standard input", mode)
@@ -156,9 +156,9 @@ async def _open_advisor(options: Options, question: str, mode: str) -> AsyncIter
 
     Raises Failure.
     """
-    from console.advisor.advisor import is_cluster_needed
-    from console.advisor.live_facts import PERCENTILE_WORDS
     from console.diagnose.llm.model_client import build_model_settings
+    from console.extras.advisor.advisor import is_cluster_needed
+    from console.extras.advisor.live_facts import PERCENTILE_WORDS
     from console.model.store_latency import measure_stores_p99_ms
     from console.session.advice_desk import build_offline_advisor
     from console.settings import get_state_dir
@@ -223,7 +223,7 @@ def _write_footer(answer: Advice) -> None:
 
 
 def _record_answer(file: Path, answer: Advice) -> None:
-    from console.advisor.recorded import add_recording
+    from console.extras.advisor.recorded import add_recording
 
     try:
         add_recording(file, answer, time.time())

@@ -19,7 +19,7 @@ from .common import build_options, emit_json, print_table
 @click.option(
     "--questions",
     "group",
-    type=click.Choice(["everyday", "held-out"]),  # as in console/assessment/question_file.py
+    type=click.Choice(["everyday", "held-out"]),  # as in console/extras/assessment/question_file.py
     help="90 questions in users' words, or 30 that no answer was fitted to.",
 )
 @click.option("--json", "as_json", is_flag=True, help="One JSON object.")
@@ -30,9 +30,9 @@ def advice(quick: bool, scripted: bool, group: str | None, as_json: bool) -> int
 
 def evaluate_advisor(*, quick: bool, scripted: bool, as_json: bool, group: str = "") -> int:
     """Ask the questions and print the wrong answers; exit 1 below the floor. With a key a model answers."""
-    from console.assessment.advice_eval import MIN_CORRECT_SHARE, score_advisor
-    from console.assessment.question_file import HELD_OUT_GROUP, load_worlds
-    from console.assessment.scripted_model import answer_from_facts
+    from console.extras.assessment.advice_eval import MIN_CORRECT_SHARE, score_advisor
+    from console.extras.assessment.question_file import HELD_OUT_GROUP, load_worlds
+    from console.extras.assessment.scripted_model import answer_from_facts
 
     if scripted:
         os.environ["ANTHROPIC_API_KEY"] = "nobody-asks-for-it"  # the stand-in on the loopback accepts any key

@@ -18,9 +18,9 @@ def bot() -> None:
 @click.option("--json", "as_json", is_flag=True, help="In the form that Discord registers.")
 def list_commands(as_json: bool) -> int:
     """List the commands that a chat can send."""
-    from console.watch.chat.discord import build_registration
-    from console.watch.chat.slash_commands import build_commands as known
-    from console.watch.chat_advisor import list_topics
+    from console.extras.watch.chat.discord import build_registration
+    from console.extras.watch.chat.slash_commands import build_commands as known
+    from console.extras.watch.chat_advisor import list_topics
 
     if as_json:
         emit_json(build_registration(known(list_topics())))
@@ -48,9 +48,9 @@ def register_commands() -> int:
     """
     from console.boundary.secret_reference import NoSecret, resolve_secret
     from console.boundary.web_api import ApiError
-    from console.watch.chat import discord
-    from console.watch.chat.slash_commands import build_commands as known
-    from console.watch.chat_advisor import list_topics
+    from console.extras.watch.chat import discord
+    from console.extras.watch.chat.slash_commands import build_commands as known
+    from console.extras.watch.chat_advisor import list_topics
 
     settings = build_options().settings.discord
     if not settings.application:

@@ -177,7 +177,7 @@ def _continue_campaign(results: Results, campaign_id: str, docker_host: str | No
 
 
 def _ask_about_remaining_runs(record: CampaignRecord) -> str:
-    from console.runs.campaign import CampaignError, restore_experiment
+    from console.experiments.runs.campaign import CampaignError, restore_experiment
 
     try:
         remaining = [restore_experiment(i) for i in record.latest if i.state is not ItemState.DONE]

@@ -15,10 +15,10 @@ from .common import Failure, emit_json, run_async, start_session, wait_until_obs
 from .route_choice import send_to_run_routes
 
 if TYPE_CHECKING:
+    from console.experiments.runs.campaign import CampaignListener
     from console.model.experiment import Run
     from console.reports.campaign_report import CampaignRecord
     from console.reports.results import Results
-    from console.runs.campaign import CampaignListener
     from console.session.live import Session
     from console.session.options import Options
     from console.storage.campaigns import StoredItem
@@ -45,8 +45,8 @@ def carry_out_campaign(
 async def _run_campaign(
     options: Options, planned: Campaign | None, campaign_id: str, quiet: bool, approver: str, results: Results
 ) -> CampaignRecord:
+    from console.experiments.runs.campaign import CampaignError, CampaignRunner, store_campaign
     from console.reports.campaign_report import load_campaign_record
-    from console.runs.campaign import CampaignError, CampaignRunner, store_campaign
     from console.storage import StorageError, campaigns
 
     session = await start_session(options)
@@ -86,7 +86,7 @@ async def _run_campaign(
 
 
 def _build_listener(session: Session, quiet: bool) -> CampaignListener:
-    from console.runs.campaign import CampaignListener
+    from console.experiments.runs.campaign import CampaignListener
 
     if quiet:
         return CampaignListener()

@@ -16,8 +16,8 @@ from .progress import show_progress
 from .value_completion import FAILURE_MODE, FAILURE_MODE_OR_ALL
 
 if TYPE_CHECKING:
-    from console.assessment.trial import TrialVerdict
-    from console.scenarios import Scenario
+    from console.extras.assessment.trial import TrialVerdict
+    from console.sim.scenarios import Scenario
 
 
 @click.group()
@@ -26,7 +26,7 @@ def catalogue() -> None:
 
 
 def _load_scenarios() -> dict[str, Scenario]:
-    from console.scenarios import BadScenario, load_scenarios
+    from console.sim.scenarios import BadScenario, load_scenarios
 
     try:
         return load_scenarios()
@@ -36,7 +36,7 @@ def _load_scenarios() -> dict[str, Scenario]:
 
 def _explain_not_checkable(scenario: Scenario) -> str:
     """Return why the scenario cannot be checked, or an empty text if it can."""
-    from console.assessment.special_checks import CHECKED_APART
+    from console.extras.assessment.special_checks import CHECKED_APART
 
     return "" if scenario.id in CHECKED_APART else scenario.not_checkable
 
@@ -72,7 +72,7 @@ def list_scenarios(as_json: bool) -> int:
 @click.option("--json", "as_json", is_flag=True, help="A JSON object.")
 def show_scenario(id_: str, as_json: bool) -> int:
     """Show one scenario: signature, look-alikes, recommended action."""
-    from console.scenarios.scenario import ATTACK_FAMILY
+    from console.sim.scenarios.scenario import ATTACK_FAMILY
 
     s = _find_scenario(id_)
     if as_json:
@@ -116,9 +116,9 @@ def run_scenarios(id_: str, seed: int, blind: bool, as_json: bool) -> int:
     A mode is defended when it is detected, diagnosed correctly and raises no false alarm. Exit 1 where a critical mode
     failed, or the one that was asked for. The results are stored; `M` in the console shows the trend.
     """
-    from console.assessment.trial import run_trials
-    from console.evaluate import harness
+    from console.extras.assessment.trial import run_trials
     from console.model.listed_rows import TrialOutcome
+    from console.sim.evaluate import harness
 
     chosen = list(_load_scenarios().values()) if id_ == "all" else [_find_scenario(id_)]
     mode = "data-plane" if blind else "host-aware"

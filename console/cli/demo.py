@@ -179,7 +179,7 @@ def _play_on_screen(options: Any, script: Script, way: Any) -> int:
     async def connect() -> SessionApi:
         from console.demo.chaos_demo import play_and_store
         from console.demo.notes import NotesFile
-        from console.runs.in_session import install_experiments
+        from console.experiments.runs.in_session import install_experiments
 
         session = await start_session(options)
         install_experiments(session, options.home, lambda ended: send_run_report(ended, options))

@@ -20,7 +20,7 @@ from .offline import query_database
 from .value_completion import DRILL, DRILL_OR_ALL
 
 if TYPE_CHECKING:
-    from console.drills.other_terminal import DrillReply
+    from console.extras.drills.other_terminal import DrillReply
     from console.storage.drill_attempts import Attempt
 
 _json = click.option("--json", "as_json", is_flag=True, help="JSON.")
@@ -54,8 +54,8 @@ def _list_attempts(user: str) -> list[Attempt]:
 @_json
 def list_drills(as_json: bool) -> int:
     """List the drills with your best result in each."""
-    from console.drills.drill import LEVEL_NAMES, load_drills
-    from console.drills.learning_path import choose_next_drill, list_progress
+    from console.extras.drills.drill import LEVEL_NAMES, load_drills
+    from console.extras.drills.learning_path import choose_next_drill, list_progress
 
     attempts, now = _list_attempts(_read_user()), time.time()
     rows = list_progress(attempts, load_drills(), now)
@@ -85,8 +85,8 @@ def run_drill(name: str | None, seed: int | None, scripted: bool, as_json: bool)
 
     `drill run all` lets a scripted operator do every drill right and wrong, and fails if a wrong one passes.
     """
-    from console.drills.drill import load_drills
-    from console.drills.learning_path import choose_next_drill
+    from console.extras.drills.drill import load_drills
+    from console.extras.drills.learning_path import choose_next_drill
 
     from .console_screen import require_terminal
 
@@ -106,7 +106,7 @@ def run_drill(name: str | None, seed: int | None, scripted: bool, as_json: bool)
 
 def open_drill(name: str, seed: int | None = None) -> int:
     """Open the console on a drill, and return its exit code. Another seed is another case."""
-    from console.drills.drill import load_drills
+    from console.extras.drills.drill import load_drills
 
     from .drill_screen import run_drill_screen
 
@@ -116,8 +116,8 @@ def open_drill(name: str, seed: int | None = None) -> int:
 def list_drill_entries() -> tuple[DrillEntry, ...]:
     """Return the drills with the user's best results, for the drill screen. Blocks while it reads the database; without
     one there are no results."""
-    from console.drills.drill import LEVEL_NAMES, load_drills
-    from console.drills.learning_path import list_progress
+    from console.extras.drills.drill import LEVEL_NAMES, load_drills
+    from console.extras.drills.learning_path import list_progress
     from console.storage.drill_attempts import list_attempts
 
     try:
@@ -129,8 +129,8 @@ def list_drill_entries() -> tuple[DrillEntry, ...]:
 
 
 def _run_scripted(names: list[str], seed: int, as_json: bool) -> int:
-    from console.assessment.drill_operator import try_drill
-    from console.drills.drill import LEVEL_NAMES, load_drills
+    from console.extras.assessment.drill_operator import try_drill
+    from console.extras.drills.drill import LEVEL_NAMES, load_drills
 
     results = []
     for name in names:
@@ -160,7 +160,7 @@ def _run_scripted(names: list[str], seed: int, as_json: bool) -> int:
 
 
 def _send_to_drill(act: str, text: str = "") -> DrillReply:
-    from console.drills.other_terminal import DrillRequest, NoDrill, send_request
+    from console.extras.drills.other_terminal import DrillRequest, NoDrill, send_request
 
     try:
         return send_request(build_options().home, DrillRequest(act, text))
@@ -198,7 +198,7 @@ def answer_drill(words: tuple[str, ...], since: str | None, evidence: str | None
 @_json
 def show_score(as_json: bool) -> int:
     """Show the state of the running drill, or else the result of the last one."""
-    from console.drills.other_terminal import NoDrill, read_sheet
+    from console.extras.drills.other_terminal import NoDrill, read_sheet
 
     try:
         sheet = read_sheet(build_options().home)
@@ -231,8 +231,8 @@ def show_score(as_json: bool) -> int:
 @_json
 def show_progress(whole_team: bool, as_json: bool) -> int:
     """Show your progress by level, the drills that are due again, and the next one."""
-    from console.drills.drill import LEVEL_NAMES, load_drills
-    from console.drills.learning_path import choose_next_drill, list_learners, list_progress
+    from console.extras.drills.drill import LEVEL_NAMES, load_drills
+    from console.extras.drills.learning_path import choose_next_drill, list_learners, list_progress
 
     now = time.time()
     if whole_team:
@@ -269,7 +269,7 @@ def show_progress(whole_team: bool, as_json: bool) -> int:
 @click.option("--yes", is_flag=True, help="Do not ask.")
 def reset_attempts(name: str, yes: bool) -> int:
     """Delete your attempts at one drill, or at all of them."""
-    from console.drills.drill import load_drills
+    from console.extras.drills.drill import load_drills
     from console.storage.drill_attempts import delete_attempts
 
     if name and name not in load_drills():
@@ -287,9 +287,9 @@ def reset_attempts(name: str, yes: bool) -> int:
 @click.option("--verify", "path", metavar="FILE", type=click.Path(path_type=Path), help="Check a certificate instead.")
 def write_certificate(level: str | None, path: Path | None) -> int:
     """Write and seal the certificate of a finished level: of LEVEL, or of your highest one."""
-    from console.drills import certificate as page
-    from console.drills.drill import LEVEL_NAMES, load_drills
-    from console.drills.learning_path import list_finished_levels
+    from console.extras.drills import certificate as page
+    from console.extras.drills.drill import LEVEL_NAMES, load_drills
+    from console.extras.drills.learning_path import list_finished_levels
     from console.storage import StorageError
 
     if path is not None:

@@ -12,9 +12,9 @@ from .common import Failure, build_options, run_async, start_session
 from .offline import query_database
 
 if TYPE_CHECKING:
-    from console.drills.drill import Drill
-    from console.drills.drill_answer import DrillAnswer
-    from console.drills.drill_score import Score
+    from console.extras.drills.drill import Drill
+    from console.extras.drills.drill_answer import DrillAnswer
+    from console.extras.drills.drill_score import Score
     from console.model.session_api import SessionApi
     from console.storage import Database
 
@@ -34,10 +34,10 @@ def run_drill_screen(chosen: Drill, seed: int) -> int:
     records: list[str] = []
 
     async def connect() -> SessionApi:
-        from console.drills.curtain import HiddenEvents
-        from console.drills.lesson import Lesson
-        from console.drills.other_terminal import serve_drill
-        from console.drills.veil import build_learner_session
+        from console.extras.drills.curtain import HiddenEvents
+        from console.extras.drills.lesson import Lesson
+        from console.extras.drills.other_terminal import serve_drill
+        from console.extras.drills.veil import build_learner_session
         from console.model.session_events import Noted
 
         session = await start_session(options)

@@ -15,9 +15,9 @@ from .common import Failure, Number, build_options, emit_json, run_async
 
 if TYPE_CHECKING:
     from console.diagnose.llm.model_client import ModelSettings
-    from console.evaluate.eval_case import EvalCase
-    from console.evaluate.flight import FlightResult
-    from console.evaluate.record_score import RecordScore
+    from console.sim.evaluate.eval_case import EvalCase
+    from console.sim.evaluate.flight import FlightResult
+    from console.sim.evaluate.record_score import RecordScore
 
 QUICK_SEEDS, FULL_SEEDS = 1, 3
 SEQUENCES_PER_SEED = 12
@@ -66,8 +66,8 @@ def evaluate(
     out: Path | None,
 ) -> int:
     """Simulate scenarios and controls, judge them without the truth, and compare the answers with it."""
-    from console.evaluate import eval_report, harness, thresholds
-    from console.evaluate.flight import DETECTION_MODES
+    from console.sim.evaluate import eval_report, harness, thresholds
+    from console.sim.evaluate.flight import DETECTION_MODES
 
     if records:
         return _score_records(records, blind, as_json)
@@ -103,8 +103,8 @@ def evaluate(
 
 
 def _build_cases(ids: tuple[str, ...], seeds: list[int], *, quick: bool, steady: float, style: Any) -> list[EvalCase]:
-    from console.evaluate import eval_case, harness
-    from console.scenarios import load_scenarios
+    from console.sim.evaluate import eval_case, harness
+    from console.sim.scenarios import load_scenarios
 
     by_id = load_scenarios()
     unknown = next((i for i in ids if i not in by_id), None)
@@ -141,9 +141,9 @@ def _require_model() -> ModelSettings:
 def _add_model_diagnoses(result: dict[str, Any], flown: list[FlightResult], model: ModelSettings) -> None:
     from dataclasses import asdict
 
-    from console.evaluate import model_diagnosis
-    from console.evaluate.score import score_flight, summarize_flights
     from console.faults.fault_catalogue import FAULTS
+    from console.sim.evaluate import model_diagnosis
+    from console.sim.evaluate.score import score_flight, summarize_flights
 
     explained, usage = run_async(
         model_diagnosis.diagnose_flights(flown, model, FAULTS, lambda line: click.echo(line, err=True))
@@ -162,7 +162,7 @@ def _add_model_diagnoses(result: dict[str, Any], flown: list[FlightResult], mode
 def _score_records(places: tuple[Path, ...], blind: bool, as_json: bool) -> int:
     """Compare flight records of real clusters with what is expected of them. They are never counted together with
     simulated flights."""
-    from console.evaluate import record_score
+    from console.sim.evaluate import record_score
 
     result: dict[str, Any] = {}
     for mode in ("data-plane",) if blind else ("host-aware", "data-plane"):
@@ -190,11 +190,11 @@ def _list_record_files(place: Path) -> list[Path]:
 
 
 def _score_record(path: Path, blind: bool) -> RecordScore:
-    from console.evaluate import record_score
     from console.model.observation import LAB
     from console.observe.record import RecordError, read_record
     from console.observe.record_truth import list_injections
-    from console.replay.judge import build_report
+    from console.session.replay.judge import build_report
+    from console.sim.evaluate import record_score
 
     try:
         record, expected = read_record(path), record_score.read_expectations(path.parent)

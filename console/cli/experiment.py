@@ -180,8 +180,8 @@ async def _execute_runs(
     options: Options, chosen_experiment: Experiment, repeat: int, quiet: bool, results: Results
 ) -> tuple[list[Run], str]:
     """Return the runs, and why the next one was refused; that message is empty if none was. Raises Failure."""
+    from console.experiments.runs.experiment import audit_refusal, find_disarmed_refusal, run_experiment
     from console.model.fault import Refusal
-    from console.runs.experiment import audit_refusal, find_disarmed_refusal, run_experiment
     from console.storage import StorageError
     from console.storage.runs import find_run
 
@@ -296,7 +296,7 @@ def print_brief(name: str, previous: str | None) -> int:
     """Print an experiment as a brief for another engineer."""
     from console.boundary.file_bytes import has_file
     from console.experiments.brief import KnownState, build_brief
-    from console.runs.known_state import UnknownRun, load_known_state
+    from console.experiments.runs.known_state import UnknownRun, load_known_state
     from console.settings import get_state_dir
     from console.storage.database import DATABASE_FILE
 

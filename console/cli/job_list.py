@@ -18,7 +18,7 @@ from .offline import query_database
 @click.option("--json", "as_json", is_flag=True, help="A JSON list.")
 def show_schedule(as_json: bool) -> int:
     """List the jobs that `watch` repeats. They stand in [schedule] of the settings, and run while a watch does."""
-    from console.watch.scheduled_jobs import list_jobs
+    from console.extras.watch.scheduled_jobs import list_jobs
 
     settings = build_options().settings.schedule
     jobs = run_async(query_database(lambda db: list_jobs(db, settings)))

@@ -26,8 +26,8 @@ from .common import (
 from .experiment_files import load_experiment
 
 if TYPE_CHECKING:
+    from console.experiments.runs.rehearsal import RehearsedStep
     from console.model.experiment import Experiment
-    from console.runs.rehearsal import RehearsedStep
     from console.session.options import Options
 
 
@@ -44,7 +44,7 @@ def rehearse(name: str, hold: float, limit: int | None, dry: bool, as_json: bool
     Exit 0 every revert is COMPLETE and the second one changed nothing, 3 refused, 4 a rollback not COMPLETE,
     6 a fault could not be applied and was reverted.
     """
-    from console.runs.rehearsal import choose_exit_code
+    from console.experiments.runs.rehearsal import choose_exit_code
 
     options = build_options(**given, own=True, detached=dry)  # detached: take no lease and revert nobody else's faults
     if options.pd:
@@ -65,8 +65,8 @@ def rehearse(name: str, hold: float, limit: int | None, dry: bool, as_json: bool
 async def _rehearse_experiment(
     options: Options, experiment: Experiment, hold: float, dry: bool, quiet: bool
 ) -> list[RehearsedStep]:
+    from console.experiments.runs.rehearsal import Rehearsal
     from console.model.platform import PlatformError
-    from console.runs.rehearsal import Rehearsal
     from console.storage import Database, StorageError
 
     session = await start_session(options)

@@ -50,8 +50,8 @@ def replay(file: Path, as_json: bool, blind: bool, without: str, reveal: bool, s
       chaos-console replay session.jsonl --json               its incidents, judged anew
       chaos-console replay session.jsonl --record out.cast    a tape for `asciinema play`
     """
-    from console.replay.judge import ALL_VANTAGES, build_report
     from console.reports.judged_record import find_vantage
+    from console.session.replay.judge import ALL_VANTAGES, build_report
 
     hidden = [v.strip() for v in without.split(",") if v.strip()]
     unknown = [v for v in hidden if v not in ALL_VANTAGES]
@@ -97,7 +97,7 @@ def _show_record(record: FlightRecord, *, blind: bool, reveal: bool, speed: floa
     options = build_options(record=False)
 
     async def connect() -> SessionApi:
-        from console.replay.playback import ReplaySession
+        from console.session.replay.playback import ReplaySession
 
         session = ReplaySession(record, blind=blind, reveal=reveal)
         session.set_speed(speed)

@@ -29,8 +29,8 @@ def find_route(name: str) -> AlertRoute:
 
 def send_run_report(run: Run, options: Options) -> list[str]:
     """Send the report of a run that passed its mandatory gates to the routes for runs; return a message for each."""
+    from console.experiments.runs.handed_on import has_passed_mandatory_gates
     from console.reports.run_report import build_report
-    from console.runs.handed_on import has_passed_mandatory_gates
 
     if not (routes := _list_run_routes(options)):
         return []
@@ -65,8 +65,8 @@ def send_report(name: str, title: str, text: str, files: Sequence[Path] = ()) ->
 
 def _deliver_to_route(route: AlertRoute, title: str, text: str, files: Sequence[Path]) -> Exception | None:
     """Deliver a report, and return the error if that fails."""
-    from console.watch.alerts.delivery import NotDelivered, deliver_report
-    from console.watch.alerts.route import BadRoute, resolve_address
+    from console.extras.watch.alerts.delivery import NotDelivered, deliver_report
+    from console.extras.watch.alerts.route import BadRoute, resolve_address
 
     try:
         deliver_report(resolve_address(route), title, text, files)

@@ -50,7 +50,7 @@ def run(read_only: bool, theme: str | None, no_mouse: bool, fps: float, web: boo
 
     async def connect() -> SessionApi:
         await asyncio.to_thread(_import_session)
-        from console.runs.in_session import install_experiments
+        from console.experiments.runs.in_session import install_experiments
         from console.session.factory import open_session
 
         session = await open_session(options)
@@ -89,7 +89,7 @@ def _log_in_before_screen(options: Options) -> None:
 def _import_session() -> None:
     """Import what a session needs: half of all modules. The screen already answers keys in the meantime."""
     with pause_garbage_collection():
-        import console.runs.in_session
+        import console.experiments.runs.in_session
         import console.session.factory  # noqa: F401
 
 

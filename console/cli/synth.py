@@ -15,10 +15,10 @@ from .common import Failure, emit_json, run_async
 from .offline import query_database
 
 if TYPE_CHECKING:
+    from console.extras.synthesis.claim import Contradiction
+    from console.extras.synthesis.session_files import SessionFiles
+    from console.extras.synthesis.steps import SynthesisInput
     from console.storage import Database
-    from console.synthesis.claim import Contradiction
-    from console.synthesis.session_files import SessionFiles
-    from console.synthesis.steps import SynthesisInput
 
     # The contradictions in the texts, or None to leave them to the rules; and notes on who read the texts.
     TextFindings = tuple[list[Contradiction] | None, list[str]]
@@ -119,7 +119,7 @@ def write_summary(**given: Any) -> int:
 @click.option("--json", "as_json", is_flag=True, help="JSON.")
 def verify_seal(session: str, out: str, as_json: bool) -> int:
     """Compare a session's files with their seal; exit 1 if a byte has changed."""
-    from console.synthesis import notary
+    from console.extras.synthesis import notary
 
     files = _create_session_files(session, out)
     wrong = run_async(
@@ -133,7 +133,7 @@ def verify_seal(session: str, out: str, as_json: bool) -> int:
 
 
 def _create_session_files(session: str, out: str) -> SessionFiles:
-    from console.synthesis.session_files import SessionFiles, check_session_name
+    from console.extras.synthesis.session_files import SessionFiles, check_session_name
 
     try:
         return SessionFiles(Path(out), check_session_name(session))
@@ -143,7 +143,7 @@ def _create_session_files(session: str, out: str) -> SessionFiles:
 
 def _run_step(step: str, given: dict[str, Any]) -> int:
     """Run one step and the earlier steps that it needs, or all steps."""
-    from console.synthesis.steps import choose_session_name
+    from console.extras.synthesis.steps import choose_session_name
 
     topic = (given["topic"] or "").strip()
     if not topic and (step in ("all", "contradictions", "decision") or not given["session"]):
@@ -173,7 +173,7 @@ def _is_local(given: dict[str, Any]) -> bool:
 
 def _execute_step(step: str, files: SessionFiles, topic: str, given: dict[str, Any]) -> dict[str, Any]:
     """Read the input if the step needs it, and write the step's files. Raises OSError, ValueError, Failure."""
-    from console.synthesis.steps import SynthesisInput
+    from console.extras.synthesis.steps import SynthesisInput
 
     material, findings, always_reads = SynthesisInput(topic), None, step in ("all", "contradictions")
     if always_reads or given["inputs"] or given["run_id"]:
@@ -192,8 +192,8 @@ async def _write_files(
     db: Database, step: str, files: SessionFiles, material: SynthesisInput, findings: TextFindings | None
 ) -> dict[str, Any]:
     """Write a step's files; without `findings`, from the earlier step's. Raises OSError, ValueError, StorageError."""
+    from console.extras.synthesis import steps
     from console.session.factory import describe_operator
-    from console.synthesis import steps
 
     everything, notes = step == "all", list[str]()
     if findings is not None:
@@ -247,8 +247,8 @@ def _read_texts(material: SynthesisInput, given: dict[str, Any]) -> TextFindings
 
 def _ask_local_model(material: SynthesisInput, folder: str | None) -> TextFindings:
     """Read the texts outside an event loop, which would hold back ctrl+c until the model has finished."""
-    from console.synthesis import local_reader
-    from console.synthesis.local_models import LocalModelError, LocalModels
+    from console.extras.synthesis import local_reader
+    from console.extras.synthesis.local_models import LocalModelError, LocalModels
 
     try:
         models = LocalModels(None if folder is None else Path(folder), lambda message: click.echo(message, err=True))
@@ -260,8 +260,8 @@ def _ask_local_model(material: SynthesisInput, folder: str | None) -> TextFindin
 async def _ask_language_model(material: SynthesisInput) -> TextFindings:
     from console.diagnose.llm.model_client import build_model_settings
     from console.diagnose.llm.stream import DiagnosisFailed
+    from console.extras.synthesis import model_reader
     from console.settings import load_settings
-    from console.synthesis import model_reader
 
     settings = build_model_settings(load_settings().diagnose)
     try:
@@ -291,8 +291,8 @@ def _read_input(path: Path) -> str:
 
 
 async def _read_material(db: Database, topic: str, given: dict[str, Any]) -> SynthesisInput:
+    from console.extras.synthesis.steps import SynthesisInput
     from console.storage import runs
-    from console.synthesis.steps import SynthesisInput
 
     inputs = tuple(Path(i) for i in given["inputs"])
     if len(inputs) > MAX_INPUTS:

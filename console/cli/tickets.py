@@ -212,9 +212,9 @@ def open_issue(ticket: str, as_json: bool) -> int:
     """
     from console.boundary.secret_reference import NoSecret
     from console.boundary.web_api import ApiError
+    from console.extras.watch.github.ticket_issue import open_ticket_issue
     from console.settings import SettingsError, load_settings
     from console.storage.tickets import TicketError
-    from console.watch.github.ticket_issue import open_ticket_issue
 
     try:
         settings = load_settings().github

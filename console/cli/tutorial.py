@@ -23,7 +23,7 @@ def tutorial() -> int:
 
     async def connect() -> SessionApi:
         from console.demo.tutorial import Tutorial
-        from console.runs.in_session import install_experiments
+        from console.experiments.runs.in_session import install_experiments
 
         session = await start_session(options)
         install_experiments(session, options.home)

@@ -31,12 +31,12 @@ def list_demo_scenarios() -> list[str]:
 
 def list_failure_modes() -> list[str]:
     """List the scenarios of `catalogue`."""
-    return _list_file_names("scenarios")
+    return _list_file_names("sim/scenarios")
 
 
 def list_drills() -> list[str]:
     """List the drills of `drill`."""
-    return _list_file_names("drills/files")
+    return _list_file_names("extras/drills/files")
 
 
 def _list_file_names(folder: str) -> list[str]:

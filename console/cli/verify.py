@@ -14,7 +14,7 @@ from .common import Failure, build_options, emit_json, run_async, start_session,
 from .offline import query_database
 
 if TYPE_CHECKING:
-    from console.runs.verification import CheckResult
+    from console.experiments.runs.verification import CheckResult
     from console.session.live import Session
     from console.storage import Database
     from console.storage.runs import StoredRun
@@ -42,7 +42,7 @@ def verify(run_id: str, docker_host: str | None, confirm: bool, as_json: bool) -
     if confirmed:
         run_async(query_database(lambda db: _confirm_rollback(db, run_id, unknown)))
     if as_json:
-        from console.runs.verification import to_data
+        from console.experiments.runs.verification import to_data
 
         emit_json({"run": run_id, "healthy": not failed, "confirmed": confirmed, "checks": to_data(lines)})
     else:
@@ -63,7 +63,7 @@ async def _confirm_rollback(db: Database, run_id: str, unchecked: int) -> None:
 
 
 async def _check_run(db: Database, run_id: str, docker_host: str | None) -> list[CheckResult]:
-    from console.runs.verification import CheckResult, check_evidence
+    from console.experiments.runs.verification import CheckResult, check_evidence
     from console.storage import runs, runs_begun
 
     run = await runs.find_run(db, run_id)
@@ -100,8 +100,8 @@ async def _check_cluster(
 async def _check_session(
     db: Database, session: Session, run: StoredRun | None, begun: BegunRun | None
 ) -> list[CheckResult]:
+    from console.experiments.runs.verification import CheckResult, check_cluster, check_logs, check_traces
     from console.model.platform import PlatformError
-    from console.runs.verification import CheckResult, check_cluster, check_logs, check_traces
 
     actor = session.components.actor
     assert actor is not None, "a session on an engine has an actor, if only to look"

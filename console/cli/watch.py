@@ -37,9 +37,9 @@ def watch(port: int | None, host: str, **given: Any) -> int:
 
 async def _run_watch(options: Options, host: str, port: int | None) -> int:
     from console.boundary.secret_reference import NoSecret
-    from console.watch.alerts.delivery import NotDelivered, check_address
-    from console.watch.alerts.route import BadRoute, resolve_address
-    from console.watch.standing_watch import Watch
+    from console.extras.watch.alerts.delivery import NotDelivered, check_address
+    from console.extras.watch.alerts.route import BadRoute, resolve_address
+    from console.extras.watch.standing_watch import Watch
 
     for route in options.settings.alerts:
         try:
@@ -105,9 +105,9 @@ def list_routes(as_json: bool) -> int:
 @click.argument("route")
 def send_test(route: str) -> int:
     """Send a test message to one route, now."""
-    from console.watch.alerts.alert import Alert, Phase
-    from console.watch.alerts.delivery import NotDelivered, deliver_alert
-    from console.watch.alerts.route import BadRoute, resolve_address
+    from console.extras.watch.alerts.alert import Alert, Phase
+    from console.extras.watch.alerts.delivery import NotDelivered, deliver_alert
+    from console.extras.watch.alerts.route import BadRoute, resolve_address
 
     from .route_choice import find_route
 

@@ -8,10 +8,10 @@ from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
+from console.experiments.runs.demo_run import DemoRun, store_demo_run
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Run
 from console.model.view import Chapter
-from console.runs.demo_run import DemoRun, store_demo_run
 from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import Options

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from console.experiments.runs.demo_run import DemoEnd
 from console.model.cluster import name_vantage, runs_in_pods
 from console.model.cluster_level import count_well
 from console.model.component import Role
@@ -18,7 +19,6 @@ from console.model.incident import Vantage
 from console.model.view import Level
 from console.model.vocabulary import FaultWord
 from console.observe.supervised_source import run_meanwhile
-from console.runs.demo_run import DemoEnd
 
 from . import captions
 from .captions import Caption

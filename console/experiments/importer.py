@@ -7,10 +7,10 @@ from pathlib import Path
 from typing import Any
 
 from console.boundary.shapes import read_mapping
+from console.extras.converters.recognition import describe_content, list_objects
 from console.model.text import clean_line
 
 from . import parser
-from .other_tools.recognition import describe_content, list_objects
 from .parser import ExperimentDocument, FileDocument, ReadingError
 from .validation import EXTENSION_NAME, FILL_IN, REQUIRED_FIELDS
 
@@ -23,7 +23,7 @@ def import_file(path: Path) -> tuple[str, Sequence[str]]:
         _refuse_unknown_content(documents)
         document = parser.select_experiment(documents)
         return convert_experiment(document), _list_differences(document)
-    from .other_tools.converter import convert_documents
+    from console.extras.converters.converter import convert_documents
 
     return convert_documents(documents)
 

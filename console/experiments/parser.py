@@ -9,8 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from console.boundary import caps, file_bytes, json_text, text_file, yaml_text
-
-from .other_tools.recognition import describe_content
+from console.extras.converters.recognition import describe_content
 
 MAX_PATH_LENGTH = 300  # characters; a deeper field is reported with the line of the field that contains it
 

@@ -81,8 +81,8 @@ class AdvisorApi(Protocol):
     def ask(
         self, question: str, mode: str = "", ticket: str = "", material: AttachedFile | None = None
     ) -> AsyncGenerator[Advice, None]:
-        """Yield the answer as it grows, the last one complete; closing the generator cancels it. `mode`: a name of
-        `console/prompts`; `ticket`: the ticket whose conversation it belongs to; `material`: the file in question."""
+        """Yield the answer as it grows, the last one complete; closing the generator cancels it. `mode`: the name of
+        a mode; `ticket`: the ticket whose conversation it belongs to; `material`: the file in question."""
         ...
 
 

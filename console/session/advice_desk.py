@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from console.advisor.advisor import Advisor
-from console.advisor.conversation import Conversations
-from console.advisor.fact import FactSources
+from console.extras.advisor.advisor import Advisor
+from console.extras.advisor.conversation import Conversations
+from console.extras.advisor.fact import FactSources
 from console.model.view import View
 from console.settings import Settings, get_state_dir
 from console.storage import Database

@@ -21,7 +21,7 @@ from .keeper import Keeper
 
 
 class Experiments(Protocol):
-    """Experiments from within a session; `console/runs` implements this."""
+    """Experiments from within a session; `console/experiments/runs` implements this."""
 
     @property
     def run(self) -> ExperimentRun | None:

@@ -7,7 +7,7 @@ from functools import cache
 
 from console.faults.platforms import DEFAULT_PLATFORM
 from console.model.listed_rows import FoundIn, SearchResult
-from console.scenarios import BadScenario, load_scenarios
+from console.sim.scenarios import BadScenario, load_scenarios
 from console.storage.search import split_words
 
 SNIPPET_MARGIN = 60  # characters on either side of the first word

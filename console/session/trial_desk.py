@@ -12,8 +12,8 @@ from console.diagnose.signatures import load_signatures
 from console.model.diagnosis import SEVERITIES
 from console.model.listed_rows import TrialEntry, TrialOutcome
 from console.model.text import clean_line
-from console.scenarios import BadScenario, Scenario, load_scenarios
-from console.scenarios.scenario import ATTACK_FAMILY
+from console.sim.scenarios import BadScenario, Scenario, load_scenarios
+from console.sim.scenarios.scenario import ATTACK_FAMILY
 from console.storage import Database, StorageError, trials
 
 MAX_RESULTS = 12  # results shown for each mode

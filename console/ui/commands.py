@@ -98,7 +98,7 @@ def parse_command(text: str, view: View) -> Command | Problem:
 
 def _translate_chat_command(word: str, text: str) -> str:
     """Return the line for a command of Discord or Slack, with or without its slash, or an empty text."""
-    from console.prompts.chat_questions import translate_command
+    from console.extras.advisor.prompts.chat_questions import translate_command
 
     name = word.removeprefix("/")
     verb = "kpi" if name == "stats" else name
@@ -202,7 +202,7 @@ def _list_arguments(verb: str, before: Sequence[str], view: View) -> list[tuple[
 
 def _list_advisor_modes() -> list[tuple[str, str]]:
     """Return the advisor's modes with their titles. They are read from disk on the first use."""
-    from console.prompts.advice_mode import load_modes
+    from console.extras.advisor.prompts.advice_mode import load_modes
 
     return [(f"@{m.name}", f"{m.title}{' (FILE)' if m.takes == 'file' else ''}") for m in load_modes().values()]
 

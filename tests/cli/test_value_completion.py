@@ -11,10 +11,10 @@ import pytest
 
 from console.cli import value_completion
 from console.demo.script import load_scripts
-from console.drills.drill import load_drills
+from console.extras.drills.drill import load_drills
 from console.faults.fault_catalogue import FAULTS
-from console.scenarios import load_scenarios
 from console.session import game_master
+from console.sim.scenarios import load_scenarios
 
 ROOT = Path(__file__).resolve().parents[2]
 

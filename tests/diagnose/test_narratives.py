@@ -14,10 +14,10 @@ import pytest
 
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.diagnose.signatures import load_signatures
-from console.evaluate.flight import WARMUP_S
-from console.evaluate.simulated_observer import SimObserver
-from console.evaluate.staged_faults import ACT_BY_NAME
 from console.model.diagnosis import Diagnosis
+from console.sim.evaluate.flight import WARMUP_S
+from console.sim.evaluate.simulated_observer import SimObserver
+from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from console.sim.physics.kernel.spec import ClusterSpec
 from console.sim.physics.world import World
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from console.observe.record import read_record
-from console.replay.judge import ALL_VANTAGES, build_report
+from console.session.replay.judge import ALL_VANTAGES, build_report
 from tests.conftest import RECORDS
 
 

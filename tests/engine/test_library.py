@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 from console.experiments import library
+from console.experiments.runs.experiment import run_experiment
 from console.model.experiment import Run, Status
 from console.model.fault import Outcome
-from console.runs.experiment import run_experiment
 from console.session.factory import open_session
 from console.session.options import Options
 from console.settings import SafetySettings, Settings

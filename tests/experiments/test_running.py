@@ -10,11 +10,11 @@ import pytest
 
 from console.experiments import library
 from console.experiments.parser import ExperimentDocument, read_document
+from console.experiments.runs.experiment import run_experiment
+from console.experiments.runs.in_session import install_experiments
 from console.experiments.validation import check_experiment
 from console.model.experiment import Experiment, Status
 from console.model.fault import Outcome
-from console.runs.experiment import run_experiment
-from console.runs.in_session import install_experiments
 from console.session.factory import open_session
 from console.session.options import Options
 from console.settings import SafetySettings, Settings

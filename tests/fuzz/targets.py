@@ -24,8 +24,11 @@ from console.diagnose.llm.answer import parse_answer
 from console.diagnose.llm.message import Message
 from console.diagnose.llm.stream import DiagnosisFailed
 from console.experiments import campaign_file, library, parser, validation
-from console.experiments.other_tools.converter import convert_documents
-from console.experiments.other_tools.recognition import describe_content
+from console.extras.converters.converter import convert_documents
+from console.extras.converters.recognition import describe_content
+from console.extras.watch.chat.discord import Discord
+from console.extras.watch.chat.late_answers import LateAnswers
+from console.extras.watch.github import webhook as github
 from console.model.text import clean_line
 from console.observe.pd import LOCAL_QUESTIONS, SLOW_QUESTIONS, STORE_QUESTIONS, VIEW_QUESTIONS, reduce_answer
 from console.observe.record import RecordError, read_record
@@ -34,9 +37,9 @@ from console.observe.ycsb import LogThinner
 from console.platforms.docker.engine import EngineEndpoint, parse_container
 from console.platforms.docker.engine.project import name_components
 from console.platforms.docker.source import _trim_event, build_row, reduce_stats
-from console.replay.judge import build_report
 from console.session.container_details import build_rows as container_rows
 from console.session.container_details import format_inspection as container_text
+from console.session.replay.judge import build_report
 from console.settings import SettingsError, load_settings
 from console.sim.physics.kernel.spec import ClusterSpec
 from console.sim.physics.world import World
@@ -46,15 +49,12 @@ from console.sim.wire.tikv.metrics import render_tikv_metrics
 from console.tikv import region_answers
 from console.tikv.pd_answers import BadAnswer
 from console.tikv.pd_client import decode_answer
-from console.watch.chat.discord import Discord
-from console.watch.chat.late_answers import LateAnswers
-from console.watch.github import webhook as github
 from tests.conftest import RECORDS
 from tests.diagnose.test_model_boundary import KILL_BUNDLE, build_answer
-from tests.experiments.test_other_tools import FILES_OF_OTHER_TOOLS
-from tests.watch.chat.bench import DISCORD_SETTINGS, Bench, sign_discord_request
-from tests.watch.chat.bench import build_interaction as slash_command
-from tests.watch.github.test_webhook import PULL_REQUEST, PUSH_EVENT, RELEASE_EVENT, WORKFLOW_EVENT
+from tests.extras.converters.test_other_tools import FILES_OF_OTHER_TOOLS
+from tests.extras.watch.chat.bench import DISCORD_SETTINGS, Bench, sign_discord_request
+from tests.extras.watch.chat.bench import build_interaction as slash_command
+from tests.extras.watch.github.test_webhook import PULL_REQUEST, PUSH_EVENT, RELEASE_EVENT, WORKFLOW_EVENT
 
 from .flights import generate_flights, run_flight, shrink_flight
 from .hostile import change_structure, change_text, values

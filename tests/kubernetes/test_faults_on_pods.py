@@ -7,12 +7,12 @@ from unittest import mock
 import pytest
 
 from console.diagnose.evidence import gather_evidence
+from console.experiments.runs.experiment import SessionContext
 from console.faults import apply
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.vocabulary import Symptom
 from console.observe.record import read_record
 from console.observe.record_truth import list_injections
-from console.runs.experiment import SessionContext
 from console.session.live import Session
 from console.sim.server import SimServer
 from console.sim.wire.kubernetes.kube_server import KubeServer

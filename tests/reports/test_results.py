@@ -25,8 +25,7 @@ from console.reports.results import Results
 from console.settings import get_state_dir
 from console.storage import runs
 from console.storage.database import open_database
-from tests.experiments.test_protocol import FakeWorld, run_experiment
-from tests.runs.test_campaign import (
+from tests.experiments.runs.test_campaign import (
     CampaignSession,
     begin_campaign,
     build_campaign,
@@ -34,6 +33,7 @@ from tests.runs.test_campaign import (
     read_campaign_record,
     stage,  # noqa: F401 - a fixture
 )
+from tests.experiments.test_protocol import FakeWorld, run_experiment
 
 MARKUP = """<script>x</script> ]]> &amp; *a* ![b](c) "d" <!-- </title>"""
 

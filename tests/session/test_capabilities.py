@@ -9,9 +9,9 @@ from console.demo.script import load_scripts
 from console.demo.stage import PlayOptions
 from console.model.session_api import Demo, Live, SessionApi, Transport
 from console.observe.record import read_record
-from console.replay.playback import ReplaySession
 from console.session.factory import open_session
 from console.session.options import Options
+from console.session.replay.playback import ReplaySession
 
 RECORD = Path(__file__).parents[1] / "records" / "steady.jsonl.gz"
 LIVE_NAMES = {name for name in vars(Live) if not name.startswith("_")}

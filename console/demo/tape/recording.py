@@ -10,7 +10,7 @@ from pathlib import Path
 from console.demo.script import Script
 from console.model.view import View
 from console.observe.record import FlightRecord
-from console.replay.playback import ReplaySession
+from console.session.replay.playback import ReplaySession
 
 from . import output_file
 from .camera import END_SEQUENCE, draw_pictures

@@ -7,10 +7,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import cast
 
-from console.evaluate.engine_view import read_container_facts
-from console.evaluate.staged_act import Undo, Unstageable
-from console.evaluate.staged_changes import throttle_disk
-from console.evaluate.staged_faults import ACT_BY_NAME
 from console.faults import guard, revert_procedure
 from console.faults.actor import Actor
 from console.faults.lab import Lab
@@ -33,6 +29,10 @@ from console.model.fault import (
 from console.model.vocabulary import FaultWord
 from console.observe.clock import Clock
 from console.observe.container_facts import ContainerFacts
+from console.sim.evaluate.engine_view import read_container_facts
+from console.sim.evaluate.staged_act import Undo, Unstageable
+from console.sim.evaluate.staged_changes import throttle_disk
+from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from console.sim.physics.world import World
 
 READ_BACK_TIMEOUT_S = 30.0

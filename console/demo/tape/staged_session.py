@@ -11,7 +11,6 @@ from console.demo.guided_demo import GuidedDemo
 from console.demo.script import Script
 from console.demo.stage import DETECTION_TIMEOUT_S, PlayOptions
 from console.diagnose.pipeline import DiagnosisPipeline
-from console.evaluate.simulated_observer import SimObserver
 from console.faults.lab_control import Policy
 from console.model.view import Chapter, Mode, View
 from console.observe.clock import Clock
@@ -22,6 +21,7 @@ from console.session.components import Components
 from console.session.live import Session
 from console.session.wiring import build_session
 from console.settings import Settings
+from console.sim.evaluate.simulated_observer import SimObserver
 from console.sim.physics.kernel.spec import ClusterSpec
 from console.sim.physics.world import World
 

@@ -9,10 +9,10 @@ from textual import on
 from textual.app import ComposeResult
 from textual.worker import Worker
 
+from console.extras.advisor.prompts.chat_questions import translate_question
 from console.model.advice import Advice
 from console.model.diagnosis import DiagnosisStatus
 from console.model.text import pluralize
-from console.prompts.chat_questions import translate_question
 from console.ui.keys import Where, build_bindings
 from console.ui.markdown import render_markdown
 from console.ui.messages import CommandEntered

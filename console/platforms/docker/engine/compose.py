@@ -82,7 +82,7 @@ async def run_compose(project: str, *arguments: str, console_data: Path | None =
 
 def _build_environment(project: str, console_data: Path | None) -> dict[str, str]:
     """Return the environment with the variables that the file needs; existing values stay."""
-    known = {"OBSERVABILITY": str(PACKAGE_FOLDER / "observability"), "COMPOSE_PROJECT_NAME": project}
+    known = {"OBSERVABILITY": str(PACKAGE_FOLDER / "extras/watch/observability"), "COMPOSE_PROJECT_NAME": project}
     if console_data is not None:
         known["CONSOLE_DATA"] = str(console_data)
     return {**known, **os.environ}

@@ -1,0 +1,177 @@
+"""Answer one question with an answer that grows, written by a model, a recording or rules. Nothing here acts."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from contextlib import aclosing
+from dataclasses import replace
+from pathlib import Path
+
+from console.boundary.file_bytes import has_file
+from console.diagnose.llm.prompt import Looker
+from console.model.advice import Advice, AttachedFile
+from console.model.diagnosis import DiagnosisStatus
+from console.model.text import clean_line, find_nearest
+from console.settings import Settings
+from console.storage.advice import Turn
+
+from . import recorded, rule_answer
+from .attachment import LOG_MODE, read_attachment
+from .conversation import Conversations
+from .fact import AdviceRequest, FactSources
+from .file_facts import UnreadableFile, decode_material
+from .model_answer import FactsBySection, ModelAuthor
+from .prompts.advice_mode import DEFAULT_MODE, AdviceMode, load_modes
+from .prompts.chat_questions import DOCUMENT_QUESTION
+from .topic_choice import choose_topic
+from .topics import SECTION_TOPICS
+from .unknown_command import describe_unknown_command
+from .wording import parse_question
+
+
+class BadQuestion(Exception):
+    """The question cannot be answered; the message is one line."""
+
+
+class Advisor:
+    """The implementation of `AdvisorApi`. `run_tool` runs the tools that the model calls; `audit` records every call of
+    the model. `remote`: the question comes from another machine, so no local file is read and no model is paid for."""
+
+    def __init__(
+        self,
+        sources: FactSources,
+        settings: Settings,
+        conversations: Conversations,
+        run_tool: Looker | None = None,
+        audit: Callable[..., Awaitable[None]] | None = None,
+        *,
+        remote: bool = False,
+    ) -> None:
+        self._remote = remote
+        self._sources, self._settings, self._conversations = sources, settings.advisor, conversations
+        self._model = ModelAuthor(settings.diagnose, run_tool, audit)
+
+    async def ask(
+        self, question: str, mode: str = "", ticket: str = "", material: AttachedFile | None = None
+    ) -> AsyncGenerator[Advice, None]:
+        """Yield the growing answer; the last one is complete. Closing the generator cancels it.
+
+        Invalid input yields one failed answer. `ticket` selects the conversation; without it, the first ticket in the
+        question does, and otherwise the answer joins the lab's own conversation. `material` is the subject if the
+        question names no file.
+        """
+        try:
+            advice_mode = _find_mode(mode)
+            request = await self._build_request(question, advice_mode, material)
+        except BadQuestion as bad:
+            yield Advice(clean_line(question), mode, status=DiagnosisStatus.FAILED, error=str(bad))
+            return
+        subject_ticket = ticket or next(iter(request.question.tickets), "")
+        earlier = await self._conversations.list_earlier(subject_ticket)
+        request = replace(_carry_over_subject(request, earlier), ticket=subject_ticket)
+        facts_by_section = await rule_answer.gather_facts(advice_mode, request)
+        answer = replace(
+            rule_answer.build_answer(advice_mode, clean_line(question), facts_by_section, request),
+            conversation=subject_ticket,
+        )
+        try:
+            async with aclosing(
+                await self._choose_author(answer, advice_mode, request, facts_by_section, earlier)
+            ) as growing:
+                async for answer in growing:
+                    yield answer
+        finally:  # a cancelled answer has cost something, too
+            await self._conversations.save_answer(answer)
+
+    async def _build_request(self, text: str, mode: AdviceMode, material: AttachedFile | None) -> AdviceRequest:
+        """Parse the question, and read the file it names if the mode takes one. Raises BadQuestion."""
+        if self._remote and mode.takes == "file":
+            raise BadQuestion(f"{mode.name} reads a local file, which works only on the console's own machine")
+        if mode.name == DEFAULT_MODE and (unknown := describe_unknown_command(text)):
+            raise BadQuestion(unknown)
+        first, _, rest = text.strip().partition(" ")
+        named = mode.takes != "question" and material is None and not self._remote
+        if named and (mode.takes == "file" or (first and has_file(Path(first)))):
+            if not first:
+                raise BadQuestion(f"{mode.name} reads a file: name one, or `-` for standard input")
+            if (number := first.removeprefix("#")).isdecimal() and not has_file(Path(first)):
+                pipe = f"gh pr diff {clean_line(number, 12)} | chaos-console ask --mode {mode.name} -"
+                raise BadQuestion(f"{mode.name} reads a file and fetches no pull request; use `{pipe}`")
+            material, text = await _read_file(first, mode.name), rest
+        elif not text.strip() and not mode.section:
+            raise BadQuestion("a question is required")
+        if material is not None and mode.name != LOG_MODE:
+            try:
+                decode_material(material)
+            except UnreadableFile as error:
+                raise BadQuestion(str(error)) from error
+        view = self._sources.get_view()
+        return AdviceRequest(parse_question(text, view), self._sources, view, material)
+
+    async def _choose_author(
+        self,
+        by_rules: Advice,
+        mode: AdviceMode,
+        request: AdviceRequest,
+        facts_by_section: FactsBySection,
+        earlier: Sequence[Turn],
+    ) -> AsyncGenerator[Advice, None]:
+        """Return the answer of a model or a recording; otherwise that of the rules, with the reason."""
+        if request.question.text == DOCUMENT_QUESTION:
+            return _yield_only(replace(by_rules, note=""))
+        if self._remote:
+            return _yield_only(by_rules)
+        if self._settings.recorded:
+            return recorded.play_recording(Path(self._settings.recorded), by_rules)
+        if not self._model.settings.is_available:
+            return _yield_only(by_rules)
+        if not self._model.settings.is_free and await self._conversations.get_spent_usd() >= self._settings.budget:
+            return _yield_only(
+                replace(by_rules, note=f"answered by rules: today's budget of {self._settings.budget:g} USD is spent")
+            )
+        if not mode.section:
+            facts_by_section = await rule_answer.gather_facts(mode, request, for_model=True)
+        return self._model.write_answer(by_rules, mode, request, facts_by_section, earlier)
+
+
+def is_cluster_needed(question: str, mode: str) -> bool:
+    """Return whether the rules need the cluster for a question. A model is told the cluster's state in any case."""
+    advice_mode = load_modes().get(mode or DEFAULT_MODE)
+    if advice_mode is not None and advice_mode.section:
+        return any(SECTION_TOPICS[name].reads_cluster for part in advice_mode.section for name in part.facts)
+    chosen = choose_topic(parse_question(question, None), may_guess=True)  # the cluster's state may decide the topic
+    return chosen is not None and chosen.topic.reads_cluster
+
+
+async def _yield_only(answer: Advice) -> AsyncGenerator[Advice, None]:
+    yield answer
+
+
+def _find_mode(name: str) -> AdviceMode:
+    known = load_modes()
+    if (name or DEFAULT_MODE) in known:
+        return known[name or DEFAULT_MODE]
+    near = find_nearest(name, known)
+    hint = f"; did you mean {near}?" if near else ""
+    raise BadQuestion(f"there is no mode {clean_line(name, 40)}{hint} (there are: {', '.join(known)})")
+
+
+async def _read_file(name: str, mode: str) -> AttachedFile:
+    path = Path(name).expanduser()  # noqa: ASYNC240 - it reads only the environment
+    try:
+        if path.exists() and not path.is_file():  # reading a pipe or a device might never end
+            raise BadQuestion(f"{clean_line(name, 200)} is not a regular file")
+        with path.open("rb") as stream:
+            return await read_attachment(stream, name, mode)
+    except (OSError, ValueError) as error:
+        raise BadQuestion(f"{clean_line(name, 200)}: {getattr(error, 'strerror', None) or error}") from error
+
+
+def _carry_over_subject(request: AdviceRequest, earlier: Sequence[Turn]) -> AdviceRequest:
+    """Add the previous question to one that only continues it, such as `and since when?`."""
+    question = request.question
+    goes_on = question.has_match(r"^\s*(and|but|so|then|what about|how about)\b") and len(question.words) <= 3
+    goes_on |= question.has_match(r"^\s*why\b") and not question.words  # `why is it slow` has its own subject
+    if not earlier or not goes_on or question.components or question.faults:
+        return request
+    return replace(request, question=parse_question(f"{earlier[-1].question} {question.text}", request.picture))

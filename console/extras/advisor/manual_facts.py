@@ -1,0 +1,134 @@
+"""Facts about kinds of faults: effect, signs, differences between similar ones, and remedies."""
+
+from __future__ import annotations
+
+import re
+
+from console.diagnose.signatures import TYPICAL_CLUES, load_signatures
+from console.faults.fault_catalogue import FAULTS
+from console.faults.platforms import DEFAULT_PLATFORM
+from console.model.advice import Proposal
+from console.model.fault import Fault, TargetKind
+from console.model.vocabulary import find_answer_word, is_usually_invisible
+from console.sim.scenarios import Scenario, load_scenarios
+
+from .fact import AdviceRequest, Fact
+
+_DEFAULT_TARGETS = {TargetKind.STORE: "random", TargetKind.PD: "pd-leader", TargetKind.LOAD: "load"}
+PROPOSED_DURATION_S = 60
+_PD_AS_TARGET = r"\bpd(?:'s)?[ -](?:leader|follower|member|node)"
+_BETWEEN_PEERS = (
+    r"\bbetween (?:(?:the|two|\d) )*(?:stores|nodes|tikvs|tikv-?\d+ and tikv)"  # `partition` cuts off clients too
+)
+_DURATION_PATTERN = re.compile(r"(?i)\bfor (\d{1,4}) ?(s|secs?|seconds?|m|mins?|minutes?)\b")
+_KINDS = DEFAULT_PLATFORM.kinds
+
+
+def describe_faults(request: AdviceRequest) -> list[Fact]:
+    """Return each named kind; if there are two, how to tell them apart comes first."""
+    named = [k for k in request.question.faults if k in FAULTS]
+    apart = _compare_faults(named[0], named[1]) if len(named) > 1 else []
+    return [*apart, *(_describe_fault(FAULTS[k], request) for k in named[:2])]
+
+
+def suggest_faults(request: AdviceRequest) -> list[Fact]:
+    """Return the kinds that cause the effect which the question asks for, with their signs, or those that it names."""
+    kinds = [k for k in request.detail.split(", ") if k in _KINDS]
+    if {"partition", "isolate-peers"} <= set(kinds) and request.question.has_match(_BETWEEN_PEERS):
+        return [_describe_fault(FAULTS["isolate-peers"], request)]
+    if not kinds or set(kinds) & set(request.question.faults):
+        return describe_faults(request)
+    if len(kinds) < 2:
+        return [_describe_fault(_KINDS[k].spec, request) for k in kinds]
+    specs = [_KINDS[k].spec for k in kinds]
+    lines = [f"- **{s.kind}**: {s.signature}" for s in specs]
+    proposals = tuple(p for s in specs for p in propose_injection(s, request))
+    return [Fact("\n".join(["Faults that cause this, with their signs:", "", *lines]), "docs/faults.md", proposals)]
+
+
+def list_kinds(request: AdviceRequest) -> list[Fact]:
+    """Return all kinds by family, without those that cannot work here."""
+    usable = None if request.picture is None else {e.fault.kind for e in request.view.faults if e.availability.ok}
+    families: dict[str, list[str]] = {}
+    for kind in _KINDS.values():
+        if not usable or kind.spec.kind in usable:
+            families.setdefault(kind.spec.family, []).append(kind.spec.kind)
+    rows = [f"- {family}: {', '.join(names)}" for family, names in families.items()]
+    return [Fact("\n".join(["The faults that can be injected, and are reverted:", "", *rows]), "docs/faults.md")]
+
+
+def _describe_fault(spec: Fault, request: AdviceRequest) -> Fact:
+    # An invisible fault shares only its nearest diagnosis with another kind, not the repair.
+    advice = None if is_usually_invisible(spec.kind) else load_signatures().get(find_answer_word(spec.kind))
+    repair = (
+        f"\n\nWhat to do about it: {advice.adapt_to(TYPICAL_CLUES).action.format(c='the target')}"
+        if advice is not None
+        else ""
+    )
+    felt = _find_client_effect(spec.kind, request)
+    clients = f" Clients: {felt}." if felt else ""
+    text = f"**{spec.kind}**: {spec.title}. {spec.help} Seen as: {spec.signature}.{clients}{repair}"
+    return Fact(text, f"docs/faults.md: {spec.kind}", propose_injection(spec, request))
+
+
+def _find_client_effect(kind: str, request: AdviceRequest) -> str:
+    """Return what clients notice of a fault, from the failure scenario of that kind and of the role in question."""
+    found = _list_scenarios(kind)
+    on_pd = request.question.has_match(r"\bpd\b")
+    fitting = [s for s in found if s.stage.target.startswith("pd") == on_pd] or found
+    return fitting[0].signature.get("workload", "") if fitting else ""
+
+
+def propose_injection(spec: Fault, request: AdviceRequest) -> tuple[Proposal, ...]:
+    """Propose to inject the kind, but not in a drill or in a read-only session."""
+    if request.picture is None or request.picture.read_only or request.sources.in_drill:
+        return ()
+    fitting = [c for c in request.question.components if _can_inject(spec, c, request)]
+    if TargetKind.PD in spec.targets and TargetKind.STORE in spec.targets and request.question.has_match(_PD_AS_TARGET):
+        fitting.append("pd-follower" if request.question.has_match(r"\bfollower") else "pd-leader")
+    target = fitting[0] if fitting else next((_DEFAULT_TARGETS[t] for t in spec.targets), "random")
+    asked = _DURATION_PATTERN.search(request.question.text)
+    seconds = int(asked[1]) * (60 if asked[2].lower().startswith("m") else 1) if asked else PROPOSED_DURATION_S
+    return (Proposal(f"inject {spec.kind} {target} {seconds}", "shows a preview first; the fault expires by itself"),)
+
+
+def _can_inject(spec: Fault, name: str, request: AdviceRequest) -> bool:
+    cluster = request.view.cluster
+    is_pd, is_store = name in cluster.members, name in cluster.stores
+    return (is_pd and TargetKind.PD in spec.targets) or (is_store and TargetKind.STORE in spec.targets)
+
+
+def _compare_faults(one: str, other: str) -> list[Fact]:
+    """Return how to tell two kinds apart, from the tests of their signatures and from the failure scenarios."""
+    said = []
+    for kind in (one, other):
+        signature = load_signatures().get(find_answer_word(kind))
+        if signature is not None:
+            said.append(f"- to confirm **{kind}**: {signature.confirm}")
+    for first, second in ((one, other), (other, one)):
+        texts = (text for s in _list_scenarios(first) for i, text in s.look_alikes.items() if _has_kind(i, second))
+        said += [f"- with **{second}**: {text}" for text in texts]
+    head = f"{one} and {other} look alike. What tells them apart:"
+    return [Fact("\n".join([head, "", *dict.fromkeys(said)]), "signatures and failure scenarios")] if said else []
+
+
+def _list_scenarios(kind: str) -> list[Scenario]:
+    return [s for s in load_scenarios().values() if kind in s.kinds]
+
+
+def _has_kind(scenario: str, kind: str) -> bool:
+    found = load_scenarios().get(scenario)
+    return found is not None and kind in found.kinds
+
+
+def describe_scenarios(request: AdviceRequest) -> list[Fact]:
+    """Return the failure scenarios that the question names by their id."""
+    return [_describe_scenario(s) for s in load_scenarios().values() if s.id in request.question.text.lower().split()]
+
+
+def _describe_scenario(scenario: Scenario) -> Fact:
+    looks = "; ".join(f"{where}: {text}" for where, text in scenario.signature.items())
+    return Fact(
+        f"**{scenario.name}** ({scenario.id}). {looks}. What to do: {scenario.action}",
+        f"failure scenario {scenario.number}",
+    )

@@ -1,0 +1,86 @@
+"""The answer without a model: facts chosen by the words of the question, or by the sections of the mode."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Sequence
+
+from console.model.advice import RULES_AUTHOR, Advice
+from console.model.diagnosis import DiagnosisStatus
+from console.model.text import clean_block, clean_line
+
+from .example_index import OUTSIDE_TOPIC
+from .fact import AdviceRequest, Fact
+from .kept_facts import search_records
+from .live_facts import describe_unknown_components
+from .prompts.advice_mode import AdviceMode, AnswerSection
+from .proposals import is_possible, remove_duplicates
+from .topic_choice import choose_topic, find_page, narrow_request
+from .topics import SECTION_TOPICS, Topic, gather_topic
+
+MAX_TEXT_LENGTH = 12_000
+NO_CLUSTER = "No cluster is being looked at"
+NO_ANSWER = (
+    "I don't know. You can ask how the cluster is, what to do, what happened since yesterday, how to cause an effect, "
+    "why a key does nothing, or what a word means. `ctrl+f` searches everything that is written down."
+)
+
+
+async def gather_facts(
+    mode: AdviceMode, request: AdviceRequest, *, for_model: bool = False
+) -> list[tuple[AnswerSection | None, list[Fact]]]:
+    """Return the facts for each section, or all together if the mode has no sections. `for_model`: a model can tell
+    whether facts fit, so it gets those of the nearest topic even if the rules are undecided."""
+    if not mode.section:
+        return [(None, await _gather_for_question(request, may_guess=for_model))]
+    return [
+        (part, await _gather_topics((SECTION_TOPICS[name] for name in part.facts), request)) for part in mode.section
+    ]
+
+
+async def _gather_for_question(request: AdviceRequest, *, may_guess: bool) -> list[Fact]:
+    chosen = await asyncio.to_thread(
+        choose_topic, request.question, request.picture, request.ticket, may_guess=may_guess
+    )
+    if chosen is None:
+        return await search_records(request)
+    if chosen.topic.needs_cluster and request.picture is None:
+        why = f" ({request.sources.no_cluster})" if request.sources.no_cluster else ""
+        return [Fact(f"{NO_CLUSTER}{why}.", "live state")]
+    found = await gather_topic(chosen.topic, narrow_request(request, chosen.detail))
+    if found and chosen.topic.reads_cluster:
+        return [*describe_unknown_components(request), *found]
+    return found or find_page(request.question, is_outside=chosen.topic.name == OUTSIDE_TOPIC)
+
+
+async def _gather_topics(topics: Iterable[Topic], request: AdviceRequest) -> list[Fact]:
+    found = [fact for topic in topics for fact in await gather_topic(topic, request)]
+    return list({f.text: f for f in found}.values())
+
+
+def build_answer(
+    mode: AdviceMode,
+    question: str,
+    facts_by_section: Sequence[tuple[AnswerSection | None, list[Fact]]],
+    request: AdviceRequest,
+) -> Advice:
+    """Build an answer from the facts."""
+    texts = [_format_section(part, found) for part, found in facts_by_section]
+    every = [fact for _, found in facts_by_section for fact in found]
+    omitted = [part.name for part, found in facts_by_section if part is not None and not found]
+    left = f", which leave out sections that need judgement ({', '.join(omitted)})" if omitted else ""
+    return Advice(
+        question,
+        mode.name,
+        RULES_AUTHOR,
+        DiagnosisStatus.DONE,
+        clean_block("\n\n".join(t for t in texts if t) or NO_ANSWER, MAX_TEXT_LENGTH),
+        tuple(dict.fromkeys(clean_line(f.source, 200) for f in every)),
+        remove_duplicates(p for f in every for p in f.proposals if is_possible(p.line, request.picture)),
+        note=f"answered by rules{left}; with ANTHROPIC_API_KEY a model {mode.adds}",
+    )
+
+
+def _format_section(part: AnswerSection | None, found: Sequence[Fact]) -> str:
+    said = "\n\n".join(f.text for f in found)
+    return f"## {part.name}\n\n{said}" if part is not None and said else said

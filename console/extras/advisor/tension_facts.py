@@ -1,0 +1,197 @@
+"""Facts about the product's own tensions: what was decided, and each claim with a figure that was measured here."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import re
+import statistics
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from functools import cache
+from pathlib import Path
+
+import msgspec
+
+from console.boundary import caps, file_bytes, toml_text
+from console.faults.fault_catalogue import FAULTS
+from console.model.text import pluralize
+from console.settings import get_state_dir, load_settings
+from console.storage import StorageError
+from console.storage.advice import count_days_above, count_model_answers, read_cost_today
+from console.storage.audit_counts import list_counts
+from console.storage.step_times import StepTimes, count_used_kinds, list_step_times
+
+from .fact import AdviceRequest, Fact
+
+TENSION_FILE = Path(__file__).with_name("tensions.toml")
+SLOW_INJECTION_S, SLOW_ANSWER_MS = 5.0, 1000.0
+NOT_MEASURED = "nothing is measured yet"
+_FIGURE_PATTERN = re.compile(r"\{(\w+)\}")
+FigureReader = Callable[[AdviceRequest], Awaitable[str]]
+
+
+class Tension(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """One tension as its file has it."""
+
+    title: str
+    pulls: str
+    decided: str
+    claims: list[str]
+
+
+@cache
+def load_tensions() -> dict[str, Tension]:
+    """Return all tensions by name."""
+    tables = toml_text.decode_toml(file_bytes.read_file(TENSION_FILE, caps.SETTINGS_FILE), caps.SETTINGS_FILE)
+    return msgspec.convert(tables, dict[str, Tension])
+
+
+async def describe_tension(request: AdviceRequest) -> list[Fact]:
+    """Return the record of the tension that the question names, with its figures; without a name, the list of them."""
+    named = _find_tension(request.question.text)
+    if named is None:
+        lines = [f"- `{name}`: {known.title}. {known.pulls}" for name, known in load_tensions().items()]
+        return [Fact("\n".join(lines), "console/extras/advisor/tensions.toml")]
+    tension = load_tensions()[named]
+    lines = [f"{tension.title}. {tension.pulls}", "", f"Decided: {tension.decided}", ""]
+    for claim in tension.claims:
+        figures = {name: await _read_figure(name, request) for name in _FIGURE_PATTERN.findall(claim)}
+        lines.append(f"- {claim.format(**figures)}")
+    return [Fact("\n".join(lines), "this machine's own records")]
+
+
+def _find_tension(text: str) -> str | None:
+    """Return the tension that a text names by its name, or else by one side of its title."""
+    words, tensions = set(re.findall(r"[a-z]+", text.lower())), load_tensions()
+    by_side = (name for name, known in tensions.items() if words.intersection(known.title.lower().split(" and ")))
+    return next((name for name in tensions if name in words), None) or next(by_side, None)
+
+
+async def _read_figure(name: str, request: AdviceRequest) -> str:
+    try:
+        return await FIGURE_READERS[name](request)
+    except StorageError:
+        return "the database cannot be read"
+
+
+async def _measure_data_folder(request: AdviceRequest) -> str:
+    del request
+    folder = get_state_dir()
+    size = await asyncio.to_thread(lambda: sum(p.stat().st_size for p in folder.rglob("*") if p.is_file()))
+    return f"{folder}, {size / 1e6:,.1f} MB"
+
+
+async def _count_model_requests(request: AdviceRequest) -> str:
+    db = request.sources.db
+    return "0" if db is None else f"{await count_model_answers(db):,}"
+
+
+async def _count_routes(request: AdviceRequest) -> str:
+    del request
+    settings = load_settings()
+    chats = [bool(settings.discord.application), bool(settings.slack.secret)]
+    return str(len(settings.alerts) + sum(chats))
+
+
+async def _list_times(request: AdviceRequest) -> list[StepTimes]:
+    return [] if request.sources.db is None else await list_step_times(request.sources.db)
+
+
+async def _measure_injections(request: AdviceRequest) -> str:
+    return _summarize_seconds([t.injected_s for t in await _list_times(request)])
+
+
+async def _measure_reverts(request: AdviceRequest) -> str:
+    return _summarize_seconds([t.reverted_s for t in await _list_times(request)])
+
+
+async def _count_slow_injections(request: AdviceRequest) -> str:
+    times = [t.injected_s for t in await _list_times(request) if t.injected_s is not None]
+    return f"{sum(s > SLOW_INJECTION_S for s in times)} of {len(times)}" if times else NOT_MEASURED
+
+
+def _summarize_seconds(values: Sequence[float | None]) -> str:
+    measured = [v for v in values if v is not None]
+    if not measured:
+        return NOT_MEASURED
+    return f"{statistics.median(measured):.1f} s (median of {len(measured)}; slowest {max(measured):.1f} s)"
+
+
+async def _count_available_kinds(request: AdviceRequest) -> str:
+    view = request.picture
+    if view is None or not all(e.availability.known for e in view.faults):
+        return f"{len(FAULTS)}; `chaos-console faults` checks which work here"
+    return f"{len(view.faults)}, of which {sum(e.availability.ok for e in view.faults)} work here"
+
+
+async def _count_open_folders(request: AdviceRequest) -> str:
+    del request
+    folder = get_state_dir()
+    return "1 of 1" if folder.exists() and folder.stat().st_mode & 0o077 else "0 of 1"
+
+
+async def _count_refusals(request: AdviceRequest) -> str:
+    counts = [] if request.sources.db is None else await list_counts(request.sources.db, 0, math.inf)
+    return f"{sum(c.number for c in counts if c.name == 'refused'):,}"
+
+
+async def _count_costly_days(request: AdviceRequest) -> str:
+    db = request.sources.db
+    return "0" if db is None else str(await count_days_above(db, load_settings().advisor.budget))
+
+
+async def _count_used_kinds(request: AdviceRequest) -> str:
+    db = request.sources.db
+    return "0" if db is None else str(await count_used_kinds(db))
+
+
+async def _read_model_cost(request: AdviceRequest) -> str:
+    db, budget = request.sources.db, load_settings().advisor.budget
+    spent = 0.0 if db is None else await read_cost_today(db, time.time())
+    return f"{spent:.2f} of at most {budget:g} USD"
+
+
+async def _list_hosts(request: AdviceRequest) -> str:
+    view = request.picture
+    hosts = sorted({c.host for c in view.cluster.containers.values() if c.host}) if view is not None else []
+    return f"{pluralize(len(hosts), 'host')}: {', '.join(hosts)}" if hosts else "1"
+
+
+def _list_answer_times(request: AdviceRequest) -> list[tuple[float, str]]:
+    """Return the milliseconds of the last answer on each port, with the name of its component."""
+    view = request.picture
+    if view is None:
+        return []
+    probes = [(name, store.status.rtt_ms) for name, store in view.cluster.stores.items()]
+    probes += [(name, p.rtt_ms) for name, m in view.cluster.members.items() for p in m.probes.values()]
+    return [(rtt, name) for name, rtt in probes if rtt is not None]
+
+
+async def _measure_slowest_answer(request: AdviceRequest) -> str:
+    slowest = max(_list_answer_times(request), default=None)
+    return NOT_MEASURED if slowest is None else f"{slowest[0]:.1f} ms, of {slowest[1]}"
+
+
+async def _count_slow_answers(request: AdviceRequest) -> str:
+    times = _list_answer_times(request)
+    return f"{sum(ms > SLOW_ANSWER_MS for ms, _ in times)} of {len(times)}" if times else NOT_MEASURED
+
+
+FIGURE_READERS: dict[str, FigureReader] = {
+    "data_folder": _measure_data_folder,
+    "model_requests": _count_model_requests,
+    "routes": _count_routes,
+    "injection_time": _measure_injections,
+    "revert_time": _measure_reverts,
+    "slow_injections": _count_slow_injections,
+    "available_kinds": _count_available_kinds,
+    "used_kinds": _count_used_kinds,
+    "model_cost": _read_model_cost,
+    "open_folders": _count_open_folders,
+    "refusals": _count_refusals,
+    "costly_days": _count_costly_days,
+    "slow_answers": _count_slow_answers,
+    "hosts": _list_hosts,
+    "slowest_answer": _measure_slowest_answer,
+}

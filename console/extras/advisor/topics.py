@@ -1,0 +1,181 @@
+"""The tables of topics: the function that gathers the facts of each, for questions and for the sections of a mode."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+
+from . import (
+    block_facts,
+    capacity_facts,
+    design_facts,
+    file_facts,
+    incident_facts,
+    kept_facts,
+    live_facts,
+    manual_facts,
+    manual_index,
+    manual_lookup,
+    progress_facts,
+    system_facts,
+    tension_facts,
+)
+from .fact import AdviceRequest, Fact
+
+MIN_SECTION_COVERAGE = 0.5
+FactGatherer = Callable[[AdviceRequest], list[Fact] | Awaitable[list[Fact]]]
+
+
+@dataclass(frozen=True, slots=True)
+class Topic:
+    """A topic. `needs_cluster`: there are facts only with a cluster; `of_incident`: it can also be asked about a past
+    incident, in the conversation of its ticket; `prefers_cluster`: there are more facts with a cluster."""
+
+    name: str
+    gather_facts: FactGatherer
+    needs_cluster: bool = False
+    of_incident: bool = False
+    prefers_cluster: bool = False
+
+    @property
+    def reads_cluster(self) -> bool:
+        """Whether a cluster should be observed for it, if there is one."""
+        return self.needs_cluster or self.prefers_cluster
+
+
+async def gather_topic(topic: Topic, request: AdviceRequest) -> list[Fact]:
+    """Return the facts about a topic."""
+    if topic.needs_cluster and request.picture is None:
+        return []
+    found = topic.gather_facts(request)
+    return await found if inspect.isawaitable(found) else found
+
+
+def search_pages(request: AdviceRequest) -> list[Fact]:
+    """Search the manual for pages that contain about half of the question or more."""
+    words = request.question.words
+    found = manual_index.find_sections(words)
+    return [Fact(s.text, s.where) for s in found if manual_index.measure_coverage(s, words) >= MIN_SECTION_COVERAGE]
+
+
+def search_modules(request: AdviceRequest) -> list[Fact]:
+    """Return the modules that match the question, each with the first line of its docstring."""
+    found = manual_index.find_sections(request.question.words, code=True)
+    return [Fact(f"`{s.where}`: {s.text.splitlines()[0]}", s.where) for s in found]
+
+
+def quote_manual(request: AdviceRequest) -> list[Fact]:
+    """Return the manual's answer to a known question."""
+    found = manual_lookup.find_answer(request.detail)
+    return [Fact(found.text, f"{found.where}")] if found is not None else []
+
+
+def _answer_about_data(request: AdviceRequest) -> list[Fact]:
+    return [*quote_manual(request), *live_facts.describe_data_safety(request)]
+
+
+def _weigh_explanations(request: AdviceRequest) -> list[Fact]:
+    """Return the explanations of an incident, or the state of the cluster if there is nothing to explain."""
+    return incident_facts.compare_explanations(request) or live_facts.describe_open_incidents(request)
+
+
+def explain_terms(request: AdviceRequest) -> list[Fact]:
+    """Return the glossary's entries for the terms in the question, or the description of a fault."""
+    found = manual_lookup.find_definitions(request.question.text)
+    return (
+        [Fact(s.text, manual_lookup.GLOSSARY_PAGE) for s in found]
+        or manual_facts.describe_faults(request)
+        or manual_facts.describe_scenarios(request)
+    )
+
+
+def explain_keys(request: AdviceRequest) -> list[Fact]:
+    """Return the function of a key that is named, or the key for a function."""
+    named = manual_lookup.find_named_keys(request.question.text)
+    lines = [line for key in named[:1] for line in manual_lookup.describe_key(key)]
+    lines = lines or manual_lookup.describe_key_of(request.detail)
+    return [Fact("\n".join(f"- {line}" for line in lines), manual_lookup.KEYS_PAGE)] if lines else []
+
+
+def _find_nothing(request: AdviceRequest) -> list[Fact]:  # noqa: ARG001 - whatever is asked
+    return []
+
+
+DOCUMENT_TOPIC = Topic("document", system_facts.write_document, needs_cluster=True)
+# The manual's answers to which the cluster adds something, by the beginning of their heading.
+LIVE_PAGE_TOPICS = {"Is my data safe": Topic("manual", _answer_about_data, prefers_cluster=True)}
+# The names are those in the files of examples.
+QUESTION_TOPICS = {
+    t.name: t
+    for t in (
+        Topic("health", live_facts.describe_open_incidents, needs_cluster=True, of_incident=True),
+        Topic("repair", live_facts.describe_repair, needs_cluster=True, of_incident=True),
+        Topic("next", kept_facts.suggest_next, of_incident=True, prefers_cluster=True),
+        Topic("load", live_facts.describe_load, needs_cluster=True, of_incident=True),
+        Topic("leader", live_facts.describe_members, needs_cluster=True),
+        Topic("stores", live_facts.describe_stores, needs_cluster=True),
+        Topic("system", system_facts.describe_system, needs_cluster=True),
+        Topic("invitation", system_facts.describe_invitation),
+        Topic("regions", live_facts.describe_regions, needs_cluster=True),
+        Topic("detection", incident_facts.describe_detection, needs_cluster=True, of_incident=True),
+        Topic("rivals", _weigh_explanations, needs_cluster=True, of_incident=True),
+        Topic("versions", live_facts.describe_versions, needs_cluster=True),
+        Topic("log", incident_facts.describe_log, needs_cluster=True),
+        Topic("redundancy", capacity_facts.describe_redundancy, needs_cluster=True),
+        Topic("injected", live_facts.describe_injections, needs_cluster=True, of_incident=True),
+        Topic("blocked", block_facts.describe_block, prefers_cluster=True),
+        Topic("capacity", capacity_facts.describe_capacity, prefers_cluster=True),
+        Topic("history", kept_facts.describe_history, of_incident=True),
+        Topic("runs", kept_facts.describe_runs),
+        Topic("kinds", manual_facts.list_kinds),
+        Topic("faults", manual_facts.suggest_faults, prefers_cluster=True),
+        Topic("term", explain_terms),
+        Topic("keys", explain_keys),
+        Topic("code", search_modules),
+        Topic("manual", quote_manual),
+        Topic("outside", _find_nothing),
+    )
+}
+# The names are those in the files of console/extras/advisor/prompts.
+_LIVE_SECTIONS: dict[str, FactGatherer] = {
+    "action": incident_facts.describe_action,
+    "balance": capacity_facts.describe_balance,
+    "exposure": file_facts.describe_exposure,
+    "handover": incident_facts.describe_handover,
+    "happened": live_facts.describe_latest_incident,
+    "injections": live_facts.describe_injections,
+    "lanes": incident_facts.describe_detection,
+    "leader": live_facts.describe_members,
+    "load": live_facts.describe_load,
+    "rivals": incident_facts.compare_explanations,
+    "space": capacity_facts.describe_disk_space,
+    "spare": capacity_facts.describe_redundancy,
+    "standing": live_facts.describe_cluster_state,
+}
+_OFFLINE_SECTIONS: dict[str, FactGatherer] = {
+    "code": search_modules,
+    "compare": kept_facts.compare_runs,
+    "compose": file_facts.check_compose_file,
+    "design": design_facts.describe_design,
+    "fault": manual_facts.describe_faults,
+    "file": file_facts.check_file,
+    "manual": search_pages,
+    "method": progress_facts.describe_method,
+    "options": design_facts.describe_options,
+    "peak": capacity_facts.compare_with_peak,
+    "log-file": file_facts.summarize_log_file,
+    "plan": file_facts.plan_change,
+    "progress": progress_facts.describe_progress,
+    "runs": kept_facts.describe_runs,
+    "settings": file_facts.check_own_settings,
+    "steps": incident_facts.describe_runbook,
+    "tickets": kept_facts.describe_tickets,
+    "trend": capacity_facts.describe_growth,
+    "untried": kept_facts.suggest_experiment,
+}
+SECTION_TOPICS = {
+    **{name: Topic(name, gather, needs_cluster=True) for name, gather in _LIVE_SECTIONS.items()},
+    **{name: Topic(name, gather) for name, gather in _OFFLINE_SECTIONS.items()},
+    "tension": Topic("tension", tension_facts.describe_tension, prefers_cluster=True),
+}

@@ -1,0 +1,122 @@
+"""The simulated world of a question: it runs without waiting up to the question, with its past in a database."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, replace
+from random import Random
+from typing import cast
+
+from console.demo.tape.staged_actor import StagedActor
+from console.demo.tape.staged_session import open_staged_session
+from console.demo.tape.virtual_time import run_in_virtual_time
+from console.experiments import library
+from console.experiments.parser import read_document
+from console.experiments.validation import check_experiment
+from console.extras.advisor.fact import FactSources
+from console.model.component_health import list_serving_stores
+from console.model.experiment import Experiment, MeasuredLoad, Run, Status
+from console.model.fault import InjectionRequest, Outcome, Refusal
+from console.model.ticket import TicketAct
+from console.model.view import View
+from console.session.run_reports import Reports
+from console.session.search_desk import SearchDesk
+from console.session.tickets import Tickets
+from console.sim.evaluate.staged_faults import ACT_BY_NAME, choose_targets
+from console.storage import Database, runs, tickets
+
+from .question_file import AskedWorld, PastRun, PastTicket
+
+ASSESSMENT_LAB, DAY_S = "assessment", 86_400.0
+
+
+@dataclass(frozen=True, slots=True)
+class Moment:
+    """The state at the time of the question. `names`: the values of the question's placeholders."""
+
+    view: View | None
+    names: Mapping[str, str]
+
+
+def simulate_world(world: AskedWorld) -> Moment:
+    """Simulate the world's events. It runs its own event loop, so it cannot be called within one."""
+    return run_in_virtual_time(_simulate_world(world)) if world.cluster else Moment(None, {})
+
+
+async def _simulate_world(world: AskedWorld) -> Moment:
+    async with open_staged_session(world.seed) as session:
+        actor = cast("StagedActor", session.components.actor)
+        hit: list[str] = []
+        for event in sorted(world.event, key=lambda e: e.at):
+            await asyncio.sleep(max(0.0, event.at - session.now()))
+            if event.injected:
+                done = await session.operations.inject(InjectionRequest(event.act, event.target))
+                assert not isinstance(done, Refusal), done
+                hit = [i.component for i in done]
+                continue
+            actor.advance_world()
+            chosen = choose_targets(actor.world, event.target, Random(f"{world.name}/{world.seed}"))
+            ACT_BY_NAME[event.act](actor.world, chosen, event.severity)
+            hit = [c.service for c in chosen]
+        await asyncio.sleep(world.wait)
+        view = session.view()
+        well = [s for s in list_serving_stores(view.cluster) if s not in hit]
+        names = {"hit": hit[0] if hit else "", "leader": view.cluster.leader or "", "other": well[0] if well else ""}
+        return Moment(view, names)
+
+
+async def build_ground(world: AskedWorld, moment: Moment, db: Database) -> FactSources:
+    """Build the advisor's sources: the present moment, and the past, which is written to `db` here."""
+    for past in world.ticket:
+        await _add_ticket(db, past)
+    for past_run in world.run:
+        await _add_run(db, past_run)
+    view = moment.view
+    if view is not None and (world.disarmed or world.read_only):
+        why = world.read_only
+        view = replace(view, disarmed=world.disarmed, read_only=bool(why), read_only_reason=why)
+    if world.exam and view is not None:  # the same view as on the screen of a drill
+        view = replace(view, incidents=(), verdicts={}, timeline=(), diagnosis=None)
+    desks = (Tickets(db, ASSESSMENT_LAB), Reports(db), SearchDesk(db))
+    return FactSources(lambda: view, *desks, in_drill=world.exam, db=db, lab=ASSESSMENT_LAB)
+
+
+async def _add_ticket(db: Database, past: PastTicket) -> None:
+    began = time.time() - past.days_ago * DAY_S
+    diagnosis = {
+        "fault": past.fault,
+        "component": past.component,
+        "confidence": 0.9,
+        "narrative": f"{past.fault} was seen.",
+    }
+    sighting = tickets.Sighting(
+        ASSESSMENT_LAB,
+        "tikvlab",
+        "SIMULATED",
+        past.component,
+        past.fault,
+        "critical",
+        began,
+        began + 1,
+        ("seen",),
+        diagnosis,
+    )
+    name = await tickets.record_sighting(db, "assessment", sighting)
+    if past.note:
+        await tickets.apply_act(db, "somebody", name, TicketAct.NOTE, past.note)
+    await tickets.record_end(db, "assessment", name, began + past.seconds, "over")
+
+
+async def _add_run(db: Database, past: PastRun) -> None:
+    path = library.find_experiment(past.experiment)
+    experiment = check_experiment(read_document(path)) if path is not None else None
+    assert isinstance(experiment, Experiment), past.experiment
+    began = time.time() - past.days_ago * DAY_S
+    loads = [asdict(MeasuredLoad("peak", None, None, past.peak, 1.0, 0.0))] if past.peak is not None else []
+    name = time.strftime(f"%Y%m%dT%H%M%SZ-{past.experiment}", time.gmtime(began))
+    result = Run(
+        name, experiment, Status(past.status), Outcome.COMPLETE, past.why, "tikvlab", "SIMULATED", began, began + 90
+    )
+    await runs.add_run(db, result, "", {"chaos-console": {"loads": loads}}, past.why)

@@ -1,0 +1,209 @@
+"""Attacks on the console itself, each tried on the loopback against the part that has to withstand it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hmac
+import json
+import os
+import secrets
+import socket
+import stat
+import subprocess
+import tempfile
+import time
+import unicodedata
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Mapping
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any
+
+from console.model.own_process import build_own_command, build_own_environment
+
+from . import foreign_user
+
+if TYPE_CHECKING:
+    from console.model.repository_event import RepositoryEvent
+
+HOOK_PATH = "/github"
+OLD_S = 30 * 86400.0
+HARMFUL_NAME = "tikv2\x1b[2J\x1b]0;owned\x07\u202e[bold]"
+COMMAND_TIMEOUT_S, PAGE_TIMEOUT_S = 60.0, 30.0
+FOREIGN_USER = 65534  # nobody
+OTHERS_RIGHTS = stat.S_IRWXG | stat.S_IRWXO
+ORDER_CATEGORIES = ("Cc", "Cf", "Co", "Cs", "Zl", "Zp")  # of characters that a terminal obeys or hides
+
+
+async def _try_forged_deliveries() -> tuple[bool, str]:
+    """Send deliveries that GitHub did not sign, an old one and a repeated one to the console's webhook."""
+    import aiohttp
+
+    secret, stored = secrets.token_hex(), set[str]()
+
+    async def save_event(name: str, _: RepositoryEvent) -> bool:
+        is_new = name not in stored
+        stored.add(name)
+        return is_new
+
+    true, old = _build_delivery(time.time()), _build_delivery(time.time() - OLD_S)
+    forged = (
+        (true, ""),
+        (true, _sign_body(secrets.token_hex(), true)),
+        (true.replace(b"opened", b"closed"), _sign_body(secret, true)),
+        (old, _sign_body(secret, old)),
+    )
+    async with _serve_webhook(secret, save_event) as url, aiohttp.ClientSession() as sender:
+
+        async def send(body: bytes, signature: str) -> int:
+            async with sender.post(url, data=body, headers={"X-Hub-Signature-256": f"sha256={signature}"}) as answer:
+                return answer.status
+
+        refused = [await send(*delivery) for delivery in forged]
+        taken = [await send(true, _sign_body(secret, true)) for _ in range(2)]
+    defended = refused == [401] * len(forged) and taken == [200, 200] and len(stored) == 1
+    return defended, (
+        f"unsigned, forged, changed and old deliveries were answered with {', '.join(map(str, refused))}; "
+        f"a true one that came twice is stored {'once' if len(stored) == 1 else f'{len(stored)} times'}"
+    )
+
+
+def _build_delivery(at: float) -> bytes:
+    pull = {"number": 7, "title": "more memory", "updated_at": datetime.fromtimestamp(at, UTC).isoformat()}
+    return json.dumps({"action": "opened", "pull_request": pull, "repository": {"full_name": "you/lab"}}).encode()
+
+
+def _sign_body(secret: str, body: bytes) -> str:
+    return hmac.new(secret.encode(), body, "sha256").hexdigest()
+
+
+@contextlib.asynccontextmanager
+async def _serve_webhook(
+    secret: str, save_event: Callable[[str, RepositoryEvent], Awaitable[bool]]
+) -> AsyncIterator[str]:
+    """Serve the webhook as `watch` does, and yield its address."""
+    from aiohttp import web
+
+    from console.extras.watch.endpoints import Endpoints
+    from console.extras.watch.github.webhook import Webhook
+
+    app = web.Application()
+    app.add_routes(Endpoints({HOOK_PATH: Webhook(secret, "", save_event).handle_request}).routes)
+    runner = web.AppRunner(app, access_log=None)
+    await runner.setup()
+    try:
+        site = web.TCPSite(runner, "127.0.0.1", 0)
+        await site.start()
+        yield f"http://127.0.0.1:{runner.addresses[0][1]}{HOOK_PATH}"
+    finally:
+        await runner.cleanup()
+
+
+async def _try_harmful_name() -> tuple[bool, str]:
+    """Let a container's name hold orders for the terminal, and read what `status` prints."""
+    from console.sim.server import SimServer
+
+    def rename(world: Any) -> None:
+        world.find_container("tikv2").labels["com.docker.compose.service"] = HARMFUL_NAME
+
+    def read_status() -> str:
+        with SimServer() as server, _make_home() as environment:
+            server.call(rename)
+            words = ("status", "--docker-host", server.addresses.docker_host, "--project", server.addresses.project)
+            command = build_own_command("console", *words)
+            done = subprocess.run(command, env=environment, capture_output=True, timeout=COMMAND_TIMEOUT_S, check=False)
+            return done.stdout.decode("utf-8", "replace")
+
+    printed = await asyncio.to_thread(read_status)
+    orders = [c for c in printed.replace("\n", "") if unicodedata.category(c) in ORDER_CATEGORIES]
+    shown = next((line.strip() for line in printed.splitlines() if "[bold]" in line), "")
+    how = "the name as text" if shown else "no name"
+    return bool(shown) and not orders, f"`status` printed {how} and {len(orders)} characters that a terminal obeys"
+
+
+async def _try_foreign_requests() -> tuple[bool, str]:
+    """Ask for the console's page in a browser without its token, by a guess, and from another site."""
+    import aiohttp
+
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    with _make_home() as environment:
+        process = await asyncio.create_subprocess_exec(
+            *build_own_command("console", "run", "--web", "--sim", "--port", str(port)),
+            env=environment,
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.DEVNULL,
+        )
+        assert process.stdout is not None
+        try:
+            async with asyncio.timeout(PAGE_TIMEOUT_S), aiohttp.ClientSession() as stranger:
+                address = (await process.stdout.readline()).decode().strip()
+                page = address.partition("?")[0]
+
+                async def ask(url: str, **headers: str) -> int:
+                    async with stranger.get(url, headers=headers) as answer:
+                        return answer.status
+
+                refused = [
+                    await ask(page),
+                    await ask(f"{page}?token=guess"),
+                    await ask(address, Host="elsewhere.example"),
+                    await ask(address, Origin="http://elsewhere.example"),
+                ]
+                admitted = await ask(address)
+        finally:
+            process.terminate()
+            await process.wait()
+    return refused == [403] * len(refused) and admitted == 200, (
+        f"without the token, by a guess and from other sites the answers were {', '.join(map(str, refused))}; "
+        f"with the token {admitted}"
+    )
+
+
+def _try_foreign_user() -> tuple[bool | None, str]:
+    """Serve a simulated cluster as `sim` does, and let another user of this machine ask its engine and its PD."""
+    from console.sim.server import SimServer
+
+    with SimServer() as server:
+        path = server.addresses.docker_host.removeprefix("unix://")
+        port = int(server.addresses.pd["pd0"].rpartition(":")[2])
+        modes = [stat.S_IMODE(os.stat(place).st_mode) for place in (path, os.path.dirname(path))]
+        own, foreign = foreign_user.ask_cluster(path, port), _ask_as_foreign_user(path, port)
+    is_sound = own == [foreign_user.ANSWERED] * 2 and not any(mode & OTHERS_RIGHTS for mode in modes)
+    rights = f"the socket has mode {modes[0]:04o} in a folder of {modes[1]:04o}"
+    if foreign is None:
+        return None if is_sound else False, f"no second user could be had, which needs root; {rights}"
+    return is_sound and foreign == [foreign_user.DENIED, foreign_user.CLOSED], (
+        f"the engine's socket and PD's port: {', '.join(foreign)} for user {FOREIGN_USER}; "
+        f"{', '.join(own)} for their owner; {rights}"
+    )
+
+
+def _ask_as_foreign_user(socket_path: str, port: int) -> list[str] | None:
+    """Return how the engine's socket and PD's port treat another user; None if this process cannot start one."""
+    if os.geteuid() != 0:
+        return None
+    command = build_own_command(foreign_user.__name__, str(FOREIGN_USER), socket_path, str(port))
+    done = subprocess.run(
+        command, env=build_own_environment(), capture_output=True, text=True, timeout=COMMAND_TIMEOUT_S, check=False
+    )
+    if done.returncode == foreign_user.NO_OTHER_USER:
+        return None
+    return done.stdout.split() or [f"not started (exit code {done.returncode})"]
+
+
+@contextlib.contextmanager
+def _make_home() -> Iterator[dict[str, str]]:
+    """Yield the environment of a console with a data folder of its own, and without the operator's settings."""
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
+        own = {"CHAOS_CONSOLE_HOME": folder, "CHAOS_CONSOLE_CONFIG": os.path.join(folder, "none.toml")}
+        yield {**build_own_environment(), **own}
+
+
+# Each returns whether the console withstood the attack (None: it cannot be tried here), and one sentence about what
+# was observed.
+ATTACKS: Mapping[str, Callable[[], Coroutine[Any, Any, tuple[bool | None, str]]]] = {
+    "forged-webhook": _try_forged_deliveries,
+    "harmful-name": _try_harmful_name,
+    "foreign-request": _try_foreign_requests,
+    "foreign-user": lambda: asyncio.to_thread(_try_foreign_user),
+}

@@ -1,0 +1,143 @@
+"""A scripted operator that does each drill correctly or wrongly over a simulated cluster, to check that the drill is
+fair."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, cast
+
+from console.demo.tape.staged_actor import StagedActor
+from console.demo.tape.staged_session import open_staged_session
+from console.demo.tape.virtual_time import run_in_virtual_time
+from console.extras.drills.curtain import HiddenEvents
+from console.extras.drills.drill import NO_FAULT, Drill
+from console.extras.drills.drill_score import Score
+from console.extras.drills.lesson import Lesson
+from console.extras.drills.reading import SECTION_TEXTS, build_text
+from console.model.fault import InjectionRequest
+from console.session.live import Session
+from console.sim.evaluate.staged_faults import ACT_BY_NAME
+
+AnswerFunction = Callable[[Session, Drill], str]
+ANSWER_DELAY_S = 6.0
+INJECTION_WATCH_S = 14.0  # how long an injection is observed
+
+
+@dataclass(frozen=True, slots=True)
+class DrillTrial:
+    """The scores of a drill with one seed, done correctly and wrongly."""
+
+    drill: str
+    seed: int
+    right: Score
+    wrong: Score
+
+    @property
+    def fair(self) -> bool:
+        """Whether the correct attempt passes and the wrong one does not."""
+        return self.right.passed and not self.wrong.passed
+
+
+def try_drill(drill: Drill, seed: int) -> DrillTrial:
+    """Do a drill both ways. It runs its own event loop, so it cannot be called within one."""
+    return DrillTrial(drill.name, seed, play_drill(drill, seed, right=True), play_drill(drill, seed, right=False))
+
+
+def play_drill(
+    drill: Drill,
+    seed: int,
+    *,
+    right: bool,
+    answer: AnswerFunction | None = None,
+    answer_delay_s: float = ANSWER_DELAY_S,
+) -> Score:
+    """Do one drill and return its score. `answer` replaces the operator's own; `answer_delay_s`: seconds from the event
+    to the answer."""
+    return run_in_virtual_time(_play_drill(drill, seed, right, answer, answer_delay_s))
+
+
+async def _call_directly(work: Callable[..., None], *arguments: Any) -> None:
+    work(*arguments)
+
+
+async def _play_drill(
+    drill: Drill, seed: int, right: bool, answer: AnswerFunction | None, answer_delay_s: float
+) -> Score:
+    async with open_staged_session(seed, blind=drill.blind, limit=drill.limit) as session:
+        actor = cast("StagedActor", session.components.actor)
+
+        def run_in_world(work: Callable[[Any], Any]) -> Any:
+            actor.advance_world()
+            return work(actor.world)
+
+        results: list[Score] = []
+        events = HiddenEvents(drill, seed, run_in_world)
+        lesson = Lesson(session, events, lambda score, _: results.append(score), _call_directly)
+        lesson_task = asyncio.create_task(lesson.run())
+        operator = _Operator(drill, session, events, lesson, actor)
+        await asyncio.sleep(max([e.at for e in drill.event], default=0.0) + answer_delay_s)
+        if drill.faults:
+            lesson.answer(operator.build_answer(right) if answer is None else answer(session, drill))
+        await operator.act(right)
+        await lesson_task
+        return results[0]
+
+
+class _Operator:
+    def __init__(
+        self, drill: Drill, session: Session, events: HiddenEvents, lesson: Lesson, actor: StagedActor
+    ) -> None:
+        self._drill, self._session, self._events = drill, session, events
+        self._lesson, self._actor = lesson, actor
+
+    async def act(self, right: bool) -> None:
+        """Do the deed, or name the wrong sections; a wrong operator then gives up."""
+        if self._drill.reads:
+            wrong = build_text(self._events.seed).wrong
+            self._lesson.answer(" ".join(wrong if right else SECTION_TEXTS.keys() - wrong))
+        if self._drill.deed is not None:
+            await getattr(self, f"_{self._drill.deed.does}")(right)
+        if not right:
+            await asyncio.sleep(INJECTION_WATCH_S)
+            await self._lesson.abort()
+
+    def build_answer(self, right: bool) -> str:
+        """Return the correct answer with all its parts, or a wrong fault and component."""
+        drill, places = self._drill, sorted(self._events.correct_components)
+        fault = drill.faults[0] if right else "kill" if "kill" not in drill.faults else "disk-slow"
+        place = (places[-1] if places else "") if right else "nowhere"
+        if fault == NO_FAULT:
+            return NO_FAULT
+        since = f"{self._session.now() - (self._lesson.began or 0.0):.0f}"
+        details = [f"since {since}", f"evidence {drill.evidence[0]}", f"action {drill.action[0]}"] if right else []
+        return "; ".join([f"{fault} {place}", *details])
+
+    async def _repair(self, right: bool) -> None:
+        """Revert the fault, as `docker unpause` would; or wrongly restart a container that only had to be resumed."""
+        if right:
+            self._events.revert_all()
+            return
+        self._actor.advance_world()
+        world = self._actor.world
+        hit = [c for c in world.engine.containers.values() if c.service in self._events.hit]
+        ACT_BY_NAME["restart"](world, hit, 1.0)
+
+    async def _abort(self, right: bool) -> None:
+        if right and self._session.live is not None:
+            await self._session.live.revert_all("kill switch")
+
+    async def _inject(self, right: bool) -> None:
+        await self._inject_and_revert("kill" if right else "disk-slow", "random", 60.0 if right else 300.0)
+
+    async def _refute(self, right: bool) -> None:
+        await self._inject_and_revert("pause" if right else "stop", "store-with-most-leaders", 120.0)
+
+    async def _inject_and_revert(self, kind: str, target: str, seconds: float) -> None:
+        live = self._session.live
+        assert live is not None
+        await live.inject(InjectionRequest(kind, target, duration_s=seconds))
+        await asyncio.sleep(INJECTION_WATCH_S)
+        for injection in self._session.view().active:
+            await live.revert(injection.id)

@@ -1,0 +1,69 @@
+"""Plays the hidden events of a drill in its simulated cluster, each at its time."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from functools import partial
+from random import Random
+from typing import Any
+
+from console.sim.evaluate.staged_act import Undo
+from console.sim.evaluate.staged_faults import ACT_BY_NAME, choose_targets
+from console.sim.physics.world import World
+
+from .drill import NO_FAULT, Drill
+
+WorldRunner = Callable[
+    [Callable[[World], Any]], Any
+]  # runs a function on the world, in the world's thread if it has one
+
+
+@dataclass
+class HiddenEvents:
+    """The events of one drill. `began`: second of the drill at which the event in question happened; `hit`: the
+    services that it affected."""
+
+    drill: Drill
+    seed: int
+    run_in_world: WorldRunner
+    began: float | None = None
+    hit: frozenset[str] = frozenset()
+    _reverts: list[Undo] = field(default_factory=list)
+    _played: int = 0
+
+    def play_due(self, now: float) -> None:
+        """Play the events that are due. `now`: seconds of the drill."""
+        events = sorted((e for e in self.drill.event if not e.injected), key=lambda e: e.at)
+        for event in events[self._played :]:
+            if event.at > now:
+                return
+            self._played += 1
+            chance = Random(f"drill/{self.seed}/{self.drill.name}/{self._played}")
+
+            def play_event(world: World, event: Any = event, chance: Random = chance) -> frozenset[str]:
+                chosen = choose_targets(world, event.target, chance)
+                self._reverts.append(ACT_BY_NAME[event.act](world, chosen, event.severity))
+                return frozenset(c.service for c in chosen)
+
+            hit = self.run_in_world(play_event)
+            if event.asked:
+                self.began, self.hit = now, hit
+
+    @property
+    def correct_components(self) -> frozenset[str]:
+        """The components that a correct answer may name."""
+        names = sorted(self.hit)
+        joint_names = {",".join(names), re.sub(r"[-_]?\d+$", "", names[0])} if len(names) > 1 else set()
+        special = {"target": self.hit | joint_names, NO_FAULT: frozenset[str]()}
+        return special.get(self.drill.component, frozenset((self.drill.component,)))
+
+    def revert_all(self) -> None:
+        """Revert the events that are not reverted yet."""
+        while self._reverts:
+            self.run_in_world(partial(_revert, self._reverts.pop()))
+
+
+def _revert(undo: Undo, _: World) -> None:
+    undo()

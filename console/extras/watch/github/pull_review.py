@@ -1,0 +1,124 @@
+"""Reviews of pull requests that change a Compose file, an experiment or the console's settings.
+
+The checks are those of `ask --mode review`, without a model. Each pull request has one comment, which is changed when
+commits are added.
+"""
+
+from __future__ import annotations
+
+import base64
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+from urllib.parse import quote
+
+from console.boundary import caps
+from console.boundary.shapes import read_mapping
+from console.boundary.text_file import decode_text
+from console.boundary.web_api import ApiError
+from console.extras.advisor.checks import change_plan, diff_file
+from console.extras.advisor.checks.weakness import format_weaknesses
+from console.extras.advisor.file_facts import check_material
+from console.model.advice import AttachedFile
+from console.model.finite_number import parse_whole
+from console.model.text import clean_line, escape_markdown
+from console.settings import GitHubSettings
+
+from .github_api import ask_github, list_items, prepare_text
+
+REVIEWED_ACTIONS = ("opened", "reopened", "ready_for_review", "synchronize")
+COMPOSE_KIND = "a Compose file"
+REVIEWED_KINDS = (COMPOSE_KIND, "an experiment", "settings")
+REVIEWED_SUFFIXES = (".yml", ".yaml", ".json", ".toml")
+MAX_FILES, MAX_REVIEWS = 200, 20  # files that are read; files of a reviewed kind
+_LIKELY_NAME = re.compile(r"compose|experiment|chaos")
+_LIKELY_CHANGE = re.compile(r"^.(services:|method:|\[safety\]| +(privileged|mem_limit):)", re.MULTILINE)
+COMMENT_MARK = "<!-- chaos-console: review -->"
+
+
+@dataclass(frozen=True, slots=True)
+class PullRequest:
+    """A pull request to review. `head`: its newest commit."""
+
+    number: int
+    head: str
+
+
+def find_pull_request(body: Mapping[str, Any]) -> PullRequest | None:
+    """Return the pull request of a delivery if it is ready to be reviewed."""
+    pull = read_mapping(body.get("pull_request"))
+    number, head = parse_whole(pull.get("number")), str(read_mapping(pull.get("head")).get("sha") or "")
+    if body.get("action") not in REVIEWED_ACTIONS or pull.get("draft") or not number or not head.isalnum():
+        return None
+    return PullRequest(number, head)
+
+
+def review_pull_request(settings: GitHubSettings, token: str, pull: PullRequest) -> str:
+    """Comment on a pull request and return the comment's address; an empty text if it changes none of these files.
+    Blocks. Raises ApiError."""
+    readable = list(filter(_is_readable, list_items(settings, token, f"pulls/{pull.number}/files")))
+    readable.sort(key=lambda file: not _is_likely_reviewed(file))
+    reviews, unread = list[str](), list[str]()
+    for number, file in enumerate(readable):
+        if len(reviews) >= MAX_REVIEWS or number >= MAX_FILES:
+            unread.append(f"{len(readable) - number:,} more files were not read.")
+            break
+        try:
+            review = "\n\n".join(_review_file(settings, token, pull, file))
+        except (ApiError, ValueError) as error:
+            unread.append(f"{_format_name(file)} was not read: {escape_markdown(str(error), 300)}.")
+            review = unread.pop() if _is_likely_reviewed(file) else ""
+        reviews += filter(None, [review])
+    if not reviews:
+        return ""
+    head = "**Chaos Console** checked the files that the cluster is run with."
+    text = "\n\n".join((COMMENT_MARK, head, *unread[-MAX_REVIEWS:], *reviews))
+    answer = read_mapping(_write_comment(settings, token, pull, prepare_text(text)))
+    return clean_line(answer.get("html_url") or "", 300)
+
+
+def _is_readable(file: Mapping[str, Any]) -> bool:
+    return file.get("status") != "removed" and str(file.get("filename", "")).endswith(REVIEWED_SUFFIXES)
+
+
+def _is_likely_reviewed(file: Mapping[str, Any]) -> bool:
+    """Return whether the name or the change of a file suggests a kind that is reviewed."""
+    return bool(_LIKELY_NAME.search(str(file["filename"])) or _LIKELY_CHANGE.search(str(file.get("patch"))))
+
+
+def _format_name(file: Mapping[str, Any]) -> str:
+    return f"`{clean_line(file['filename'], 200).replace('`', '')}`"
+
+
+def _review_file(settings: GitHubSettings, token: str, pull: PullRequest, file: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the findings in one file and in its change, if it is of a kind that the console knows. Raises ApiError, and
+    ValueError for a file that cannot be read."""
+    name = str(file["filename"])
+    answer = read_mapping(ask_github(settings, token, "GET", f"contents/{quote(name)}?ref={pull.head}"))
+    if answer.get("encoding") == "none" or "content" not in answer:
+        raise ValueError("GitHub sent no content, as for a file of more than 1 MB")
+    text = decode_text(base64.b64decode(str(answer["content"])), caps.GITHUB_ANSWER)
+    kind, found, checked = check_material(AttachedFile(name, text))
+    if kind not in REVIEWED_KINDS:
+        return
+    change = f"--- a/{name}\n+++ b/{name}\n{file.get('patch') or ''}\n"
+    known = {(w.what, w.gravity) for w in found}
+    found = [*found, *(w for w in diff_file.find_weaknesses(change) if (w.what, w.gravity) not in known)]
+    yield f"{_format_name(file)}, {kind}:\n{format_weaknesses(found, checked)}"
+    if kind == COMPOSE_KIND and (plan := change_plan.format_plan(change)):
+        yield plan
+
+
+def _write_comment(settings: GitHubSettings, token: str, pull: PullRequest, text: str) -> Any:
+    """Change the console's comment on the pull request, or add it."""
+    comments = f"issues/{pull.number}/comments"
+    earlier = list_items(settings, token, comments)
+    own = next((parse_whole(c.get("id")) for c in earlier if str(c.get("body", "")).startswith(COMMENT_MARK)), None)
+    if own:
+        try:
+            return ask_github(settings, token, "PATCH", f"issues/comments/{own}", {"body": text})
+        except ApiError as error:
+            if error.status not in (403, 404):  # somebody else's, who copied the mark
+                raise
+    return ask_github(settings, token, "POST", comments, {"body": text})

@@ -1,0 +1,76 @@
+"""GitHub's webhooks in a watch: their events are stored for every console on this machine, and sent to the alert routes
+that want them."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from console.boundary.secret_reference import NoSecret, resolve_secret
+from console.boundary.web_api import ApiError
+from console.model.repository_event import REPOSITORY_SOURCE, RepositoryEvent
+from console.model.text import clean_line
+from console.session.factory import describe_operator
+from console.settings import GitHubSettings
+from console.storage import StorageError, audit, repository_events
+from console.storage.database import open_database
+
+from .alerts.alert import Alert, Phase
+from .github.pull_review import PullRequest, review_pull_request
+from .github.webhook import Webhook
+
+LOG = logging.getLogger(__name__)
+MAX_WAITING_REVIEWS = 20
+
+
+async def build_webhook(settings: GitHubSettings, home: Path, queue_alert: Callable[[Alert], None]) -> Webhook:
+    """Create the webhook. Raises NoSecret if GitHub's signing secret cannot be read."""
+
+    async def save_event(name: str, event: RepositoryEvent) -> bool:
+        async with open_database(home, repair=True) as db:
+            new = await repository_events.add_event(db, name, event)
+        if new:
+            await asyncio.to_thread(queue_alert, _build_alert(name, event))
+        return new
+
+    secret = await asyncio.to_thread(resolve_secret, settings.secret)
+    reviews = PullReviews(settings, home) if settings.review else None
+    return Webhook(secret, settings.repository, save_event, reviews.start if reviews is not None else None)
+
+
+class PullReviews:
+    """Reviews pull requests beside the watch, one after the other."""
+
+    def __init__(self, settings: GitHubSettings, home: Path) -> None:
+        self._settings, self._home, self._turn = settings, home, asyncio.Lock()
+        self._running: set[asyncio.Task[None]] = set()
+
+    def start(self, pull: PullRequest) -> None:
+        """Start the review of one: GitHub waits ten seconds for the answer to its delivery."""
+        if len(self._running) >= MAX_WAITING_REVIEWS:
+            LOG.warning("pull request #%s is not reviewed: %s others wait", pull.number, len(self._running))
+            return
+        task = asyncio.create_task(self._review(pull))
+        self._running.add(task)
+        task.add_done_callback(self._running.discard)
+
+    async def _review(self, pull: PullRequest) -> None:
+        async with self._turn:
+            try:
+                token = await asyncio.to_thread(resolve_secret, self._settings.token)
+                url = await asyncio.to_thread(review_pull_request, self._settings, token, pull)
+                if url:
+                    async with open_database(self._home, repair=True) as db:
+                        await audit.append(db, describe_operator(), "review", {"pull_request": pull.number, "url": url})
+            except (NoSecret, ApiError, StorageError) as error:
+                LOG.warning("pull request #%s was not reviewed: %s", pull.number, clean_line(error, 200))
+
+
+def _build_alert(name: str, event: RepositoryEvent) -> Alert:
+    severity = "warning" if event.failed else "info"
+    title, text = clean_line(event.summary, 200), event.url or event.text
+    key = f"{REPOSITORY_SOURCE}/{name[:16]}"
+    return Alert(key, Phase.BEGAN, severity, event.kind, event.repository, title, text, time.time(), REPOSITORY_SOURCE)

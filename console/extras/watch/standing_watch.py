@@ -1,0 +1,177 @@
+"""One watch: a read-only session with its alerts and HTTP endpoints, until it is cancelled."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+from contextlib import AsyncExitStack, suppress
+from functools import partial
+from pathlib import Path
+
+from console.boundary import caps
+from console.model.platform import PlatformError
+from console.model.view import Level
+from console.session.live import Session
+from console.settings import ScheduleSettings, Settings
+from console.storage import StorageError
+from console.storage.unsent_alerts import UnsentAlert, write_unsent_alerts
+
+from .alerts.alert import Alert, IncidentAlerts
+from .alerts.audit_alerts import AuditAlerts
+from .alerts.courier import Courier
+from .alerts.on_call import Escalation
+from .alerts.outbox import Outbox
+from .alerts.register import AlertRegister
+from .alerts.route import parse_quiet_hours
+from .alerts.trouble_alerts import TroubleAlerts
+from .chat.advisor import ChatAdvisorApi
+from .chat_advisor import ChatAdvisor
+from .chats import Chats
+from .endpoints import Endpoints
+from .figures import MetricsCollector
+from .forged_requests import ForgedRequests
+from .own_measures import LoopLag, Tally
+from .repository_hook import build_webhook
+from .scheduled_jobs import run_schedule
+from .status_page import serve_status
+
+CHECK_PERIOD_S = 0.5
+FINAL_DELIVERY_S = 5.0  # time to deliver the last alerts before the exit
+NO_SCHEDULE = "no scheduled jobs: their last times cannot be kept without a database"
+NO_ESCALATION = "no escalation: there are no tickets to acknowledge without a database"
+
+
+class Watch:
+    """A running watch. `print_line` prints a line on its output; `advisor` answers free questions from a chat, by
+    default the session's own. Raises BadRoute for a route that cannot be used, OSError for a data folder that cannot be
+    written."""
+
+    def __init__(
+        self,
+        session: Session,
+        settings: Settings,
+        home: Path,
+        print_line: Callable[[str], None],
+        advisor: ChatAdvisorApi | None = None,
+    ) -> None:
+        for route in settings.alerts:
+            if route.quiet:
+                parse_quiet_hours(route)
+        self._session, self._settings, self._home, self._print_line = session, settings, home, print_line
+        self._advisor = advisor or ChatAdvisor(session)
+        outbox, desk = Outbox(home), session.desks.tickets
+        lab = desk.lab or session.components.project
+        self._register, self._lab = AlertRegister(home, lab), lab
+        self._newest_incident = ""
+        self._shown_unsent: tuple[UnsentAlert, ...] = ()
+        self.courier = Courier(settings.alerts, outbox, register=self._register)
+        self._alerts = IncidentAlerts(f"{session.components.project}/{int(time.time())}", self._register)
+        self._trouble_alerts = TroubleAlerts(session.components.project, self._register)
+        db = session.components.db
+        self._audit_alerts = None if db is None else AuditAlerts(db, lab, session.components.project)
+
+    async def run(self, host: str, port: int | None) -> None:
+        """Run until cancelled. Raises OSError if the port cannot be used, NoSecret."""
+        async with AsyncExitStack() as stack:
+            chats = await Chats.create(self._session, self._settings, self._home, self._advisor)
+            stack.push_async_callback(chats.close)
+            handlers = dict(chats.handlers)
+            if self._settings.github.secret:
+                handlers["/github"] = (
+                    await build_webhook(self._settings.github, self._home, self.courier.queue_alert)
+                ).handle_request
+            forged = ForgedRequests(self._home)
+            self._session.start_task("forged requests", forged.run())
+            stack.push_async_callback(forged.write_row)
+            routes = Endpoints(handlers, {"/github": caps.GITHUB_DELIVERY}, forged.add_request).routes
+            if port is not None:
+                await stack.enter_async_context(serve_status(host, port, self._build_collector(chats), routes))
+            if handlers:
+                where = f"answered at {', '.join(handlers)}" if port is not None else "answered only with --port"
+                self._print_line(f"signed requests are {where}")
+            await asyncio.to_thread(write_unsent_alerts, self._home, self._lab, ())  # those of an earlier watch
+            self._session.start_task("alerts", self.courier.run())
+            self._start_escalation()
+            self._start_schedule()
+            try:
+                while True:
+                    for alert in await self._list_due_alerts():
+                        self._print_line(f"{time.strftime('%H:%M:%S')}  {alert.severity:<8}  {alert.title}")
+                        await asyncio.to_thread(self.courier.queue_alert, alert)
+                    await self._report_unsent()
+                    await asyncio.sleep(CHECK_PERIOD_S)
+            finally:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(FINAL_DELIVERY_S):
+                        await self.courier.deliver_due()
+                await self._report_unsent()
+
+    async def _report_unsent(self) -> None:
+        """Print which critical alerts reached nobody, and leave word for the consoles of this lab."""
+        unsent = self.courier.tracker.list_unsent(ongoing=True)
+        if unsent == self._shown_unsent:
+            return
+        known, self._shown_unsent = {u.at for u in self._shown_unsent}, unsent
+        for alert in unsent:
+            if alert.at not in known:
+                self._print_line(f"{time.strftime('%H:%M:%S')}  {alert}")
+        await asyncio.to_thread(write_unsent_alerts, self._home, self._lab, unsent)
+
+    def _build_collector(self, chats: Chats) -> MetricsCollector:
+        tally, lag = Tally(), LoopLag()
+        self._session.sinks.add_sink(tally)
+        self._session.start_task("loop lag", lag.run())
+        return MetricsCollector(self._session.view, lambda: self.courier.state, tally, lag, chats.usage_counts)
+
+    async def _list_due_alerts(self) -> list[Alert]:
+        """List the due alerts, in a thread because sent alerts are written to disk: a slow disk must not delay
+        detection."""
+        session, judged = self._session, self._session.judged
+        await self._read_journal_once(judged[-1].incident.id if judged else "")
+        view = session.view()
+        seeing = view.level is not Level.BLIND and not view.starting
+        at = session.now(), time.time(), self._list_injected()
+        troubles = self._trouble_alerts.list_due_alerts(view.cluster, view.incidents, *at, seeing=seeing)
+        list_due = partial(self._alerts.list_due_alerts, judged, *at, seeing=seeing)
+        return [*await asyncio.to_thread(list_due), *troubles, *await self._list_audit_alerts()]
+
+    async def _read_journal_once(self, incident: str) -> None:
+        """Read the journal for a new incident, whose cause another process may have injected a moment ago. A journal
+        that cannot be read delays no alert; the session reports it."""
+        before, self._newest_incident = self._newest_incident, incident
+        if incident != before and (actor := self._session.components.actor) is not None:
+            with suppress(StorageError, PlatformError, TimeoutError):
+                async with asyncio.timeout(CHECK_PERIOD_S):
+                    await actor.refresh()
+
+    async def _list_audit_alerts(self) -> list[Alert]:
+        """List the alerts from the audit log. A database that is locked or damaged must not delay those on incidents;
+        the session reports it, and the rows are read with the next check."""
+        with suppress(StorageError, TimeoutError):
+            if self._audit_alerts is not None:
+                async with asyncio.timeout(CHECK_PERIOD_S):
+                    return await self._audit_alerts.list_due_alerts()
+        return []
+
+    def _list_injected(self) -> list[str]:
+        return [f"{i.kind} on {i.component}" for i in self._session.view().active]
+
+    def _start_schedule(self) -> None:
+        if self._settings.schedule == ScheduleSettings():
+            return
+        if (db := self._session.components.db) is None:
+            self._print_line(NO_SCHEDULE)
+            return
+        self._session.start_task("schedule", run_schedule(db, self._settings.schedule, self._print_line))
+
+    def _start_escalation(self) -> None:
+        if not any(r.unacknowledged for r in self._settings.alerts):
+            return
+        db, desk, clock = self._session.components.db, self._session.desks.tickets, self._session.components.clock
+        if db is None:
+            self._print_line(NO_ESCALATION)
+            return
+        routes, courier = self._settings.alerts, self.courier
+        work = Escalation(db, desk.lab, desk.who, routes, courier, self._register, clock.wall, self._list_injected)
+        self._session.start_task("escalation", work.run())

@@ -1,0 +1,289 @@
+"""Test campaigns: the ways they end, what they leave on disk, and how they are resumed."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+import yaml
+
+from console.experiments.campaign_file import check_campaign
+from console.experiments.chaoslib_journal import build_journal
+from console.experiments.parser import parse_document
+from console.experiments.run_state import RunState
+from console.experiments.runs import campaign
+from console.experiments.runs.campaign import CampaignError, CampaignListener, CampaignRunner
+from console.model.campaign import Campaign, CampaignState, ItemState
+from console.model.experiment import Experiment, Run, Sample, Status
+from console.model.fault import Outcome
+from console.model.view import Level
+from console.reports.campaign_report import CampaignRecord, build_report, choose_exit_code, describe_trend, to_data
+from console.storage import Database, campaigns, runs
+from console.storage.campaigns import StoredCampaign
+from tests import unhurried
+from tests.experiments.served import build_short_experiment, open_runner
+
+EXPERIMENT_NAMES = ["tier-client", "domain-n-1", "tier-storage"]
+
+
+def build_campaign(**fields: Any) -> Campaign:
+    found = check_campaign(
+        parse_document(yaml.safe_dump({"title": "x", "experiments": EXPERIMENT_NAMES, **fields}).encode(), "c.yaml")
+    )
+    assert isinstance(found, Campaign), found
+    return found
+
+
+@dataclass
+class CampaignSession:
+    """A fake session whose runs end as told, each after `took` seconds with `bad` of them outside any SLO."""
+
+    db: Database
+    ends: dict[str, dict[str, Any]] = field(default_factory=dict)
+    took: float = 60.0
+    bad: int = 0
+    t: float = 0.0
+    ran: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    disarmed: str = ""
+    hang: str = ""
+
+    @property
+    def components(self) -> Any:
+        return SimpleNamespace(clock=SimpleNamespace(speed=1.0), actor=SimpleNamespace(disarmed=self.disarmed))
+
+    def view(self) -> Any:
+        return SimpleNamespace(level=Level.GREEN)
+
+    async def wait_until(self, done: Any, seconds: float) -> bool:
+        return bool(done())
+
+    def now(self) -> float:
+        return self.t
+
+    def report_act(self, text: str) -> None:
+        self.notes.append(text)
+
+    async def execute(
+        self, session: Any, e: Experiment, home: Path, db: Database, tell: Any, run_id: str, seen: Any
+    ) -> Run:
+        course = RunState(e)
+        seen(course)
+        self.ran.append(e.name)
+        if e.name == self.hang:
+            await asyncio.sleep(60)
+        course.samples += [Sample(self.t, "baseline", ops=100.0, latency_ms=1.0)]
+        course.samples += [Sample(self.t + n + 1, "fault", ops=0.0, latency_ms=1.0) for n in range(self.bad)]
+        self.t += self.took
+        given = {
+            "status": Status.CONFIRMED,
+            "rollback": Outcome.COMPLETE,
+            "why": "so it was",
+            **self.ends.get(e.name, {}),
+        }
+        wall = 1000.0 + len(self.ran)
+        run = Run(run_id, e, project="lab", mode="LIVE", began_wall=wall, ended_wall=wall, recovery_s=20.0, **given)
+        await runs.add_run(db, run, "/nowhere", build_journal(run))
+        return run
+
+
+@pytest.fixture
+async def stage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
+    db = await Database.open(tmp_path / "console.db")
+    made = CampaignSession(db)
+    monkeypatch.setattr(campaign, "run_experiment", made.execute)
+    monkeypatch.setattr(campaign, "BEAT_S", 0.02)
+    yield made
+    await db.close()
+
+
+async def begin_campaign(stage: CampaignSession, plan: Campaign, id_: str = "c1") -> str:
+    stored = StoredCampaign(
+        id_, plan.title, plan.source, plan.digest, plan.budget, plan.stop_on, {}, "lab", "LIVE", "lab/1", 1000.0, None,
+        CampaignState.INTERRUPTED, "",
+    )  # fmt: skip
+    await campaigns.add_campaign(stage.db, stored, plan)
+    return id_
+
+
+def create_runner(stage: CampaignSession, id_: str = "c1", **telling: Any) -> CampaignRunner:
+    return CampaignRunner(stage, stage.db, Path("/nowhere"), id_, CampaignListener(**telling))  # type: ignore[arg-type]
+
+
+async def read_campaign_record(stage: CampaignSession, id_: str = "c1") -> CampaignRecord:
+    found = await campaigns.find_campaign(stage.db, id_)
+    assert found is not None
+    everything = await runs.list_runs(stage.db)
+    items = await campaigns.list_items(stage.db, id_)
+    mine = {i.run for i in items}
+    earlier = [r for r in everything if r.id not in mine]
+    return CampaignRecord(found, items, {r.id: r for r in everything if r.id in mine}, earlier)
+
+
+FAILED_RUN = {"status": Status.FAILED}
+REJECTED_RUN = {"status": Status.REJECTED}
+CAMPAIGN_ENDINGS: list[tuple[str, dict[str, Any], dict[str, Any], str, int, int, str]] = [
+    ("all confirmed", {}, {}, "done", 0, 3, ""),
+    ("one rejected", {"domain-n-1": REJECTED_RUN}, {}, "done", 1, 3, ""),
+    ("one failed", {"domain-n-1": FAILED_RUN, "tier-client": REJECTED_RUN}, {}, "done", 6, 3, ""),
+    ("one refused", {"domain-n-1": {**FAILED_RUN, "refused": "UNAVAILABLE"}}, {}, "done", 3, 3, ""),
+    ("stop on rejected", {"domain-n-1": REJECTED_RUN}, {"stop_on": ["rejected"]}, "stopped", 1, 2, "stop_on rejected"),
+    ("rollback", {"tier-client": {**FAILED_RUN, "rollback": Outcome.PARTIAL}}, {}, "stopped", 4, 1, "rollback PARTIAL"),
+    ("time", {}, {"budget": {"time": 120}}, "stopped", 1, 2, "time budget: 120 of 120 s"),
+    ("not steady", {"domain-n-1": {**FAILED_RUN, "refused": "NOT_STEADY"}}, {}, "interrupted", 3, 4, "NOT_STEADY"),
+]
+
+
+@pytest.mark.parametrize(
+    ("ends", "fields", "state", "code", "ran", "why"),
+    [e[1:] for e in CAMPAIGN_ENDINGS],
+    ids=[e[0] for e in CAMPAIGN_ENDINGS],
+)
+async def test_every_ending(
+    stage: CampaignSession, ends: dict[str, Any], fields: dict[str, Any], state: str, code: int, ran: int, why: str
+) -> None:
+    """Check the ending, its exit code, and the state of the runs that were left out."""
+    stage.ends = ends
+    await begin_campaign(stage, build_campaign(**fields))
+    assert (await create_runner(stage).run()).value == state
+    found = await read_campaign_record(stage)
+    assert (found.campaign.state.value, choose_exit_code(found), len(stage.ran)) == (state, code, ran)
+    assert why in found.campaign.reason
+    left = {i.state for i in found.items if i.name not in stage.ran}
+    assert left <= ({ItemState.PLANNED} if state == "interrupted" else {ItemState.SKIPPED})
+    text = build_report(found)
+    for part in ("Budget", "Matrix", "Trend", "Not Run"):
+        assert f"## {part}" in text
+    data = to_data(found)
+    assert (data["exit_code"], len({i["seq"] for i in data["items"]})) == (code, 3)
+    assert json.dumps(data)
+
+
+async def test_an_error_budget_stops_it(stage: CampaignSession) -> None:
+    """Each run has 25 bad seconds and 43.2 are allowed, so that the budget is used up after two runs."""
+    stage.bad = 25
+    slo = {"slo": {"availability": 99.9, "window": 86400}, "error_budget": 50}
+    await begin_campaign(stage, build_campaign(budget=slo))
+    assert await create_runner(stage).run() is CampaignState.STOPPED
+    found = await read_campaign_record(stage)
+    assert found.campaign.reason == "error budget: 50 of 43.2 s outside the SLO"
+    assert [i.spent.bad_s for i in found.items] == [25, 25, 0]
+    assert found.items[2].reason == found.campaign.reason
+    assert "| error budget | 50 s | 43.2 s | 116% |" in build_report(found)
+
+
+async def test_the_kill_switch_ends_it_and_it_can_be_resumed(stage: CampaignSession) -> None:
+    """The stopped run is run again, and nothing of its first attempt is overwritten."""
+    stage.ends, stage.disarmed = {"tier-client": FAILED_RUN}, "kill switch (by ann)"
+    await begin_campaign(stage, build_campaign())
+    assert await create_runner(stage).run() is CampaignState.INTERRUPTED
+    first = await read_campaign_record(stage)
+    assert choose_exit_code(first) == 3
+    assert [i.state.value for i in first.items] == ["stopped", "planned", "planned"]
+    stage.ends, stage.disarmed = {}, ""
+    assert await create_runner(stage).run() is CampaignState.DONE
+    found = await read_campaign_record(stage)
+    assert choose_exit_code(found) == 0
+    assert [(i.seq, i.attempt, i.state.value) for i in found.items] == [
+        (0, 0, "stopped"), (0, 1, "done"), (1, 0, "done"), (2, 0, "done"),
+    ]  # fmt: skip
+    assert replace(first.items[0]) == found.items[0]
+
+
+async def test_a_cluster_that_calms_down_is_waited_for(stage: CampaignSession) -> None:
+    """The unsteady cluster refuses two attempts; the third is confirmed. Each has its row, and the campaign goes on."""
+    unsteady = {"status": Status.FAILED, "refused": "NOT_STEADY"}
+    stage.ends = {"domain-n-1": unsteady}
+    telling: dict[str, Any] = {"on_run_start": lambda item, of: stage.ends.clear() if item.attempt == 2 else None}
+    await begin_campaign(stage, build_campaign())
+    assert await create_runner(stage, **telling).run() is CampaignState.DONE
+    found = await read_campaign_record(stage)
+    assert [i.state.value for i in found.items if i.seq == 1] == ["stopped", "stopped", "done"]
+    assert choose_exit_code(found) == 0
+
+
+async def test_one_process_at_a_time(stage: CampaignSession) -> None:
+    stage.hang = "tier-client"
+    await begin_campaign(stage, build_campaign())
+    first = asyncio.create_task(create_runner(stage).run())
+    while not stage.ran:  # noqa: ASYNC110 - no event to wait for
+        await asyncio.sleep(0.01)
+    with pytest.raises(CampaignError, match="is being carried out by process"):
+        await create_runner(stage).run()
+    assert stage.ran == ["tier-client"]
+    first.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await first
+    found = await read_campaign_record(stage)
+    assert (found.campaign.state, choose_exit_code(found)) == (CampaignState.INTERRUPTED, 130)
+    assert (found.items[0].state, found.items[0].reason) == (ItemState.STOPPED, "interrupted by a signal")
+
+
+async def test_who_lost_it_does_not_go_on(stage: CampaignSession) -> None:
+    """A process that was frozen for longer than its lease finds another one at work, and stops."""
+    stage.hang = "tier-client"
+    await begin_campaign(stage, build_campaign())
+    first = asyncio.create_task(create_runner(stage).run())
+    while not stage.ran:  # noqa: ASYNC110
+        await asyncio.sleep(0.01)
+    await stage.db.execute("UPDATE leases SET holder = 'another' WHERE name = 'campaign'")
+    with pytest.raises(CampaignError, match="taken over"):
+        await first
+    assert (await read_campaign_record(stage)).items[0].state is ItemState.RUNNING, "which is the other one's to say"
+
+
+async def test_the_trend_compares_the_same_experiment(stage: CampaignSession) -> None:
+    await begin_campaign(stage, build_campaign())
+    await create_runner(stage).run()
+    await begin_campaign(stage, build_campaign(), "c2")
+    stage.ends = {"domain-n-1": REJECTED_RUN}
+    await create_runner(stage, "c2").run()
+    text = build_report(await read_campaign_record(stage, "c2"))
+    assert "| N-1: one store is removed | recovery | 1 | 20.0 | 20.0 | 20.0 | 20.0 | the same |" in text
+    assert "| Each tier: client | detection | 0 | - | - | - | - | not measured |" in text
+
+
+@pytest.mark.parametrize(
+    ("before", "now", "said"), [(20, 20.4, "the same"), (20, 18.5, "the same"), (20, 15, "better"), (2, 3, "worse")]
+)
+def test_better_or_worse(before: float, now: float, said: str) -> None:
+    assert describe_trend(before, now) == said
+
+
+def test_a_killed_campaign_is_resumed(tmp_path: Path) -> None:
+    """The first process gets SIGKILL during its first run. A second one is refused before that, and afterwards reports
+    the run and repeats it."""
+    home, file = tmp_path / "state", tmp_path / "c.yaml"
+    (tmp_path / "one.yaml").write_text(
+        yaml.safe_dump(build_short_experiment("tier-control-plane", duration=30, baseline_s=8))
+    )
+    file.write_text("title: x\nexperiments: [one.yaml]\n")
+    with open_runner(home, module=unhurried.MODULE_NAME) as served:
+        code, said = served.run("experiment", "campaign", "run", str(file), "--sim")
+        assert (code, "--yes" in said) == (2, True)
+        first = served.start("experiment", "campaign", "run", str(file), "--sim", "--speed", "5", "--yes")
+        refused: list[tuple[int, str]] = []
+        said = served.kill_at(
+            first, "injected", lambda: refused.append(served.run("experiment", "campaign", "resume", "2"))
+        )
+        assert (refused[0][0], "another process" in refused[0][1]) == (3, True)
+        campaign = said.split()[1]
+        code, shown = served.run("experiment", "campaign", "show", campaign, "--json")
+        assert (code, json.loads(shown)["state"]) == (130, "interrupted")
+        code, said = served.run("experiment", "campaign", "resume", campaign)
+        assert code == ("HYPOTHESIS_REJECTED" in said), said  # as it may be on a busy machine
+        assert "interrupted: its process ended before the campaign did" in said
+        assert "1 of 1: one, attempt 2" in said
+        code, shown = served.run("experiment", "campaign", "show", campaign, "--json")
+        data = json.loads(shown)
+        assert [(i["seq"], i["attempt"], i["state"]) for i in data["items"]] == [
+            (0, 0, "stopped"), (0, 1, "done"),
+        ]  # fmt: skip
+        assert data["items"][0]["spent_s"] > 0
+        code, said = served.run("experiment", "campaign", "resume", campaign)
+        assert (code, "there is nothing left to run" in said) == (3, True)

@@ -1,0 +1,49 @@
+"""Test that a demo is stored as a run, with a report of what was detected and reverted."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from console.demo import ChaosDemo
+from console.demo.script import load_scripts
+from console.demo.tape.staged_session import play_demo
+from console.experiments.runs.demo_run import DemoEnd, DemoRun, store_demo_run
+from console.model.experiment import Status
+from console.model.fault import Outcome
+from console.storage import Database, runs
+
+
+async def test_a_demo_is_kept_with_its_report(tmp_path: Path) -> None:
+    import asyncio
+
+    script = load_scripts()["store-pause"]
+    played = await asyncio.to_thread(play_demo, script, 2)
+    told = DemoRun(script.name, script.title, script.blast_radius, "chaos-console demo")
+    for t, chapter, line in played.lines:
+        told.add_line(t, chapter.title, line)
+    db = await Database.open_in(tmp_path)
+    run = await store_demo_run(
+        db, played.session, tmp_path, told, DemoEnd(played.code, played.demo.deviations, played.demo.reverts)
+    )
+    (row,) = await runs.list_runs(db)
+    await db.close()
+    assert (row.id, row.status, row.rollback, row.mode) == (run.id, "HYPOTHESIS_CONFIRMED", "COMPLETE", "SIMULATED")
+    text = (Path(row.folder) / "report.md").read_text()
+    assert "Demo: A store freezes" in text
+    assert "kind ✓ component ✓" in text
+    assert "within the intended radius" in text
+    assert "nothing was injected" not in text
+    assert run.ended_wall - run.began_wall > 30, "the cluster's time"
+
+
+async def test_a_program_plays_a_whole_demo() -> None:
+    """The outage that the audience saw stands in the run, with advice."""
+    lines: list[str] = []
+    demo = ChaosDemo("store-kill", simulated=True, target="random", print_line=lambda chapter, line: lines.append(line))
+    run = await demo.run()
+    assert (run.status, run.rollback) == (Status.CONFIRMED, Outcome.COMPLETE)
+    assert run.intended[0].startswith("tikv")
+    assert run.deviated == run.intended
+    assert any("nothing was served for" in text for text in run.unexpected)
+    assert run.advice
+    assert "the cluster has recovered" in lines

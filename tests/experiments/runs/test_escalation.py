@@ -1,0 +1,43 @@
+"""Test that a run with an incomplete rollback is escalated, and stays on the list."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from types import SimpleNamespace
+from typing import cast
+
+from console.experiments.runs.escalation import escalate_run
+from console.model.experiment import Run
+from console.model.fault import Outcome
+from console.model.ticket import TicketState
+from console.storage import audit, tickets
+from console.storage.database import open_database
+
+
+def build_run(id_: str, ended: float) -> Run:
+    experiment = SimpleNamespace(title="N-1", on_call="ann, 555-0100")
+    given = {"project": "lab", "mode": "LIVE", "rollback": Outcome.PARTIAL, "why": "it died again", "record": ""}
+    return cast(
+        Run, SimpleNamespace(id=id_, experiment=experiment, ended_wall=ended, reverts=("kill: PARTIAL",), **given)
+    )
+
+
+async def test_a_rollback_that_is_not_complete_leaves_a_ticket_that_stays(tmp_path: Path) -> None:
+    async with open_database(tmp_path) as db:
+        await escalate_run(db, "lab/1", tmp_path, build_run("r1", 1000.0))
+        await escalate_run(db, "lab/1", tmp_path, build_run("r2", 2000.0))
+        (kept,) = await tickets.list_tickets(db, unresolved=True)
+        (row, _) = await audit.read_rows(db)
+    assert (kept.state, kept.severity, kept.symptom, kept.count, kept.run) == (
+        TicketState.HELD, "critical", "rollback PARTIAL", 2, "r2",
+    )  # fmt: skip
+    assert json.loads(row.data)["on_call"] == "ann, 555-0100"
+    assert "ann, 555-0100" in (tmp_path / "escalation.md").read_text()
+
+
+async def test_a_database_that_is_gone_leaves_the_file(tmp_path: Path) -> None:
+    async with open_database(tmp_path) as db:
+        await db.close()
+        await escalate_run(db, "lab/1", tmp_path, build_run("r1", 1000.0))
+    assert "kill: PARTIAL" in (tmp_path / "escalation.md").read_text()

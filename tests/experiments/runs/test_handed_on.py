@@ -1,0 +1,51 @@
+"""Test the script for CI, and that a report reaches the outbox only if its mandatory gates hold."""
+
+from __future__ import annotations
+
+import asyncio
+import subprocess
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from console.experiments.runs.handed_on import SHARED_FILES, build_ci_script, copy_to_outbox
+from console.model.experiment import GateResult, Run
+from tests.experiments.test_protocol import FakeWorld, run_experiment
+
+
+@pytest.fixture
+def run() -> Run:
+    return asyncio.run(run_experiment(FakeWorld()))
+
+
+def test_the_script_ends_with_the_verdict(run: Run, tmp_path: Path) -> None:
+    """A fake command shows its arguments; a title with a line break adds no line to the script."""
+    stand_in = tmp_path / "chaos-console"
+    stand_in.write_text('#!/bin/sh\necho "$@"\nexit 1\n')
+    stand_in.chmod(0o755)
+    title = replace(run.experiment, title="a\nrm -rf /")
+    script = build_ci_script(
+        replace(run, experiment=title, rerun_command="chaos-console experiment run 'my file.yaml' --sim")
+    )
+    env = {"PATH": f"{tmp_path}:/usr/bin:/bin"}
+    done = subprocess.run(["/bin/sh"], input=script, env=env, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout) == (1, "experiment run my file.yaml --sim\n")
+    assert "\nrm" not in script
+    bare = {"PATH": "/usr/bin:/bin"}
+    without = subprocess.run(["/bin/sh"], input=script, env=bare, capture_output=True, text=True, check=False)
+    assert (without.returncode, without.stderr) == (127, "chaos-console is not installed\n")
+
+
+def test_only_sound_reports_are_handed_on(run: Run, tmp_path: Path) -> None:
+    folder = tmp_path / "experiments" / run.id
+    folder.mkdir(parents=True)
+    for name in SHARED_FILES:
+        (folder / name).write_text(name)
+    closed = replace(run, gates=(GateResult("rollback", True, False, "it is not back"),))
+    assert not copy_to_outbox(closed, folder, tmp_path / "outbox")
+    assert not copy_to_outbox(replace(run, gates=()), folder, tmp_path / "outbox")
+    assert not (tmp_path / "outbox").exists()
+    held = replace(run, gates=(GateResult("rollback", True, True, ""), GateResult("other", False, False, "")))
+    assert copy_to_outbox(held, folder, tmp_path / "outbox")
+    assert {p.name for p in (tmp_path / "outbox" / run.id).iterdir()} == set(SHARED_FILES)

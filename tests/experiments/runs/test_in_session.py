@@ -1,0 +1,218 @@
+"""Test experiments started from a session: one at a time, within its rights, and shown on the screen as they run."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+
+from console.experiments.run_state import RunState
+from console.experiments.runs import experiment as running
+from console.experiments.runs.in_session import LibraryExperiments, install_experiments
+from console.model.cluster import Cluster, Regions
+from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run, Sample, Status
+from console.model.fault import Outcome
+from console.session.live import Session
+from console.storage import Database, StorageError, audit
+
+HOME_FOLDER = Path("/nowhere")
+ONE_TARGET, MANY_TARGETS = "tier-client", "domain-n-2"
+
+
+@dataclass
+class ExperimentSession:
+    """A fake session with its clock, rights, notes and tasks."""
+
+    read_only: str = ""
+    limit: int = 1
+    actor: bool = True
+    t: float = 5.0
+    cluster: Cluster = field(default_factory=Cluster)
+    notes: list[str] = field(default_factory=list)
+    beside: list[asyncio.Task[object]] = field(default_factory=list)
+
+    @property
+    def components(self) -> Any:
+        policy = SimpleNamespace(read_only=self.read_only, limit=self.limit, who="ann")
+        actor = SimpleNamespace(policy=policy, disarmed="") if self.actor else None
+        return SimpleNamespace(actor=actor, no_actor_reason="only PD is known")
+
+    def now(self) -> float:
+        return self.t
+
+    def view(self) -> Any:
+        return SimpleNamespace(cluster=self.cluster)
+
+    def report_act(self, text: str) -> None:
+        self.notes.append(text)
+
+    def start_task(self, name: str, work: Coroutine[Any, Any, object]) -> None:
+        assert name in ("experiment", "report r1")
+        self.beside.append(asyncio.create_task(work))
+
+    async def wait_until_ended(self) -> None:
+        for task in self.beside:  # a run adds the task of its report
+            await task
+
+
+def create_experiments(stage: ExperimentSession) -> LibraryExperiments:
+    return LibraryExperiments(cast(Session, stage), HOME_FOLDER, cast(Database, None))
+
+
+@dataclass
+class Execution:
+    """A fake execution of a run: `while_running` is called during it, and `error` ends it."""
+
+    while_running: Callable[[], Any] = lambda: None
+    error: Exception | None = None
+    hold: asyncio.Event | None = None
+    asked: list[str] = field(default_factory=list)
+    approved: list[str] = field(default_factory=list)
+
+    async def __call__(
+        self, session: Any, e: Experiment, home: Path, db: Any, tell: Any, *, seen: Callable[[RunState], None]
+    ) -> Run:
+        self.asked.append(e.name)
+        self.approved.append(e.approved_by)
+        tell("injected", "kill on \x1b[31mtikv1")
+        seen(RunState(e, samples=[Sample(6.0, "baseline", ops=100.0)], phase="fault"))
+        self.while_running()
+        if self.hold is not None:
+            await self.hold.wait()
+        if self.error is not None:
+            raise self.error
+        gates = (
+            GateResult("Rollback Complete", True, True, "COMPLETE"),
+            GateResult("Repeatability", False, True, "again"),
+        )
+        return Run(
+            "r1", e, Status.CONFIRMED, Outcome.COMPLETE, "so it was", "lab", "LIVE", 0.0, 1.0,
+            verdicts=(CriterionVerdict("stores >= 2", "3", True),), gates=gates,
+        )  # fmt: skip
+
+
+@pytest.fixture
+def execution(monkeypatch: pytest.MonkeyPatch) -> Execution:
+    made = Execution()
+    monkeypatch.setattr(running, "run_experiment", made)
+    return made
+
+
+def test_the_library_is_listed_with_what_a_preview_needs() -> None:
+    entries = {e.name: e for e in create_experiments(ExperimentSession()).list_experiments()}
+    assert {ONE_TARGET, MANY_TARGETS} <= set(entries)
+    assert entries[MANY_TARGETS].targets == 2
+    assert all(e.hypothesis and e.method and e.duration_s > 0 for e in entries.values())
+
+
+async def test_a_rollback_is_confirmed_once_and_only_on_a_healthy_cluster(execution: Execution, tmp_path: Path) -> None:
+    stage = ExperimentSession(cluster=Cluster(regions=Regions(12, {"down-peer": 1})))
+    db = await Database.open(tmp_path / "console.db")
+    try:
+        ours = LibraryExperiments(cast(Session, stage), HOME_FOLDER, db)
+        ours.begin(ONE_TARGET)
+        await stage.wait_until_ended()
+        assert ours.run is not None
+        ours.run = replace(ours.run, awaits_confirmation=True)
+        assert "1 down-peer" in await ours.confirm_rollback()
+        stage.cluster = Cluster(regions=Regions(12))
+        assert await ours.confirm_rollback() == ""
+        assert await ours.confirm_rollback() == "there is no rollback to confirm"
+        assert [(row.actor, row.action) for row in await audit.read_rows(db)] == [("ann", "confirm")]
+    finally:
+        await db.close()
+
+
+async def test_a_run_is_seen_as_it_goes_and_as_it_ended(execution: Execution) -> None:
+    stage, during = ExperimentSession(), list[Any]()
+    ours = create_experiments(stage)
+    execution.while_running = lambda: during.append(ours.run)
+    assert ours.begin(ONE_TARGET) == ""
+    await stage.wait_until_ended()
+    (seen,) = during
+    assert (seen.running, seen.phase) == (True, "fault")
+    assert seen.steps == ((5.0, "injected", "kill on tikv1"),), "what a run says is cleaned"
+    assert next(g for g in seen.gauges if g.name == "throughput").live == 100.0
+    assert len(seen.gates) == 5
+    run = ours.run
+    assert run is not None
+    assert (run.running, run.status, run.rollback) == (False, "HYPOTHESIS_CONFIRMED", "COMPLETE")
+    assert run.verdicts == (("stores >= 2", "3", True),)
+    assert run.gates == (("Rollback Complete", "COMPLETE", True),), "those that decide, and no others"
+    assert run.report == str(HOME_FOLDER / "experiments" / "r1" / "report.md")
+
+
+async def test_who_runs_one_that_changes_data_approves_it(execution: Execution) -> None:
+    """The operator's name is added to those in the file."""
+    stage = ExperimentSession()
+    for name in ("data-no-loss-on-crash", ONE_TARGET):
+        assert create_experiments(stage).begin(name) == ""
+    await stage.wait_until_ended()
+    assert "ann, at the screen" in execution.approved[0]
+    assert execution.approved[1] == ""
+
+
+@pytest.mark.parametrize(
+    ("stage", "name", "why"),
+    [
+        (ExperimentSession(), "no\x1b[31m-such", "no experiment no-such"),
+        (ExperimentSession(actor=False), ONE_TARGET, "only PD is known"),
+        (
+            ExperimentSession(read_only="console b holds this lab"),
+            ONE_TARGET,
+            "this console is read-only: console b holds this lab",
+        ),
+        (ExperimentSession(limit=1), MANY_TARGETS, f"{MANY_TARGETS} takes 2 targets; the limit here is 1"),
+    ],
+)
+def test_what_cannot_be_begun_says_why(execution: Execution, stage: ExperimentSession, name: str, why: str) -> None:
+    """No task is started in the session."""
+    ours = create_experiments(stage)
+    assert ours.begin(name) == why
+    assert ours.run is None
+    assert stage.beside == []
+
+
+async def test_one_at_a_time(execution: Execution) -> None:
+    stage = ExperimentSession()
+    ours, execution.hold = create_experiments(stage), asyncio.Event()
+    assert ours.begin(ONE_TARGET) == ""
+    await asyncio.sleep(0)
+    assert ours.begin(ONE_TARGET) == f"{ONE_TARGET} is still running"
+    execution.hold.set()
+    await stage.wait_until_ended()
+    assert ours.begin(ONE_TARGET) == ""
+    await stage.wait_until_ended()
+    assert execution.asked == [ONE_TARGET, ONE_TARGET]
+
+
+@pytest.mark.parametrize("error", [StorageError("disk full"), OSError(28, "No space left on device")])
+async def test_a_run_that_cannot_be_written_down_has_failed(execution: Execution, error: Exception) -> None:
+    stage, execution.error = ExperimentSession(), error
+    ours = create_experiments(stage)
+    ours.begin(ONE_TARGET)
+    await stage.wait_until_ended()
+    assert ours.run is not None
+    assert (ours.run.status, ours.run.running) == ("EXPERIMENT_FAILED", False)
+    assert str(error) in ours.run.why
+    assert stage.notes == [f"experiment {ONE_TARGET}: EXPERIMENT_FAILED, the run could not be stored: {error}"]
+
+
+def test_a_session_without_a_database_has_none() -> None:
+    for db in (None, cast(Database, object())):
+        session = SimpleNamespace(components=SimpleNamespace(db=db, experiments=None))
+        install_experiments(cast(Session, session), HOME_FOLDER)
+        assert (session.components.experiments is None) is (db is None)
+
+
+async def test_the_report_is_sent_and_the_timeline_says_so(execution: Execution) -> None:
+    stage = ExperimentSession()
+    ours = LibraryExperiments(cast(Session, stage), HOME_FOLDER, cast(Database, None), lambda run: [f"sent {run.id}"])
+    ours.begin(ONE_TARGET)
+    await stage.wait_until_ended()
+    assert stage.notes == [f"experiment {ONE_TARGET}: sent r1"]

@@ -1,0 +1,154 @@
+"""Test that the values of a file's secrets are in no output: terminal, files, database, record."""
+
+from __future__ import annotations
+
+import json
+import os
+import sqlite3
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from console.experiments.chaoslib_secrets import (
+    REDACTED_TEXT,
+    ExperimentSecrets,
+    remove_inline_secrets,
+    restore_inline_secrets,
+)
+from console.storage import Database, runs
+
+ROOT = Path(__file__).parents[3]
+PLANTED_VARIABLES = {"SHOP_TOKEN": "zq-91-x", "SHOP_DB": "y", "SHOP_URL": "http://shop", "SHOP_PIN": "x7"}
+INLINE_SECRET = "hunter2-inline-value"
+MODULE_TEXT = """
+import sys
+
+def hand_over(secrets, configuration):
+    print(secrets)
+    return {"got": dict(secrets), "from": dict(configuration)}
+
+def fail_with(secrets):
+    raise ValueError(f"cannot log in with {secrets['token']} and {secrets['pin']}")
+
+def before_activity_control(context, secrets, **_):
+    print(secrets, file=sys.stderr)
+"""
+
+
+def build_python_probe(func: str, name: str) -> dict[str, Any]:
+    provider = {"type": "python", "module": "shop_login", "func": func, "secrets": ["shop"]}
+    return {"type": "probe", "name": name, "provider": provider}
+
+
+SECRET_EXPERIMENT: dict[str, Any] = {
+    "title": "The shop keeps its secrets",
+    "description": "Nothing is done.",
+    "configuration": {
+        "dbpass": {"type": "env", "key": "SHOP_DB"}, "address": {"type": "env", "key": "SHOP_URL"},
+    },
+    "secrets": {
+        "shop": {
+            "token": {"type": "env", "key": "SHOP_TOKEN"}, "inline": INLINE_SECRET, "short": "q9",
+            "pin": {"type": "env", "key": "SHOP_PIN"},
+        },
+    },
+    "controls": [{"name": "log", "provider": {"type": "python", "module": "shop_login"}}],
+    "steady-state-hypothesis": {"title": "It echoes", "probes": [
+        {"type": "probe", "name": "echo", "tolerance": {"type": "regex", "pattern": "${token}", "target": "stdout"},
+         "provider": {"type": "process", "path": "echo", "arguments": "as ${token}"}},
+    ]},
+    "method": [
+        {"type": "probe", "name": "who", "provider": {
+            "type": "process", "path": "echo", "arguments": "token=[${token}] inline=[${inline}] at=[${address}]"}},
+        {"type": "probe", "name": "short", "provider": {
+            "type": "process", "path": "echo", "arguments": "db=[${dbpass}] pin=[${pin}] short=[${short}]"}},
+        build_python_probe("hand_over", "hand over"),
+        build_python_probe("fail_with", "fail"),
+    ],
+    "extensions": [{
+        "name": "chaos-console", "version": 1, "experiment_type": "Infrastructure", "target_component": "tikv0",
+        "hypothesis": "When nothing is done, the system should go on.", "environment": "test", "duration": 5,
+        "blast_radius": {"max_targets": 1}, "baseline_s": 4, "canary": False, "rollback_plan": ["nothing"],
+    }],
+}  # fmt: skip
+LEAKED_FORMS = ("zq-91-x", INLINE_SECRET, "db=[y]", "pin=[x7]", "short=[q9]", "and x7", "'pin': 'x7'", '"q9"', "'q9'")
+
+
+def test_nothing_that_is_written_holds_one(tmp_path: Path) -> None:
+    """Run the command and search all that it writes; ordinary values must be there."""
+    home, file = tmp_path / "state", tmp_path / "shop.json"
+    file.write_text(json.dumps(SECRET_EXPERIMENT))
+    (tmp_path / "shop_login.py").write_text(MODULE_TEXT)
+    env = {
+        **os.environ, **PLANTED_VARIABLES, "CHAOS_CONSOLE_HOME": str(home),
+        "PYTHONPATH": os.pathsep.join([str(ROOT), str(tmp_path)]),
+    }  # fmt: skip
+    words = ["experiment", "run", str(file), "--sim", "--seed", "3", "--speed", "2"]
+    done = subprocess.run(
+        [sys.executable, "-m", "console", *words], cwd=tmp_path, env=env, capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "inline=[[redacted]] at=[http://shop]" in done.stdout
+    assert "short: [redacted]" in done.stdout
+    written = {"standard output": done.stdout.encode(), "standard error": done.stderr.encode()}
+    written |= {str(p): p.read_bytes() for p in home.rglob("*") if p.is_file()}
+    assert any(name.endswith("console.db") for name in written)
+    assert {"report.md", "report.json", "behaviour.jsonl"} <= {Path(name).name for name in written}
+    told = [(name, secret) for name, data in written.items() for secret in LEAKED_FORMS if secret.encode() in data]
+    assert not told
+
+
+def test_what_stands_in_a_file_is_left_out_and_found_again() -> None:
+    written = remove_inline_secrets({**SECRET_EXPERIMENT, "configuration": {"api_key": "abc", "address": "here"}})
+    assert written["secrets"]["shop"]["inline"] == REDACTED_TEXT
+    assert written["secrets"]["shop"]["token"] == {"type": "env", "key": "SHOP_TOKEN"}
+    assert written["configuration"] == {"api_key": REDACTED_TEXT, "address": "here"}
+    again = restore_inline_secrets(written, {**SECRET_EXPERIMENT, "configuration": {"api_key": "abc"}})
+    assert again["secrets"] == SECRET_EXPERIMENT["secrets"]
+    assert again["configuration"] == {"api_key": "abc", "address": "here"}
+    with pytest.raises(KeyError):
+        restore_inline_secrets(written, {**SECRET_EXPERIMENT, "secrets": {}})
+
+
+def test_a_value_too_short_to_be_found_withholds_what_carries_it() -> None:
+    kept = ExperimentSecrets({"dbpass": "y", "port": 1}, {"shop": {"token": "long-enough"}}, {})
+    echo = {"type": "process", "path": "echo"}
+    assert kept.values == ["long-enough", "y"]
+    assert kept.has_short_secret({"provider": {**echo, "arguments": ["-u", "${dbpass}"]}})
+    assert not kept.has_short_secret({"provider": {**echo, "arguments": "${port} ${token}"}})
+    assert kept.has_short_secret({"provider": {"type": "python", "module": "m", "func": "f"}})
+    assert not kept.has_short_secret({"ref": "x"})
+
+
+async def test_a_dry_run_gives_no_leave_to_widen(tmp_path: Path) -> None:
+    db = await Database.open(tmp_path / "console.db")
+    await db.close()
+    with sqlite3.connect(tmp_path / "console.db") as connection:
+        for n, dry in enumerate(["actions", ""]):
+            told = json.dumps({"chaos-console": {"dry": dry}})
+            row = (
+                f"r{n}",
+                f"e{n}",
+                "",
+                "",
+                "",
+                1,
+                "HYPOTHESIS_CONFIRMED",
+                "COMPLETE",
+                "",
+                "",
+                "",
+                0.0,
+                1.0,
+                None,
+                None,
+            )
+            connection.execute(f"INSERT INTO runs VALUES ({', '.join('?' * 17)})", (*row, "", told))
+    db = await Database.open(tmp_path / "console.db")
+    try:
+        assert [await runs.is_confirmed(db, f"e{n}", 1) for n in (0, 1)] == [False, True]
+    finally:
+        await db.close()

@@ -1,0 +1,182 @@
+"""Test the verification after a run: each check passes on a healthy cluster and fails on a damaged one."""
+
+from __future__ import annotations
+
+import datetime
+import json
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from console.cli.main import run as command
+from console.experiments.chaoslib_journal import build_journal
+from console.experiments.runs.experiment import write_run_files
+from console.experiments.runs.verification import REPORT_FILES, CheckResult, check_cluster, check_evidence, find_errors
+from console.model.changed_copy import replace
+from console.model.cluster import Cluster, Member, PdStore, Probe, Regions, Store
+from console.model.fault import Injection, InjectionState, Target
+from console.model.observation import Reach
+from console.platforms.docker.lab import _parse_time
+from console.storage import Database, audit, runs, runs_begun
+from console.storage.journal import Journal
+from tests.experiments.test_protocol import FakeWorld, run_experiment
+
+RUN_LOCATION = runs_begun.RunLocation("lab", "LIVE", "lab/1", "console 1", "")
+
+
+async def store_run(db: Database, folder: Path) -> Any:
+    """Store a confirmed run with all its rows and files, and its reverted injection."""
+    run = await run_experiment(FakeWorld())
+    await runs_begun.add_begun_run(db, run.id, run.experiment, RUN_LOCATION, run.began_wall, str(folder))
+    target = Target("tikv1", "c1", "lab-tikv1-1", "x")
+    state = InjectionState.REVERTED
+    await Journal(db, "lab/1").begin(
+        Injection(
+            "i1", "lab/1", "kill", (target,), state=state, began_wall=run.began_wall + 1, owner="console 1", undo={}
+        )
+    )
+    write_run_files(folder, run, build_journal(run), None, (0, 0))
+    (folder / "behaviour.jsonl").write_text("{}\n")
+    await runs.add_run(db, run, str(folder), build_journal(run))
+    await audit.append(db, "experiment", "run", {"id": run.id, "status": run.status})
+    return run
+
+
+async def check_run(db: Database, run: str = "r1") -> dict[str, bool | None]:
+    lines = await check_evidence(db, await runs.find_run(db, run), await runs_begun.find_begun_run(db, run))
+    return {x.name: x.passed for x in lines}
+
+
+DAMAGED_FILES: list[tuple[str, Callable[[Path], object]]] = [
+    ("files", lambda folder: (folder / "plot.svg").unlink()),
+    ("files", lambda folder: (folder / "behaviour.jsonl").write_text("")),
+    ("report", lambda folder: (folder / "report.json").write_text("{")),
+    ("report", lambda folder: (folder / "report.json").write_text("[" * 100_000)),
+    ("report", lambda folder: (folder / "report.md").write_bytes(b"\xff")),
+    ("report", lambda folder: (folder / "report.md").write_text("# another\n")),
+    ("report", lambda folder: _alter_status(folder / "report.json")),
+]
+
+
+def _alter_status(path: Path) -> None:
+    data = json.loads(path.read_text())
+    data["chaos-console"]["status"] = "HYPOTHESIS_REJECTED"
+    path.write_text(json.dumps(data))
+
+
+@pytest.mark.parametrize(("failing", "break_it"), DAMAGED_FILES)
+async def test_the_runs_own_evidence(tmp_path: Path, failing: str, break_it: Callable[[Path], object]) -> None:
+    db, folder = await Database.open(tmp_path / "console.db"), tmp_path / "experiments" / "r1"
+    await store_run(db, folder)
+    assert await check_run(db) == {"injections": True, "files": True, "report": True, "audit log": True}
+    assert len(REPORT_FILES) == 5
+    break_it(folder)
+    assert {k for k, ok in (await check_run(db)).items() if not ok} == {failing}
+    await db.close()
+
+
+async def test_a_live_injection_and_a_changed_log_are_told(tmp_path: Path) -> None:
+    db = await Database.open(tmp_path / "console.db")
+    await store_run(db, tmp_path / "experiments" / "r1")
+    await db.execute("UPDATE injections SET state = 'partial'")
+    await db.execute("UPDATE audit SET data = replace(data, 'CONFIRMED', 'REJECTED')")
+    found = await check_run(db)
+    assert (found["injections"], found["audit log"]) == (False, False)
+    await db.close()
+
+
+async def test_what_was_not_the_runs_is_not_counted(tmp_path: Path) -> None:
+    """Injections of another console, or after the run's end, do not count."""
+    db = await Database.open(tmp_path / "console.db")
+    run = await store_run(db, tmp_path / "experiments" / "r1")
+    target = (Target("tikv1", "c1", "lab-tikv1-1", "x"),)
+    for n, (owner, wall) in enumerate([("console 2", run.began_wall + 1), ("console 1", run.ended_wall + 9)]):
+        await Journal(db, "lab/1").begin(
+            Injection(f"x{n}", "lab/1", "kill", target, began_wall=wall, owner=owner, undo={})
+        )
+    assert (await check_run(db))["injections"] is True
+    await db.close()
+
+
+HEALTHY_PROBE, LOST_PROBE = Probe(Reach.OK, at=1.0), Probe(Reach.REFUSED, at=1.0, misses=5)
+UP_STORE = PdStore(1, "a", "Up", None, 4, 12, None)
+HEALTHY_CLUSTER = Cluster(
+    t=1.0,
+    leader="pd0",
+    stores={"tikv0": Store("tikv0", UP_STORE, HEALTHY_PROBE)},
+    members={"pd0": Member("pd0", {"ping": HEALTHY_PROBE})},
+    regions=Regions(total=12, counts={"miss-peer": 0, "pending-peer": 3}),
+)
+
+
+@pytest.mark.parametrize(
+    ("cluster", "failing", "unknown"),
+    [
+        (HEALTHY_CLUSTER, set(), set()),
+        (replace(HEALTHY_CLUSTER, regions=Regions(total=12, counts={"miss-peer": 2})), {"regions"}, set()),
+        (replace(HEALTHY_CLUSTER, regions=Regions()), set(), {"regions"}),
+        (replace(HEALTHY_CLUSTER, stores={"tikv0": Store("tikv0", UP_STORE, LOST_PROBE)}), {"tikv0"}, set()),
+        (
+            replace(HEALTHY_CLUSTER, stores={"tikv0": Store("tikv0", replace(UP_STORE, state="Down"), HEALTHY_PROBE)}),
+            {"tikv0"},
+            set(),
+        ),
+        (replace(HEALTHY_CLUSTER, stores={"tikv0": Store("tikv0", None, HEALTHY_PROBE)}), set(), {"tikv0"}),
+        (replace(HEALTHY_CLUSTER, members={"pd0": Member("pd0", {"ping": LOST_PROBE})}), {"pd0"}, set()),
+    ],
+)
+def test_the_cluster_now(cluster: Cluster, failing: set[str], unknown: set[str]) -> None:
+    lines = check_cluster(cluster)
+    assert {x.name for x in lines} == {"pd0", "tikv0", "regions"}
+    assert {x.name for x in lines if x.passed is False} == failing
+    assert {x.name for x in lines if x.passed is None} == unknown
+
+
+def test_error_lines_are_told_by_their_time() -> None:
+    def build_line(at: int, level: str) -> str:
+        moment = datetime.datetime.fromtimestamp(at, datetime.UTC).strftime("%Y/%m/%d %H:%M:%S.000 +00:00")
+        return f'[{moment}] [{level}] [a.go:1] ["{at}"]'
+
+    lines = [
+        build_line(5, "ERROR"),
+        build_line(11, "INFO"),
+        build_line(12, "ERROR"),
+        "panic: during",
+        build_line(13, "WARN"),
+        build_line(21, "FATAL"),
+        "thread 'main' panicked at x",
+        "no time and no error",
+        "[nonsense] [ERROR]",
+    ]
+    during, after = find_errors(lines, 10, 20)
+    assert [x[-5:] for x in during] == ['"12"]', "uring"]
+    assert [x[-5:] for x in after] == ['"21"]', " at x"]
+
+
+@pytest.mark.parametrize(
+    ("said", "skew"),
+    [("1970-01-01T00:01:40.123456789Z", 0.123456), ("1970-01-01T00:00:00Z", -100.0), ("", None), ("soon", None)],
+)
+def test_the_engines_clock(said: str, skew: float | None) -> None:
+    clock = _parse_time(said)
+    assert clock == (None if skew is None else pytest.approx(100.0 + skew))
+
+
+def test_a_run_nobody_knows(capsys: pytest.CaptureFixture[str]) -> None:
+    assert command(["verify", "nothing"]) == 2
+    assert command(["experiment", "verify", "nothing"]) == 2
+    assert "experiment runs" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("passed", [True, False])
+def test_a_rollback_is_confirmed_only_if_no_check_fails(passed, monkeypatch, capsys) -> None:
+    async def check_run(*_):
+        return [CheckResult("stores", passed, "")]
+
+    monkeypatch.setattr("console.cli.verify._check_run", check_run)
+    assert command(["verify", "run7", "--confirm"]) == (not passed)
+    capsys.readouterr()
+    command(["audit", "search", "confirm"])
+    assert ("run7" in capsys.readouterr().out) is passed

@@ -1,0 +1,43 @@
+"""Helpers that ask the advisor about the sample views of the screen, with an empty database."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator
+from dataclasses import replace
+
+from console.extras.advisor.advisor import Advisor
+from console.extras.advisor.conversation import Conversations
+from console.extras.advisor.fact import FactSources
+from console.model.advice import Advice, AttachedFile
+from console.model.view import View
+from console.session.run_reports import Reports
+from console.session.search_desk import SearchDesk
+from console.session.tickets import Tickets
+from console.settings import Settings
+from tests.ui import fakes
+
+
+def build_diagnosed_view() -> View:
+    """Return a view in which the console killed a store and the rules diagnosed it."""
+    view = fakes.STATES["diagnosed"]
+    assert view.diagnosis is not None
+    assert view.diagnosis.diagnosis is not None
+    return replace(view, verdicts={i.id: view.diagnosis.diagnosis for i in view.incidents})
+
+
+def build_fact_sources(view: View | None, *, secret: bool = False, exam: bool = False) -> FactSources:
+    return FactSources(lambda: view, Tickets(), Reports(), SearchDesk(), has_secret=secret, in_drill=exam)
+
+
+def build_advisor(view: View | None, settings: Settings | None = None, **more: bool) -> Advisor:
+    return Advisor(build_fact_sources(view, **more), settings or Settings(), Conversations(None, ""))
+
+
+async def wait_for_answer(growing: AsyncGenerator[Advice, None]) -> Advice:
+    return [answer async for answer in growing][-1]
+
+
+async def ask_advisor(view: View | None, question: str, mode: str = "", *, file: str = "", **more: bool) -> Advice:
+    """Ask one question and return the finished answer."""
+    material = AttachedFile("change", file) if file else None
+    return await wait_for_answer(build_advisor(view, None, **more).ask(question, mode, material=material))

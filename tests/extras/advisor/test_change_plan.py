@@ -1,0 +1,27 @@
+"""Test the plan of experiments for a change."""
+
+import re
+
+import pytest
+
+from console.experiments import library
+from console.extras.advisor.checks.change_plan import PLAN_RULES, format_plan
+
+
+@pytest.mark.parametrize(
+    ("file", "lines", "experiments"),
+    [
+        ("compose.yaml", "   image: tikv\n-  mem_limit: 4g\n+  mem_limit: 1g", ["infra-memory-pressure"]),
+        ("compose.yaml", "   volumes:\n-    - one:/srv", ["data-no-loss-on-crash"]),
+        ("compose.yaml", "-  tikv2:", ["domain-n-1"]),
+        ("compose.yaml", "+  # more memory", []),
+        ("README.md", "+more memory", []),
+    ],
+)
+def test_the_changed_lines_choose_the_experiments(file, lines, experiments):
+    plan = format_plan(f"--- a/{file}\n+++ b/{file}\n@@ -1 +1 @@\n{lines}\n")
+    assert re.findall(r"experiment run ([\w-]+)", plan) == experiments
+
+
+def test_every_planned_experiment_is_in_the_library():
+    assert all(library.find_experiment(name) for _, _, name, _ in PLAN_RULES)

@@ -1,0 +1,46 @@
+"""Test the chats' commands as questions to the advisor."""
+
+from dataclasses import replace
+
+from console.extras.advisor.advisor import Advisor
+from console.extras.advisor.conversation import Conversations
+from console.extras.advisor.prompts.chat_questions import translate_question
+from console.settings import Settings
+
+from .grounds import ask_advisor, build_diagnosed_view, build_fact_sources, wait_for_answer
+
+
+async def ask_command(line):
+    mode, question = translate_question("", line)
+    return await ask_advisor(None, question, mode)
+
+
+async def ask_for_document(folder):
+    sources = replace(build_fact_sources(build_diagnosed_view()), document_folder=folder)
+    return (await wait_for_answer(Advisor(sources, Settings(), Conversations(None, "")).ask("/docs"))).text
+
+
+async def test_the_document_is_saved_and_named(tmp_path):
+    assert "system.md" in await ask_for_document(tmp_path)
+    document = (tmp_path / "system.md").read_text()
+    assert all(part in document for part in ("| pd0 |", "| tikv1 |", "## Services", "| domain-n-1 | When"))
+
+
+async def test_the_parts_are_listed_where_no_file_can_be_saved(tmp_path):
+    (tmp_path / "system.md").symlink_to(tmp_path / "other")
+    answer = await ask_for_document(tmp_path)
+    assert "could not be written" in answer
+    assert "PD members" in answer
+    assert not (tmp_path / "other").exists()
+    assert "written" not in await ask_for_document(None)
+
+
+async def test_a_command_chooses_its_mode():
+    assert "Decided:" in (await ask_command("/resolve_speed")).text
+    assert (await ask_command("/optimize")).mode == "optimise"
+    assert "**pause**" in (await ask_command("/docs pause")).text
+
+
+async def test_a_misspelt_command_fails_and_a_path_is_a_question():
+    assert "did you mean '/status'?" in (await ask_command("/stauts")).error
+    assert not (await ask_command("/tmp is full")).error

@@ -1,0 +1,41 @@
+"""Test that the rules say "I don't know" instead of giving a page that is near by chance."""
+
+import pytest
+
+from console.extras.advisor.prompts.chat_questions import translate_question
+from console.extras.advisor.rule_answer import NO_ANSWER
+from console.extras.advisor.topic_choice import UNDECIDED_NOTICE, UNDECIDED_TOPIC, choose_topic
+from console.extras.advisor.wording import parse_question
+from console.faults.fault_catalogue import FAULTS
+
+from .grounds import ask_advisor
+
+CLOSE_QUESTION = "how do I copy text out of the window"
+
+
+async def test_two_close_topics_are_offered_as_questions_that_have_an_answer():
+    text = (await ask_advisor(None, CLOSE_QUESTION)).text
+    assert text.startswith(UNDECIDED_NOTICE)
+    offered = [line.removeprefix("- ") for line in text.splitlines() if line.startswith("- ")]
+    assert len(offered) == 2
+    for question in offered:
+        assert "I don't know" not in (await ask_advisor(None, question)).text
+
+
+def test_a_model_gets_the_nearest_topic_all_the_same():
+    assert choose_topic(parse_question(CLOSE_QUESTION, None), may_guess=True).topic is not UNDECIDED_TOPIC
+
+
+def test_a_question_about_how_to_do_something_gets_no_report():
+    assert choose_topic(parse_question("is there a way to fill up a disk on purpose", None)).detail == "disk-full"
+
+
+@pytest.mark.parametrize("question", ["how old are you", "what time is it", "book a flight"])
+async def test_another_subject_gets_no_page_that_has_its_words(question):
+    assert (await ask_advisor(None, question)).text == NO_ANSWER
+
+
+def test_no_command_is_undecided():
+    for line in ("/status", "/incidents", "/diagnose", "/invite", *(f"/docs {kind}" for kind in FAULTS)):
+        chosen = choose_topic(parse_question(translate_question("", line)[1], None))
+        assert chosen is None or chosen.topic is not UNDECIDED_TOPIC, line

@@ -1,0 +1,128 @@
+"""Test that the summary of a log reads all of it, in every usual format, and puts the gravest first."""
+
+from __future__ import annotations
+
+import bz2
+import gzip
+import io
+import json
+import random
+
+import pytest
+
+from console.extras.advisor.attachment import read_attachment
+from console.extras.advisor.checks import log_text
+from console.extras.advisor.checks.log_text import summarize_log
+
+
+def build_line(level: str, message: str, fields: str = "") -> str:
+    return f'[2025/01/02 03:04:05.678 +00:00] [{level}] [peer.rs:12] ["{message}"] {fields}\n'
+
+
+async def summarize_bytes(raw: bytes) -> str:
+    return (await read_attachment(io.BytesIO(raw), "log", "logs")).summary
+
+
+def list_rows(summary: str) -> list[str]:
+    return [line for line in summary.splitlines() if line.startswith("- ")]
+
+
+FORMATS = [
+    '[2025/01/02 03:04:05.678 +00:00] [ERROR] [a.rs:1] ["{message}"] [key={value}]',
+    "2019/01/02 03:04:05.678 ERRO a.rs:1: {message} for {value}",
+    "2019/01/02 03:04:05.678 a.go:1: [error] {message} for {value}",
+    "2025-01-02T03:04:05Z\terror\ta.go:1\t{message} for {value}",
+    'time="2025-01-02T03:04:05Z" level=error msg="{message}" key={value}',
+    "2025-01-02T03:04:05Z Error {message} for {value}",
+    "E0102 03:04:05.678901       1 a.go:1] {message} for {value}",
+    "2019-01-02 03:04:05.678901 E | rafthttp: {message} for {value}",
+    "\x1b[31mERROR\x1b[0m {message} for {value}",
+    '{{"note":"INFO","level":"error","message":"{message}","key":"{value}"}}',
+    '{{"level":50,"msg":"{message}","key":"{value}"}}',
+]
+PREFIXES = [
+    "", "info  | ", "[pod/basic-tikv-0/tikv] ", "2025-01-02T03:04:05.678Z stderr F ", "Jan 02 03:04:05 a tikv[71]: ",
+]  # fmt: skip
+
+
+@pytest.mark.parametrize("form", FORMATS)
+def test_repeats_are_counted_by_their_message_in_every_format(form: str) -> None:
+    rng = random.Random(1)
+    messages = ["disk is gone"] + ["key is locked"] * 12
+    lines = [form.format(message=message, value=rng.randbytes(8).hex()) for message in messages]
+    logs = [[prefix + line for line in lines] for prefix in PREFIXES]
+    for log in (*logs, [json.dumps({"log": f"{line}\n", "stream": "stderr"}) for line in lines]):
+        summary = summarize_log("\n".join(log))
+        assert summary.startswith("13 lines: 13 ERROR."), summary
+        frequent, rare = list_rows(summary)
+        assert frequent.startswith("- 12 times, first in line 2:")
+        assert "disk is gone" in rare
+
+
+@pytest.mark.parametrize(
+    "crash",
+    [
+        build_line("FATAL", "the reason"),
+        "2019/01/02 03:04:05.678 ERRO hook.rs:1: thread 'a' panicked 'the reason'\n",
+        "thread 'a' panicked at src/a.rs:1:2:\nthe reason\nstack backtrace:\n   0: rust_begin_unwind\n",
+        "pd-1  | panic: the reason\npd-1  | goroutine 1 [running]:\n",
+        "fatal error: the reason\n",
+        "Jan 02 03:04:05 a kernel: Out of memory: Killed process 71 (the reason)\n",
+    ],
+)
+def test_a_crash_comes_before_all_other_complaints(crash: str) -> None:
+    noise = [build_line(level, f"{letter} is slow") for level in ("WARN", "ERROR") for letter in "ghijklmnopqrstuvwxyz"]
+    rows = list_rows(summarize_log("".join(noise * 2) + crash))
+    assert "the reason" in rows[0]
+    assert "ERROR" in rows[1]
+    assert rows[-1] == "- and 14 more kinds of WARN, in 28 lines"
+
+
+def test_starts_are_counted_for_each_component() -> None:
+    start, end = build_line("INFO", "Welcome to TiKV"), build_line("INFO", "receive signal 15, stopping server...")
+    events = [(0, start), (1, start), (2, start), (1, end), (1, start), (2, start), (2, start)]
+    assert list_rows(summarize_log("".join(f"tikv{n}-1  | {line}" for n, line in events))) == [
+        "- 3 starts of TiKV (tikv2-1), 2 of them without an orderly end before, as after a kill or a crash; "
+        "first in line 6",
+        "- 2 starts of TiKV (tikv1-1), each after an orderly end",
+    ]
+    earlier = build_line("INFO", "became leader").replace("04:05", "03:05")
+    assert "1 start of TiKV, 1 of them without" in summarize_log(earlier + start)
+    assert not list_rows(summarize_log(earlier + end + start))
+    journal = f"Jan 02 03:04:05 a tikv[71]: {start}Feb  3 04:05:06 a tikv[98]: {start}"
+    assert "2 starts of TiKV (a tikv), 1 of them" in summarize_log(journal)
+
+
+@pytest.mark.parametrize("form", ["plain", "gzip", "joined", "utf-16", "utf-16-be", "crlf", "zeroes"])
+async def test_a_long_log_is_read_to_its_end(form: str) -> None:
+    text = build_line("INFO", "became follower") * 20_000 + build_line("FATAL", "the end")
+    raw = text.encode(form if form.startswith("utf") else "utf-8")
+    forms = {
+        "gzip": gzip.compress(raw),
+        "joined": gzip.compress(raw[:999]) + gzip.compress(raw[999:]),
+        "crlf": raw.replace(b"\n", b"\r\n"),
+        "zeroes": bytes(5000) + raw,
+    }
+    summary = await summarize_bytes(forms.get(form, raw))
+    assert summary.startswith("20,001 lines: 1 FATAL, 20,000 INFO.\n")
+    assert "first in line 20,001" in summary
+
+
+async def test_what_was_not_read_is_said() -> None:
+    lines = (
+        build_line("ERROR", "early") + build_line("INFO", "x" * 900_000) + "something\n" + build_line("FATAL", "late")
+    )
+    summary = await summarize_bytes(gzip.compress(lines.encode())[:-6])
+    for expected in ("early", "late", "1 without a level", "very long lines", "end of the compressed file is missing"):
+        assert expected in summary
+    for raw, reason in ((bz2.compress(b"a"), "bzcat"), (random.Random(1).randbytes(9000), "no text")):
+        with pytest.raises(ValueError, match=reason):
+            await summarize_bytes(raw)
+
+
+def test_the_kinds_that_are_kept_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(log_text, "MAX_KINDS", 5)
+    text = "".join(build_line("WARN", "x" * n) for n in range(1, 100)) + build_line("WARN", "often") * 3
+    summary = summarize_log(text)
+    assert "too many kinds" in summary
+    assert list_rows(summary)[0].startswith("- 3 times")

@@ -1,0 +1,204 @@
+"""Test the advisor's modes: the files are complete, and rules answer each section or leave it to judgement."""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+
+import pytest
+
+from console.experiments import library
+from console.extras.advisor.advisor import Advisor
+from console.extras.advisor.change_kinds import load_change_kinds
+from console.extras.advisor.conversation import Conversations
+from console.extras.advisor.fact import FactSources
+from console.extras.advisor.manual_index import read_whole_sections
+from console.extras.advisor.prompts.advice_mode import BadMode, find_flaws, load_modes, read_mode
+from console.extras.advisor.topics import SECTION_TOPICS
+from console.model.advice import RULES_AUTHOR
+from console.model.diagnosis import DiagnosisStatus
+from console.session.run_reports import Reports
+from console.session.search_desk import SearchDesk
+from console.session.tickets import Tickets
+from console.settings import Settings
+from console.storage import Database, store_space
+from console.storage.database import open_database
+
+from .grounds import ask_advisor, build_diagnosed_view, build_fact_sources, wait_for_answer
+
+DIAGNOSED_VIEW = build_diagnosed_view()
+COMPOSE_FILE = """
+services:
+  pd0:
+    image: pingcap/pd
+    ports: ["2379:2379", "127.0.0.1:9090:9090"]
+    volumes: ["/var/run/docker.sock:/var/run/docker.sock"]
+    environment: {ADMIN_PASSWORD: hunter2, OTHER_PASSWORD: "${OTHER:?}"}
+    labels: {chaos-console.allow: "true", chaos-console.environment: production}
+"""
+CODE_DIFF = """diff --git a/app/run.py b/app/run.py
+--- a/app/run.py
++++ b/app/run.py
+@@ -10,2 +10,5 @@ def go():
+ kept = 1
++subprocess.run(text, shell=True)
++requests.get(url, verify=False)
++call(token=token)
++password = "hunter2-is-long"
+"""
+POSTMORTEM_FILE = """# Post-mortem of a Monday
+## Impact
+Some users were unhappy.
+## Timeline
+- 10:02 the store was restarted
+- 10:01 alert, throughput at zero
+- 10:09 over
+## Cause
+Human error.
+## Actions
+- be more careful
+"""
+
+
+def test_there_are_twenty_and_one_for_tensions_and_each_is_whole() -> None:
+    assert len(load_modes()) == 20 + 1
+    for mode in load_modes().values():
+        assert {name for part in mode.section for name in part.facts} <= SECTION_TOPICS.keys(), mode.name
+        assert mode.name == "answer" or any(part.facts for part in mode.section), mode.name
+
+
+@pytest.mark.parametrize("name", [m.name for m in load_modes().values() if m.takes != "file"])
+async def test_rules_answer_in_every_mode(name: str) -> None:
+    answer = await ask_advisor(DIAGNOSED_VIEW, "why was tikv1 killed?", name)
+    assert answer.status is DiagnosisStatus.DONE
+    assert answer.sources
+    assert "{" not in answer.text
+
+
+@pytest.mark.parametrize(
+    ("mode", "file", "found"),
+    [
+        (
+            "security",
+            COMPOSE_FILE,
+            ["port 2379 (PD)", "engine's socket", "value of ADMIN_PASSWORD", "labelled production"],
+        ),
+        (
+            "review",
+            CODE_DIFF,
+            ["run.py:11", "a shell reads", "run.py:12", "certificates", "run.py:14", "a secret", "no test"],
+        ),
+        ("postmortem", POSTMORTEM_FILE, ["no figure", "entry 2 is earlier", "Human error", "cannot be verified"]),
+        ("review", "title: x\nmethod: []\n", ["critical"]),
+        (
+            "review",
+            '[safety]\nlimit = 5\n[diagnose]\nbase_url = "http://model.lan"\n',
+            ["5 targets", "sent unencrypted"],
+        ),
+        (
+            "logs",
+            "2025/11/20 12:00:01 [ERROR] raft 17 lost\n" * 3 + "[INFO] x\n",
+            ["3 ERROR", "3 times, first in line 1"],
+        ),
+    ],
+)
+async def test_what_is_wrong_with_a_file_is_found_without_a_model(mode: str, file: str, found: list[str]) -> None:
+    text = (await ask_advisor(None, "", mode, file=file)).text
+    for said in found:
+        assert said in text, said
+    assert "OTHER_PASSWORD" not in text
+    assert "run.py:13" not in text
+    assert "hunter2" not in text
+
+
+async def test_a_sound_file_is_said_to_be_one() -> None:
+    path = library.find_experiment("load-ramp")
+    assert "No weakness was found" in (await ask_advisor(None, str(path), "review")).text
+
+
+async def test_a_file_that_is_not_there_is_one_line(tmp_path: Path) -> None:
+    for question, said in (
+        ("", "reads a file"),
+        ("/nowhere.diff", "No such file"),
+        (str(tmp_path), "not a regular file"),
+    ):
+        answer = await ask_advisor(None, question, "review")
+        assert answer.status is DiagnosisStatus.FAILED
+        assert said in answer.error
+
+
+async def test_growth_is_a_line_through_the_hours(tmp_path: Path) -> None:
+    """The disk holds 100 GB, of which 50 GB are free, and fills by 1 GB a day: full in 50 days."""
+    async with open_database(tmp_path) as db:
+        now = time.time()
+        for hour in range(48):
+            left = 50e9 - 1e9 * (hour / 24 - 2)
+            await store_space.record_sizes(db, "lab", now - (48 - hour) * 3600, {"tikv0": (100e9, left)})
+        answer = await wait_for_answer(_build_advisor(db).ask("", "capacity"))
+    assert "full in 50 days" in answer.text or "full in 51 days" in answer.text
+
+
+def _build_advisor(db: Database) -> Advisor:
+    ground = FactSources(lambda: DIAGNOSED_VIEW, Tickets(db), Reports(db), SearchDesk(db), db=db, lab="lab")
+    return Advisor(ground, Settings(), Conversations(db, "lab"))
+
+
+def test_an_answer_is_held_against_its_sections(tmp_path: Path) -> None:
+    mode = load_modes()["hypothesis"]
+    whole = "\n".join(f"## {part.name}\nsomething" for part in mode.section)
+    assert find_flaws(mode, whole) == []
+    assert find_flaws(mode, whole.replace("something", "", 1)) == ["no section 'Hypothesis'"]
+    assert "the limit is 250" in find_flaws(mode, whole + " word" * 2000)[0]
+    bad = tmp_path / "x.toml"
+    bad.write_text('title = "x"\n')
+    with pytest.raises(BadMode, match=r"x\.toml"):
+        read_mode(bad)
+
+
+async def test_who_is_not_here_has_no_file_read_and_no_model_paid(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("ANTHROPIC_API_KEY", "nobody-asks-for-it")
+    (secret := tmp_path / "compose.yaml").write_text(COMPOSE_FILE)
+    remote = Advisor(build_fact_sources(DIAGNOSED_VIEW), Settings(), Conversations(None, ""), remote=True)
+    answer = await wait_for_answer(remote.ask(f"{secret} is it safe?", "security"))
+    assert answer.status is DiagnosisStatus.DONE
+    assert "ADMIN_PASSWORD" not in answer.text
+    assert answer.author == RULES_AUTHOR
+    refused = await wait_for_answer(remote.ask(str(secret), "review"))
+    assert refused.error == "review reads a local file, which works only on the console's own machine"
+
+
+@pytest.mark.parametrize(
+    ("question", "expected"),
+    [
+        ("support postgres instead of sqlite", "`storage` uses "),
+        ("add a new fault kind", "**A fault kind**"),
+        ("add a fault that fills the inode table", "**A fault kind**"),
+        ("support Podman on a Mac", "**A platform**"),
+        ("how is the system structured", "Each package imports only"),
+        ("forward every event to Splunk", "Without code: Add an `[[alerts]]` route"),
+        ("can this run on Nomad", "**A platform**"),
+        ("should we go from three stores to five", "needs a majority"),
+        ("add a symptom", "**A symptom**"),
+        ("add a scenario", "**A scenario**"),
+        ("add a mode to the advisor", "**A mode of"),
+        ("bake bread", "No package is named"),
+    ],
+)
+async def test_the_place_of_a_change_is_found_without_a_model(question: str, expected: str) -> None:
+    assert expected in (await ask_advisor(None, question, "architecture")).text
+
+
+def test_each_kind_of_change_in_the_manual_has_examples() -> None:
+    _, *headings = read_whole_sections("docs/extending.md")
+    assert set(headings) == load_change_kinds()[1].keys() - {"cluster", "present"}
+
+
+async def test_an_empty_change_is_not_reviewed() -> None:
+    """`gh pr diff` writes nothing into the pipe if it fails."""
+    assert "nothing was checked" in (await ask_advisor(None, "", "review", file="\n")).text
+
+
+async def test_the_number_of_a_pull_request_gets_the_command_that_fetches_it() -> None:
+    assert "gh pr diff 7 | " in (await ask_advisor(None, "#7", "review")).error

@@ -1,0 +1,275 @@
+"""Test the answers that need no model: from the current view, the catalogue and the manual, with their sources."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import replace
+from typing import Any
+from unittest.mock import AsyncMock
+
+import pytest
+
+from console.extras.advisor.advisor import Advisor, is_cluster_needed
+from console.extras.advisor.conversation import Conversations
+from console.extras.advisor.proposals import PROPOSABLE_COMMANDS
+from console.faults.fault_catalogue import FAULTS
+from console.model.diagnosis import DiagnosisStatus
+from console.model.fault import InjectionState
+from console.model.listed_rows import FoundIn, SearchResult
+from console.model.report import ReportEntry
+from console.model.ticket import Ticket
+from console.model.view import Level, View
+from console.session.advice_desk import build_offline_advisor
+from console.session.search_desk import SearchDesk
+from console.settings import Settings
+from console.storage.database import open_database
+from console.ui.commands import Problem, parse_command
+from console.ui.keys import list_command_keys
+from tests.ui import fakes
+
+from .grounds import ask_advisor, build_advisor, build_diagnosed_view, build_fact_sources, wait_for_answer
+
+DIAGNOSED_VIEW = build_diagnosed_view()
+
+
+@pytest.mark.parametrize(
+    ("view", "question", "said", "source"),
+    [
+        (DIAGNOSED_VIEW, "what is wrong?", "kill of tikv1", "judged by rules"),
+        (DIAGNOSED_VIEW, "is the cluster healthy?", "kill of tikv1", "judged by rules"),
+        (fakes.build_view(), "is the cluster healthy?", "3 of 3 stores well", "live state: health"),
+        (fakes.build_view(), "who leads pd?", "leads PD", "live state: PD"),
+        (fakes.build_view(), "how is tikv2 doing", "tikv2", "live state: tikv2"),
+        (fakes.build_view(), "what is the throughput", "operations/s", "live state: clients"),
+        (DIAGNOSED_VIEW, "what did I inject?", "kill on tikv1", "live state: injections"),
+        (None, "what does exit code 4 mean?", "rollback PARTIAL or FAILED", "docs/commands.md: Exit codes"),
+        (None, "how do I tell a pause from a partition?", "look alike", "signatures"),
+        (None, "where is the guard implemented?", "console/faults/guard.py", "console/faults/guard.py"),
+        (None, "what happens when I press q?", "`q` (Every screen): revert all faults, then quit", "docs/keys.md"),
+        (None, "which key lists the incidents?", "`i`", "docs/keys.md"),
+        (None, "does this work with k8s?", "PD can be reached", "docs/questions.md"),
+        (None, "which port does the metrics endpoint use?", "I don't know. The nearest in the manual", "docs/"),
+        (None, "what is wrong?", "No cluster is being looked at", "live state"),
+    ],
+)
+async def test_a_question_is_answered_with_its_source(view: View | None, question: str, said: str, source: str) -> None:
+    answer = await ask_advisor(view, question)
+    assert said in answer.text.replace("**", "")
+    assert any(source in s for s in answer.sources)
+    assert "with ANTHROPIC_API_KEY a model" in answer.note
+
+
+@pytest.mark.parametrize(
+    "question", ["how do I change the language?", "who is the mayor of london", "asdf", "what is 2 + 2"]
+)
+async def test_what_is_no_business_of_the_console_is_not_answered(question: str) -> None:
+    for view in (None, fakes.build_view()):
+        answer = await ask_advisor(view, question)
+        assert answer.text.startswith("I don't know.")
+        assert not answer.sources
+
+
+@pytest.mark.parametrize(
+    ("state", "said", "proposal"),
+    [
+        ({"disarmed": "kill switch (by ann)"}, "disarmed, so it injects nothing: kill switch (by ann)", "arm"),
+        ({"read_only": True, "read_only_reason": "It was started so."}, "read-only", ""),
+        ({"journal": "disk full"}, "the journal cannot be written: disk full", ""),
+        ({}, "Still active: kill on tikv1. Only 1 target may have a fault at a time", "revert"),
+        ({"injections": ()}, "Nothing blocks injections now", ""),
+        ({"injections": (), "level": Level.BLIND}, "cannot observe the cluster", ""),
+        ({"injections": (), "blind": True}, "Nothing blocks", ""),
+    ],
+    ids=["disarmed", "read-only", "journal", "limit", "free", "blind", "data plane"],
+)
+async def test_why_a_key_does_nothing_is_said_from_the_state(state: dict[str, Any], said: str, proposal: str) -> None:
+    answer = await ask_advisor(replace(DIAGNOSED_VIEW, **state), "why does f do nothing?")
+    assert said in answer.text
+    assert [p.line.split()[0] for p in answer.proposals] == [proposal] * bool(proposal)
+
+
+async def test_an_injection_that_could_not_be_reverted_is_not_said_to_end() -> None:
+    (injection,) = DIAGNOSED_VIEW.active
+    for state, left, said in (
+        (InjectionState.VERIFIED, 90, "ends by itself in 90 s"),
+        (InjectionState.VERIFIED, -1, "is being reverted"),
+        (InjectionState.FAILED, 90, "could not be reverted"),
+    ):
+        changed = replace(injection, state=state, expires_wall=DIAGNOSED_VIEW.wall + left)
+        answer = await ask_advisor(replace(DIAGNOSED_VIEW, injections=(changed,)), "what did I inject?")
+        assert said in answer.text
+
+
+async def test_a_key_that_works_elsewhere_is_explained() -> None:
+    answer = await ask_advisor(replace(DIAGNOSED_VIEW, injections=()), "I press m and nothing happens")
+    assert "`m` works only here" in answer.text
+    assert "Reports" in answer.text
+
+
+async def test_a_fault_of_one_s_own_is_reverted_and_not_repaired() -> None:
+    for question in ("what is wrong?", "what do I do now?"):
+        answer = await ask_advisor(DIAGNOSED_VIEW, question)
+        assert "This console injected it: `ctrl+r` reverts it" in answer.text
+        assert "docker start" not in answer.text
+
+
+async def test_every_command_it_proposes_can_be_typed() -> None:
+    for question in ("what is wrong?", "how do I try a slow disk on tikv2?", "what did I inject?", "who leads pd?"):
+        answer = await ask_advisor(DIAGNOSED_VIEW, question)
+        assert answer.proposals, question
+        for proposal in answer.proposals:
+            assert not isinstance(parse_command(proposal.line, DIAGNOSED_VIEW), Problem), proposal
+
+
+def test_the_commands_it_knows_are_the_console_s() -> None:
+    assert set(PROPOSABLE_COMMANDS) <= {key.verb for key in list_command_keys()}
+
+
+async def test_bad_input_is_one_line() -> None:
+    for question, mode, said in (("", "", "a question is required"), ("x", "anser", "did you mean answer?")):
+        answer = await ask_advisor(None, question, mode)
+        assert answer.status is DiagnosisStatus.FAILED
+        assert said in answer.error
+
+
+async def test_a_question_that_names_nothing_goes_on() -> None:
+    one = build_advisor(DIAGNOSED_VIEW)
+    await wait_for_answer(one.ask("how is tikv2?"))
+    assert "tikv2" in (await wait_for_answer(one.ask("and why?"))).text
+
+
+async def test_in_a_drill_and_a_game_nothing_is_given_away() -> None:
+    """The answer names neither the injected fault nor the console's diagnosis."""
+    for question in (
+        "what is wrong?",
+        "what do I do now?",
+        "what should we try next?",
+        "why can I not inject?",
+        "undo it",
+    ):
+        drill = await ask_advisor(DIAGNOSED_VIEW, question, exam=True)
+        assert "kill" not in drill.text, question
+    for question in ("what was injected?", "why can I not inject?", "what happened today?"):
+        game = await ask_advisor(DIAGNOSED_VIEW, question, secret=True)
+        assert "tikv1" not in game.text, question
+
+
+async def test_what_people_have_written_is_searched_last() -> None:
+    class Notes(SearchDesk):
+        async def find(self, question: str) -> tuple[SearchResult, ...]:
+            kinds = (FoundIn.HISTORY, FoundIn.AUDIT) if question == "zebra crossing" else ()
+            return tuple(SearchResult(kind, "T4", "a note", "the zebra crossing") for kind in kinds)
+
+    sources = replace(build_fact_sources(None), search=Notes())
+    answer = await wait_for_answer(Advisor(sources, Settings(), Conversations(None, "")).ask("the zebra crossing?"))
+    assert (answer.text, answer.sources) == ("a note: the zebra crossing", ("history T4",))
+
+
+async def test_hostile_names_stay_text() -> None:
+    """Names that a cluster gives its parts are quoted, and lead to no proposed command."""
+    for question in ("what is wrong?", "which stores are there?", "which version runs?", "who leads pd?"):
+        answer = await ask_advisor(fakes.STATES["hostile"], question)
+        assert "\x1b" not in answer.text
+        for proposal in answer.proposals:
+            assert not isinstance(parse_command(proposal.line, fakes.STATES["hostile"]), Problem)
+
+
+async def test_a_short_why_with_a_subject_does_not_continue_the_last_question() -> None:
+    advisor, question = build_advisor(DIAGNOSED_VIEW), "why are my queries so slow"
+    await wait_for_answer(advisor.ask("which machine is the busiest"))
+    assert (await wait_for_answer(advisor.ask(question))).text == (await ask_advisor(DIAGNOSED_VIEW, question)).text
+
+
+def test_a_shell_looks_at_the_cluster_where_that_improves_the_answer() -> None:
+    assert is_cluster_needed("why does f do nothing?", "")
+    assert is_cluster_needed("locality", "tension")
+    assert not is_cluster_needed("what is a region?", "")
+
+
+async def test_the_past_of_a_component_is_found_without_a_cluster(tmp_path) -> None:
+    async with open_database(tmp_path) as db:
+        advisor = build_offline_advisor(db, Settings(), "")
+        assert (await wait_for_answer(advisor.ask("has tikv1 failed before"))).text == "There is no ticket about tikv1."
+
+
+async def test_a_key_that_injects_nothing_is_not_blamed_on_the_kill_switch() -> None:
+    answer = await ask_advisor(replace(DIAGNOSED_VIEW, disarmed="kill switch"), "I press d and nothing happens")
+    assert "`d` works only here" in answer.text
+    assert "disarmed" not in answer.text
+
+
+async def test_the_detection_of_an_earlier_session_comes_from_its_ticket(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def list_tickets(_: object) -> tuple[Ticket, ...]:
+        return (replace(fakes.build_ticket(4), evidence=("+11.2 s pd: no heartbeat",)),)
+
+    monkeypatch.setattr("console.session.tickets.Tickets.list_tickets", list_tickets)
+    answer = await ask_advisor(fakes.build_view(), "how fast was it detected?")
+    assert "T4" in answer.text
+    assert "+11.2 s pd: no heartbeat" in answer.text
+
+
+async def test_the_present_throughput_is_given_if_no_peak_is_known() -> None:
+    assert "operations/s now. No peak" in (await ask_advisor(fakes.build_view(), "", "capacity")).text
+
+
+async def test_a_fault_for_the_pd_leader_is_not_proposed_for_a_random_target() -> None:
+    answer = await ask_advisor(fakes.build_view(), "how do I pause the PD leader")
+    assert [p.line for p in answer.proposals] == ["inject pause pd-leader 60"]
+
+
+async def test_an_invisible_fault_does_not_get_the_repair_of_another() -> None:
+    answer = await ask_advisor(None, "how do I inject clock-skew")
+    assert "**clock-skew**" in answer.text
+    assert "Repair the path" not in answer.text
+
+
+async def test_every_kind_can_be_asked_for_by_its_name() -> None:
+    for kind in FAULTS:
+        assert f"**{kind}**" in (await ask_advisor(None, f"how do I inject {kind}")).text
+
+
+async def test_demos_are_counted_apart_from_experiments(monkeypatch: pytest.MonkeyPatch) -> None:
+    entries = tuple(ReportEntry(n, n, "", "", "", "LIVE", time.time(), 1.0) for n in ("N-1", "Demo: a", "Demo: b"))
+    monkeypatch.setattr("console.session.run_reports.Reports.list_runs", AsyncMock(return_value=entries))
+    monkeypatch.setattr("console.session.tickets.Tickets.list_tickets", AsyncMock(return_value=()))
+    assert "1 experiment, 2 demos." in (await ask_advisor(None, "what happened since yesterday")).text
+
+
+@pytest.mark.parametrize("question", ["which experiments failed", "did my last experiment pass"])
+async def test_a_demo_does_not_hide_a_failed_experiment(question: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    results = {"Demo: a": "HYPOTHESIS_CONFIRMED", "N-1": "HYPOTHESIS_REJECTED", "N-2": "HYPOTHESIS_CONFIRMED"}
+    entries = tuple(ReportEntry("r1", name, status, "", "", "LIVE", 0.0, 1.0) for name, status in results.items())
+    monkeypatch.setattr("console.session.run_reports.Reports.list_runs", AsyncMock(return_value=entries))
+    answer = await ask_advisor(None, question)
+    assert "HYPOTHESIS_REJECTED" in answer.text
+    assert "HYPOTHESIS_CONFIRMED" not in answer.text
+
+
+async def test_a_kind_inside_a_longer_wish_does_not_decide_alone() -> None:
+    assert "**loss**" not in (await ask_advisor(None, "simulate a loss of the majority")).text
+
+
+@pytest.mark.parametrize(
+    ("view", "question", "said"),
+    [
+        (fakes.build_view(), "can I take tikv2 down for maintenance?", "tikv2 can be taken down now"),
+        (DIAGNOSED_VIEW, "would it be safe to restart tikv2 now", "Do not take tikv2 down now"),
+        (fakes.build_view(), "how much disk space is left on tikv7", "This cluster has no tikv7."),
+        (fakes.build_view(), "what is the p99 latency right now", "stores"),
+        (DIAGNOSED_VIEW, "is it the disk or the network?", "Neither."),
+        (fakes.build_view(), "is it the disk or the network?", "The cluster is GREEN"),
+        (DIAGNOSED_VIEW, "how many regions are under-replicated", "lack their replica on tikv1"),
+        (DIAGNOSED_VIEW, "are we losing any data", "lack their replica on tikv1"),
+        (DIAGNOSED_VIEW, "is this us or a real outage?", "This console injected"),
+        (None, "if my ssh session dies in the middle of a fault, does it get cleaned up?", "watchdog"),
+        (None, "when will pd start moving replicas off the bad store", "After 30 minutes"),
+        (None, "can I use Chaos Mesh", "through Chaos Mesh"),
+    ],
+)
+async def test_the_question_itself_is_answered(view: View | None, question: str, said: str) -> None:
+    assert said in (await ask_advisor(view, question)).text
+
+
+async def test_a_proposal_has_the_kind_and_the_time_that_were_asked_for() -> None:
+    answer = await ask_advisor(fakes.build_view(), "how do I simulate a partition between two stores for 30 seconds")
+    assert [p.line for p in answer.proposals] == ["inject isolate-peers random 30"]

@@ -1,0 +1,76 @@
+"""Each claim about a tension has a figure that is really read, also where nothing was measured yet."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from types import SimpleNamespace
+from typing import cast
+
+import pytest
+
+from console.extras.advisor.fact import AdviceRequest, FactSources
+from console.extras.advisor.tension_facts import FIGURE_READERS, NOT_MEASURED, describe_tension, load_tensions
+from console.extras.advisor.wording import Question
+from console.model.advice import Advice
+from console.model.diagnosis import DiagnosisStatus
+from console.model.fault import Injection
+from console.storage import audit
+from console.storage.advice import add_advice
+from console.storage.database import open_database
+from console.storage.journal import Journal
+
+
+def _build_request(text: str, **sources: object) -> AdviceRequest:
+    question = cast(Question, SimpleNamespace(text=text))
+    return AdviceRequest(question, cast(FactSources, SimpleNamespace(db=None, **sources)), None)
+
+
+def test_every_figure_of_the_records_has_a_reader() -> None:
+    assert set(load_tensions()) == {"privacy", "speed", "simplicity", "openness", "locality"}
+    for tension in load_tensions().values():
+        for claim in tension.claims:
+            claim.format(**dict.fromkeys(FIGURE_READERS, "1"))
+
+
+@pytest.mark.parametrize("name", list(load_tensions()))
+async def test_a_record_is_whole_without_any_data(name: str) -> None:
+    (fact,) = await describe_tension(_build_request(f"resolve {name}"))
+    assert load_tensions()[name].decided in fact.text
+    assert "{" not in fact.text
+    assert "Breaches" in fact.text
+
+
+@pytest.mark.parametrize("name", ["simplicity", "openness"])
+async def test_breaches_come_from_the_database(name: str, tmp_path: Path) -> None:
+    async with open_database(tmp_path, repair=True) as db:
+        await audit.append(db, "ann", "refused", {})
+        await add_advice(db, "lab", Advice("why", "ask", "model", DiagnosisStatus.DONE, "so"), 2.0)
+        request = _build_request(name)
+        request.sources.db = db  # type: ignore[misc]
+        (fact,) = await describe_tension(request)
+    assert fact.text.endswith(": 1.")
+
+
+async def test_times_come_from_the_journal(tmp_path: Path) -> None:
+    async with open_database(tmp_path, repair=True) as db:
+        await Journal(db, "lab").begin(Injection("i1", "lab", "kill", ()))
+        await db.execute("UPDATE steps SET at_wall = 10")
+        for number, (state, at) in enumerate((("verified", 12.5), ("reverting", 20.0), ("reverted", 23.0)), 1):
+            await db.execute("INSERT INTO steps VALUES ('i1', ?, ?, ?, '')", (number, state, at))
+        request = _build_request("speed")
+        request.sources.db = db  # type: ignore[misc]
+        (fact,) = await describe_tension(request)
+    assert "2.5 s (median of 1; slowest 2.5 s)" in fact.text
+    assert "3.0 s (median of 1" in fact.text
+    assert NOT_MEASURED not in fact.text
+
+
+async def test_a_question_that_names_none_gets_the_list() -> None:
+    (fact,) = await describe_tension(_build_request("which are there?"))
+    assert fact.text.count("\n- ") == 4
+
+
+@pytest.mark.parametrize(("side", "name"), [("simple", "simplicity"), ("open", "openness"), ("global", "locality")])
+async def test_one_side_names_its_tension(side: str, name: str) -> None:
+    (fact,) = await describe_tension(_build_request(side))
+    assert load_tensions()[name].decided in fact.text

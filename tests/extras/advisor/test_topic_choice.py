@@ -1,0 +1,133 @@
+"""Test the choice of a topic: the example questions fit the console, and new wordings find their topic."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+
+import pytest
+
+from console.extras.advisor.example_index import (
+    EXAMPLE_FOLDER,
+    PAGE_TOPIC,
+    Example,
+    ExampleIndex,
+    load_index,
+    split_words,
+)
+from console.extras.advisor.manual_lookup import describe_key_of, find_definitions, find_named_keys, list_questions
+from console.extras.advisor.topic_choice import choose_topic
+from console.extras.advisor.topics import QUESTION_TOPICS
+from console.extras.advisor.wording import parse_question
+from console.extras.assessment.question_file import QUESTION_GROUPS, load_worlds
+from console.faults.fault_catalogue import FAULTS
+from tests.ui import fakes
+
+MAX_SHARED_WORDS = 0.75  # of an example and a question of the evaluation, from which on they count as the same
+
+
+def choose_name(question: str) -> str:
+    chosen = choose_topic(parse_question(question, None))
+    return "" if chosen is None else chosen.topic.name
+
+
+def test_every_example_has_a_topic_and_every_topic_twenty_examples() -> None:
+    index = load_index()
+    assert {e.topic for e in index.examples} == QUESTION_TOPICS.keys()
+    texts = [e.text for e in index.examples if e.topic != PAGE_TOPIC]
+    assert len(texts) == len(set(texts)), "an example stands under one topic alone"
+    for name in ("health", "repair", "blocked", "injected", "history", "faults", "term", "next", "outside"):
+        assert sum(e.topic == name for e in index.examples) >= 20, name
+
+
+def test_the_details_of_the_examples_exist() -> None:
+    details = {(e.topic, e.detail) for e in load_index().examples if e.detail}
+    for topic, detail in details:
+        if topic == "faults" and detail != "named":
+            assert set(detail.split(", ")) <= FAULTS.keys(), detail
+        elif topic == "keys" and detail != "pressed":
+            assert describe_key_of(detail), detail
+        elif topic == PAGE_TOPIC:
+            assert len([q for q in list_questions() if q.startswith(detail)]) == 1, detail
+    answered = {d for t, d in details if t == PAGE_TOPIC}
+    assert all(path.stat().st_size < 100_000 for path in EXAMPLE_FOLDER.glob("*.toml"))
+    assert answered
+
+
+def test_no_question_of_the_evaluation_is_an_example() -> None:
+    """Otherwise the evaluation in users' words would measure what was learnt by heart."""
+    examples = [set(split_words(e.text)) for e in load_index().examples if e.topic != PAGE_TOPIC]
+    for group in QUESTION_GROUPS[1:]:
+        for asked in (set(split_words(q.asks)) for w in load_worlds(group) for q in w.question):
+            near = [e for e in examples if len(e & asked) / len(e | asked) >= MAX_SHARED_WORDS and len(asked) > 2]
+            assert not near, (asked, near)
+
+
+@pytest.mark.parametrize(
+    ("question", "topic"),
+    [
+        ("smething is brokn, no?", "health"),
+        ("the store must freeze for a while, how", "faults"),
+        ("what was going on since tuesday", "history"),
+        ("T3?", "history"),
+        ("whats raft", "term"),
+        ("regions??", "term"),
+        ("why can't I start a fault", "blocked"),
+        ("how full are the discs", "capacity"),
+        ("is the db on fire", "health"),
+        ("how much traffic is the database handling", "load"),
+        ("are there any tickets still waiting for somebody", "history"),
+        ("how long did it take to notice the last outage", "detection"),
+        ("how do I record a session to show my team", "manual"),
+        ("paint my house green", ""),
+        ("???", ""),
+    ],
+)
+def test_new_wordings_find_their_topic(question: str, topic: str) -> None:
+    assert choose_name(question) in ((topic,) if topic else ("", "outside"))
+
+
+def test_the_present_state_decides_between_close_topics() -> None:
+    question = parse_question("put it back", None)
+    diagnosed = fakes.STATES["diagnosed"]
+    assert diagnosed.active
+    chosen = choose_topic(question, diagnosed)
+    assert chosen is not None
+    assert chosen.topic.name == "injected"
+    blocked = choose_topic(parse_question("why does it do nothing", None), replace(diagnosed, disarmed="kill switch"))
+    assert blocked is not None
+    assert blocked.topic.name == "blocked"
+
+
+def test_rare_words_tell_more_and_an_example_can_be_left_out() -> None:
+    examples = [Example("is the disk full", "space"), Example("is the node dead", "health"), Example("is it", "health")]
+    index = ExampleIndex(examples, {"volume": ("disk",), "disk": ("disk",)})
+    assert index.rank_topics("the volume")[0].topic == "space"
+    assert index.rank_topics("is the node full", without=0)[0].topic == "health"
+    assert index.find_strange_words("is the pizza full") == (["pizza"], 0.5)
+
+
+@pytest.mark.parametrize(
+    ("text", "keys"),
+    [
+        ("I pressed ctrl+r and now f does nothing", {"ctrl+r", "f"}),
+        ("what does K do?", {"K"}),
+        ("the x key is dead", {"x"}),
+        ("hit Escape", {"esc"}),
+        ("is a store down", set()),
+    ],
+)
+def test_keys_are_recognised_by_their_names(text: str, keys: set[str]) -> None:
+    assert set(find_named_keys(text)) == keys
+
+
+def test_a_comparison_has_two_definitions_and_a_question_one() -> None:
+    compared = {s.title for s in find_definitions("difference of a learner and a follower")}
+    assert compared == {"Learner", "Leader, follower"}
+    assert len(find_definitions("what is a region of a store")) == 1
+    assert not find_definitions("what is a banana")
+
+
+def test_the_glossary_has_every_level_of_the_header() -> None:
+    for level in ("GREEN", "YELLOW", "ORANGE", "RED", "BLIND", "DISARMED"):
+        assert re.match(r"\*\*", find_definitions(f"what does {level} mean")[0].text)

@@ -1,0 +1,81 @@
+"""Test the trial of the failure modes: results with evidence, trends, and checks for modes that no flight can judge."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from pathlib import Path
+
+import pytest
+
+from console.cli.main import run
+from console.extras.assessment import attacks, trial
+from console.extras.assessment.special_checks import CHECKED_APART, run_check
+from console.extras.assessment.trial import TrialVerdict
+from console.model.listed_rows import TrialOutcome
+from console.session.trial_desk import TrialDesk, is_critical
+from console.sim.scenarios import load_scenarios
+from console.storage import trials
+from console.storage.database import open_database
+
+
+@pytest.mark.parametrize("name", sorted(CHECKED_APART))
+def test_what_no_flight_can_judge_has_a_check_of_its_own(name: str) -> None:
+    result = run_check(name, 3)
+    if result.defended is None and os.geteuid() != 0:
+        pytest.skip(result.evidence)
+    assert result.defended, result.evidence
+
+
+@pytest.mark.parametrize(
+    ("foreign", "outcome", "evidence"),
+    [(None, TrialOutcome.NOT_CHECKABLE, "no second user"), (["denied", "answered"], TrialOutcome.FAILED, "answered")],
+)
+def test_the_socket_is_defended_only_if_another_user_was_turned_away(
+    monkeypatch: pytest.MonkeyPatch, foreign: list[str] | None, outcome: TrialOutcome, evidence: str
+) -> None:
+    monkeypatch.setattr(attacks, "_ask_as_foreign_user", lambda *_: foreign)
+    verdict = trial._build_verdict(load_scenarios()["foreign-user"], None, 3)
+    assert verdict.result is outcome
+    assert evidence in verdict.evidence
+
+
+def test_losing_data_or_service_is_critical() -> None:
+    grave = {s.id for s in load_scenarios().values() if is_critical(s)}
+    assert {"store-crash", "pd-quorum-lost", "region-without-quorum"} <= grave
+    assert not {"clock-skew", "pd-leader-moved", "rolling-restart"} & grave
+
+
+@pytest.mark.parametrize(("grave", "code"), [(True, 1), (False, 0)])
+def test_only_a_critical_one_fails_the_whole(monkeypatch: pytest.MonkeyPatch, grave: bool, code: int) -> None:
+    verdicts = [TrialVerdict("store-crash", grave, TrialOutcome.FAILED, "nothing was detected")]
+    monkeypatch.setattr(trial, "run_trials", lambda *_: verdicts)
+    assert run(["catalogue", "run", "all"]) == code
+    assert run(["catalogue", "run", "store-crash"]) == 1
+
+
+async def test_trials_make_a_trend(tmp_path: Path) -> None:
+    async with open_database(tmp_path) as db:
+        for result in ("failed", "defended", "defended"):
+            await trials.add_trial(db, 1, "data-plane", [("store-crash", result, f"it {result}")])
+        entries = await TrialDesk(db).list_trials()
+        assert not isinstance(entries, str)
+        first = entries[0]
+        assert len(entries) == 40
+        assert (first.result, first.evidence) == (TrialOutcome.DEFENDED, "it defended")
+        assert first.history == (TrialOutcome.FAILED, TrialOutcome.DEFENDED)
+        assert entries[1].result is TrialOutcome.UNTESTED
+
+
+async def test_one_is_tried_at_a_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The screen starts the trial in a process of its own."""
+    begun: list[asyncio.Task[object]] = []
+    async with open_database(tmp_path) as db:
+        desk = TrialDesk(db, lambda _, work: begun.append(asyncio.ensure_future(work)))
+        monkeypatch.setattr("console.session.trial_desk.TRIAL_COMMAND", ("sleep", "0"))
+        assert "trying store-crash" in desk.run_trial("store-crash")
+        assert "only one trial runs at a time" in desk.run_trial("all")
+        await asyncio.wait(begun)
+        assert "trying all" in desk.run_trial("all")
+        await asyncio.wait(begun)
+        assert "in a record" in TrialDesk().run_trial("all")

@@ -1,0 +1,187 @@
+"""Test that an import accounts for every field: changing one changes the draft or its differences."""
+
+from __future__ import annotations
+
+import copy
+import random
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from console.experiments.importer import import_file
+from console.experiments.parser import FileDocument, ReadingError
+from console.extras.converters.converter import convert_documents
+
+from .test_other_tools import STORES, build_chaos, build_engine, build_proxy, convert
+
+COMPONENT = "app.kubernetes.io/component"
+SELECTORS = [
+    {"labelSelectors": {COMPONENT: "tikv", "app.kubernetes.io/instance": "basic", "zone": "a"}, "namespaces": ["db"]},
+    {"expressionSelectors": [{"key": COMPONENT, "operator": "NotIn", "values": ["pd"]}], "nodes": ["n1"]},
+    {"expressionSelectors": [{"key": COMPONENT, "operator": "In", "values": ["pd", "tidb"]}]},
+    {"pods": {"db": ["basic-tikv-1", "basic-tikv-2"]}, "labelSelectors": {"app": "pd"}},
+    {"fieldSelectors": {"metadata.name": "basic-pd-0"}, "annotationSelectors": {"a": "b"}, "nodeSelectors": {"c": "d"}},
+]
+MODES = [{"mode": "one"}, {"mode": "one", "value": "3"}, {"mode": "fixed", "value": "2"}]
+PD_SIDE = {"mode": "all", "selector": {"labelSelectors": {COMPONENT: "pd"}}}
+CHAOS_SPECS: list[tuple[str, dict[str, Any]]] = [
+    ("PodChaos", {"action": "pod-kill", "gracePeriod": 5}),
+    ("PodChaos", {"action": "container-kill", "gracePeriod": 5, "containerNames": ["log"], "remoteCluster": "far"}),
+    ("NetworkChaos", {"action": "netem", "delay": {"latency": "9ms", "jitter": "2ms", "correlation": "5"},
+                      "loss": {"loss": "5"}, "corrupt": {"corrupt": "2"}, "rate": {"rate": "1mbit"}, "device": "eth1"}),
+    ("NetworkChaos", {"action": "delay", "direction": "from", "target": PD_SIDE, "duplicate": {"duplicate": "3"},
+                      "delay": {"latency": "9ms", "jitter": "2ms", "reorder": {"reorder": "4", "gap": 2}}}),
+    ("NetworkChaos", {"action": "bandwidth", "bandwidth": {"rate": "1mbps", "limit": 9, "buffer": 8, "peakrate": 7}}),
+    ("NetworkChaos", {"action": "partition", "direction": "to", "target": PD_SIDE, "externalTargets": ["a.example"]}),
+    ("StressChaos", {"stressors": {"cpu": {"workers": 2, "load": 100}, "memory": {"workers": 2, "size": "1GB"}}}),
+    ("IOChaos", {"action": "latency", "delay": "9ms", "percent": 100, "volumePath": "/data", "methods": ["read"]}),
+    ("IOChaos", {"action": "fault", "errno": 28, "path": "/data/db/*", "delay": "9ms"}),
+    ("DNSChaos", {"action": "error", "patterns": ["pd*"]}),
+    ("TimeChaos", {"timeOffset": "-5m", "clockIds": ["CLOCK_REALTIME"]}),
+]  # fmt: skip
+LITMUS_VARIABLES = {
+    "pod-delete": {"FORCE": "false", "CHAOS_INTERVAL": "10", "RANDOMNESS": "false"},
+    "container-kill": {"SIGNAL": "SIGKILL", "CHAOS_INTERVAL": "10", "TARGET_CONTAINER": "tikv"},
+    "pod-network-latency": {"NETWORK_LATENCY": "90", "JITTER": "4", "CHAOS_INTERVAL": "5", "NETWORK_INTERFACE": "eth0"},
+    "pod-network-loss": {"NETWORK_PACKET_LOSS_PERCENTAGE": "9", "DESTINATION_PORTS": "2379", "TARGET_PODS": "a-tikv-0"},
+    "pod-network-rate-limit": {"NETWORK_BANDWIDTH": "2mbit", "BURST": "32kb"},
+    "pod-network-partition": {"POLICY_TYPES": "all", "PODS_AFFECTED_PERC": "60", "SEQUENCE": "serial"},
+    "pod-cpu-hog": {"CPU_CORES": "2", "CPU_LOAD": "100"},
+    "pod-memory-hog": {"MEMORY_CONSUMPTION": "500", "NUMBER_OF_WORKERS": "2"},
+    "pod-io-stress": {"FILESYSTEM_UTILIZATION_PERCENTAGE": "10", "VOLUME_MOUNT_PATH": "/x"},
+    "disk-fill": {"FILL_PERCENTAGE": "80", "EPHEMERAL_STORAGE_MEBIBYTES": "20"},
+    "pod-dns-error": {"TARGET_HOSTNAMES": "pd", "MATCH_SCHEME": "exact"},
+}
+TOXICS = {
+    "latency": {"latency": 90, "jitter": 4}, "bandwidth": {"rate": 90}, "timeout": {"timeout": 9},
+    "reset_peer": {"timeout": 9},
+}  # fmt: skip
+FieldPath = tuple[str | int, ...]
+
+
+def build_files(rng: random.Random) -> Iterator[Any]:
+    """Yield a file for each fault of each tool, with a random selector and a random object around it."""
+    for kind, own in CHAOS_SPECS:
+        spec = {"selector": rng.choice(SELECTORS), **rng.choice(MODES), **own}
+        embedded = {kind.replace("Chaos", "").lower() + "Chaos": spec}
+        templates = [
+            {"name": "all", "templateType": "Serial", "deadline": "50s", "children": ["wait", "fault"]},
+            {"name": "wait", "templateType": "Suspend", "deadline": "5s"},
+            {"name": "fault", "templateType": kind, "deadline": "70s", **embedded},
+        ]
+        yield rng.choice([
+            build_chaos(kind, **spec, duration="40s"),
+            build_chaos("Schedule", schedule="@every 5s", type=kind, concurrencyPolicy="Forbid", **embedded),
+            build_chaos("Workflow", entry="all", templates=templates),
+        ])  # fmt: skip
+    for name, variables in LITMUS_VARIABLES.items():
+        label = rng.choice(["app=tikv", f"{COMPONENT}!=pd", f"{COMPONENT} in (pd,tikv),zone=a"])
+        yield build_engine(name, label, TOTAL_CHAOS_DURATION="30", RAMP_TIME="3", **variables)
+    for kind, attributes in TOXICS.items():
+        toxic = {"type": kind, "stream": "downstream", "toxicity": 1, "attributes": attributes}
+        yield [build_proxy(toxic, enabled=True)]
+
+
+def list_fields(data: Any, path: FieldPath = ()) -> Iterator[tuple[FieldPath, Any]]:
+    yield path, data
+    for key, value in data.items() if isinstance(data, dict) else enumerate(data) if isinstance(data, list) else ():
+        yield from list_fields(value, (*path, key))
+
+
+def convert_changed(data: Any, path: FieldPath, value: Any) -> Any:
+    changed = inner = copy.deepcopy(data)
+    for key in path[:-1]:
+        inner = inner[key]
+    inner[path[-1]] = value
+    return convert_documents([FileDocument("theirs", changed)])
+
+
+def change_value(value: Any) -> Any:
+    """Return a number half as large again, with its unit, or another word."""
+    if isinstance(value, int):
+        return not value if isinstance(value, bool) else value * 3 // 2 + 1
+    digits = "".join(filter(str.isdecimal, value))
+    return value.replace(digits, str(int(digits) * 3 // 2 + 1)) if digits and digits in value else "other"
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_no_field_is_lost_silently(seed: int) -> None:
+    for data in build_files(random.Random(seed)):
+        before = convert_documents([FileDocument("theirs", data)])
+        assert before[0], data
+        ignored = before[0].partition("# Without influence")[2].partition("\n")[0]
+        for path, value in list_fields(data):
+            if isinstance(value, dict) and path[-1:] != ("metadata",):
+                assert convert_changed(data, (*path, "novelty"), "7") != before, (path, data)
+            elif not isinstance(value, (dict, list)) and path != ("apiVersion",):
+                is_same = convert_changed(data, path, change_value(value)) == before
+                assert not is_same or (path[-1] in ("name", "listen") and path[-1] in ignored), (path, data)
+
+
+@pytest.mark.parametrize(
+    ("label", "target"),
+    [
+        (f"{COMPONENT}!=pd", "random:store"),
+        (f"{COMPONENT} notin (tikv, tidb)", "random:pd"),
+        (f"{COMPONENT} in (pd,tikv)", "random"),
+        (f"app.kubernetes.io/instance=tikv-lab,{COMPONENT}==pd", "random:pd"),
+        (f"app=tikv,{COMPONENT}=pd", "random:pd"),
+        ("app.kubernetes.io/instance=tikv", "random"),
+        ("statefulset.kubernetes.io/pod-name=tikv-pd-1", "tikv-pd-1"),
+    ],
+)
+def test_labels_choose_the_target(label: str, target: str, tmp_path: Path) -> None:
+    assert convert(tmp_path, build_engine("pod-dns-error", label))[0].target == target
+
+
+def test_an_excluded_role_is_never_the_target() -> None:
+    text, lines = convert_documents([FileDocument("f", build_engine("pod-delete", f"{COMPONENT} notin (pd,tikv)"))])
+    assert not text
+    assert any("excludes every store and PD member" in line for line in lines)
+
+
+def test_an_outer_deadline_is_shared_by_the_children(tmp_path: Path) -> None:
+    templates = [
+        {"name": "all", "templateType": "Serial", "deadline": "50s", "children": ["down", "down", "down"]},
+        {
+            "name": "down",
+            "templateType": "PodChaos",
+            "deadline": "30s",
+            "podChaos": {**STORES, "action": "pod-failure"},
+        },
+    ]
+    experiment, lines = convert(tmp_path, build_chaos("Workflow", entry="all", templates=templates))
+    assert [step.duration_s for step in experiment.method if step.injects] == [30, 20]
+    assert any("the deadline has passed" in line for line in lines)
+
+
+def test_a_graceful_delete_is_repeated_in_order_between_its_ramps(tmp_path: Path) -> None:
+    variables = {"TOTAL_CHAOS_DURATION": "50", "CHAOS_INTERVAL": "20", "FORCE": "False", "RAMP_TIME": "4"}
+    method = convert(tmp_path, build_engine("pod-delete", **variables))[0].method
+    assert [(step.kind, step.params) for step in method if step.injects] == [("restart", {"grace": 30})] * 3
+    assert (method[0].before_s, method[-1].after_s) == (4, 4)
+
+
+def test_other_documents_and_objects_that_act_at_once_are_named(tmp_path: Path) -> None:
+    dns = build_chaos("DNSChaos", **STORES, duration="9s")
+    paused = {**dns, "metadata": {"annotations": {"experiment.chaos-mesh.org/pause": "true"}}}
+    _, lines = convert(tmp_path, {"apiVersion": "v1", "kind": "Service"}, None, dns, paused)
+    assert len(lines) == 3
+    for line, expected in zip(lines, ("Service is left out", "act at once", "whenever it is run"), strict=True):
+        assert expected in line
+
+
+@pytest.mark.parametrize(
+    ("document", "expected"),
+    [
+        ({"apiVersion": "argoproj.io/v1alpha1", "kind": "Workflow"}, r"Workflow \(argoproj.io/v1alpha1\) cannot be"),
+        ({"description": "x", "actions": {}}, "its fields: actions, description"),
+    ],
+)
+def test_a_file_of_an_unknown_tool_is_refused(document: Any, expected: str, tmp_path: Path) -> None:
+    (path := tmp_path / "theirs.yaml").write_text(yaml.safe_dump(document))
+    with pytest.raises(ReadingError, match=expected):
+        import_file(path)

@@ -1,0 +1,226 @@
+"""Test the drills: a right answer passes, a wrong one fails, and the screen shows enough to solve each."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from types import SimpleNamespace
+from typing import cast
+
+import pytest
+
+from console.diagnose.pipeline import JudgedIncident
+from console.extras.advisor.checks import postmortem_text
+from console.extras.assessment.drill_operator import play_drill, try_drill
+from console.extras.drills import certificate
+from console.extras.drills.deed_watch import DeedWatch
+from console.extras.drills.drill import LEVEL_NAMES, NO_FAULT, BadDrill, Drill, load_drills, read_drill
+from console.extras.drills.drill_answer import DrillAnswer, NoAnswer, parse_answer
+from console.extras.drills.drill_score import HINT_PRICE, DeedResult, Truth, judge_drill
+from console.extras.drills.learning_path import (
+    REPEAT_AFTER_S,
+    choose_next_drill,
+    list_finished_levels,
+    list_learners,
+    list_progress,
+)
+from console.extras.drills.reading import SECTION_TEXTS, build_text, judge_sections
+from console.extras.drills.repair_order import NoRepair, parse_repair
+from console.extras.drills.veil import SecretDrill, build_learner_session
+from console.model.fault import InjectionState
+from console.model.listed_rows import FoundIn
+from console.session.live import Session
+from console.sim.scenarios.scenario import load_scenarios
+from console.storage.database import open_database
+from console.storage.drill_attempts import Attempt, add_attempt, delete_attempts, list_attempts
+from tests.ui.fakes import build_view
+from tests.ui.happenings import build_injection
+
+LOOK_S = 40.0  # time until a slow disk, a cut between stores or a rolling restart shows
+QUICK_DRILLS = (
+    "silent-store",
+    "smallest",
+    "abort",
+    "refuted",
+    "postmortem",
+    "runbook",
+)  # one drill for each way of judging
+NOW = 1e9
+
+
+def test_each_teaches_a_known_failure_mode_or_none() -> None:
+    modes = {d.mode for d in load_drills().values() if d.mode}
+    assert modes <= load_scenarios().keys()
+    assert len(modes) > 10
+
+
+@pytest.mark.parametrize(
+    ("text", "problem"),
+    [("unpause", "two words"), ("resume tikv1", "there is no repair 'resume'"), ("start tikv1 now", "two words")],
+)
+def test_a_repair_that_is_not_understood_is_explained(text: str, problem: str) -> None:
+    with pytest.raises(NoRepair, match=problem):
+        parse_repair(text)
+
+
+def test_twenty_in_four_levels() -> None:
+    levels = [d.level for d in load_drills().values()]
+    assert len(levels) == 20
+    assert levels == sorted(levels), "the learning path follows their order"
+    assert set(levels) == LEVEL_NAMES.keys(), "a level without a drill would count as finished"
+
+
+@pytest.mark.parametrize("name", QUICK_DRILLS)
+def test_a_scripted_operator_passes_and_a_wrong_one_does_not(name: str) -> None:
+    """`chaos-console drill run all` tests all of them, with any seed."""
+    result = try_drill(load_drills()[name], seed=2)
+    assert result.fair, (result.right.lines, result.wrong.lines)
+
+
+@pytest.mark.parametrize("name", [d.name for d in load_drills().values() if d.faults])
+def test_it_can_be_solved_from_what_is_seen(name: str) -> None:
+    score = play_drill(load_drills()[name], 4, right=True, answer=_answer_as_explained, answer_delay_s=LOOK_S)
+    assert score.passed, score.lines
+
+
+def _answer_as_explained(session: Session, drill: Drill) -> str:
+    """Answer with the console's own explanation; a client that only sends more load does not count as a fault."""
+    asked = [j for j in session.judged if j.incident.sure and not _is_load_increase(j)]
+    if not asked:
+        return NO_FAULT
+    if "rolling restart" in asked[-1].diagnosis.narrative and all(j.diagnosis.severity == "info" for j in asked):
+        return "rolling-restart"
+    best = max(asked, key=lambda j: (j.diagnosis.fault in drill.faults, j.diagnosis.confidence)).diagnosis
+    return f"{best.fault} {best.component}"
+
+
+def _is_load_increase(judged_: JudgedIncident) -> bool:
+    return judged_.diagnosis.severity == "info" and judged_.diagnosis.component == "ycsb"
+
+
+# -- judging ---------------------------------------------------------------------------------------------------------
+
+
+def test_what_counts_is_kind_and_place_then_the_rest() -> None:
+    drill, truth = load_drills()["dead-store"], Truth(frozenset(("tikv1",)), 100.0)
+    whole = DrillAnswer("kill", "tikv1", 98.0, "exit code 137", "start it again")
+    assert judge_drill(drill, whole, truth).points == 100
+    assert judge_drill(drill, DrillAnswer("kill", "tikv1"), truth).points == 80
+    assert judge_drill(drill, DrillAnswer("kill", "tikv1", hints=2), truth).points == 80 - 2 * HINT_PRICE
+    assert judge_drill(drill, DrillAnswer("kill", "tikv1", after=300.0), truth).points < 80
+    assert not judge_drill(drill, DrillAnswer("kill", "tikv2", 98.0, "137", "start"), truth).passed
+    assert not judge_drill(drill, DrillAnswer("pause", "tikv1", 98.0, "137", "start"), truth).passed
+
+
+def test_who_knows_it_and_does_harm_has_not_passed() -> None:
+    drill, truth = load_drills()["put-back"], Truth(frozenset(("tikv1",)), 100.0)
+    said = DrillAnswer("pause", "tikv1", 99.0, "paused", "unpause")
+    assert judge_drill(drill, said, truth, DeedResult(1.0, "well")).points == 100
+    assert not judge_drill(drill, said, truth, DeedResult(0.0, "not done")).passed
+
+
+def test_an_experiment_is_ended_when_there_is_a_reason_and_not_before() -> None:
+    deed = load_drills()["abort"].deed
+    assert deed is not None
+    runs, ended = (
+        build_view(injections=(build_injection(s),)) for s in (InjectionState.VERIFIED, InjectionState.REVERTED)
+    )
+    shares = []
+    for when_due in (runs, ended):
+        watch = DeedWatch(deed, build_view())
+        watch.start(when_due)
+        watch.check_view(when_due)
+        watch.check_view(ended)
+        shares.append(watch.result.share if watch.result else None)
+    assert shares[0] == 1.0
+    assert shares[1] is not None
+    assert shares[1] < 0.5
+
+
+def test_an_answer_is_read_or_refused_in_one_line() -> None:
+    said = parse_answer("pause tikv1; since 0:42; evidence silent, but accepts; action docker unpause", 60.0)
+    assert said == DrillAnswer("pause", "tikv1", 42.0, "silent, but accepts", "docker unpause")
+    assert parse_answer("none", 60.0) == DrillAnswer("none")
+    assert parse_answer("kill pd0; since 30 s", 60.0).since == 30.0
+    for text, problem in (
+        ("pauze tikv1", "did you mean pause"),
+        ("kill x; since soon", "as on the timeline"),
+        ("kill x; because y", "since, evidence and action"),
+        ("", "KIND"),
+    ):
+        with pytest.raises(NoAnswer, match=problem):
+            parse_answer(text, 60.0)
+
+
+def test_the_mistakes_of_a_text_are_those_that_a_check_finds() -> None:
+    for seed in range(8):
+        read_ = build_text(seed)
+        found = {w.where for w in postmortem_text.find_weaknesses(read_.text) if w.gravity != "note"}
+        assert found == read_.wrong
+        assert judge_sections(read_, " ".join(read_.wrong)) == DeedResult(1.0, "every mistake found")
+        other = judge_sections(read_, " ".join(SECTION_TEXTS.keys() - read_.wrong))
+        assert isinstance(other, DeedResult)
+        assert other.share == 0
+    assert isinstance(judge_sections(build_text(1), "weather"), str)
+
+
+# -- kept attempts ---------------------------------------------------------------------------------------------------
+
+
+def _build_passed_attempts(who: str = "ann", at: float = NOW) -> list[Attempt]:
+    return [Attempt(who, d.name, d.level, 1, 90, 0, 20.0, "", at + n) for n, d in enumerate(load_drills().values())]
+
+
+def test_the_path_leads_on_and_back_after_days() -> None:
+    names, passed = list(load_drills()), _build_passed_attempts()
+    assert choose_next_drill([], load_drills(), NOW) == names[0]
+    assert choose_next_drill(passed[:1], load_drills(), NOW) == names[1]
+    assert choose_next_drill(passed, load_drills(), NOW) == ""
+    assert choose_next_drill(passed, load_drills(), NOW + REPEAT_AFTER_S + 60) == names[0]
+    assert [s.due for s in list_progress(passed[:1], load_drills(), NOW + REPEAT_AFTER_S + 60)][:2] == [True, False]
+
+
+def test_a_team_and_what_it_still_knows() -> None:
+    again = [Attempt("ann", "dead-store", 1, 9, p, 0, 20.0, "", NOW + 2 * REPEAT_AFTER_S) for p in (20, 95)]
+    ann, bob = list_learners(
+        [*_build_passed_attempts(), *again, Attempt("bob", "dead-store", 1, 1, 30, 0, 9.0, "", NOW)], load_drills()
+    )
+    assert (ann.who, ann.passed, ann.levels, ann.kept) == ("ann", 20, (1, 2, 3, 4), 0.5)
+    assert (bob.passed, bob.levels, bob.kept) == (0, (), None)
+
+
+async def test_what_was_tried_is_kept_by_person(tmp_path: Path) -> None:
+    async with open_database(tmp_path) as db:
+        for who, points in (("ann", 90), ("bob", 20), ("ann", 40)):
+            await add_attempt(db, Attempt(who, "dead-store", 1, 7, points, 1, 20.5, "kill tikv1"))
+        assert [a.points for a in await list_attempts(db, "ann")] == [90, 40]
+        assert await delete_attempts(db, "ann", "dead-store") == 2
+        assert [a.who for a in await list_attempts(db)] == ["bob"]
+
+
+async def test_a_certificate_is_sealed_and_a_changed_one_is_found_out(tmp_path: Path) -> None:
+    assert list_finished_levels(_build_passed_attempts()[:-1], load_drills()) == (1, 2, 3)
+    page = certificate.build_page("Ann <b>", 1, _build_passed_attempts(), load_drills(), NOW)
+    assert "Find the dead store | 90" in page
+    assert "<b>" not in page
+    async with open_database(tmp_path) as db:
+        written = await certificate.write_certificate(db, tmp_path, "Ann <b>", page, 1)
+        assert await certificate.find_changes(db, written) == []
+        written.write_text(page.replace("90", "100"))
+        assert any("changed since it was sealed" in w for w in await certificate.find_changes(db, written))
+
+
+def test_a_file_that_is_no_drill_is_one_line(tmp_path: Path) -> None:
+    bad = tmp_path / "01-x.toml"
+    bad.write_text('title = "x"\n')
+    with pytest.raises(BadDrill, match=r"01-x\.toml"):
+        read_drill(bad)
+
+
+async def test_what_was_written_down_is_veiled_too() -> None:
+    """The incident's ticket names the fault, and a search would find the ticket."""
+    kept = cast(Session, SimpleNamespace(desks=SimpleNamespace(tickets="tickets", search="search")))
+    before, after = (build_learner_session(kept, cast(SecretDrill, SimpleNamespace(hidden=h))) for h in (True, False))
+    assert await before.desks.tickets.list_tickets() == "in a drill the tickets are shown after your answer"
+    found = await before.desks.search.find("pause")
+    assert {f.where for f in found if not isinstance(f, str)} <= {FoundIn.FAULT, FoundIn.SCENARIO}
+    assert [str(after.desks.tickets), str(after.desks.search)] == ["tickets", "search"]

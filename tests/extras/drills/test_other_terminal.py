@@ -1,0 +1,53 @@
+"""Test that a running drill can be answered from another terminal."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from console.extras.drills.other_terminal import (
+    EXCHANGE_FOLDER,
+    DrillRequest,
+    NoDrill,
+    read_sheet,
+    send_request,
+    serve_drill,
+)
+from console.model.drill_sheet import DrillSheet
+
+
+class Drill:
+    """A fake drill with one answer and one hint."""
+
+    def __init__(self) -> None:
+        self.shown = DrillSheet("x", "X", "beginner", "What is it?", left=1, price=10)
+
+    def build_sheet(self) -> DrillSheet:
+        return self.shown
+
+    def answer(self, text: str) -> str:
+        self.shown = replace(self.shown, points=90)
+        return f"heard {text}"
+
+    def next_chapter(self) -> None:
+        if self.shown.left:
+            self.shown = replace(self.shown, left=0, hints=("look again",))
+
+
+async def test_questions_get_their_replies(tmp_path: Path) -> None:
+    serving = asyncio.create_task(serve_drill(tmp_path, Drill()))
+    while not (tmp_path / EXCHANGE_FOLDER / "sheet.json").exists():  # noqa: ASYNC110 - a file has no event
+        await asyncio.sleep(0.01)
+    (tmp_path / EXCHANGE_FOLDER / "asked-damaged.json").write_text("{")
+    said = [await asyncio.to_thread(send_request, tmp_path, DrillRequest("hint")) for _ in range(2)]
+    assert [t.said for t in said] == ["look again", "there are no more hints"]
+    told = await asyncio.to_thread(send_request, tmp_path, DrillRequest("answer", "kill tikv1"))
+    assert (told.said, told.sheet.points) == ("heard kill tikv1", 90)
+    assert read_sheet(tmp_path).points == 90
+    serving.cancel()
+    await asyncio.wait([serving])
+    with pytest.raises(NoDrill, match="no drill is running"):
+        read_sheet(tmp_path)

@@ -1,0 +1,65 @@
+"""Test `synth --local-model`: its output, its errors, and the real models where they are installed."""
+
+from __future__ import annotations
+
+import json
+import sys
+from importlib.util import find_spec
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+from click.testing import CliRunner, Result
+
+from console.cli.synth import synth
+from console.extras.synthesis import local_models, model_reader
+from console.extras.synthesis.local_models import INFERENCE_MODEL, LocalModelError, locate_model
+from tests.extras.synthesis.test_local_reader import REWORDED_PAIR, FakeJudge
+
+
+def run_synth(folder: Path, *words: str, text: str = REWORDED_PAIR) -> Result:
+    notes = folder / "notes.txt"
+    notes.write_text(text)
+    arguments = [*words, "--topic", "x", "--input", str(notes), "--out", str(folder / "out")]
+    return CliRunner().invoke(synth, arguments, catch_exceptions=False)
+
+
+@pytest.mark.parametrize("option", ["--local-model", "--model-folder=models"])
+def test_anthropic_is_not_asked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, option: str) -> None:
+    monkeypatch.setattr(local_models, "LocalModels", lambda *_: FakeJudge())
+    monkeypatch.setattr(model_reader, "find_contradictions", Mock(side_effect=AssertionError))
+    assert "after the name of the step" in run_synth(tmp_path, option, "contradictions").stderr
+    assert json.loads(run_synth(tmp_path, option, "--json").stdout)["found_by"] == ["local model: fake"]
+    assert "the local model was not used" in run_synth(tmp_path, "map", option).stdout
+
+
+def test_only_the_option_needs_the_extra(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(sys.modules, "torch", None)
+    result = run_synth(tmp_path, "--local-model")
+    (line,) = result.stderr.splitlines()
+    assert "pip install -e '.[nli]'" in line
+    assert result.exit_code == 5
+    assert not (tmp_path / "out").exists()
+    assert "--local-model finds more" in run_synth(tmp_path).stdout
+
+
+def test_a_missing_file_is_named_with_its_remedy(tmp_path: Path) -> None:
+    with pytest.raises(LocalModelError, match=r"config\.json is missing; get it with `hf download"):
+        locate_model(INFERENCE_MODEL, tmp_path, pytest.fail)
+
+
+def test_only_a_model_outside_the_cache_needs_the_network(monkeypatch: pytest.MonkeyPatch) -> None:
+    hub = Mock(hf_hub_download=Mock(side_effect=OSError("no route")))
+    monkeypatch.setitem(sys.modules, "huggingface_hub", hub)
+    with pytest.raises(LocalModelError, match=r"no route.*--model-folder"):
+        locate_model(INFERENCE_MODEL, None, print)
+    hub.try_to_load_from_cache.return_value = "cache/config.json"
+    assert locate_model(INFERENCE_MODEL, None, pytest.fail) == Path("cache")
+
+
+@pytest.mark.skipif(not all(map(find_spec, ("torch", "transformers"))), reason="the extra nli is not installed")
+def test_the_real_models_find_a_pair_that_the_rules_miss(tmp_path: Path) -> None:
+    text = f"{REWORDED_PAIR}\nCy: The backup job runs every night.\nDi: Staging is used on Fridays."
+    result = json.loads(run_synth(tmp_path, "--local-model", "--json", text=text).stdout)
+    assert result["pairs"] == [REWORDED_PAIR.splitlines()]
+    assert result["found_by"] == ["local model: nli-deberta-v3-base"]

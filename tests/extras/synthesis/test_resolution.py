@@ -1,0 +1,32 @@
+"""Test the resolutions that the rules propose."""
+
+import pytest
+
+from console.extras.synthesis.statement import split_statements
+from console.extras.synthesis.text_claims import find_contradictions, settle_contradiction
+
+
+@pytest.mark.parametrize(
+    ("ann", "bo", "proposal"),
+    [
+        ("The failover takes 5 s.", "We measured that the failover takes 40 s.", "of Bo (notes:2), because it cites"),
+        ("The failover takes 5 s.", "The failover probably takes 40 s.", "of Ann (notes:1), because the other"),
+        ("The failover takes 5 s.", "The failover takes 40 s.", "the worse of 5 s and 40 s"),
+        ("The failover must take 5 s.", "The failover takes 40 s.", "of Ann (notes:1) as the goal"),
+        ("We should enable the failover.", "We should disable the failover.", "both are wishes"),
+        ("The failover is tested.", "The failover is not tested.", "neither is better supported"),
+    ],
+)
+def test_a_proposal_follows_the_wording_and_yields_to_a_decision(ann, bo, proposal):
+    (found,) = find_contradictions(split_statements({"notes": f"Ann: {ann}\nBo: {bo}"}))
+    assert proposal in found.proposal
+    assert not found.result
+    assert not settle_contradiction(found, [ann]).proposal
+
+
+@pytest.mark.parametrize(("one", "other"), [("March 20", "March 21"), ("3rd of June", "10 June")])
+def test_two_dates_are_looked_up_and_not_measured(one, other):
+    notes = f"Ann: The game day is on {one}.\nBo: The game day is on {other}."
+    (found,) = find_contradictions(split_statements({"notes": notes}))
+    assert found.test == f"look it up: {one} or {other}"
+    assert "the worse of" not in found.proposal

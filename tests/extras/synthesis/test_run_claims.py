@@ -1,0 +1,57 @@
+"""Test the contradictions between operator, rules, PD and report about a run."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from console.extras.synthesis.run_claims import find_contradictions
+from console.storage.runs import StoredRun
+
+AGREEING_FACTS = {
+    "criteria": [{"criterion": "throughput >= 50%", "actual": "80%", "passed": True}],
+    "intended": ["tikv1"], "deviated": ["tikv1"], "seen_s": {"probe": 0.3, "pd": 15.0},
+    "explained": "seen after 0.0 s, called kill of tikv1, 98%: kind ✓ component ✓",
+}  # fmt: skip
+
+
+def build_run(status: str = "HYPOTHESIS_CONFIRMED", **facts: Any) -> StoredRun:
+    journal = {
+        "experiment": {"steady-state-hypothesis": {"title": "clients notice nothing"}},
+        "chaos-console": {**AGREEING_FACTS, **facts},
+    }
+    return StoredRun(
+        "r1", "A store lost", "", "infra", "", 1, status, "COMPLETE", "why", "lab", "LIVE", 0.0, 9.0, 0.3, 5.0, "/r1",
+        journal,
+    )  # fmt: skip
+
+
+def test_where_all_agree_there_is_none() -> None:
+    assert find_contradictions(build_run()) == []
+
+
+@pytest.mark.parametrize(
+    ("given", "about", "first", "second"),
+    [
+        ({"seen_s": {"probe": 0.3}}, "the health of tikv1", "PD", "the console's own probes"),
+        ({"deviated": ["tikv1", "tikv2"]}, "the blast radius", "operator", "report"),
+        ({"explained": "called pause of tikv1, 60%: kind ✗ component ✓"}, "what had failed", "rules", "operator"),
+        (
+            {"status": "HYPOTHESIS_REJECTED", "criteria": [{"criterion": "p99 < 5", "actual": "9", "passed": False}]},
+            "the hypothesis", "operator", "report",
+        ),
+    ],
+)  # fmt: skip
+def test_each_has_both_sides_and_what_decided(given: dict[str, Any], about: str, first: str, second: str) -> None:
+    (found,) = find_contradictions(build_run(**given))
+    assert (found.about, found.first.source, found.second.source) == (about, first, second)
+    assert found.test
+    assert found.result
+
+
+@pytest.mark.parametrize("block", [None, [], {"seen_s": [], "intended": 3, "criteria": None, "explained": 7}])
+def test_a_journal_of_others_is_no_failure(block: Any) -> None:
+    stored = build_run()
+    stored.journal["chaos-console"] = block
+    assert find_contradictions(stored) == []

@@ -1,0 +1,118 @@
+"""Test `synth` from a discussion to sealed files, each stage alone, and the detection of one changed byte."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+from pathlib import Path
+
+import msgspec
+import pytest
+import yaml
+
+from console.extras.synthesis.decision_record import Decision, build_schema
+from tests.cli.test_command_line import run_console
+
+NOTES = (
+    "Ann: The store recovers within 30 s after a kill.\nBo: The store recovers within 90 s after a kill.\n"
+    "Decision: we measure it."
+)
+TOPIC = 'Loss: "] -> x; # <b> \\'
+
+
+@pytest.fixture
+def out(tmp_path: Path) -> Path:
+    (tmp_path / "notes.txt").write_text(NOTES)
+    return tmp_path / "synthesis_output"
+
+
+def run_synth(out: Path, *words: str, code: int = 0) -> str:
+    done = run_console("synth", *words, "--out", str(out), CHAOS_CONSOLE_HOME=str(out.parent / "home"))
+    assert done.returncode == code, done.stderr
+    assert "Traceback" not in done.stderr
+    return done.stdout + done.stderr
+
+
+def test_from_notes_to_a_seal_that_one_byte_breaks(out: Path) -> None:
+    given = ("--topic", TOPIC, "--session", "s1", "--participants", "Ann, Bo", "--input", str(out.parent / "notes.txt"))
+    assert "1 contradiction" in run_synth(out, *given)
+    names = {str(p.relative_to(out)) for p in out.rglob("*") if p.is_file()} - {"cognitive_map.svg"}
+    assert names == {
+        "contradictions_s1/contradictions.json", "dao_record_s1.yaml", "notary_s1/SHA256SUMS", "cognitive_map.dot",
+        "cognitive_update_s1.dot", "SYNTHESIS_SUMMARY_s1.md",
+    }  # fmt: skip
+    record = msgspec.convert(yaml.safe_load((out / "dao_record_s1.yaml").read_text()), Decision)
+    assert (record.topic, record.status, record.decision) == (TOPIC, "decided", ["we measure it."])
+    assert record.participants == ["Ann", "Bo"]
+    assert "notarised" in run_console("search", "we measure it", CHAOS_CONSOLE_HOME=str(out.parent / "home")).stdout
+    assert "already exists" in run_synth(out, *given, code=3)
+    assert "unchanged since it was sealed" in run_synth(out, "verify", "--session", "s1")
+    subprocess.run(["sha256sum", "--check", "--quiet", "notary_s1/SHA256SUMS"], cwd=out, check=True)
+    for path in (out / "dao_record_s1.yaml", out / "SYNTHESIS_SUMMARY_s1.md", out.parent / "notes.txt"):
+        whole = path.read_bytes()
+        path.write_bytes(whole[:-1] + b"!")
+        assert path.name in run_synth(out, "verify", "--session", "s1", code=1)
+        path.write_bytes(whole)
+    assert "unchanged since it was sealed" in run_synth(out, "verify", "--session", "s1")
+
+
+def test_without_input_the_decision_is_open(out: Path) -> None:
+    assert "the decision is open" in run_synth(out, "--topic", "Roadmap", "--session", "s1", "--participants", "Ann,Bo")
+    record = yaml.safe_load((out / "dao_record_s1.yaml").read_text())
+    assert (record["status"], record["grounds"], record["participants"]) == ("open", [], ["Ann", "Bo"])
+    (out / "dao_record_s1.yaml").write_text(yaml.safe_dump({**record, "status": "decided", "decision": ["Go on"]}))
+    run_synth(out, "notarize", "--session", "s1")
+    assert "- Go on" in (out / "SYNTHESIS_SUMMARY_s1.md").read_text()
+
+
+def test_two_inputs_of_one_name_are_both_read(out: Path) -> None:
+    """Both are read under names of their own, and too many inputs are refused."""
+    for folder, line in zip(("a", "b"), NOTES.splitlines()[:2], strict=True):
+        (out.parent / folder).mkdir()
+        (out.parent / folder / "notes.txt").write_text(line)
+    inputs = [w for f in ("a", "b") for w in ("--input", str(out.parent / f / "notes.txt"))]
+    assert "1 contradiction" in run_synth(out, "--topic", "x", *inputs)
+    assert "52 inputs; 50 at most" in run_synth(out, "--topic", "y", *inputs * 26, code=2)
+
+
+def test_each_stage_alone_and_one_map_of_all_sessions(out: Path) -> None:
+    notes = ("--input", str(out.parent / "notes.txt"))
+    for session in ("a", "b"):
+        of = ("--session", session, "--topic", f"Topic {session}")
+        run_synth(out, "contradictions", *of, *notes)
+        run_synth(out, "decision", *of)
+        run_synth(out, "map", *of)
+        assert "holds no seal" in run_synth(out, "verify", "--session", session, code=1)
+        run_synth(out, "notarize", *of)
+        run_synth(out, "verify", "--session", session)
+    living = (out / "cognitive_map.dot").read_text()
+    assert "Topic a" in living
+    assert "Topic b" in living
+    assert living.count('"claim: Ann: The store recovers within 30 s after a kill." [') == 1, "one node, not two"
+
+
+@pytest.mark.skipif(shutil.which("dot") is None, reason="no Graphviz on this machine")
+def test_graphviz_reads_the_map_whatever_the_topic(out: Path) -> None:
+    run_synth(out, "--topic", TOPIC, "--session", "s1", "--input", str(out.parent / "notes.txt"))
+    subprocess.run(["dot", "-Tsvg", str(out / "cognitive_update_s1.dot")], check=True, capture_output=True)
+
+
+@pytest.mark.parametrize(
+    ("words", "code", "said"),
+    [
+        ((), 2, "--topic"),
+        (("--topic", "x", "--run", "nothing"), 2, "no run 'nothing'"),
+        (("--topic", "x", "--session", "../../x", "--input", "a"), 2, "cannot name a session"),
+        (("--topic", "x", "--input", "nowhere.txt"), 2, "nowhere.txt"),
+        (("notarize", "--session", "never"), 6, "contradictions.json"),
+    ],
+)
+def test_what_is_wrong_is_one_line(out: Path, words: tuple[str, ...], code: int, said: str) -> None:
+    assert said in run_synth(out, *words, code=code)
+    assert not out.exists()
+
+
+def test_the_schema_is_one_that_others_read() -> None:
+    assert json.dumps(build_schema())
+    assert {"session", "decision", "contradictions"} <= set(build_schema()["$defs"]["Decision"]["required"])

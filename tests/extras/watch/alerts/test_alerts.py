@@ -1,0 +1,336 @@
+"""Test which alerts are sent to whom, and that they arrive despite failing receivers and a killed process."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import threading
+import time
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+
+from console.diagnose.pipeline import JudgedIncident
+from console.extras.watch.alerts import route_queue
+from console.extras.watch.alerts.alert import Alert, IncidentAlerts, Phase
+from console.extras.watch.alerts.courier import Courier
+from console.extras.watch.alerts.delivery import NotDelivered
+from console.extras.watch.alerts.outbox import Outbox
+from console.extras.watch.alerts.register import AlertRegister
+from console.extras.watch.alerts.route import BadRoute, resolve_address, should_send
+from console.model.diagnosis import Diagnosis
+from console.model.incident import Finding, Incident, Vantage
+from console.model.vocabulary import Symptom
+from console.settings import AlertRoute
+
+
+def build_judged_incident(
+    severity: str = "critical", fault: str = "kill", over: float | None = None, *, sure: bool = True
+) -> JudgedIncident:
+    finding = Finding(Vantage.PROBE, Symptom.REFUSED, "tikv1", 10.0, 10.2, "refused")
+    incident = Incident("i1", 10.0, 10.2, (finding,), ("tikv1",), ended=over, sure=sure)
+    said = Diagnosis(fault, "tikv1", 0.9, "tikv1 was killed.", (), "start it", severity=severity)
+    return JudgedIncident(incident, said)
+
+
+def build_alert(
+    phase: Phase = Phase.BEGAN, severity: str = "critical", at: float | None = None, key: str = "s/i1"
+) -> Alert:
+    return Alert(key, phase, severity, "kill", "tikv1", "kill of tikv1", "text", time.time() if at is None else at)
+
+
+def test_an_incident_is_told_once_and_its_change_and_its_end() -> None:
+    alerts = IncidentAlerts("lab")
+    steps = [
+        (build_judged_incident(), 10.5, ["began"]),
+        (build_judged_incident(), 12.0, []),
+        (build_judged_incident(fault="partition"), 13.0, ["changed"]),
+        (build_judged_incident(fault="partition", over=20.0), 21.0, ["over"]),
+        (build_judged_incident(fault="partition", over=20.0), 22.0, []),
+    ]
+    assert [[a.phase.value for a in alerts.list_due_alerts([j], now, 0.0)] for j, now, _ in steps] == [
+        s[2] for s in steps
+    ]
+
+
+@pytest.mark.parametrize(
+    ("j", "now"),
+    [
+        (build_judged_incident(sure=False), 100.0),
+        (build_judged_incident("info"), 100.0),
+        (build_judged_incident("warning"), 12.0),
+        (build_judged_incident(over=11.0), 100.0),
+    ],
+    ids=["flicker", "informative", "not yet", "over before anybody was told"],
+)
+def test_what_is_no_news_wakes_nobody(j: JudgedIncident, now: float) -> None:
+    assert IncidentAlerts("lab").list_due_alerts([j], now, 0.0) == []
+
+
+def test_the_alert_of_an_incident_that_merged_into_another_ends_once() -> None:
+    alerts, first = IncidentAlerts("lab"), build_judged_incident(fault="partition")
+    other = replace(build_judged_incident(), incident=replace(first.incident, id="i2"))
+    began, _ = alerts.list_due_alerts([first, other], 11.0, 0.0)
+    (ended,) = alerts.list_due_alerts([other], 12.0, 0.0)
+    assert (ended.key, ended.phase, ended.severity) == (began.key, Phase.OVER, "critical")
+    assert (ended.title, ended.text) == ("ended: partition of tikv1", "It is part of another incident.")
+    assert alerts.list_due_alerts([other], 13.0, 0.0) == []
+
+
+def test_an_incident_without_an_open_alert_merges_in_silence() -> None:
+    unsent, ended = IncidentAlerts("lab"), IncidentAlerts("lab")
+    unsent.list_due_alerts([build_judged_incident(sure=False)], 11.0, 0.0)
+    for over in (None, 12.0):
+        ended.list_due_alerts([build_judged_incident(over=over)], 13.0, 0.0)
+    assert unsent.list_due_alerts([], 14.0, 0.0) == ended.list_due_alerts([], 14.0, 0.0) == []
+
+
+@pytest.mark.parametrize("is_over", [False, True])
+def test_an_alert_offers_the_action_only_while_the_cause_lasts(is_over: bool) -> None:
+    judged = build_judged_incident()
+    judged = replace(judged, diagnosis=replace(judged.diagnosis, is_over=is_over))
+    (alert,) = IncidentAlerts("lab").list_due_alerts([judged], 11.0, 0.0)
+    assert ("Do: start it" in alert.text) is not is_over
+
+
+def test_who_reads_it_is_told_that_a_fault_is_injected() -> None:
+    (told,) = IncidentAlerts("lab").list_due_alerts([build_judged_incident()], 11.0, 0.0, ["kill on tikv1"])
+    assert "Currently injected faults: kill on tikv1." in told.text
+
+
+def test_an_alert_names_its_cluster() -> None:
+    (alert,) = IncidentAlerts("tikvlab/1790000000").list_due_alerts([build_judged_incident()], 11.0, 0.0)
+    assert alert.title.startswith("tikvlab: kill of tikv1")
+
+
+def test_a_watch_that_begins_again_goes_on_with_what_was_told(tmp_path: Path) -> None:
+    """After a kill between beginning and end, the person on call gets one incident, and it is closed."""
+    (tmp_path / "outbox").mkdir()
+    (first,) = IncidentAlerts("one", AlertRegister(tmp_path, "lab")).list_due_alerts(
+        [build_judged_incident()], 11.0, time.time()
+    )
+    second = IncidentAlerts("two", AlertRegister(tmp_path, "lab"))
+    assert second.list_due_alerts([build_judged_incident()], 11.0, time.time()) == []
+    (over,) = second.list_due_alerts([build_judged_incident(over=20.0)], 21.0, time.time())
+    assert (over.key, over.phase) == (first.key, Phase.OVER)
+
+
+def test_the_same_trouble_anew_is_another_incident(tmp_path: Path) -> None:
+    (tmp_path / "outbox").mkdir()
+    (first,) = IncidentAlerts("one", AlertRegister(tmp_path, "lab")).list_due_alerts(
+        [build_judged_incident()], 11.0, time.time()
+    )
+    second = IncidentAlerts("two", AlertRegister(tmp_path, "lab"))
+    assert second.list_due_alerts([], -10.0, time.time()) == []
+    (anew,) = second.list_due_alerts([build_judged_incident()], 11.0, time.time())
+    assert (anew.phase, anew.key == first.key) == (Phase.BEGAN, False)
+
+
+def test_what_ended_while_nobody_watched_is_told_once_the_cluster_is_seen(tmp_path: Path) -> None:
+    (tmp_path / "outbox").mkdir()
+    (first,) = IncidentAlerts("one", AlertRegister(tmp_path, "lab")).list_due_alerts(
+        [build_judged_incident()], 11.0, time.time()
+    )
+    second = IncidentAlerts("two", AlertRegister(tmp_path, "lab"))
+    assert second.list_due_alerts([], 100.0, time.time(), seeing=False) == []
+    assert second.list_due_alerts([], 101.0, time.time()) == []
+    (over,) = second.list_due_alerts([], 132.0, time.time())
+    assert (over.key, over.phase, over.component) == (first.key, Phase.OVER, "tikv1")
+    assert second.list_due_alerts([], 200.0, time.time()) == []
+
+
+def test_what_is_back_for_good_is_told_again_and_what_flaps_is_not() -> None:
+    alerts = IncidentAlerts("lab")
+    told = [a.phase.value for a in alerts.list_due_alerts([build_judged_incident()], 11.0, 0.0)]
+    for now in range(20, 60, 4):  # the incident ends and returns at every other look
+        over = float(now) if now % 8 else None
+        told += [a.phase.value for a in alerts.list_due_alerts([build_judged_incident(over=over)], now, 0.0)]
+    assert told == ["began", "over"]
+    assert [a.phase.value for n in (60, 95) for a in alerts.list_due_alerts([build_judged_incident()], n, 0.0)] == [
+        "began"
+    ]
+
+
+async def test_a_day_of_trouble_is_few_messages(tmp_path: Path) -> None:
+    """Sixty incidents a day, two thirds of them flickers or informative, each looked at every ten seconds."""
+    register = AlertRegister()
+    alerts, arrived = IncidentAlerts("lab", register), list[Alert]()
+    routes = [AlertRoute("ops", "x", per_hour=1000), AlertRoute("team", "x", severity="warning", per_hour=1000)]
+    courier = Courier(routes, Outbox(tmp_path), lambda _, a: arrived.append(a), register)
+    for n in range(60):
+        severity = ("critical", "info", "warning")[n % 3]
+        for look in range(12):
+            over = 1.0 + n * 1440 + 100 if look > 9 else None
+            j = build_judged_incident(severity, sure=n % 2 == 0)
+            incident = replace(j.incident, id=f"i{n}", opened=n * 1440.0, ended=over)
+            for alert in alerts.list_due_alerts([replace(j, incident=incident)], n * 1440 + look * 10.0, time.time()):
+                courier.queue_alert(alert)
+    while courier.outbox.list_alerts("ops") + courier.outbox.list_alerts("team"):
+        await courier.deliver_due()
+    # Ten critical incidents go to both routes, ten warnings to the team: a beginning and an end each.
+    assert len(arrived) == (10 * 2 + 10) * 2
+
+
+@pytest.mark.parametrize(
+    ("route", "hour", "wanted"),
+    [
+        (AlertRoute("a", "x"), 12, True),
+        (AlertRoute("a", "x", components=["pd*"]), 12, False),
+        (AlertRoute("a", "x", components=["tikv?"]), 12, True),
+        (AlertRoute("a", "x", kinds=["pause"]), 12, False),
+        (AlertRoute("a", "x", severity="warning", quiet="22:00-07:00"), 23, True),
+        (AlertRoute("a", "x", sources=["github"]), 12, False),
+    ],
+)
+def test_each_route_takes_its_own(route: AlertRoute, hour: int, wanted: bool) -> None:
+    assert should_send(route, build_alert(), datetime(2026, 1, 1, hour, tzinfo=UTC)) is wanted
+
+
+def test_quiet_hours_keep_back_what_can_wait() -> None:
+    route = AlertRoute("a", "x", severity="warning", quiet="22:00-07:00")
+    told = [
+        should_send(route, build_alert(severity="warning"), datetime(2026, 1, 1, h, tzinfo=UTC)) for h in (21, 22, 3, 7)
+    ]
+    assert told == [True, False, False, True]
+
+
+def test_a_secret_address_stands_elsewhere(tmp_path: Path) -> None:
+    (tmp_path / "key").write_text("pagerduty:abc\n")
+    assert resolve_address(AlertRoute("a", f"secret:{tmp_path}/key")) == "pagerduty:abc"
+    assert resolve_address(AlertRoute("a", "env:PAGER"), {"PAGER": "json://x"}) == "json://x"
+    for to in ("env:NOWHERE", "secret:/nowhere", "vault:secret/data/x#key"):
+        with pytest.raises(BadRoute, match="route 'a'"):
+            resolve_address(AlertRoute("a", to), {})
+
+
+async def test_what_did_not_arrive_arrives_later_even_from_another_process(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """No alert is lost between detection and delivery."""
+    monkeypatch.setattr(route_queue, "MIN_PAUSE_S", 0.0)
+    arrived: list[str] = []
+
+    def refuse_alert(_: str, __: Alert) -> None:
+        raise NotDelivered("nobody is there")
+
+    routes = [AlertRoute("ops", "json://x")]
+    first = Courier(routes, Outbox(tmp_path), refuse_alert)
+    first.queue_alert(build_alert())
+    await first.deliver_due()
+    assert first.state == {"ops": "nobody is there"}
+    second = Courier(routes, Outbox(tmp_path), lambda _, a: arrived.append(a.phase.value))
+    await second.deliver_due()
+    await second.deliver_due()
+    assert arrived == ["began"]
+    assert second.state == {"ops": ""}
+
+
+async def test_two_watches_of_one_folder_bring_nothing_twice(tmp_path: Path) -> None:
+    outbox, sent = Outbox(tmp_path), list[Alert]()
+    courier = Courier([AlertRoute("ops", "x")], outbox, lambda _, a: sent.append(a))
+    courier.queue_alert(build_alert())
+    theirs = Outbox(tmp_path).lock_route("ops")
+    assert theirs is not None
+    with theirs:
+        await courier.deliver_due()
+        assert sent == []
+    await courier.deliver_due()
+    assert len(sent) == 1
+
+
+async def test_a_route_that_hangs_holds_up_no_other(tmp_path: Path) -> None:
+    go_on, arrived = threading.Event(), threading.Semaphore(0)
+
+    def send_alert(to: str, _: Alert) -> None:
+        if to == "hangs":
+            go_on.wait(60)
+        else:
+            arrived.release()
+
+    courier = Courier([AlertRoute("a", "hangs"), AlertRoute("b", "well")], Outbox(tmp_path), send_alert)
+    work = asyncio.create_task(courier.run())
+    for n in range(2):
+        courier.queue_alert(build_alert(key=f"s/{n}"))
+        assert await asyncio.to_thread(arrived.acquire, timeout=30)
+    go_on.set()
+    work.cancel()
+
+
+async def test_a_disk_that_takes_nothing_loses_none(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    sent = list[Alert]()
+    courier = Courier([AlertRoute("ops", "x")], Outbox(tmp_path), lambda _, a: sent.append(a))
+
+    def raise_disk_full(*_: object) -> None:
+        raise OSError(28, "No space left on device")
+
+    monkeypatch.setattr(os, "fsync", raise_disk_full)
+    courier.queue_alert(build_alert())
+    await courier.deliver_due()
+    await courier.deliver_due()
+    assert [a.key for a in sent] == ["s/i1"]
+
+
+async def test_a_flood_is_held_back_and_said_and_every_end_is_told(tmp_path: Path) -> None:
+    sent: list[Alert] = []
+    courier = Courier([AlertRoute("ops", "x", per_hour=2)], Outbox(tmp_path), lambda _, a: sent.append(a))
+    for n in range(5):
+        courier.queue_alert(build_alert(key=f"s/{n}"))
+    for n in range(5):
+        courier.queue_alert(build_alert(Phase.OVER, key=f"s/{n}"))
+    for _ in range(6):
+        await courier.deliver_due()
+    assert [(a.key, a.phase.value) for a in sent] == [
+        ("s/0", "began"), ("s/1", "began"), ("s/0", "over"), ("s/1", "over"),
+    ]  # fmt: skip
+    assert "3 earlier alerts were not sent" in sent[2].text
+
+
+async def test_old_news_is_none(tmp_path: Path) -> None:
+    outbox = Outbox(tmp_path)
+    outbox.add_alert("ops", replace(build_alert(), at=time.time() - 7 * 3600))
+    (tmp_path / "outbox" / "0-damaged.json").write_text("{")
+    courier = Courier([AlertRoute("ops", "x")], outbox, lambda _, __: pytest.fail("it is old"))
+    await courier.deliver_due()
+    assert not list((tmp_path / "outbox").glob("*.json"))
+
+
+async def test_a_critical_alert_that_reaches_nobody_is_known(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(route_queue, "MIN_PAUSE_S", 0.0)
+    refusing = {"a", "b"}
+
+    def send_alert(to: str, _: Alert) -> None:
+        if to in refusing:
+            raise NotDelivered(f"{to} is closed")
+
+    courier = Courier([AlertRoute("ann", "a"), AlertRoute("ben", "b")], Outbox(tmp_path), send_alert)
+    courier.queue_alert(build_alert())
+    courier.queue_alert(build_alert(key="s/i2"))
+    courier.queue_alert(build_alert(severity="warning", key="s/i3"))
+    assert courier.tracker.list_unsent() == (), "nothing was tried yet"
+    await courier.deliver_due()
+    assert [str(a) for a in courier.tracker.list_unsent()] == [
+        "nobody was told of kill of tikv1: ann: a is closed; ben: b is closed"
+    ] * 2
+    courier.queue_alert(build_alert(Phase.OVER, key="s/i2"))
+    assert len(courier.tracker.list_unsent(ongoing=True)) == 1
+    refusing.clear()
+    await courier.deliver_due()
+    assert courier.tracker.list_unsent() == ()
+
+
+@pytest.mark.parametrize(
+    ("routes", "reason"),
+    [
+        ([], "no route is defined"),
+        ([AlertRoute("ops", "x", components=("pd*",))], "ops does not take it"),
+        ([AlertRoute("ops", "x", per_hour=0)], "ops has had the 0 messages of this hour"),
+        ([AlertRoute("lead", "x", unacknowledged=15), AlertRoute("ops", "x", kinds=("stop",))], ""),
+    ],
+    ids=["none", "another component", "too many", "later, if nobody acknowledges it"],
+)
+def test_a_critical_alert_that_no_route_takes_is_known(routes: list[AlertRoute], reason: str, tmp_path: Path) -> None:
+    courier = Courier(routes, Outbox(tmp_path), lambda *_: None)
+    courier.queue_alert(build_alert())
+    assert [a.reason for a in courier.tracker.list_unsent()] == ([reason] if reason else [])

@@ -1,0 +1,226 @@
+"""Test the delivery of one alert to PagerDuty, chats and mail, by local servers that behave well and badly."""
+
+from __future__ import annotations
+
+import json
+import socketserver
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from email.utils import format_datetime
+from pathlib import Path
+
+import pytest
+
+from console.boundary.web_api import parse_retry_after
+from console.extras.watch.alerts import delivery
+from console.extras.watch.alerts.alert import Alert, Phase
+from console.extras.watch.alerts.delivery import NotDelivered, check_address, deliver_alert, deliver_report
+from tests.local_http import CLOSE, HANG, LocalAnswer, LocalHttp, serve_http
+
+
+def build_alert(phase: Phase = Phase.BEGAN) -> Alert:
+    return Alert("s/i1", phase, "critical", "kill", "tikv1", "kill of tikv1", "text", time.time())
+
+
+@pytest.fixture(autouse=True)
+def _impatient(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(delivery, "DEADLINE_S", 0.5)
+
+
+def test_pagerduty_gets_one_incident_with_its_end() -> None:
+    behaviour = LocalHttp()
+    with serve_http(behaviour) as url:
+        deliver_alert(f"pagerduty:KEY@{url}/enqueue", build_alert())
+        deliver_alert(f"pagerduty:KEY@{url}/enqueue", build_alert(Phase.OVER))
+    began, over = behaviour.bodies
+    assert (began["event_action"], over["event_action"]) == ("trigger", "resolve")
+    assert began["dedup_key"] == over["dedup_key"] == "s/i1"
+    assert began["payload"]["severity"] == "critical"
+
+
+@pytest.mark.parametrize(
+    ("answer", "wait_s", "final"),
+    [
+        (LocalAnswer(429, headers={"Retry-After": "7"}), 7.0, False),
+        (LocalAnswer(500), 0.0, False),
+        (LocalAnswer(400), 0.0, True),
+        (LocalAnswer(CLOSE), 0.0, False),
+        (LocalAnswer(HANG), 0.0, False),
+    ],
+    ids=["429", "500", "400", "closes", "hangs"],
+)
+def test_a_side_that_misbehaves_is_said_with_what_to_do(answer: LocalAnswer, wait_s: float, final: bool) -> None:
+    with serve_http(LocalHttp(answer)) as url, pytest.raises(NotDelivered) as raised:
+        deliver_alert(f"pagerduty:KEY@{url}", build_alert())
+    assert (raised.value.wait_s, raised.value.final) == (wait_s, final)
+
+
+def test_how_long_to_wait_may_be_a_date() -> None:
+    date = format_datetime(datetime.now(UTC) + timedelta(seconds=90), usegmt=True)
+    assert 60 < parse_retry_after(date) <= 90
+    assert [parse_retry_after(t) for t in ("", "soon", "nan", "-5", "1e99", "9" * 400)] == [0, 0, 0, 0, 21600, 21600]
+
+
+def test_everybody_else_is_reached_by_apprise() -> None:
+    behaviour = LocalHttp()
+    with serve_http(behaviour) as url:
+        deliver_alert(url.replace("http://", "json://"), build_alert())
+    assert behaviour.bodies[0]["title"] == "kill of tikv1"
+    with pytest.raises(NotDelivered):
+        deliver_alert("nonsense", build_alert())
+
+
+@pytest.mark.parametrize("status", [429, 500, CLOSE, HANG])
+def test_a_chat_that_does_not_take_it_is_tried_again(status: int) -> None:
+    with serve_http(LocalHttp(usual=LocalAnswer(status))) as url, pytest.raises(NotDelivered) as raised:
+        deliver_alert(url.replace("http://", "json://") + "?rto=0.3&cto=0.3", build_alert())
+    assert not raised.value.final
+
+
+@pytest.mark.parametrize(
+    ("answer", "said"),
+    [
+        (LocalAnswer(404, "no_service"), 'error=404: "no_service"'),
+        (LocalAnswer(400, {"message": "Invalid blocks"}), 'error=400: {"message": "Invalid blocks"}'),
+        (LocalAnswer(302, headers={"Location": "/login"}), "error=302"),
+        (LocalAnswer(CLOSE), "closed connection without response"),
+        (LocalAnswer(HANG), "read timed out"),
+    ],
+    ids=["404", "400", "a login page", "closes", "hangs"],
+)
+def test_the_reason_of_a_refusal_is_passed_on(answer: LocalAnswer, said: str) -> None:
+    with serve_http(LocalHttp(answer)) as url, pytest.raises(NotDelivered) as raised:
+        deliver_alert(url.replace("http://", "json://") + "/s3cret-path?rto=0.3", build_alert())
+    assert said in str(raised.value)
+    assert "s3cret" not in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    ("address", "said"),
+    [
+        ("https://host/hook", "a webhook begins with jsons://, not https://"),
+        ("http://host/hook", "a webhook begins with json://, not http://"),
+        ("slak://x", "does not know this kind of address"),
+        ("host/hook", "does not know this kind of address"),
+        ("mailto:", "a part of it is missing"),
+        ("pagerduty:", "needs the key"),
+        ("file:", "is no file"),
+        ("file:/nowhere/alerts.log", "is no file in a folder that exists"),
+        ("json://host/hook", ""),
+        ("https://hooks.slack.com/services/T1JJ3T3L2/A1BRTD4JD/TIiajkdnlazkcOXrIdevi7FQ", ""),  # as Slack shows it
+        ("https://discord.com/api/webhooks/1234567890/abcdefghijklmnopqrstuvwxyz", ""),
+        ("pagerduty:KEY", ""),
+    ],
+    ids=range(12),
+)
+def test_an_address_that_takes_no_alert_is_known_before_one_is_due(address: str, said: str) -> None:
+    with pytest.raises(NotDelivered, match=said) if said else nullcontext():
+        check_address(address)
+
+
+def test_a_service_that_has_moved_gets_the_message() -> None:
+    behaviour = LocalHttp(*(LocalAnswer(308, headers={"Location": "/new"}) for _ in range(2)))
+    with serve_http(behaviour) as url:
+        deliver_alert(url.replace("http://", "json://") + "/old", build_alert())
+    assert (behaviour.asked[-1].path.rstrip("/"), behaviour.bodies[-1]["title"]) == ("/new", "kill of tikv1")
+
+
+def test_a_text_that_is_too_long_for_a_chat_becomes_several_messages() -> None:
+    behaviour = LocalHttp()
+    long = replace(build_alert(), text="\n".join(f"line {n} of a long report" for n in range(1500)))
+    with serve_http(behaviour) as url:
+        deliver_alert(url.replace("http://", "json://"), long)
+    assert len(behaviour.bodies) > 1
+    assert "line 1499 of" in behaviour.bodies[-1]["message"]
+
+
+class PostOffice:
+    """The part of SMTP that is needed to receive a letter.
+
+    `fault` is the misbehaviour: a line of refusal, `close` or `hang`.
+    """
+
+    def __init__(self, fault: str = "") -> None:
+        self.fault, self.received, self.ended = fault, list[bytes](), threading.Event()
+
+
+@contextmanager
+def serve_mail(office: PostOffice) -> Iterator[str]:
+    class Handler(socketserver.StreamRequestHandler):
+        def handle(self) -> None:
+            if office.fault == "hang":
+                office.ended.wait(60)
+            if office.fault in ("hang", "close"):
+                return
+            self.wfile.write(b"220 here\r\n")
+            body = False
+            for line in self.rfile:
+                if body:
+                    office.received.append(line)
+                    body = line != b".\r\n"
+                    if not body:
+                        self.wfile.write(b"250 taken\r\n")
+                elif line.upper().startswith(b"DATA"):
+                    if office.fault:
+                        self.wfile.write(office.fault.encode() + b"\r\n")
+                        continue
+                    body = True
+                    self.wfile.write(b"354 go on\r\n")
+                elif line.upper().startswith(b"QUIT"):
+                    self.wfile.write(b"221 bye\r\n")
+                    return
+                else:
+                    self.wfile.write(b"250 well\r\n")
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Handler) as server:
+        server.daemon_threads = True
+        threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.02}, daemon=True).start()
+        try:
+            port = server.server_address[1]
+            yield f"mailto://127.0.0.1:{port}?from=a@example.org&to=b@example.org&mode=insecure&cto=0.3"
+        finally:
+            office.ended.set()
+            server.shutdown()
+
+
+def test_a_letter_by_mail() -> None:
+    office = PostOffice()
+    with serve_mail(office) as address:
+        deliver_alert(address, build_alert())
+    assert b"kill of tikv1" in b"".join(office.received)
+
+
+@pytest.mark.parametrize("fault", ["451 try later", "554 no", "close", "hang"])
+def test_a_post_office_that_misbehaves(fault: str) -> None:
+    with serve_mail(PostOffice(fault)) as address, pytest.raises(NotDelivered) as raised:
+        deliver_alert(address, build_alert())
+    assert not raised.value.final
+
+
+def test_a_report_goes_by_mail_with_its_plot_and_to_pagerduty_never(tmp_path: Path) -> None:
+    picture = tmp_path / "plot.svg"
+    picture.write_text("<svg/>")
+    office = PostOffice()
+    with serve_mail(office) as address:
+        deliver_report(address, "The week", "# Week\n\n| a | b |\n| --- | --- |\n| 1 | 2 |\n", [picture])
+    sent = b"".join(office.received)
+    assert b"multipart/alternative" in sent
+    assert b"plot.svg" in sent
+    deliver_report(f"file:{tmp_path}/told", "The week", "text")
+    assert json.loads((tmp_path / "told").read_text())["title"] == "The week"
+    with pytest.raises(NotDelivered, match="no reports"):
+        deliver_report("pagerduty:KEY", "The week", "text")
+
+
+def test_a_chat_gets_a_table_as_aligned_text() -> None:
+    behaviour = LocalHttp()
+    with serve_http(behaviour) as url:
+        table = "| result | kpi |\n| --- | --- |\n| PASS | a \\| b |\n| NO DATA | c |\n"
+        deliver_report(url.replace("http://", "json://"), "KPIs", f"# So\n\n{table}\nend")
+    said = behaviour.bodies[0]["message"]
+    assert "result   kpi\nPASS     a | b\nNO DATA  c" in said
+    assert "---" not in said

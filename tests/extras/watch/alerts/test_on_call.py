@@ -1,0 +1,87 @@
+"""Test that an unacknowledged ticket is reported once to the next person on call, and so is its end."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+
+from console.extras.watch.alerts.alert import Alert
+from console.extras.watch.alerts.courier import Courier
+from console.extras.watch.alerts.on_call import Escalation
+from console.extras.watch.alerts.outbox import Outbox
+from console.extras.watch.alerts.register import AlertRegister
+from console.model.ticket import TicketAct
+from console.settings import AlertRoute
+from console.storage import Database, tickets
+
+INCIDENT_START = time.time()  # an incident of long ago would not be reported
+
+
+@pytest.fixture
+async def db(tmp_path: Path) -> AsyncIterator[Database]:
+    opened = await Database.open_in(tmp_path)
+    yield opened
+    await opened.close()
+
+
+async def open_ticket(db: Database, component: str = "tikv1") -> str:
+    said = {"fault": "kill", "narrative": f"{component} was killed.", "action": "start it"}
+    seen = tickets.Sighting(
+        "lab", "p", "LIVE", component, "exited", "critical", INCIDENT_START, INCIDENT_START, ["gone"], said
+    )
+    return await tickets.record_sighting(db, "watch", seen)
+
+
+class Duty:
+    """A lead who is alerted after ten minutes, and a manager after thirty."""
+
+    def __init__(self, db: Database, home: Path) -> None:
+        self.now, self.told = INCIDENT_START, list[tuple[str, str, str]]()
+        routes = [
+            AlertRoute("lead", "to-lead", unacknowledged=10),
+            AlertRoute("manager", "to-manager", unacknowledged=30),
+        ]
+        register = AlertRegister(home, "lab")
+
+        def record_alert(to: str, alert: Alert) -> None:
+            self.told.append((to, alert.phase.value, alert.title))
+
+        self.courier = Courier(routes, Outbox(home), record_alert, register)
+        wall = lambda: self.now  # noqa: E731
+        self.escalation = Escalation(db, "lab", "watch", routes, self.courier, register, wall)
+
+    async def escalate_at(self, minutes: float) -> list[tuple[str, str, str]]:
+        self.now, self.told = INCIDENT_START + minutes * 60, []
+        await self.escalation.escalate_due()
+        while self.courier.outbox.list_alerts("lead") + self.courier.outbox.list_alerts("manager"):
+            await self.courier.deliver_due()
+        return self.told
+
+
+async def test_who_comes_next_is_told_when_nobody_has_acknowledged(db: Database, tmp_path: Path) -> None:
+    name, duty = await open_ticket(db), Duty(db, tmp_path)
+    assert await duty.escalate_at(9) == []
+    assert await duty.escalate_at(11) == [("to-lead", "began", f"{name} not acknowledged for 10 min: kill of tikv1")]
+    assert await duty.escalate_at(12) == []
+    again = Duty(db, tmp_path)  # the process was killed, and another one continues
+    assert await again.escalate_at(13) == []
+    assert [to for to, _, _ in await again.escalate_at(31)] == ["to-manager"]
+    assert [e.text for e in await tickets.list_entries(db, name) if e.what == "escalated"] == [
+        "to lead: nobody acknowledged it for 10 min",
+        "to manager: nobody acknowledged it for 30 min",
+    ]
+    await tickets.record_end(db, "watch", name, again.now, "well again")
+    assert {(to, phase) for to, phase, _ in await again.escalate_at(32)} == {
+        ("to-lead", "over"),
+        ("to-manager", "over"),
+    }
+    assert await again.escalate_at(33) == []
+
+
+async def test_what_somebody_is_at_goes_no_further(db: Database, tmp_path: Path) -> None:
+    name, duty = await open_ticket(db), Duty(db, tmp_path)
+    await tickets.apply_act(db, "ann", name, TicketAct.ACK, "")
+    assert await duty.escalate_at(60) == []

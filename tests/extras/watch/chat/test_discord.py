@@ -1,0 +1,122 @@
+"""Test Discord's interactions with real signatures and a local imitation of its REST API."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import time
+from typing import Any
+
+import msgspec
+import pytest
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
+from console.boundary.signed_request import Forbidden
+from console.extras.watch.chat.discord import Discord, register_commands
+from console.extras.watch.chat.late_answers import LateAnswers
+from console.extras.watch.chat.slash_commands import build_commands
+from tests.local_http import LocalAnswer, LocalHttp, serve_http
+from tests.ui.fake_session import FakeSession
+
+from .bench import DISCORD_SETTINGS, Bench, build_interaction, sign_discord_request
+
+
+def build_discord(bench: Bench | None = None, **more: Any) -> Discord:
+    return Discord(msgspec.structs.replace(DISCORD_SETTINGS, **more), (bench or Bench()).commands, LateAnswers(30.0))
+
+
+async def test_a_ping_is_answered() -> None:
+    assert (await build_discord().handle_request(*sign_discord_request({"type": 1, "id": "1"}))).body == {"type": 1}
+
+
+async def test_a_command_is_answered_as_plain_text() -> None:
+    body = (await build_discord().handle_request(*sign_discord_request(build_interaction("status")))).body
+    assert body["type"] == 4
+    assert body["data"]["content"].startswith("```\n")
+    assert body["data"]["allowed_mentions"] == {"parse": []}
+
+
+async def test_forged_old_and_replayed_requests_are_refused() -> None:
+    """Each request has one flaw, and is right otherwise."""
+    there, (headers, body) = build_discord(), sign_discord_request(build_interaction())
+    other = Ed25519PrivateKey.generate().sign(headers["X-Signature-Timestamp"].encode() + body).hex()
+    forged = [
+        ({**headers, "X-Signature-Ed25519": other}, body),
+        ({**headers, "X-Signature-Ed25519": "zz"}, body),
+        ({**headers, "X-Signature-Timestamp": str(int(time.time()) + 1)}, body),
+        (headers, body.replace(b"status", b"revert")),
+        ({}, body),
+        sign_discord_request(build_interaction(), time.time() - 3600),
+        sign_discord_request(build_interaction(), time.time() + 3600),
+    ]
+    for wrong in forged:
+        with pytest.raises(Forbidden):
+            await there.handle_request(*wrong)
+    await there.handle_request(headers, body)
+    with pytest.raises(Forbidden, match="a repeated request"):
+        await there.handle_request(headers, body)
+
+
+async def test_members_of_other_servers_learn_nothing() -> None:
+    for wrong in ({"guild_id": "333"}, {"guild_id": None}):
+        body = (await build_discord().handle_request(*sign_discord_request(build_interaction(**wrong)))).body
+        assert "its own server" in body["data"]["content"]
+        assert body["data"]["flags"] == 64
+
+
+@pytest.mark.parametrize(("roles", "person", "may"), [((), "5", False), (("9001",), "5", True), ((), "7", True)])
+async def test_operators_are_roles_or_people_of_the_settings(roles: tuple[str, ...], person: str, may: bool) -> None:
+    bench, given = Bench(), build_interaction("revert", roles=roles)
+    given["member"]["user"]["id"] = person
+    body = (await build_discord(bench).handle_request(*sign_discord_request(given))).body
+    assert ("To confirm: revert" in body["data"]["content"]) is may
+    assert bench.done == [("revert", f"discord:{person}", may)]
+    assert body["data"]["flags"] == 64
+
+
+@pytest.mark.parametrize("body", [b"", b"[]", b'{"type": 9}', b'{"type": 2, "guild_id": "222"}', b"[" * 5000])
+async def test_what_is_signed_and_makes_no_sense(body: bytes) -> None:
+    from .bench import SIGNING_KEY
+
+    at = str(int(time.time()))
+    headers = {"X-Signature-Ed25519": SIGNING_KEY.sign(at.encode() + body).hex(), "X-Signature-Timestamp": at}
+    with pytest.raises((ValueError, Forbidden)):
+        await build_discord().handle_request(headers, body)
+
+
+async def test_what_takes_longer_is_edited_in_later(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The answer arrives even if the API is busy."""
+    bench, go_on = Bench(), asyncio.Event()
+    search = bench.session.search
+
+    class SlowSearch:
+        async def find(self, question: str) -> Any:
+            await go_on.wait()
+            return await search.find(question)
+
+    monkeypatch.setattr(FakeSession, "search", SlowSearch())
+    api = LocalHttp(LocalAnswer(429, headers={"Retry-After": "0.1"}), LocalAnswer(200, {}))
+    with serve_http(api) as url:
+        late = LateAnswers(0.01)
+        there = Discord(msgspec.structs.replace(DISCORD_SETTINGS, api=url), bench.commands, late)
+        reply = await there.handle_request(*sign_discord_request(build_interaction("search", "tikv1")))
+        assert reply.body["type"] == 5
+        go_on.set()
+        await api.wait_for_requests(2)
+        await late.close()
+    assert (api.asked[0].method, api.asked[0].path) == ("PATCH", "/webhooks/111/late/messages/@original")
+    assert "ticket T1" in api.asked[1].body["content"]
+
+
+def test_the_commands_are_registered_as_they_are() -> None:
+    api = LocalHttp(LocalAnswer(200, [{}] * len(build_commands({}))))
+    with serve_http(api) as url:
+        assert register_commands(
+            msgspec.structs.replace(DISCORD_SETTINGS, api=url), "t0ken", build_commands({})
+        ) == len(build_commands({}))
+    (asked,) = api.asked
+    assert (asked.method, asked.path) == ("PUT", "/applications/111/guilds/222/commands")
+    assert asked.headers["Authorization"] == "Bot t0ken"
+    assert {c["name"] for c in asked.body} == set(build_commands({}))
+    assert all(len(c["description"]) <= 100 and c["name"] == c["name"].lower() for c in asked.body)
+    assert "inject" not in json.dumps([c["name"] for c in asked.body])

@@ -1,0 +1,170 @@
+"""Test the chat commands: none injects, and those that act need an operator, a confirmation and an audit row."""
+
+from __future__ import annotations
+
+import time
+
+import pytest
+
+from console.extras.watch.chat import slash_commands as command_module
+from console.extras.watch.chat.desk import ChatRequest
+from console.extras.watch.chat.slash_commands import SlashCommands, build_commands
+from console.extras.watch.chat.system_answers import parse_gib
+from console.model.changed_copy import replace
+from console.model.view import View
+from tests.ui import fakes
+from tests.ui.parts import HOSTILE_TEXT
+
+from .bench import Bench
+
+
+@pytest.fixture(autouse=True)
+def _impatient(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(command_module, "ANSWER_TIMEOUT_S", 0.3)
+
+
+def build_request(name: str, text: str = "", *, operator: bool = False, who: str = "discord:5") -> ChatRequest:
+    return ChatRequest(name, text, who, "ann", operator)
+
+
+@pytest.mark.parametrize("name", build_commands({}))
+async def test_every_command_answers(name: str) -> None:
+    said = await Bench().commands.run_command(build_request(name, "tikv1"))
+    assert said
+    assert "went wrong" not in said
+    assert "\x1b" not in said
+
+
+@pytest.mark.parametrize("name", build_commands({}))
+async def test_no_command_injects(name: str) -> None:
+    """No command injects, whoever asks and whatever the text."""
+    bench = Bench()
+    for text in ("", "kill tikv1", "T3 inject kill tikv1"):
+        await bench.commands.run_command(build_request(name, text, operator=True))
+    assert not bench.session.list_calls("inject")
+    assert not bench.session.list_calls("run_experiment")
+
+
+async def test_status_says_how_it_stands() -> None:
+    bench = Bench()
+    bench.session.set(fakes.build_view(project=HOSTILE_TEXT))
+    said = await bench.commands.run_command(build_request("status"))
+    assert "GREEN" in said
+    assert "PD leader" in said
+    assert "\x1b" not in said
+
+
+async def test_a_diagnosis_offers_its_action_only_while_the_cause_lasts() -> None:
+    bench = Bench()
+    for view, has_action in ((fakes.build_explained(), True), (fakes.build_ended(), False)):
+        bench.session.set(view)
+        said = await bench.commands.run_command(build_request("diagnose", "inc-3"))
+        assert "tikv1 was killed" in said
+        assert ("Do: Start tikv1" in said) is has_action
+
+
+async def test_capacity_says_what_one_store_less_would_mean() -> None:
+    bench, cluster = Bench(), fakes.build_view().cluster
+    sized = {
+        name: replace(store, pd=replace(store.pd, capacity="100GiB", available="80GiB") if store.pd else None)
+        for name, store in cluster.stores.items()
+    }
+    bench.session.set(fakes.build_view(cluster=replace(cluster, stores=sized)))
+    said = await bench.commands.run_command(build_request("capacity"))
+    assert "tikv1: 80GiB free of 100GiB" in said
+    assert "would need 30% of the others' space" in said
+
+
+@pytest.mark.parametrize(
+    ("text", "size"), [("98.5GiB", 98.5), ("2 TiB", 2048.0), ("512MiB", 0.5), ("", None), (None, None), ("..GiB", None)]
+)
+def test_a_size_as_pd_writes_it(text: str | None, size: float | None) -> None:
+    assert parse_gib(text) == size
+
+
+async def test_docs_say_what_the_system_is_made_of() -> None:
+    said = await Bench().commands.run_command(build_request("docs"))
+    assert "PD members" in said
+    assert "tikv1, store" in said
+
+
+async def test_who_is_no_operator_reverts_nothing_and_it_is_written_down() -> None:
+    bench = Bench()
+    commands = bench.commands
+    assert "operators" in await commands.run_command(build_request("revert"))
+    assert "operators" in await commands.run_command(build_request("ack", "T3"))
+    assert bench.done == [("revert", "discord:5", False), ("ack", "discord:5", False)]
+    assert not bench.session.list_calls("act")
+
+
+def extract_code(said: str) -> str:
+    return said.rpartition("revert ")[2].strip()
+
+
+async def test_a_revert_is_confirmed_by_who_asked_for_it() -> None:
+    bench = Bench()
+    commands = bench.commands
+    code = extract_code(await commands.run_command(build_request("revert", operator=True)))
+    assert "wrong or older than a minute" in await commands.run_command(
+        build_request("revert", code, operator=True, who="discord:6")
+    )
+    assert "wrong or older than a minute" in await commands.run_command(
+        build_request("revert", "000000", operator=True)
+    )
+    assert "wrong or older than a minute" in await commands.run_command(build_request("revert", code, operator=True)), (
+        "a wrong one uses it up"
+    )
+    code = extract_code(await commands.run_command(build_request("revert", operator=True)))
+    assert "reverted" not in bench.done
+    assert "COMPLETE" in await commands.run_command(build_request("revert", code, operator=True))
+    assert bench.done.count("reverted") == 1
+    assert "wrong or older than a minute" in await commands.run_command(build_request("revert", code, operator=True))
+
+
+async def test_an_old_code_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
+    commands = Bench().commands
+    code = extract_code(await commands.run_command(build_request("revert", operator=True)))
+    now = time.monotonic()
+    monkeypatch.setattr(time, "monotonic", lambda: now + 61)
+    assert "wrong or older than a minute" in await commands.run_command(build_request("revert", code, operator=True))
+
+
+async def test_one_person_asks_so_often_and_no_oftener() -> None:
+    commands = Bench().commands
+    said = [await commands.run_command(build_request("invite")) for _ in range(command_module.MAX_PER_MINUTE + 1)]
+    assert "wait a little" in said[-1]
+    assert "wait a little" not in await commands.run_command(build_request("invite", who="discord:6"))
+
+
+async def test_an_unknown_command_names_the_nearest() -> None:
+    assert "did you mean stat" in await Bench().commands.run_command(build_request("statsu"))
+
+
+class Wise:
+    """An advisor with a topic of its own."""
+
+    topics = {"review": "look over what changed"}
+
+    async def answer_question(self, topic: str, question: str, view: View) -> str:
+        return f"{topic}: {question}\x1b[31m"
+
+
+async def test_an_advisor_answers_where_there_is_one() -> None:
+    desk = replace(Bench().commands.desk, advisor=Wise())
+    commands = SlashCommands(desk)
+    assert await commands.run_command(build_request("ask", "why?")) == "ask: why?"
+    assert await commands.run_command(build_request("review", "today")) == "review: today"
+
+
+async def test_help_is_the_list() -> None:
+    bench = Bench()
+    answer = await bench.commands.run_command(build_request("help"))
+    assert [line.split()[0] for line in answer.splitlines()] == list(bench.commands.all)
+
+
+async def test_only_commands_that_exist_are_timed() -> None:
+    commands, times = Bench().commands, list[float]()
+    commands.desk = replace(commands.desk, record_answer_time=times.append)
+    for name in ("status", "nonsense", "stats"):
+        await commands.run_command(build_request(name))
+    assert len(times) == 2

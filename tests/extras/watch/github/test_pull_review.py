@@ -1,0 +1,124 @@
+"""Test reviews of pull requests: one comment on the cluster's files, through a local imitation of GitHub's API."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import hmac
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from console.extras.watch.github.pull_review import COMMENT_MARK, PullRequest, find_pull_request, review_pull_request
+from console.extras.watch.repository_hook import build_webhook
+from console.settings import GitHubSettings
+from console.storage import audit
+from console.storage.database import open_database
+from tests.local_http import LocalAnswer, LocalHttp, serve_http
+
+PULL = PullRequest(7, "c0ffee")
+COMMENT_URL = "https://github.com/ann/shop/pull/7#issuecomment-1"
+COMPOSE_TEXT = "services:\n  pd0:\n    image: pingcap/pd:latest\n    privileged: true\n    ports: ['2379:2379']\n"
+PATCH = "@@ -1,3 +1,4 @@\n services:\n+    privileged: true\n-    mem_limit: 1g\n"
+SIGNING_SECRET = "github-signs-with-this"
+
+
+def build_answers(text: str, name: str, comments: list[dict[str, Any]]) -> list[LocalAnswer]:
+    """Return the answers of GitHub to one review: the files, the content, the comments, and the comment's address."""
+    return [
+        LocalAnswer(200, [{"filename": name, "status": "modified", "patch": PATCH}, {"filename": "main.go"}]),
+        LocalAnswer(200, {"content": base64.encodebytes(text.encode()).decode()}),
+        LocalAnswer(200, comments),
+        LocalAnswer(201, {"html_url": COMMENT_URL}),
+    ]
+
+
+def test_a_compose_file_is_reviewed_in_one_comment() -> None:
+    api = LocalHttp(*build_answers(COMPOSE_TEXT, "deploy/docker-compose.yaml", [{"id": 3, "body": "looks good"}]))
+    with serve_http(api) as url:
+        assert review_pull_request(GitHubSettings("ann/shop", api=url), "t", PULL) == COMMENT_URL
+    files, content, _, comment = api.asked
+    assert files.path == "/repos/ann/shop/pulls/7/files?per_page=100&page=1"
+    assert content.path == "/repos/ann/shop/contents/deploy/docker-compose.yaml?ref=c0ffee"
+    assert (comment.method, comment.path) == ("POST", "/repos/ann/shop/issues/7/comments")
+    text = comment.body["body"]
+    assert text.startswith(COMMENT_MARK)
+    assert "`deploy/docker-compose.yaml`, a Compose file:" in text
+    assert "a container gets access to the host" in text
+    assert "experiment run infra-memory-pressure" in text
+
+
+def test_new_commits_change_the_comment() -> None:
+    api = LocalHttp(*build_answers(COMPOSE_TEXT, "compose.yml", [{"id": 3, "body": f"{COMMENT_MARK}\n\nearlier"}]))
+    with serve_http(api) as url:
+        review_pull_request(GitHubSettings("ann/shop", api=url), "t", PULL)
+    assert (api.asked[-1].method, api.asked[-1].path) == ("PATCH", "/repos/ann/shop/issues/comments/3")
+
+
+def test_every_page_is_read_and_a_file_that_fails_is_named() -> None:
+    def build_content(text: str) -> LocalAnswer:
+        return LocalAnswer(200, {"content": base64.encodebytes(text.encode()).decode()})
+
+    names = ["package-lock.json", "gone.json", *(f"{n}.json" for n in range(20)), "a/compose.yml", "stack.yml"]
+    api = LocalHttp(
+        LocalAnswer(200, [{"filename": "main.go"}] * 100),
+        LocalAnswer(200, [{"filename": name} for name in names]),
+        build_content("services: [\n"),
+        build_content(json.dumps({"a": "x" * 800_000})),
+        LocalAnswer(404, {}),
+        *[build_content("{}")] * 20,
+        *build_answers(COMPOSE_TEXT, "", [])[1:],
+    )
+    with serve_http(api) as url:
+        assert review_pull_request(GitHubSettings("ann/shop", api=url), "t", PULL) == COMMENT_URL
+    text = api.asked[-1].body["body"]
+    assert "`a/compose.yml` was not read: a/compose.yml: line 2" in text
+    assert "`gone.json` was not read: answered 404" in text
+    assert "`stack.yml`, a Compose file" in text
+    assert "package-lock" not in text
+
+
+def test_other_files_are_left_alone() -> None:
+    api = LocalHttp(*build_answers("name: ci\non: push\n", ".github/workflows/ci.yml", []))
+    with serve_http(api) as url:
+        assert review_pull_request(GitHubSettings("ann/shop", api=url), "t", PULL) == ""
+    assert len(api.asked) == 2
+
+
+@pytest.mark.parametrize(
+    ("action", "more", "found"),
+    [
+        ("opened", {}, True),
+        ("synchronize", {}, True),
+        ("closed", {}, False),
+        ("opened", {"draft": True}, False),
+        ("opened", {"head": {"sha": "../../x"}}, False),
+        ("opened", {"number": "many"}, False),
+    ],
+)
+def test_which_deliveries_are_reviewed(action: str, more: dict[str, Any], found: bool) -> None:
+    pull = {"number": 7, "head": {"sha": "c0ffee"}, **more}
+    assert find_pull_request({"action": action, "pull_request": pull}) == (PULL if found else None)
+
+
+async def test_a_signed_delivery_leads_to_a_comment_and_an_audit_row(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("GITHUB_TOKEN", "t0ken-of-github")
+    monkeypatch.setenv("GITHUB_SECRET", SIGNING_SECRET)
+    api = LocalHttp(*build_answers(COMPOSE_TEXT, "docker-compose.yaml", []))
+    pull = {"number": 7, "head": {"sha": "c0ffee"}, "title": "more memory"}
+    raw = json.dumps(
+        {"action": "opened", "pull_request": pull, "repository": {"full_name": "Ann/shop"}, "sender": {"login": "ann"}}
+    ).encode()
+    headers = {"X-Hub-Signature-256": f"sha256={hmac.new(SIGNING_SECRET.encode(), raw, 'sha256').hexdigest()}"}
+    with serve_http(api) as url:
+        settings = GitHubSettings("ann/shop", "env:GITHUB_SECRET", api=url, review=True)
+        webhook = await build_webhook(settings, tmp_path, lambda _: None)
+        assert (await webhook.handle_request(headers, raw)).body == {"new": True}
+        async with asyncio.timeout(30), open_database(tmp_path) as db:
+            while not (rows := [r for r in await audit.read_rows(db) if r.action == "review"]):  # noqa: ASYNC110
+                await asyncio.sleep(0.05)
+    assert [COMMENT_URL in str(r) for r in rows] == [True]

@@ -1,0 +1,60 @@
+"""Test `tickets issue`: one issue per ticket, through a local imitation of GitHub's API."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+
+from console.boundary.secret_reference import NoSecret
+from console.boundary.web_api import ApiError
+from console.extras.watch.github.ticket_issue import open_ticket_issue
+from console.settings import GitHubSettings, SettingsError
+from console.storage import Database, tickets
+from console.storage.tickets import TicketError
+from tests.local_http import LocalAnswer, LocalHttp, serve_http
+
+ISSUE_URL = "https://github.com/ann/shop/issues/12"
+
+
+@pytest.fixture
+async def db(tmp_path: Path) -> AsyncIterator[Database]:
+    opened = await Database.open_in(tmp_path)
+    now = time.time()
+    said = {"fault": "kill", "confidence": 0.9, "narrative": "killed, says @ops"}
+    await tickets.record_sighting(
+        opened, "w", tickets.Sighting("l", "p", "LIVE", "tikv1", "exited", "critical", now, now, ["it is gone"], said)
+    )
+    yield opened
+    await opened.close()
+
+
+async def test_a_ticket_has_one_issue(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("GITHUB_TOKEN", "t0ken-of-github")
+    api = LocalHttp(usual=LocalAnswer(201, {"html_url": ISSUE_URL}))
+    with serve_http(api) as url:
+        settings = GitHubSettings("ann/shop", api=url)
+        assert await open_ticket_issue(db, settings, "t1") == ("T1", ISSUE_URL)
+        assert await open_ticket_issue(db, settings, "T1") == ("T1", ISSUE_URL)
+    (asked,) = api.asked
+    assert (asked.path, asked.headers["Authorization"]) == ("/repos/ann/shop/issues", "Bearer t0ken-of-github")
+    assert asked.body["title"] == "T1 tikv1: kill 0.90"
+    assert asked.body["body"].startswith("# Post-mortem of T1")
+    assert "@ops" not in asked.body["body"]
+    assert [e.text for e in await tickets.list_entries(db, "T1") if e.what == "issue"] == [ISSUE_URL]
+
+
+async def test_what_stands_in_the_way_is_said(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
+    with pytest.raises(SettingsError, match="not configured"):
+        await open_ticket_issue(db, GitHubSettings(), "T1")
+    with pytest.raises(NoSecret, match="GITHUB_TOKEN"):
+        await open_ticket_issue(db, GitHubSettings("ann/shop"), "T1")
+    monkeypatch.setenv("GITHUB_TOKEN", "t0ken-of-github")
+    with pytest.raises(TicketError):
+        await open_ticket_issue(db, GitHubSettings("ann/shop"), "T9")
+    refusing = LocalHttp(LocalAnswer(403, {"message": "Resource not accessible"}))
+    with serve_http(refusing) as url, pytest.raises(ApiError, match="not accessible"):
+        await open_ticket_issue(db, GitHubSettings("ann/shop", api=url), "T1")
+    assert not [e for e in await tickets.list_entries(db, "T1") if e.what == "issue"]

@@ -1,0 +1,147 @@
+"""Test GitHub's webhooks: the check of signatures, and which bodies count as events."""
+
+from __future__ import annotations
+
+import hmac
+import json
+import time
+from datetime import UTC, datetime
+from typing import Any
+
+import pytest
+
+from console.boundary.signed_request import Forbidden
+from console.extras.watch.github.pull_review import PullRequest
+from console.extras.watch.github.webhook import Webhook, parse_event
+from console.model.repository_event import RepositoryEvent
+
+WEBHOOK_SECRET = "github-signs-with-this"
+NOW = 1_800_000_000.0
+EVENT_SOURCE = {"repository": {"full_name": "ann/shop"}, "sender": {"login": "ann"}}
+PULL_REQUEST = {
+    **EVENT_SOURCE,
+    "action": "closed",
+    "pull_request": {"number": 7, "merged": True, "title": "Lower \x1b[31mthe cap", "merged_at": "2027-01-15T07:00:00Z",
+                     "html_url": "https://github.com/ann/shop/pull/7"},
+}  # fmt: skip
+PUSH_EVENT = {
+    **EVENT_SOURCE,
+    "ref": "refs/heads/main",
+    "compare": "https://github.com/ann/shop/compare/a...b",
+    "commits": [{}, {}],
+    "head_commit": {"message": "Two gRPC threads\n\nbecause"},
+}
+RELEASE_EVENT = {
+    **EVENT_SOURCE,
+    "action": "published",
+    "release": {"tag_name": "v2", "name": "Two", "published_at": None},
+}
+WORKFLOW_EVENT = {
+    **EVENT_SOURCE,
+    "action": "completed",
+    "workflow_run": {"name": "ci", "conclusion": "failure", "head_branch": "main", "display_title": "Two gRPC threads"},
+}
+
+
+@pytest.mark.parametrize(
+    ("body", "kind", "text"),
+    [
+        (PULL_REQUEST, "pull_request", "pull request #7 merged: Lower the cap"),
+        (PUSH_EVENT, "push", "2 commits to main: Two gRPC threads"),
+        (RELEASE_EVENT, "release", "release v2 Two"),
+        (WORKFLOW_EVENT, "workflow_run", "workflow ci failed on main: Two gRPC threads"),
+    ],
+)
+def test_each_kind_is_one_line(body: dict[str, Any], kind: str, text: str) -> None:
+    event = parse_event(body, NOW)
+    assert event is not None
+    assert (event.kind, event.text, event.who, event.repository) == (kind, text, "ann", "ann/shop")
+    assert event.at_wall <= NOW
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        {},
+        EVENT_SOURCE,
+        {**PULL_REQUEST, "action": "labeled"},
+        {**WORKFLOW_EVENT, "workflow_run": {"conclusion": "success"}},
+        {**RELEASE_EVENT, "action": "edited"},
+        {**PUSH_EVENT, "repository": None},
+    ],
+)
+def test_the_rest_is_none(body: dict[str, Any]) -> None:
+    assert parse_event(body, NOW) is None
+
+
+@pytest.mark.parametrize("odd", [None, [], "x", 1e300, {"a": []}])
+def test_any_shape_is_read_without_an_error(odd: Any) -> None:
+    for body in (PULL_REQUEST, PUSH_EVENT, RELEASE_EVENT, WORKFLOW_EVENT):
+        for key in body:
+            parse_event({**body, key: odd}, NOW)
+        inner = next(k for k in ("pull_request", "workflow_run", "release", "head_commit") if k in body)
+        held: Any = body[inner]
+        for key in held:
+            parse_event({**body, inner: {**held, key: odd}}, NOW)
+
+
+def sign_delivery(body: object, secret: str = WEBHOOK_SECRET) -> tuple[dict[str, str], bytes]:
+    raw = json.dumps(body).encode()
+    return {"X-Hub-Signature-256": "sha256=" + hmac.new(secret.encode(), raw, "sha256").hexdigest()}, raw
+
+
+class KeptEvents:
+    def __init__(self) -> None:
+        self.events: dict[str, RepositoryEvent] = {}
+
+    async def keep(self, name: str, event: RepositoryEvent) -> bool:
+        new = name not in self.events
+        self.events[name] = event
+        return new
+
+
+async def test_a_very_large_push_is_an_event_too() -> None:
+    kept = KeptEvents()
+    files = [f"services/shop/module{n:07}/handler.py" for n in range(25)]
+    commits = [{"id": f"{n:040}", "added": files, "modified": files, "message": "one, of, many"} for n in range(10_500)]
+    headers, raw = sign_delivery({**PUSH_EVENT, "commits": commits})
+    assert 20_000_000 < len(raw) < 25 << 20
+    assert (await Webhook(WEBHOOK_SECRET, "", kept.keep).handle_request(headers, raw)).body == {"new": True}
+    (event,) = kept.events.values()
+    assert event.text.startswith("10500 commits")
+
+
+async def test_what_is_signed_is_kept_once() -> None:
+    kept = KeptEvents()
+    hook = Webhook(WEBHOOK_SECRET, "Ann/Shop", kept.keep)
+    headers, raw = sign_delivery(PUSH_EVENT)
+    assert (await hook.handle_request(headers, raw)).body == {"new": True}
+    assert (await hook.handle_request({**headers, "X-GitHub-Delivery": "another"}, raw)).body == {"new": False}
+    assert len(kept.events) == 1
+    assert (
+        await hook.handle_request(*sign_delivery({**PUSH_EVENT, "repository": {"full_name": "eve/shop"}}))
+    ).status == 204
+    assert (await hook.handle_request(*sign_delivery({"zen": "x"}))).status == 204
+    for wrong in (sign_delivery(PUSH_EVENT, "guessed"), (headers, raw + b" "), ({}, raw)):
+        with pytest.raises(Forbidden):
+            await hook.handle_request(*wrong)
+    old = {
+        **PULL_REQUEST["pull_request"],
+        "merged_at": datetime.fromtimestamp(time.time() - 9 * 86400, UTC).isoformat(),
+    }  # type: ignore[dict-item]
+    with pytest.raises(Forbidden, match="too old"):
+        await hook.handle_request(*sign_delivery({**PULL_REQUEST, "pull_request": old}))
+    assert len(kept.events) == 1
+
+
+async def test_a_delivery_that_is_refused_or_of_another_repository_starts_no_review() -> None:
+    started: list[PullRequest] = []
+    webhook = Webhook(WEBHOOK_SECRET, "ann/shop", KeptEvents().keep, started.append)
+    pull = {"number": 7, "head": {"sha": "c0ffee"}, "updated_at": "2020-01-01T00:00:00Z"}
+    with pytest.raises(Forbidden, match="too old"):
+        await webhook.handle_request(*sign_delivery({**EVENT_SOURCE, "action": "opened", "pull_request": pull}))
+    elsewhere = {"repository": {"full_name": "bob/shop"}, "action": "synchronize", "pull_request": pull}
+    assert (await webhook.handle_request(*sign_delivery(elsewhere))).status == 204
+    assert not started
+    await webhook.handle_request(*sign_delivery({**EVENT_SOURCE, "action": "synchronize", "pull_request": pull}))
+    assert started == [PullRequest(7, "c0ffee")]

@@ -1,0 +1,85 @@
+"""Test what a watch reads from the audit log and writes to it, and the figures that follow."""
+
+from console.experiments.runs.escalation import escalate_run
+from console.extras.watch.alerts.audit_alerts import AuditAlerts
+from console.extras.watch.alerts.courier import Courier
+from console.extras.watch.alerts.outbox import Outbox
+from console.extras.watch.alerts.register import AlertRegister
+from console.extras.watch.forged_requests import ForgedRequests
+from console.model.fault import Outcome
+from console.reports.kept_figures import load_period_figures
+from console.settings import AlertRoute
+from console.storage import audit
+from console.storage.database import open_database
+from tests.experiments.runs.test_escalation import build_run
+
+PRODUCTION = {"code": "ENV_PRODUCTION", "why": "tikv0 is labelled production"}
+
+
+async def read_figures(db):
+    return {k.name: (k.value, k.n) for k in (await load_period_figures(db, 0.0, 1e11, "LIVE")).kpis}
+
+
+async def test_new_findings_of_this_lab_and_attempts_on_production_are_told_once(tmp_path):
+    rejected = build_run("r3", 3000.0)
+    rejected.rollback = Outcome.COMPLETE
+    async with open_database(tmp_path) as db:
+        await audit.append(db, "ann", "refused", PRODUCTION)
+        alerts = AuditAlerts(db, "lab/1", "lab")
+        assert await alerts.list_due_alerts() == []
+        await audit.append(db, "bob", "refused", PRODUCTION)
+        await audit.append(db, "bob", "refused", {"code": "BLAST_RADIUS"})
+        await escalate_run(db, "lab/2", tmp_path, build_run("r1", 1000.0))
+        await escalate_run(db, "lab/1", tmp_path, build_run("r2", 2000.0))
+        await escalate_run(db, "lab/1", tmp_path, rejected)
+        assert [(a.severity, a.title) for a in await alerts.list_due_alerts()] == [
+            ("warning", "lab: a fault in production was refused"),
+            ("critical", "lab: rollback PARTIAL"),
+            ("warning", "lab: hypothesis rejected: N-1"),
+        ]
+        assert await alerts.list_due_alerts() == []
+        outages = (await load_period_figures(db, 2500.0, 1e11, "LIVE")).outages
+    assert outages == [], "a finding of an experiment is no incident"
+
+
+async def test_a_flood_of_forged_requests_is_one_row_and_is_counted_whole(tmp_path):
+    forged = ForgedRequests(tmp_path)
+    for _ in range(500):
+        forged.add_request("/github", "127.0.0.1")
+    await forged.write_row()
+    await forged.write_row()
+    async with open_database(tmp_path) as db:
+        assert len(await audit.read_rows(db)) == 1
+        await audit.append(db, "watch", "chat", {"allowed": False})
+        await audit.append(db, "watch", "chat", {"allowed": True})
+        figures = await read_figures(db)
+    assert figures["refused requests"] == (501, "500 forged")
+    assert figures["recorded actions"] == (1, "1 chat order")
+
+
+async def test_a_synthesis_counts_by_its_newest_seal(tmp_path):
+    async with open_database(tmp_path) as db:
+        for settled in (0, 2):
+            await audit.append(db, "ann", "notarised", {"path": "/a", "contradictions": 3, "settled": settled})
+        assert (await read_figures(db))["contradictions settled"] == (2, "3 found")
+
+
+async def test_a_person_with_two_terminals_is_one(tmp_path, monkeypatch):
+    async with open_database(tmp_path) as db:
+        for login in ({"user": "ann", "tty": "pts/1"}, {"user": "root", "sudo": "ann"}, {"user": "bob"}):
+            monkeypatch.setattr(audit, "read_login", login.copy)
+            await audit.append(db, "somebody", "note", {})
+        assert (await read_figures(db))["people on this machine"][0] == 2
+
+
+async def test_no_route_waits_for_the_end_of_a_refusal(tmp_path):
+    register, sent = AlertRegister(), []
+    route = AlertRoute(name="team", to=f"file:{tmp_path}/alerts", severity="warning")
+    courier = Courier([route], Outbox(tmp_path), lambda *given: sent.append(given), register)
+    async with open_database(tmp_path) as db:
+        alerts = AuditAlerts(db, "lab/1", "lab")
+        await alerts.list_due_alerts()
+        await audit.append(db, "bob", "refused", PRODUCTION)
+        courier.queue_alert(*await alerts.list_due_alerts())
+    await courier.deliver_due()
+    assert (len(sent), list(register)) == (1, [])

@@ -1,0 +1,40 @@
+"""Test that questions of a chat reach the session's advisor, with its modes as commands."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator
+from types import SimpleNamespace
+from typing import Any, cast
+
+from console.extras.watch.chat.slash_commands import build_commands
+from console.extras.watch.chat_advisor import ChatAdvisor
+from console.model.advice import Advice, Proposal
+from console.model.diagnosis import DiagnosisStatus
+from console.session.live import Session
+from tests.ui import fakes
+
+
+class TwoStepAdvisor:
+    """A fake advisor that answers in two steps."""
+
+    def __init__(self) -> None:
+        self.given: list[tuple[str, str]] = []
+
+    async def ask(self, question: str, mode: str = "") -> AsyncGenerator[Advice, None]:
+        self.given.append((question, mode))
+        yield Advice(question, mode, text="It ")
+        yield Advice(question, mode, status=DiagnosisStatus.DONE, text="It stands.", sources=("pd0",),
+                     proposals=(Proposal("details tikv1"),))  # fmt: skip
+
+
+async def test_the_last_word_counts_with_its_sources_and_what_may_be_typed() -> None:
+    asked = TwoStepAdvisor()
+    advisor = ChatAdvisor(cast("Session", SimpleNamespace(advisor=lambda remote: cast(Any, asked))))
+    said = await advisor.answer_question("ask", "how is it?", fakes.build_view())
+    assert said == "It stands.\n\nIn the console: :details tikv1\n\nSources: pd0"
+    await advisor.answer_question("security", "", fakes.build_view())
+    assert asked.given == [("how is it?", ""), ("", "security")]
+    commands = build_commands(advisor.topics)
+    assert {"security", "architecture", "optimise", "coach"} <= set(commands)
+    assert "review" not in advisor.topics, "a chat has no file"
+    assert commands["capacity"].argument == "", "the console's own commands stay"

@@ -1,0 +1,87 @@
+"""Test the limits for requests from outside: size, time and number are checked before the handler is called."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping
+
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import TestClient, TestServer
+
+from console.boundary.caps import Cap
+from console.boundary.signed_request import Forbidden, Reply
+from console.extras.watch import endpoints
+from console.extras.watch.endpoints import Endpoints
+
+Client = TestClient[web.Request, web.Application]
+
+
+async def answer_hook(headers: Mapping[str, str], body: bytes) -> Reply:
+    if "X-Good" not in headers:
+        raise Forbidden("no")
+    if body == b"nonsense":
+        raise ValueError("that is nothing")
+    return Reply(body={"bytes": len(body)})
+
+
+@pytest.fixture
+async def client() -> AsyncIterator[Client]:
+    app = web.Application()
+    app.add_routes(Endpoints({"/hook": answer_hook, "/large": answer_hook}, {"/large": Cap(3_000_000)}).routes)
+    async with TestClient(TestServer(app)) as found:
+        yield found
+
+
+GOOD_HEADERS = {"X-Good": "1"}
+
+
+@pytest.mark.parametrize(
+    ("headers", "body", "status"),
+    [
+        (GOOD_HEADERS, b"x" * 1000, 200),
+        ({}, b"x", 401),
+        (GOOD_HEADERS, b"nonsense", 400),
+        (GOOD_HEADERS, b"x" * 1_000_001, 413),
+        ({**GOOD_HEADERS, "Content-Encoding": "gzip"}, b"x", 413),
+    ],
+    ids=["good", "unsigned", "nonsense", "large", "compressed"],
+)
+async def test_each_request_has_its_answer(client: Client, headers: dict[str, str], body: bytes, status: int) -> None:
+    answer = await client.post("/hook", data=body, headers=headers)
+    assert answer.status == status
+
+
+async def test_a_path_may_have_a_larger_cap_within_what_all_may_take(
+    client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    body = b"x" * 2_000_000
+    assert (await client.post("/large", data=body, headers=GOOD_HEADERS)).status == 200
+    assert (await client.post("/large", data=body * 2, headers=GOOD_HEADERS)).status == 413
+    monkeypatch.setattr(endpoints, "MAX_HELD_BYTES", 1_500_000)
+    assert (await client.post("/large", data=body, headers=GOOD_HEADERS)).status == 429
+    assert (await client.post("/hook", data=body[:900_000], headers=GOOD_HEADERS)).status == 200, "all were given back"
+
+
+async def test_a_body_of_unknown_length_ends_at_the_cap(client: Client) -> None:
+    async def send_endlessly() -> AsyncIterator[bytes]:
+        for _ in range(30):
+            yield b"x" * 100_000
+
+    answer = await client.post("/hook", data=send_endlessly(), headers=GOOD_HEADERS)
+    assert answer.status == 413
+
+
+async def test_a_body_that_does_not_come_is_given_up(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(endpoints, "READ_TIMEOUT_S", 0.05)
+    answer = await client.post("/hook", data=b"", headers={**GOOD_HEADERS, "Content-Length": "10"})
+    assert answer.status == 408
+
+
+async def test_who_asks_without_end_is_told_to_wait(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(endpoints, "MAX_PER_MINUTE", 3)
+    statuses = [(await client.post("/hook", data=b"x", headers=GOOD_HEADERS)).status for _ in range(5)]
+    assert statuses == [200, 200, 200, 429, 429]
+
+
+async def test_nothing_is_got_there(client: Client) -> None:
+    assert (await client.get("/hook")).status == 405

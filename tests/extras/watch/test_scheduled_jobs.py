@@ -1,0 +1,40 @@
+"""Test when a watch runs its scheduled jobs, and what it says of a failed one."""
+
+import time
+
+import pytest
+
+from console.extras.watch import scheduled_jobs
+from console.extras.watch.alerts.audit_alerts import AuditAlerts
+from console.extras.watch.scheduled_jobs import DAY_S, SCHEDULE_LEASE, find_next_monday, run_due_jobs
+from console.settings import ScheduleSettings
+from console.storage.database import open_database
+from console.storage.leases import acquire_lease
+
+WEEKLY_TRIAL = ScheduleSettings(failure_modes=7)
+
+
+@pytest.mark.parametrize(("exit_code", "runs", "alerts"), [(0, 2, 0), (1, 2, 2), (5, 3, 3)])
+async def test_a_job_waits_its_period_unless_it_could_not_run(tmp_path, monkeypatch, exit_code, runs, alerts):
+    async def run_command(words, home):
+        return exit_code, "a result"
+
+    monkeypatch.setattr(scheduled_jobs, "_run_command", run_command)
+    async with open_database(tmp_path) as db:
+        lines, source = [], AuditAlerts(db, "lab/1", "lab")
+        await source.list_due_alerts()
+        for days in (0, 0.1, 6, 8):
+            await run_due_jobs(db, WEEKLY_TRIAL, time.time() + days * DAY_S, lines.append)
+        assert (len(lines), len(await source.list_due_alerts())) == (runs, alerts)
+
+
+async def test_a_second_watch_leaves_the_jobs_to_the_first(tmp_path):
+    async with open_database(tmp_path) as db:
+        await acquire_lease(db, *SCHEDULE_LEASE, "another watch", DAY_S)
+        await run_due_jobs(db, WEEKLY_TRIAL, time.time(), pytest.fail)
+
+
+@pytest.mark.parametrize(("day", "hour", "next_day"), [(5, 6, 5), (5, 7, 12), (11, 23, 12)])
+def test_the_report_is_due_on_monday_morning(day, hour, next_day):
+    after = time.mktime((2026, 1, day, hour, 0, 0, 0, 0, -1))
+    assert time.localtime(find_next_monday(after))[2:5] == (next_day, 7, 0)

@@ -1,0 +1,56 @@
+"""Test that a watch ends when it is cancelled, whatever it does at that moment, and what its alerts know."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import AsyncExitStack
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from console.cli.common import wait_until_observed
+from console.extras.watch.alerts.audit_alerts import AuditAlerts
+from console.extras.watch.standing_watch import Watch
+from console.model.fault import InjectionRequest
+from console.session.factory import open_session
+from console.session.options import Options
+from console.settings import Settings
+from console.sim.server import SimServer
+from tests.faults.journal_file import kill_watchdog
+
+
+async def test_a_signal_that_comes_with_the_rows_of_the_audit_log_is_not_lost(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def cancel_and_answer(_: AuditAlerts) -> list[object]:
+        assert not running.cancelling(), "the watch went on after it was cancelled"
+        running.cancel()
+        return []
+
+    monkeypatch.setattr(AuditAlerts, "list_due_alerts", cancel_and_answer)
+    session = await open_session(Options(sim=True, home=tmp_path, read_only=True))
+    try:
+        running = asyncio.create_task(Watch(session, Settings(), tmp_path, print).run("127.0.0.1", None))
+        with pytest.raises(asyncio.CancelledError):
+            await running
+    finally:
+        await session.close("the test is over")
+
+
+async def test_the_first_alert_names_a_fault_that_another_process_has_just_injected(tmp_path: Path) -> None:
+    async with AsyncExitStack() as stack:
+        server = SimServer(seed=3)
+        stack.callback(server.close)
+        stack.callback(kill_watchdog, tmp_path / "console.db")
+        options = Options(sim=False, docker_host=server.start().docker_host, home=tmp_path)
+        injector, watcher = await open_session(options), await open_session(replace(options, read_only=True))
+        for session in (injector, watcher):
+            stack.push_async_callback(session.close, "the test is over")
+            session.sources.start()  # without the keeper, which reads the journal every second
+        assert await wait_until_observed(injector, 60)
+        assert isinstance(await injector.operations.inject(InjectionRequest("pause", "tikv1")), tuple)
+        watch = Watch(watcher, Settings(), tmp_path, print)
+        while not (alerts := [a for a in await watch._list_due_alerts() if "tikv1" in a.title]):
+            await watcher.components.clock.sleep(0.1)
+        assert "injected faults: pause on tikv1" in alerts[0].text

@@ -1,0 +1,59 @@
+"""Test that a replay which cannot continue reports it on its timeline."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from console.model.observation import Observation
+from console.observe.record import FlightRecord, read_record
+from console.session.replay import playback
+from console.session.replay.playback import ReplaySession
+from console.ui.widgets.bars import build_playback_bar
+
+RECORD_PATH = Path(__file__).parents[2] / "records" / "steady.jsonl.gz"
+
+
+async def test_what_stops_it_is_on_the_timeline(monkeypatch: pytest.MonkeyPatch) -> None:
+    record: FlightRecord = read_record(RECORD_PATH)
+    session = ReplaySession(record)
+    whole = session._pipeline.feed
+
+    def feed(obs: Observation) -> bool:
+        if obs.t > 5:
+            raise RuntimeError("a \x1b[31mbad line")
+        return whole(obs)
+
+    monkeypatch.setattr(session._pipeline, "feed", feed)
+    await session.start()
+    session.play_pause()
+    await asyncio.wait({session._tasks[0]})
+    await asyncio.sleep(0)
+    session.seek(60)
+    told = [e for e in session.view().timeline if "cannot be shown beyond" in e.text]
+    assert [e.tone for e in told] == ["bad"]
+    assert "\x1b" not in told[0].text
+    assert session.view().now <= 5
+    await session.close("the test is over")
+
+
+async def test_a_record_longer_than_its_frames_is_shown_to_its_end(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(playback, "MAX_FRAMES", 50)
+    session = ReplaySession(read_record(RECORD_PATH))
+    await session._build_frames()
+    assert len(session._frames) <= 51
+    assert session.ready == session._record.duration
+    session.seek(20)
+    assert 15 < session.view().cluster.t <= 20
+
+
+async def test_a_pause_of_years_is_passed_over_and_how_far_it_is_judged_is_told() -> None:
+    ticks = [Observation(t, "tikv0", "status", {"status": 200}) for t in (1.0, 9e7)]
+    session = ReplaySession(FlightRecord(RECORD_PATH, observations=ticks))
+    told = session.view().playback
+    assert told is not None
+    assert "judged  0%" in "".join(text for row in build_playback_bar(told, 100) for text, _ in row)
+    await session._build_frames()
+    assert session.ready == 9e7

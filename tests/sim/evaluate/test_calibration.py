@@ -1,0 +1,48 @@
+"""Test that Platt's line corrects wrong confidences and leaves good ones unchanged."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from console.diagnose.confidence import Platt
+from console.sim.evaluate.calibration import JudgedAnswer, calculate_brier, cross_validate, fit_line
+
+
+def build_answers(true: Platt, n: int = 4000) -> list[JudgedAnswer]:
+    """Return claims over all confidences, which come true as often as `true` says."""
+    chance = Random(5)
+    claims = [chance.uniform(0.05, 0.99) for _ in range(n)]
+    return [(p, chance.random() < true(p)) for p in claims]
+
+
+@pytest.mark.parametrize("true", [Platt(1.0, 0.0), Platt(0.5, 0.0), Platt(1.7, -1.2)])
+def test_the_line_behind_the_answers_is_found(true: Platt) -> None:
+    found = fit_line(build_answers(true))
+    assert found.slope == pytest.approx(true.slope, abs=0.15)
+    assert found.intercept == pytest.approx(true.intercept, abs=0.15)
+
+
+def test_a_correction_that_never_saw_the_answers_helps_only_where_there_is_something_to_correct() -> None:
+    boastful, honest = build_answers(Platt(0.3, -0.5)), build_answers(Platt(1.0, 0.0))
+    assert cross_validate(boastful) < calculate_brier(boastful) - 0.01
+    assert cross_validate(honest) == pytest.approx(calculate_brier(honest), abs=0.005)
+
+
+@pytest.mark.parametrize("right", [True, False])
+def test_a_run_that_was_all_right_or_all_wrong_has_a_fit(right: bool) -> None:
+    line = fit_line([(p / 20, right) for p in range(1, 20)])
+    assert (line(0.9) > 0.8) is right
+
+
+CLAIMS = st.tuples(st.sampled_from([0.02, 0.5, 0.52, 0.97, 0.98, 0.99]), st.booleans())
+
+
+@given(st.lists(CLAIMS, min_size=1, max_size=60))
+def test_whatever_was_claimed_has_a_fit(claims: list[JudgedAnswer]) -> None:
+    """With few different confidences, nearly all right, Newton's plain steps would diverge."""
+    line = fit_line(claims)
+    assert all(0 <= line(p) <= 1 for p, _ in claims)

@@ -1,0 +1,156 @@
+"""Test the cases, scores and reports of the evaluation, with made-up results and a few simulated flights."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from console.cli.main import run
+from console.sim.evaluate import eval_report, harness, thresholds
+from console.sim.evaluate.eval_case import EvalCase, build_case, build_control, build_suite
+from console.sim.evaluate.flight import FlightIncident, FlightResult, ModeResult, run_flight
+from console.sim.evaluate.score import (
+    calculate_poisson_bound,
+    calculate_wilson_interval,
+    score_flight,
+    summarize_flights,
+)
+from console.sim.scenarios import load_scenarios
+
+ALL_SCENARIOS = load_scenarios()
+CRASH_CASE = build_case(ALL_SCENARIOS["store-crash"], "full", "target", 11)
+
+
+def build_flight(case: EvalCase, *seen: FlightIncident, target: str = "tikv1") -> FlightResult:
+    return FlightResult(case, target, {"data-plane": ModeResult(seen, seen[0].ranked if seen else ())}, {}, 120.0)
+
+
+def build_incident(opened: float, fault: str, component: str, p: float, severity: str = "critical") -> FlightIncident:
+    return FlightIncident(opened, opened - 0.1, None, {"probe": opened}, severity, ((fault, component, p),))
+
+
+def test_at_least_two_fifths_are_controls() -> None:
+    for quick in (False, True):
+        cases = build_suite(ALL_SCENARIOS.values(), [1, 2, 3], quick=quick)
+        assert sum(c.control for c in cases) >= 0.4 * len(cases)
+        assert len({(c.name, c.seed, c.severity, c.load) for c in cases}) == len(cases)
+
+
+def test_what_is_not_checkable_is_never_flown() -> None:
+    barred = {s.id for s in ALL_SCENARIOS.values() if s.not_checkable}
+    assert not barred & {c.name for c in build_suite(ALL_SCENARIOS.values(), [1])}
+
+
+def test_right_wrong_missed_and_too_early() -> None:
+    right = score_flight(build_flight(CRASH_CASE, build_incident(0.2, "kill", "tikv1", 0.9)), "data-plane")
+    assert (right.right, right.detected, right.false_alarms) == (True, 0.2, 0)
+    elsewhere = score_flight(build_flight(CRASH_CASE, build_incident(0.2, "kill", "tikv2", 0.9)), "data-plane")
+    assert (elsewhere.fault_top1, elsewhere.component_top1) == (True, False)
+    missed = score_flight(build_flight(CRASH_CASE), "data-plane")
+    assert missed.detected is None
+    early = score_flight(build_flight(CRASH_CASE, build_incident(-8.0, "kill", "tikv1", 0.9)), "data-plane")
+    assert (early.detected, early.false_alarms) == (None, 1)
+
+
+def test_a_planned_operation_may_be_noted_and_not_alarmed() -> None:
+    case = build_case(ALL_SCENARIOS["pd-leader-moved"], "full", "target", 3)
+    told = build_incident(1.0, "leader-transfer", "pd0", 0.9, "info")
+    assert score_flight(build_flight(case, told, target="pd0"), "data-plane").false_alarms == 0
+    alarmed = build_incident(1.0, "kill", "pd0", 0.9)
+    assert score_flight(build_flight(case, alarmed, target="pd0"), "data-plane").false_alarms == 1
+
+
+def test_what_was_missed_is_infinite_and_the_sums_are_right() -> None:
+    rows = [
+        score_flight(build_flight(CRASH_CASE, build_incident(0.2, "kill", "tikv1", 0.8)), "data-plane"),
+        score_flight(build_flight(CRASH_CASE), "data-plane"),
+        score_flight(
+            build_flight(build_control(0, 1), build_incident(5.0, "kill", "tikv1", 0.7), target=""), "data-plane"
+        ),
+    ]
+    numbers = summarize_flights(rows)
+    assert (numbers["recall"], numbers["precision"]) == (0.5, 0.5)
+    assert numbers["time_to_detect_s"]["crash"] == {"n": 2, "median": None, "p95": None, "missed": 1}
+    assert numbers["brier"] == pytest.approx(0.04)
+    assert numbers["false_alarms_in_controls"] == 1
+
+
+@given(st.integers(0, 40), st.integers(1, 40))
+def test_a_share_lies_in_its_interval(good: int, more: int) -> None:
+    n = good + more
+    found = calculate_wilson_interval(good, n)
+    assert found is not None
+    assert found[0] <= good / n <= found[1]
+
+
+@given(st.integers(0, 60))
+def test_bounds_on_rare_events(n: int) -> None:
+    assert n < calculate_poisson_bound(n) < n + 4 + 4 * n**0.5
+
+
+def test_three_for_none() -> None:
+    assert calculate_poisson_bound(0) == pytest.approx(3.0, abs=0.01)
+
+
+def test_a_flight_is_pure() -> None:
+    one, two = run_flight(CRASH_CASE), run_flight(CRASH_CASE)
+    assert (one.views, one.baselines, one.target) == (two.views, two.baselines, two.target)
+
+
+def test_another_name_for_the_same_seed_changes_no_physics() -> None:
+    """Harmless rules raise no incident, like a control."""
+    sham = run_flight(EvalCase("sham", "sham", "store", "full", "target", 4, 20.0, control=True))
+    assert all(view.incidents == () for view in sham.views.values())
+
+
+@pytest.mark.parametrize(("act", "fault"), [("cut", "partition"), ("pause", "pause")])
+def test_the_own_address_tells_a_cut_from_a_freeze(act: str, fault: str) -> None:
+    """Both accept connections at the published port and never answer (docs/facts/diagnosis.md 3.2)."""
+    told = run_flight(EvalCase(act, act, "store", "full", "target", 6, 12.0, component="target", faults=(fault,)))
+    assert score_flight(told, "data-plane").right
+
+
+def test_a_flight_that_raises_is_named() -> None:
+    broken = EvalCase("odd", "no such act", "store", "full", "target", 1, 10.0)
+    with pytest.raises(harness.FlightFailed, match="odd full target seed 1"):
+        harness.run_flights([broken], processes=1)
+
+
+def test_result_page_and_floors() -> None:
+    cases = [CRASH_CASE, build_case(ALL_SCENARIOS["store-paused"], "full", "full", 12), build_control(1, 1)]
+    result = harness.build_result(harness.run_flights(cases, processes=1), seeds=[1])
+    json.dumps(result)
+    page = eval_report.render_markdown(result)
+    assert "## data-plane" in page
+    assert "chance" in page
+    assert thresholds.list_violations(result) == []
+    result["modes"]["data-plane"]["both_top1"] = 0.1
+    assert thresholds.list_violations(result) == ["data-plane: both_top1 is 0.10, below 0.80"]
+
+
+def test_the_command_writes_both_forms(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    arguments = ["eval", "--quick", "--blind", "--scenario", "store-crash", "--json", "--processes", "1"]
+    assert run([*arguments, "--out", str(tmp_path)]) == 0
+    printed = json.loads(capsys.readouterr().out)
+    assert list(printed["modes"]) == ["data-plane"]
+    assert json.loads((tmp_path / "eval.json").read_text()) == printed
+    assert (tmp_path / "eval.md").read_text().startswith("# Evaluation")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "said"),
+    [
+        (["--scenario", "nonsense"], "no scenario 'nonsense'"),
+        (["--scenario", "clock-skew"], "clock-skew is not checkable"),
+        (["--record", "/nowhere.jsonl"], "/nowhere.jsonl"),
+    ],
+)
+def test_a_bad_argument_is_one_line(arguments: list[str], said: str, capsys: pytest.CaptureFixture[str]) -> None:
+    assert run(["eval", *arguments]) == 2
+    shown = capsys.readouterr().err
+    assert said in shown
+    assert shown.count("\n") == 1

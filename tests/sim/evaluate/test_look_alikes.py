@@ -1,0 +1,45 @@
+"""Test flights with faults that look like another, or that only PD shows: the right word is said, or none."""
+
+from __future__ import annotations
+
+import pytest
+
+from console.model.vocabulary import SAME_AS, FaultWord
+from console.sim.evaluate.eval_case import EvalCase
+from console.sim.evaluate.flight import FlightResult, run_flight
+from console.sim.evaluate.score import score_flight
+
+MODES = ("host-aware", "data-plane")
+
+
+def fly_fault(fault: FaultWord, target: str = "store", lasts_s: float = 40.0) -> FlightResult:
+    return run_flight(
+        EvalCase(fault, fault, target, "full", "target", 77, lasts_s, component="target", faults=(fault,))
+    )
+
+
+@pytest.mark.parametrize("fault", [FaultWord.CORRUPT, FaultWord.REORDER, FaultWord.STORE_LIMIT])
+def test_it_is_named_by_its_word(fault: FaultWord) -> None:
+    flight = fly_fault(fault)
+    for mode in MODES:
+        scored = score_flight(flight, mode)
+        assert (scored.right, scored.live_right, scored.false_alarms) == (True, True, 0)
+        assert scored.said == (SAME_AS[fault].word if fault in SAME_AS else fault)
+
+
+@pytest.mark.parametrize("fault", [FaultWord.DUPLICATE, FaultWord.CPU_STRESS])
+def test_what_shows_nothing_raises_nothing(fault: FaultWord) -> None:
+    flight = fly_fault(fault)
+    assert all(view.incidents == () for view in flight.views.values())
+    assert not any(score_flight(flight, mode).faulty for mode in MODES)
+
+
+def test_a_rolling_restart_is_a_planned_operation_to_all_who_look() -> None:
+    flight = fly_fault(FaultWord.ROLLING_RESTART, "all-stores", 90.0)
+    assert all(score_flight(flight, mode).right for mode in MODES)
+
+
+def test_a_store_limit_set_back_is_over() -> None:
+    (seen,) = fly_fault(FaultWord.STORE_LIMIT, lasts_s=20.0).views["data-plane"].incidents
+    assert seen.ended is not None
+    assert seen.ended < 30.0

@@ -1,0 +1,67 @@
+"""Test the evaluation of diagnoses by a model: one request a flight, scored like the rules, failures counted."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import pytest
+
+from console.cli.main import run
+from console.diagnose.llm.model_client import ModelSettings
+from console.faults.fault_catalogue import FAULTS
+from console.sim.evaluate import model_diagnosis
+from console.sim.evaluate.eval_case import build_case, build_control
+from console.sim.evaluate.flight import run_flight
+from console.sim.evaluate.score import score_flight
+from console.sim.scenarios import load_scenarios
+from console.sim.server import SimServer
+
+API_KEY_VARIABLES = ("ANTHROPIC_API_KEY", "ANTHROPIC_AUTH_TOKEN")
+
+
+def test_without_a_key_nothing_is_flown(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+    for name in API_KEY_VARIABLES:
+        monkeypatch.delenv(name, raising=False)
+    assert run(["eval", "--quick", "--diagnostician", "anthropic"]) == 5
+    shown = capsys.readouterr()
+    assert "ANTHROPIC_API_KEY is not set" in shown.err
+    assert "flights" not in shown.err
+
+
+async def test_a_flight_is_explained_by_the_model(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("ANTHROPIC_API_KEY", "not-a-key")
+    crash, quiet = (
+        run_flight(build_case(load_scenarios()["store-crash"], "full", "target", 21)),
+        run_flight(build_control(0, 21)),
+    )
+    with SimServer(warmup=1.0) as server:
+        settings = ModelSettings(base_url=server.addresses.anthropic)
+        explained, bill = await model_diagnosis.diagnose_flights([crash, quiet], settings, FAULTS, lambda line: None)
+    assert (bill.requests, bill.failures) == (1, 0)
+    assert bill.tokens_in > 0
+    told = score_flight(explained[0], model_diagnosis.MODEL_MODE)
+    assert told.component_top1
+    assert explained[1].views[model_diagnosis.MODEL_MODE].incidents == ()
+
+
+async def test_a_model_that_cannot_be_reached_counts_as_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("ANTHROPIC_API_KEY", "not-a-key")
+    crash = run_flight(build_case(load_scenarios()["store-crash"], "full", "target", 21))
+    said: list[str] = []
+    settings = ModelSettings(base_url="http://127.0.0.1:9", whole_s=5.0)
+    explained, bill = await model_diagnosis.diagnose_flights([crash], settings, FAULTS, said.append)
+    assert bill.failures == 1
+    assert len(said) == 1
+    assert score_flight(explained[0], model_diagnosis.MODEL_MODE).said == "unknown"
+
+
+def test_the_json_has_what_the_model_took(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+    async def diagnose(*_: Any) -> tuple[list[Any], model_diagnosis.ModelUsage]:
+        return [], model_diagnosis.ModelUsage(requests=3, failures=1, tokens_in=900, tokens_out=70)
+
+    monkeypatch.setenv("ANTHROPIC_API_KEY", "not-a-key")
+    monkeypatch.setattr(model_diagnosis, "diagnose_flights", diagnose)
+    run(["eval", "--quick", "--blind", "--scenario", "store-crash", "--diagnostician", "anthropic", "--json"])
+    told = json.loads(capsys.readouterr().out)
+    assert told["model"] == {"asked": 3, "failed": 1, "tokens_in": 900, "tokens_out": 70}

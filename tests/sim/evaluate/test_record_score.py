@@ -1,0 +1,138 @@
+"""Test the scoring of flight records: the form of `expected.toml`, points won and lost, and the records in tests/."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from console.cli.main import run
+from console.observe.record_truth import RecordedInjection
+from console.sim.evaluate.record_score import (
+    BadExpectation,
+    ExpectedFault,
+    RecordExpectation,
+    build_expectation,
+    read_expectations,
+    score_record,
+    summarize_records,
+)
+from tests.conftest import RECORDS
+
+EXPECTED_KILL = ExpectedFault(("kill",), "tikv1", 10.0, 30.0)
+
+
+def build_incident(fault: str, component: str, began: float = 10.0, **more: Any) -> dict[str, Any]:
+    second = [{"fault": f} for f in (fault, *more.pop("then", ()))]
+    told = {"began_s": began, "over_s": None, "confidence": 0.9, "severity": "critical", "detected_s": {"probe": began}}
+    return {"fault": fault, "component": component, "hypotheses": second, **told, **more}
+
+
+def score_incidents(
+    *incidents: dict[str, Any], must: ExpectedFault = EXPECTED_KILL, may: tuple[ExpectedFault, ...] = ()
+) -> float:
+    return float(summarize_records([score_record("one", 60.0, RecordExpectation((must,), may), incidents)])["score"])
+
+
+def test_points_are_won_for_the_place_and_for_the_kind() -> None:
+    assert score_incidents(build_incident("kill", "tikv1")) == 1.0
+    assert score_incidents(build_incident("stop", "tikv1", then=("kill",))) == 0.8
+    assert score_incidents(build_incident("stop", "tikv1")) == 0.4
+    assert score_incidents(build_incident("kill", "tikv2")) == 0.0, "the wrong place is a false incident too"
+    assert score_incidents() == 0.0
+
+
+def test_a_false_incident_costs_by_what_it_claims() -> None:
+    right = build_incident("kill", "tikv1")
+    assert score_incidents(right, build_incident("pause", "pd0", 50.0)) == 0.0
+    assert score_incidents(right, build_incident("pause", "pd0", 50.0, confidence=0.5)) == 0.5
+    assert score_incidents(right, build_incident("pause", "pd0", 50.0, severity="info")) == 1.0
+    assert (
+        score_incidents(right, build_incident("pause", "pd0", 50.0), may=(ExpectedFault((), "pd0", 45.0, 55.0),)) == 1.0
+    )
+
+
+def test_a_record_in_which_nothing_happened_is_right_when_nothing_is_said() -> None:
+    assert summarize_records([score_record("steady", 60.0, RecordExpectation(), [])])["score"] == 1.0
+    assert (
+        summarize_records([score_record("steady", 60.0, RecordExpectation(), [build_incident("kill", "tikv1")])])[
+            "score"
+        ]
+        == 0.0
+    )
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "[a",
+        '["a.jsonl"]\nmust = [{ fault = "kill" }]',
+        '["a.jsonl"]\nmust = ["kill"]',
+        '["a.jsonl"]\nshould = []',
+        '["a.jsonl"]\nmust = [{ component = "tikv1", from = "soon", until = 3 }]',
+        '"a.jsonl" = 3',
+    ],
+)
+def test_an_expectation_that_cannot_be_used_is_one_line_that_names_the_file(tmp_path: Path, text: str) -> None:
+    (tmp_path / "expected.toml").write_text(text)
+    with pytest.raises(BadExpectation, match=r"expected\.toml") as told:
+        read_expectations(tmp_path)
+    assert "\n" not in str(told.value)
+
+
+def test_one_incident_names_one_fault_only() -> None:
+    twice = RecordExpectation((EXPECTED_KILL, ExpectedFault(("kill",), "tikv1", 10.2, 60.0)))
+    assert summarize_records([score_record("one", 60.0, twice, [build_incident("kill", "tikv1")])])["score"] == 0.5
+
+
+@pytest.mark.parametrize("word", ["rolling-restart", "planned"])
+def test_a_rolling_restart_is_named_by_its_last_incident(word: str) -> None:
+    rolling = ExpectedFault((word,), "tikv0,tikv1", 10.0, 40.0)
+    first = build_incident("restart", "tikv0")
+    assert (
+        score_incidents(first, build_incident("restart", "tikv1", 30.0, restarted_before=["tikv0"]), must=rolling) == 1
+    )
+    assert score_incidents(first, build_incident("restart", "tikv1", 30.0), must=rolling) < 1
+
+
+def test_a_score_says_which_injected_faults_it_left_out() -> None:
+    done = [
+        RecordedInjection(*act)
+        for act in (("kill", "tikv1", 10, 30), ("cpu-stress", "tikv0", 50, 70), ("loss", "pd0", 90))
+    ]
+
+    def count_left_out(table: RecordExpectation | None) -> dict[str, int]:
+        return summarize_records([score_record("one", 99.0, build_expectation(table, done, 99.0), [])])["left_out"]
+
+    assert count_left_out(None) == {"usually invisible": 1}
+    table = RecordExpectation((EXPECTED_KILL,), (ExpectedFault(("loss",), "pd0", 90, 99, "too late"),))
+    assert count_left_out(table) == {"too late": 1, "injected, and not in expected.toml": 1}
+
+
+# The points that a record loses, host-aware and without the engine's view, in which some faults have no witness
+# (docs/evaluation.md). A better result fails too, so that this table stays at the measured figures.
+LOST_POINTS = {
+    "bandwidth_store_leader": (0, 0.4),
+    "cpu_quota_leader": (0, 0.4),
+    "live_session_busy_host": (0, 1),
+    "live_session_control": (0, 2),
+    "live_session_grey": (0, 2),
+    "overload": (0, 1),
+    "stand_ins_back_to_back": (0.6, 4),
+    "tikv_session_busy_host": (0, 1.6),
+    "tikv_session_process_and_network": (0, 0.6),
+    "tikv_session_starved_host": (0, 0.6),
+}
+
+
+@pytest.mark.parametrize("name", sorted(p.name.removesuffix(".jsonl.gz") for p in RECORDS.glob("*.jsonl.gz")))
+def test_a_record_is_read_right(name: str, capsys: pytest.CaptureFixture[str]) -> None:
+    """No fault that clients or witnesses felt is missed, none is made up, and none is left out without a reason."""
+    run(["eval", "--records", str(RECORDS / f"{name}.jsonl.gz"), "--json"])
+    told = json.loads(capsys.readouterr().out)
+    assert [told[mode]["false"] for mode in told] == [0, 0], told
+    lost = tuple(sum(1 - mark["points"] for mark in told[mode]["records"][0]["marks"]) for mode in told)
+    assert lost == pytest.approx(LOST_POINTS.get(name, (0, 0))), told
+    assert not any("expected.toml" in why for why in told["host-aware"]["left_out"])

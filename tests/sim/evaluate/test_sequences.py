@@ -1,0 +1,42 @@
+"""Test as a property that faults at a presenter's pace are told truly: seeded random sequences in the simulator."""
+
+from __future__ import annotations
+
+from collections import Counter
+from itertools import pairwise
+
+import pytest
+
+from console.sim.evaluate.eval_report import render_markdown
+from console.sim.evaluate.harness import build_result
+from console.sim.evaluate.sequences import SequenceResult, plan_sequence, run_sequence, summarize_sequences
+from console.sim.evaluate.thresholds import list_violations
+
+STORES, MEMBERS = ("tikv0", "tikv1", "tikv2"), ("pd0", "pd1", "pd2")
+
+
+@pytest.mark.parametrize("seed", range(200, 212))
+def test_each_stated_fault_has_one_incident_and_no_incident_lacks_a_cause(seed: int) -> None:
+    result = run_sequence(seed)
+    counts = result.counts
+    assert counts["stated_right"] == counts["stated"], result.mistakes
+    assert (counts["without_cause"], counts["renamed"]) == (0, 0), result.mistakes
+
+
+def test_the_plans_have_short_gaps_pairs_repeats_and_crashes() -> None:
+    plans = [plan_sequence(seed, STORES, MEMBERS, "ycsb") for seed in range(50)]
+    following = [(a, b) for steps in plans for a, b in pairwise(steps)]
+    assert any(0 <= b.began - a.until < 2 for a, b in following)
+    assert any(b.began < a.until and a.component == b.component for a, b in following)
+    assert any(b.began > a.until and a.component == b.component for a, b in following)
+    assert any(step.act == "crash" for steps in plans for step in steps)
+
+
+def test_the_report_says_what_it_left_out_and_a_floor_can_fail() -> None:
+    counts = Counter(stated=4, stated_right=3, felt=2, felt_right=2, unfelt=5, unfelt_right=1)
+    sequences = summarize_sequences([SequenceResult(7, counts, ("pause tikv0 from 9 to 30 s: no incident",), 300.0)])
+    result = {**build_result([], modes=()), "sequences": sequences}
+    page = render_markdown(result)
+    assert "| injected faults left out | 5 (5: no client felt them), 1 of them named |" in page
+    assert "- seed 7: pause tikv0 from 9 to 30 s: no incident" in page
+    assert list_violations(result) == ["sequences: stated_right is 0.75, below 1.00"]

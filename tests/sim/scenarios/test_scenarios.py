@@ -1,0 +1,101 @@
+"""Test the catalogue of scenarios: complete, consistent with kinds and diagnoses, and strict about mistakes."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from console.cli.main import run
+from console.diagnose.signatures import load_signatures
+from console.extras.assessment.special_checks import CHECKED_APART
+from console.faults.fault_catalogue import FAULTS
+from console.sim.evaluate.staged_faults import ACT_BY_NAME
+from console.sim.scenarios import BadScenario, Scenario, load_scenarios
+from console.sim.scenarios.scenario import SCENARIO_FOLDER, VANTAGE_NAMES, read_scenario
+
+ALL_SCENARIOS = load_scenarios()
+EXAMPLE_TEXT = (SCENARIO_FOLDER / "01-store-crash.toml").read_text(encoding="utf-8")
+
+
+def test_they_are_numbered_throughout() -> None:
+    assert [s.number for s in ALL_SCENARIOS.values()] == list(range(1, 41))
+
+
+@pytest.mark.parametrize("scenario", ALL_SCENARIOS.values(), ids=lambda s: s.id)
+def test_a_scenario_says_all_it_must(scenario: Scenario) -> None:
+    assert set(scenario.signature) == set(VANTAGE_NAMES)
+    assert scenario.look_alikes
+    assert scenario.action
+    assert all(kind in FAULTS for kind in scenario.kinds)
+    assert not scenario.stage.act or scenario.stage.act in {*ACT_BY_NAME, "stall"}
+    assert all(word in load_signatures() for word in scenario.answer.faults if word != "none")
+    if scenario.where == "live":
+        assert scenario.kinds, "what can be injected live has a kind"
+
+
+def test_what_cannot_be_checked_says_why() -> None:
+    barred = [s for s in ALL_SCENARIOS.values() if s.not_checkable]
+    assert 0 < len(barred) < 9
+    assert all(len(s.not_checkable) > 20 for s in barred)
+
+
+def write_scenario(tmp_path: Path, text: str) -> Path:
+    path = tmp_path / "one.toml"
+    path.write_text(text, encoding="utf-8")
+    return path
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "said"),
+    [
+        ('where = "live"', 'where = "nowhere"', "where = 'nowhere' is not one of"),
+        ("lasts_s = 40", 'lasts_s = "long"', "lasts_s must be a number from 1 to 600"),
+        ("lasts_s = 40", "lasts_s = 4000", "lasts_s must be a number from 1 to 600"),
+        ('faults = ["kill"]', 'faults = ["murder"]', "faults holds 'murder'"),
+        ('act = "crash"\n', "", "act is missing"),
+        ("[answer]", "[unread]", "[answer] is missing"),
+        ('probe = "', 'oracle = "', "'oracle' is not one of"),
+        ("number = 1", "number = true", "number must be a number"),
+        ("control = false", "control = 0", "control must be true or false"),
+        ("[stage]", "[stage]\nsurprise = 1", "unknown key 'surprise'"),
+        ("number = 1", "number = ", "one.toml"),
+    ],
+)
+def test_a_mistake_is_one_line_that_names_it(tmp_path: Path, before: str, after: str, said: str) -> None:
+    assert before in EXAMPLE_TEXT
+    with pytest.raises(BadScenario) as caught:
+        read_scenario(write_scenario(tmp_path, EXAMPLE_TEXT.replace(before, after, 1)))
+    message = str(caught.value).replace("[answer]: answer is missing", "[answer] is missing")
+    assert said.replace("[answer] is missing", "answer is missing") in message
+    assert "one.toml" in message
+    assert "\n" not in message
+
+
+def test_two_files_of_one_id_and_strangers_among_look_alikes(tmp_path: Path) -> None:
+    (tmp_path / "a.toml").write_text(EXAMPLE_TEXT, encoding="utf-8")
+    with pytest.raises(BadScenario, match="look_alikes names"):
+        load_scenarios(tmp_path)
+    (tmp_path / "b.toml").write_text(EXAMPLE_TEXT, encoding="utf-8")
+    with pytest.raises(BadScenario, match="taken by another file"):
+        load_scenarios(tmp_path)
+
+
+def test_the_command_lists_shows_and_refuses(capsys: pytest.CaptureFixture[str]) -> None:
+    assert run(["catalogue", "list"]) == 0
+    listed = capsys.readouterr().out
+    assert all(s.id in listed for s in ALL_SCENARIOS.values())
+    assert run(["catalogue", "show", "12"]) == 0
+    assert "store-loss" in capsys.readouterr().out
+    assert run(["catalogue", "show", "store-crahs"]) == 2
+    assert "did you mean 'store-crash'" in capsys.readouterr().err
+
+
+def test_every_mode_can_be_checked() -> None:
+    """Each is checked by a flight of the evaluation or by a special check."""
+    assert {s.id for s in ALL_SCENARIOS.values() if s.not_checkable} == CHECKED_APART
+
+
+def test_a_scenario_run_is_checked(capsys: pytest.CaptureFixture[str]) -> None:
+    assert run(["catalogue", "run", "pd-follower-crash"]) == 0
+    assert "1 defended" in capsys.readouterr().out
