@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import click
 
+from console.extras.assessment.commands import advice
 from console.model.exit_codes import ExitCode
 
-from .ask_eval import advice
 from .common import Failure, emit_json, print_table
 from .evaluate import evaluate
 from .nettools import nettools

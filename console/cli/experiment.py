@@ -359,7 +359,7 @@ def import_experiment(file: str, out: str | None) -> int:
     Chaos Mesh, LitmusChaos, Toxiproxy: the file is converted into an experiment that can be run. One line for each
     difference says where it is and what happens instead.
     """
-    from console.experiments.importer import import_file
+    from console.extras.converters.importer import import_file
 
     text, differences = read_or_fail(import_file, Path(file))
     if text:

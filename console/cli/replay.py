@@ -69,9 +69,8 @@ def replay(file: Path, as_json: bool, blind: bool, without: str, reveal: bool, s
         record.observations = [o for o in record.observations if find_vantage(o) not in hidden]
     if tape is None:
         return _show_record(record, blind=blind, reveal=reveal, speed=speed, theme=theme)
+    from console.demo.commands import build_tape_format, write_tape
     from console.demo.tape.recording import record_replay
-
-    from .tape_file import build_tape_format, write_tape
 
     out = Path(tape or f"{file.name.split('.')[0]}.cast")
     form = build_tape_format(out, size, version, theme)

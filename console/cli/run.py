@@ -58,7 +58,7 @@ def run(read_only: bool, theme: str | None, no_mouse: bool, fps: float, web: boo
         await session.start()
         return session
 
-    from .drill import list_drill_entries, open_drill
+    from console.extras.drills.command import list_drill_entries, open_drill
 
     return show_console(
         connect,

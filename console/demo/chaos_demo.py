@@ -8,7 +8,6 @@ from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
-from console.experiments.runs.demo_run import DemoRun, store_demo_run
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Run
 from console.model.view import Chapter
@@ -19,6 +18,7 @@ from console.settings import get_state_dir, load_settings
 from console.storage import StorageError
 from console.storage.database import open_database
 
+from .demo_run import DemoRun, store_demo_run
 from .guided_demo import GuidedDemo
 from .script import Script, find_script
 from .stage import DETECTION_TIMEOUT_S, PlayOptions

@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from console.experiments.runs.demo_run import DemoEnd
 from console.model.cluster import name_vantage, runs_in_pods
 from console.model.cluster_level import count_well
 from console.model.component import Role
@@ -22,6 +21,7 @@ from console.observe.supervised_source import run_meanwhile
 
 from . import captions
 from .captions import Caption
+from .demo_run import DemoEnd
 from .elections import show_elections
 from .guess import AudienceGuess
 from .script import ChapterAct, Script, ScriptChapter

@@ -16,7 +16,7 @@ from .search_desk import LogReader, SearchDesk, read_no_logs
 from .tickets import Tickets
 
 if TYPE_CHECKING:
-    from .trial_desk import StartTask, TrialDesk
+    from console.extras.assessment.desk import StartTask, TrialDesk
 
 
 class Desks:
@@ -57,7 +57,7 @@ class Desks:
     def trials(self) -> TrialDesk:
         """The trials of the failure modes; their catalogue is imported on request."""
         if self._trials is None:
-            from .trial_desk import TrialDesk
+            from console.extras.assessment.desk import TrialDesk
 
             self._trials = TrialDesk(self._db, self._start_task)
         return self._trials

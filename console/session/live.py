@@ -319,7 +319,7 @@ class Session:
         from_shell: bool = False,
     ) -> AdvisorApi:
         """Return the advisor. `visible_session`: this session as a learner in a drill sees it; `remote`: for a chat."""
-        from . import advice_desk
+        from console.extras.advisor import desk as advice_desk
 
         secret, lab = self.operations.master.keeps_secret, self.desks.tickets.lab
         asking_session = visible_session or cast("SessionApi", self)

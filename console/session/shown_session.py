@@ -27,7 +27,7 @@ class ShownSession:
 
     def advisor(self) -> AdvisorApi:
         """Return the advisor over the shown data."""
-        from . import advice_desk
+        from console.extras.advisor import desk as advice_desk
 
         return advice_desk.build_record_advisor(cast("SessionApi", self))
 

@@ -241,7 +241,7 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
 
     def ask_advisor(self, question: str) -> None:
         """Ask the advisor. The question belongs to the ticket that is selected, if any."""
-        from console.ui.screens.advice import AdviceScreen
+        from console.extras.advisor.screen import AdviceScreen
 
         if isinstance(self.current, AdviceScreen):
             self.current.ask_question(question)

@@ -11,10 +11,10 @@ import yaml
 from console.experiments.analysis import RunSetting, judge_run
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.chaoslib_runner import ToolkitProcess, evaluate_hypothesis, list_complaints, perform_activity
-from console.experiments.importer import convert_experiment
 from console.experiments.parser import parse_document
 from console.experiments.protocol import Execution
 from console.experiments.validation import check_experiment
+from console.extras.converters.importer import convert_experiment
 from console.model.experiment import Experiment, HypothesisState, ProbeResult, Sample, Status, Step
 from console.model.fault import Outcome
 

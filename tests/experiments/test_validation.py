@@ -14,10 +14,10 @@ from hypothesis import strategies as st
 
 from console.boundary.caps import EXPERIMENT_FILE
 from console.experiments import library
-from console.experiments.importer import FILL_IN, convert_experiment
 from console.experiments.parser import ReadingError, parse_document, read_document
 from console.experiments.problems import FileProblem
 from console.experiments.validation import REQUIRED_FIELDS, add_approval, check_experiment
+from console.extras.converters.importer import FILL_IN, convert_experiment
 from console.model.experiment import Experiment
 
 EXPERIMENT_TEXT = library.find_experiment("domain-n-1").read_text()  # type: ignore[union-attr]

@@ -24,8 +24,8 @@ from console.diagnose.llm.answer import parse_answer
 from console.diagnose.llm.message import Message
 from console.diagnose.llm.stream import DiagnosisFailed
 from console.experiments import campaign_file, library, parser, validation
+from console.experiments.parser import describe_content
 from console.extras.converters.converter import convert_documents
-from console.extras.converters.recognition import describe_content
 from console.extras.watch.chat.discord import Discord
 from console.extras.watch.chat.late_answers import LateAnswers
 from console.extras.watch.github import webhook as github

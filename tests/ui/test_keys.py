@@ -6,6 +6,9 @@ from collections import Counter
 
 import pytest
 
+from console.extras.advisor.screen import ProposalList
+from console.extras.assessment.screen import TrialList
+from console.extras.drills.screen import DrillForm
 from console.ui.app import ConsoleApp
 from console.ui.command_dispatch import _COMMAND_HANDLERS
 from console.ui.keys import (
@@ -21,15 +24,12 @@ from console.ui.overlays.preview import PreviewForm
 from console.ui.panes.diagnosis import DiagnosisView
 from console.ui.panes.faults import Faults
 from console.ui.panes.topology import Topology
-from console.ui.screens.advice import ProposalList
 from console.ui.screens.dashboard import Dashboard
 from console.ui.screens.details import DetailsScreen, LogTail
-from console.ui.screens.drill import DrillForm
 from console.ui.screens.experiment_run import RunScreen
 from console.ui.screens.incidents import IncidentList
 from console.ui.screens.search import FoundList
 from console.ui.screens.timeline import EventList
-from console.ui.screens.trial import TrialList
 from console.ui.widgets.listing import Listing
 
 from .driving import open_app

@@ -6,12 +6,12 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from console.model.listed_rows import TrialOutcome
-from console.session.trial_desk import is_critical
 from console.sim.evaluate import eval_case, harness
 from console.sim.evaluate.flight import FlightResult
 from console.sim.evaluate.score import FlightScore, score_flight
 from console.sim.scenarios import Scenario
 
+from .desk import is_critical
 from .special_checks import CHECKED_APART, run_check
 
 _OUTCOME_BY_DEFENCE = {True: TrialOutcome.DEFENDED, False: TrialOutcome.FAILED, None: TrialOutcome.NOT_CHECKABLE}

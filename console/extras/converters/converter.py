@@ -7,7 +7,15 @@ from typing import Any
 
 import yaml
 
-from console.experiments.parser import FileDocument
+from console.experiments.parser import (
+    CHAOS_MESH,
+    LITMUS_CHAOS,
+    FileDocument,
+    describe_content,
+    find_tool_of_object,
+    list_objects,
+    list_proxies,
+)
 from console.model.experiment import MAX_DURATION_S
 from console.model.text import clean_line
 
@@ -15,7 +23,6 @@ from .chaos_mesh_workflow import convert_chaos_mesh
 from .conversion import Conversion
 from .foreign_fields import FieldLedger, FieldPlace, ForeignFields
 from .litmus import convert_litmus
-from .recognition import CHAOS_MESH, LITMUS_CHAOS, describe_content, find_tool_of_object, list_objects, list_proxies
 from .toxiproxy import convert_proxies
 
 MAX_OBJECTS = 100  # of one document; the others are differences

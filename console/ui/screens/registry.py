@@ -56,13 +56,13 @@ def _load_services() -> type[ConsoleScreen]:
 
 
 def _load_drill() -> type[ConsoleScreen]:
-    from .drill import DrillScreen
+    from console.extras.drills.screen import DrillScreen
 
     return DrillScreen
 
 
 def _load_trial() -> type[ConsoleScreen]:
-    from .trial import TrialScreen
+    from console.extras.assessment.screen import TrialScreen
 
     return TrialScreen
 

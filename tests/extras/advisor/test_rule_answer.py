@@ -11,6 +11,7 @@ import pytest
 
 from console.extras.advisor.advisor import Advisor, is_cluster_needed
 from console.extras.advisor.conversation import Conversations
+from console.extras.advisor.desk import build_offline_advisor
 from console.extras.advisor.proposals import PROPOSABLE_COMMANDS
 from console.faults.fault_catalogue import FAULTS
 from console.model.diagnosis import DiagnosisStatus
@@ -19,7 +20,6 @@ from console.model.listed_rows import FoundIn, SearchResult
 from console.model.report import ReportEntry
 from console.model.ticket import Ticket
 from console.model.view import Level, View
-from console.session.advice_desk import build_offline_advisor
 from console.session.search_desk import SearchDesk
 from console.settings import Settings
 from console.storage.database import open_database

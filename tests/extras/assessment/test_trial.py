@@ -10,10 +10,10 @@ import pytest
 
 from console.cli.main import run
 from console.extras.assessment import attacks, trial
+from console.extras.assessment.desk import TrialDesk, is_critical
 from console.extras.assessment.special_checks import CHECKED_APART, run_check
 from console.extras.assessment.trial import TrialVerdict
 from console.model.listed_rows import TrialOutcome
-from console.session.trial_desk import TrialDesk, is_critical
 from console.sim.scenarios import load_scenarios
 from console.storage import trials
 from console.storage.database import open_database
@@ -72,7 +72,7 @@ async def test_one_is_tried_at_a_time(tmp_path: Path, monkeypatch: pytest.Monkey
     begun: list[asyncio.Task[object]] = []
     async with open_database(tmp_path) as db:
         desk = TrialDesk(db, lambda _, work: begun.append(asyncio.ensure_future(work)))
-        monkeypatch.setattr("console.session.trial_desk.TRIAL_COMMAND", ("sleep", "0"))
+        monkeypatch.setattr("console.extras.assessment.desk.TRIAL_COMMAND", ("sleep", "0"))
         assert "trying store-crash" in desk.run_trial("store-crash")
         assert "only one trial runs at a time" in desk.run_trial("all")
         await asyncio.wait(begun)

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 import yaml
 
-from console.experiments.importer import import_file
 from console.experiments.parser import FileDocument, ReadingError
 from console.extras.converters.converter import convert_documents
+from console.extras.converters.importer import import_file
 
 from .test_other_tools import STORES, build_chaos, build_engine, build_proxy, convert
 

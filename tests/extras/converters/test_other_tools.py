@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 import yaml
 
-from console.experiments.importer import import_file
 from console.experiments.parser import OtherToolError, parse_document, read_document
 from console.experiments.validation import check_experiment
+from console.extras.converters.importer import import_file
 from console.model.experiment import Experiment, Step
 
 STORES = {"selector": {"labelSelectors": {"app.kubernetes.io/component": "tikv"}}, "mode": "one"}

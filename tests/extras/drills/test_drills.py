@@ -10,7 +10,6 @@ import pytest
 
 from console.diagnose.pipeline import JudgedIncident
 from console.extras.advisor.checks import postmortem_text
-from console.extras.assessment.drill_operator import play_drill, try_drill
 from console.extras.drills import certificate
 from console.extras.drills.deed_watch import DeedWatch
 from console.extras.drills.drill import LEVEL_NAMES, NO_FAULT, BadDrill, Drill, load_drills, read_drill
@@ -25,6 +24,7 @@ from console.extras.drills.learning_path import (
 )
 from console.extras.drills.reading import SECTION_TEXTS, build_text, judge_sections
 from console.extras.drills.repair_order import NoRepair, parse_repair
+from console.extras.drills.scripted_operator import play_drill, try_drill
 from console.extras.drills.veil import SecretDrill, build_learner_session
 from console.model.fault import InjectionState
 from console.model.listed_rows import FoundIn

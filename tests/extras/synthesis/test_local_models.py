@@ -11,8 +11,8 @@ from unittest.mock import Mock
 import pytest
 from click.testing import CliRunner, Result
 
-from console.cli.synth import synth
 from console.extras.synthesis import local_models, model_reader
+from console.extras.synthesis.command import synth
 from console.extras.synthesis.local_models import INFERENCE_MODEL, LocalModelError, locate_model
 from tests.extras.synthesis.test_local_reader import REWORDED_PAIR, FakeJudge
 

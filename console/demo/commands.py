@@ -13,27 +13,67 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from console.cli.common import Failure, Seconds, build_options, cluster_options, run_async, start_session
+from console.cli.route_choice import send_run_report
+from console.cli.value_completion import DEMO_SCENARIO, TARGET
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
 from console.model.text import clean_line
 
-from .common import (
-    Failure,
-    Seconds,
-    build_options,
-    cluster_options,
-    run_async,
-    start_session,
-)
-from .route_choice import send_run_report
-from .value_completion import DEMO_SCENARIO, TARGET
-
 if TYPE_CHECKING:
     from console.demo.script import Script
     from console.demo.stage import PlayOptions
+    from console.demo.tape.recording import ProgressListener, TapeFormat
     from console.demo.tape.staged_session import PlayedDemo
     from console.model.session_api import SessionApi
     from console.model.view import Chapter
+
+
+@click.command()
+def tutorial() -> int:
+    """Learn the console in five minutes, on a simulated cluster. Each step ends when you have really done it."""
+    from console.cli.console_screen import require_terminal, show_console
+
+    require_terminal()
+    options = build_options(sim=True, seed=1)
+
+    async def connect() -> SessionApi:
+        from console.demo.tutorial import Tutorial
+        from console.experiments.runs.in_session import install_experiments
+
+        session = await start_session(options)
+        install_experiments(session, options.home)
+        session.start_task("tutorial", Tutorial(session).run())
+        await asyncio.sleep(0)
+        return session
+
+    return show_console(connect, options.settings, theme=None, no_mouse=False, read_only=False)
+
+
+def build_tape_format(path: Path, size: str, version: str, theme: str | None = None) -> TapeFormat:
+    """Return the tape's format. Raises Failure for a path, size or format that is not possible."""
+    from console.demo.tape import output_file
+    from console.demo.tape.recording import BadSize, TapeFormat, parse_size
+
+    try:
+        output_file.check_path(path)
+        return TapeFormat(parse_size(size), int(version), theme or "chaos")
+    except output_file.NotWritable as error:
+        raise Failure(f"--record: {error}", ExitCode.USAGE) from error
+    except BadSize as error:
+        raise Failure(f"--size: {error}", ExitCode.USAGE) from error
+
+
+def write_tape(path: Path, make: Callable[[ProgressListener], None]) -> None:
+    """Write a tape, and show the progress on a terminal. Raises Failure if it cannot be written."""
+    hidden = not sys.stderr.isatty()
+    with click.progressbar(length=100, label=str(path), file=sys.stderr, hidden=hidden) as bar:
+        try:
+            make(lambda share: bar.update(int(share * 100) - bar.pos))
+        except OSError as error:
+            raise Failure(f"the tape cannot be written: {path}: {error.strerror}", ExitCode.NOT_RUN) from error
+    click.echo(f"{path}  (asciinema play {path})")
+
 
 NOTES_INDENT = 9  # cells, of the lines that continue a note
 
@@ -172,7 +212,7 @@ def _report_unsaved(error: Exception) -> None:
 
 
 def _play_on_screen(options: Any, script: Script, way: Any) -> int:
-    from .console_screen import show_console
+    from console.cli.console_screen import show_console
 
     code = [0]
 
@@ -233,8 +273,6 @@ def _follow_notes() -> int:
 def _record_tape(path: Path, script: Script, size: str, version: str, target: str, timeout: float, **given: Any) -> int:
     from console.demo.tape.recording import record_demo
     from console.demo.tape.staged_session import play_demo
-
-    from .tape_file import build_tape_format, write_tape
 
     if given["sim"] is False or any(given[name] for name in ("project", "pd", "docker_host", "engines")):
         reason = "a demo is recorded on a simulated cluster only"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from .driving import open_app
+from tests.ui.driving import open_app
 
 
 async def test_modes_with_evidence_and_trend() -> None:

@@ -13,10 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from console.model.diagnosis import DiagnosisStatus
-from console.model.exit_codes import ExitCode
-
-from .common import (
+from console.cli.common import (
     Failure,
     build_options,
     cluster_options,
@@ -26,6 +23,8 @@ from .common import (
     start_session,
     wait_until_observed,
 )
+from console.model.diagnosis import DiagnosisStatus
+from console.model.exit_codes import ExitCode
 
 if TYPE_CHECKING:
     from console.model.advice import Advice, AttachedFile
@@ -86,7 +85,7 @@ def ask(
     if list_modes:
         return _print_modes(as_json)
     if words[:1] == ("eval",) and set(words[1:]) <= {"quick", "scripted"}:
-        from .ask_eval import evaluate_advisor
+        from console.extras.assessment.commands import evaluate_advisor
 
         return evaluate_advisor(quick="quick" in words, scripted="scripted" in words, as_json=as_json)
     if words and words[0] in _SHELL_COMMANDS and not mode:
@@ -160,10 +159,11 @@ async def _open_advisor(options: Options, question: str, mode: str) -> AsyncIter
     from console.extras.advisor.advisor import is_cluster_needed
     from console.extras.advisor.live_facts import PERCENTILE_WORDS
     from console.model.store_latency import measure_stores_p99_ms
-    from console.session.advice_desk import build_offline_advisor
     from console.settings import get_state_dir
     from console.storage import StorageError
     from console.storage.database import open_database as database
+
+    from .desk import build_offline_advisor
 
     reason, cluster_named = "", options.sim is not None or options.project or options.pd or options.docker_host
     has_model = build_model_settings(options.settings.diagnose).is_available

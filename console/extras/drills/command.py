@@ -5,23 +5,101 @@ from __future__ import annotations
 import asyncio
 import random
 import time
+from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
+from console.cli.common import (
+    Failure,
+    build_not_found_failure,
+    build_options,
+    emit_json,
+    print_table,
+    run_async,
+    start_session,
+)
+from console.cli.offline import query_database
+from console.cli.value_completion import DRILL, DRILL_OR_ALL
 from console.model.drill_sheet import DrillEntry
 from console.model.exit_codes import ExitCode
 from console.model.text import format_utc
 
-from .common import Failure, build_not_found_failure, build_options, emit_json, print_table, run_async
-from .offline import query_database
-from .value_completion import DRILL, DRILL_OR_ALL
-
 if TYPE_CHECKING:
+    from console.extras.drills.drill import Drill
+    from console.extras.drills.drill_answer import DrillAnswer
+    from console.extras.drills.drill_score import Score
     from console.extras.drills.other_terminal import DrillReply
+    from console.model.session_api import SessionApi
+    from console.storage import Database
     from console.storage.drill_attempts import Attempt
+
+
+def run_drill_screen(chosen: Drill, seed: int) -> int:
+    """Run the drill until the console is closed, and return the exit code."""
+    from console.cli.console_screen import show_console
+    from console.sim.server import SimServer
+    from console.storage.injected_tickets import end_drill_tickets
+
+    server = SimServer(seed=seed, engine="27.5")
+    address = server.start()
+    options = build_options(docker_host=address.docker_host, project=address.project, seed=seed, blind=chosen.blind)
+    options.settings.safety.limit = chosen.limit
+    results: list[str] = []
+    records: list[str] = []
+
+    async def connect() -> SessionApi:
+        from console.extras.drills.curtain import HiddenEvents
+        from console.extras.drills.lesson import Lesson
+        from console.extras.drills.other_terminal import serve_drill
+        from console.extras.drills.veil import build_learner_session
+        from console.model.session_events import Noted
+
+        session = await start_session(options)
+        if session.components.recording is not None:
+            records.append(str(session.components.recording.path))
+        for line in address.format_client_lines():
+            session.tell(Noted(0.0, "simulated", line))  # for the tools of the learner's second terminal
+        if session.live is not None and session.view().disarmed:  # by the kill switch in an earlier drill
+            await session.live.arm("another drill")
+
+        def record_result(score: Score, answer: DrillAnswer) -> None:
+            results.append(f"{chosen.name}, seed {seed}: {score.points} points. {'; '.join(score.lines)}")
+            session.start_task("drill kept", _save_attempt(session.components.database, chosen, seed, score, answer))
+
+        tools = tuple(address.format_client_lines())
+        lesson = Lesson(session, HiddenEvents(chosen, seed, server.call), record_result, tools=tools)
+        session.start_task("drill", lesson.run())
+        session.start_task("other terminal", serve_drill(options.home, lesson))
+        await asyncio.sleep(0)
+        return build_learner_session(session, lesson)
+
+    try:
+        code: Any = show_console(connect, options.settings, theme=None, no_mouse=False, read_only=False)
+    finally:
+        server.close()
+    if records:
+        with suppress(Failure):  # the drill is finished even if its tickets cannot be written
+            run_async(query_database(lambda db: end_drill_tickets(db, records[0], chosen.name)))
+    for line in results:
+        click.echo(line)
+    return int(code)
+
+
+async def _save_attempt(db: Database, drill: Drill, seed: int, score: Score, answer: DrillAnswer) -> None:
+    from console.storage import StorageError
+    from console.storage.drill_attempts import Attempt, add_attempt
+    from console.storage.login import read_login
+
+    answer_text = f"{answer.fault} {answer.component}".strip()
+    with suppress(StorageError):  # the drill is finished even if it cannot be stored
+        user = read_login()["user"]
+        await add_attempt(
+            db, Attempt(user, drill.name, drill.level, seed, score.points, answer.hints, answer.after, answer_text)
+        )
+
 
 _json = click.option("--json", "as_json", is_flag=True, help="JSON.")
 
@@ -85,10 +163,9 @@ def run_drill(name: str | None, seed: int | None, scripted: bool, as_json: bool)
 
     `drill run all` lets a scripted operator do every drill right and wrong, and fails if a wrong one passes.
     """
+    from console.cli.console_screen import require_terminal
     from console.extras.drills.drill import load_drills
     from console.extras.drills.learning_path import choose_next_drill
-
-    from .console_screen import require_terminal
 
     if name is not None and name.isdecimal() and 0 < int(name) <= len(load_drills()):
         name = list(load_drills())[int(name) - 1]
@@ -107,8 +184,6 @@ def run_drill(name: str | None, seed: int | None, scripted: bool, as_json: bool)
 def open_drill(name: str, seed: int | None = None) -> int:
     """Open the console on a drill, and return its exit code. Another seed is another case."""
     from console.extras.drills.drill import load_drills
-
-    from .drill_screen import run_drill_screen
 
     return run_drill_screen(load_drills()[name], random.randrange(10_000) if seed is None else seed)
 
@@ -129,8 +204,9 @@ def list_drill_entries() -> tuple[DrillEntry, ...]:
 
 
 def _run_scripted(names: list[str], seed: int, as_json: bool) -> int:
-    from console.extras.assessment.drill_operator import try_drill
     from console.extras.drills.drill import LEVEL_NAMES, load_drills
+
+    from .scripted_operator import try_drill
 
     results = []
     for name in names:

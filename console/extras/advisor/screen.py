@@ -16,11 +16,10 @@ from console.model.text import pluralize
 from console.ui.keys import Where, build_bindings
 from console.ui.markdown import render_markdown
 from console.ui.messages import CommandEntered
+from console.ui.screens.base import ConsoleScreen
 from console.ui.styled_text import EMPTY_LINE, Line, line, wrap
 from console.ui.styles import find_style_sheets
 from console.ui.widgets.listing import Listing, Row
-
-from .base import ConsoleScreen
 
 NO_PROPOSALS = "No command is proposed."
 _STATUS_WORDS = {

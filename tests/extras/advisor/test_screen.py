@@ -5,10 +5,9 @@ from __future__ import annotations
 import asyncio
 
 from console.ui.overlays.preview import PreviewForm
-
-from . import fakes
-from .driving import Driver, open_app
-from .fake_session import FakeSession
+from tests.ui import fakes
+from tests.ui.driving import Driver, open_app
+from tests.ui.fake_session import FakeSession
 
 
 async def ask_question(d: Driver, words: str) -> None:

@@ -4,18 +4,101 @@ from __future__ import annotations
 
 import asyncio
 import time
+from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
 import click
 
+from console.cli.common import Failure, build_options, cluster_options, emit_json, print_table, run_async, start_session
+from console.cli.offline import query_database
 from console.model.exit_codes import ExitCode
-from console.model.text import clean_line, pluralize
-
-from .common import Failure, build_options, cluster_options, emit_json, print_table, run_async, start_session
+from console.model.text import clean_line, format_utc, pluralize
 
 if TYPE_CHECKING:
     from console.session.options import Options
     from console.settings import Settings
+
+
+@click.command("schedule")
+@click.option("--json", "as_json", is_flag=True, help="A JSON list.")
+def show_schedule(as_json: bool) -> int:
+    """List the jobs that `watch` repeats. They stand in [schedule] of the settings, and run while a watch does."""
+    from console.extras.watch.scheduled_jobs import list_jobs
+
+    settings = build_options().settings.schedule
+    jobs = run_async(query_database(lambda db: list_jobs(db, settings)))
+    if as_json:
+        emit_json([asdict(job) for job in jobs])
+    elif jobs:
+        rows = [
+            (
+                job.name,
+                format_utc(job.due_wall)[:16] if job.due_wall > time.time() else "due",
+                format_utc(job.last.at_wall)[:16] if job.last else "never",
+                job.last.message if job.last else "-",
+            )
+            for job in jobs
+        ]
+        print_table(rows, ("job", "next (utc)", "last (utc)", "result"))
+    else:
+        click.echo("not configured: set failure_modes or weekly_report in [schedule] of the settings")
+    return ExitCode.OK
+
+
+@click.group()
+def bot() -> None:
+    """Set up the slash commands of Discord and Slack. `watch --port` answers them."""
+
+
+@bot.command("commands")
+@click.option("--json", "as_json", is_flag=True, help="In the form that Discord registers.")
+def list_commands(as_json: bool) -> int:
+    """List the commands that a chat can send."""
+    from console.extras.watch.chat.discord import build_registration
+    from console.extras.watch.chat.slash_commands import build_commands as known
+    from console.extras.watch.chat_advisor import list_topics
+
+    if as_json:
+        emit_json(build_registration(known(list_topics())))
+        return ExitCode.OK
+    rows = [
+        (
+            f"/{c.name}",
+            c.argument.upper() if c.argument_required else f"[{c.argument.upper()}]" if c.argument else "",
+            "operators" if c.for_operators else "everybody",
+            c.help,
+        )
+        for c in known(list_topics()).values()
+    ]
+    print_table(rows, ("command", "text", "for", "what"))
+    return ExitCode.OK
+
+
+@bot.command("register")
+def register_commands() -> int:
+    """Register them with Discord: afterwards the [discord] application of the settings has exactly these commands.
+
+    \b
+    Example:
+      DISCORD_TOKEN=... chaos-console bot register
+    """
+    from console.boundary.secret_reference import NoSecret, resolve_secret
+    from console.boundary.web_api import ApiError
+    from console.extras.watch.chat import discord
+    from console.extras.watch.chat.slash_commands import build_commands as known
+    from console.extras.watch.chat_advisor import list_topics
+
+    settings = build_options().settings.discord
+    if not settings.application:
+        raise Failure("not configured: set the application in [discord] of the settings", ExitCode.USAGE)
+    try:
+        count = discord.register_commands(settings, resolve_secret(settings.token), known(list_topics()))
+    except NoSecret as error:
+        raise Failure(f"the bot's token: {error}", ExitCode.USAGE) from error
+    except ApiError as error:
+        raise Failure(f"Discord: {error}", ExitCode.UNREACHABLE) from error
+    click.echo(f"{count} commands; an administrator adds the bot at {settings.invitation_url}")
+    return ExitCode.OK
 
 
 @click.command()
@@ -105,11 +188,10 @@ def list_routes(as_json: bool) -> int:
 @click.argument("route")
 def send_test(route: str) -> int:
     """Send a test message to one route, now."""
+    from console.cli.route_choice import find_route
     from console.extras.watch.alerts.alert import Alert, Phase
     from console.extras.watch.alerts.delivery import NotDelivered, deliver_alert
     from console.extras.watch.alerts.route import BadRoute, resolve_address
-
-    from .route_choice import find_route
 
     settings_route = find_route(route)
     text = "This is a test of Chaos Console; nothing has happened."

@@ -14,6 +14,7 @@ from console.experiments.chaoslib_journal import build_journal
 from console.experiments.criteria import RunMeasures, parse_criterion
 from console.experiments.hardening import advise_on_outage
 from console.experiments.outage import describe_outage, summarize_outage
+from console.experiments.runs.experiment import create_run_id, write_run_files
 from console.faults.revert_procedure import find_worst_outcome
 from console.model.experiment import CriterionVerdict, Experiment, Run, RunMark, Sample, Status
 from console.model.fault import Revert
@@ -21,8 +22,6 @@ from console.model.report import DEMO_TITLE_PREFIX
 from console.model.view import Timer, View
 from console.session.live import Session
 from console.storage import Database, runs
-
-from .experiment import create_run_id, write_run_files
 
 DEMO_HYPOTHESIS = "The fault is detected, and the cluster returns to its former state."
 RECOVERY_CRITERION = "recovery < 90 s"

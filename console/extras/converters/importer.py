@@ -7,12 +7,10 @@ from pathlib import Path
 from typing import Any
 
 from console.boundary.shapes import read_mapping
-from console.extras.converters.recognition import describe_content, list_objects
+from console.experiments import parser
+from console.experiments.parser import ExperimentDocument, FileDocument, ReadingError, describe_content, list_objects
+from console.experiments.validation import EXTENSION_NAME, FILL_IN, REQUIRED_FIELDS
 from console.model.text import clean_line
-
-from . import parser
-from .parser import ExperimentDocument, FileDocument, ReadingError
-from .validation import EXTENSION_NAME, FILL_IN, REQUIRED_FIELDS
 
 
 def import_file(path: Path) -> tuple[str, Sequence[str]]:

@@ -7,9 +7,8 @@ from dataclasses import replace
 import pytest
 
 from console.model.drill_sheet import DrillEntry
-
-from . import fakes
-from .driving import open_app
+from tests.ui import fakes
+from tests.ui.driving import open_app
 
 
 async def test_the_form_gives_the_answer() -> None:

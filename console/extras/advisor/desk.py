@@ -15,8 +15,7 @@ from console.storage import Database
 if TYPE_CHECKING:
     from console.diagnose.llm.prompt import Looker
     from console.model.session_api import SessionApi
-
-    from .components import Components
+    from console.session.components import Components
 
 
 def build_advisor(
@@ -69,9 +68,9 @@ def build_record_advisor(record_session: SessionApi) -> Advisor:
 
 def build_offline_advisor(db: Database, settings: Settings, no_cluster: str) -> Advisor:
     """Build an advisor without a cluster, over stored data and texts."""
-    from .run_reports import Reports
-    from .search_desk import SearchDesk
-    from .tickets import Tickets
+    from console.session.run_reports import Reports
+    from console.session.search_desk import SearchDesk
+    from console.session.tickets import Tickets
 
     ground = FactSources(lambda: None, Tickets(db), Reports(db), SearchDesk(db), no_cluster=no_cluster, db=db,
                          invitation=settings.discord.invitation_url)  # fmt: skip

@@ -8,11 +8,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from console.cli.common import Failure, emit_json, run_async
+from console.cli.offline import query_database
 from console.model.exit_codes import ExitCode
 from console.model.text import clean_line, pluralize
-
-from .common import Failure, emit_json, run_async
-from .offline import query_database
 
 if TYPE_CHECKING:
     from console.extras.synthesis.claim import Contradiction
