@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import click
 import pytest
 
-from console.cli.main import COMMANDS, COMMANDS_BY_SECTION, UNLISTED_COMMANDS
+from console.cli.main import COMMANDS, UNLISTED_COMMANDS, cli
 from tests.pages import DOCS_FOLDER, PAGES
 
 
@@ -13,6 +14,8 @@ def test_the_page_is_true(name: str) -> None:
     assert (DOCS_FOLDER / name).read_text() == PAGES[name](), "`python -m tests.pages` writes it anew"
 
 
-def test_every_command_stands_in_one_section_of_the_help() -> None:
-    listed = [name for names in COMMANDS_BY_SECTION.values() for name in names]
-    assert sorted([*listed, *UNLISTED_COMMANDS]) == sorted(COMMANDS)
+@pytest.mark.parametrize("name", [name for name in COMMANDS if name not in UNLISTED_COMMANDS])
+def test_the_help_lists_a_command_by_the_first_sentence_of_its_own_help(name: str) -> None:
+    command = cli.get_command(click.Context(cli), name)
+    assert command is not None
+    assert COMMANDS[name][1] == command.get_short_help_str(120)

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.model.experiment import EXPERIMENT_SCOPES, EXPERIMENT_TYPES, Experiment, Run
 from console.model.text import clean_line
@@ -359,9 +360,7 @@ def import_experiment(file: str, out: str | None) -> int:
     Chaos Mesh, LitmusChaos, Toxiproxy: the file is converted into an experiment that can be run. One line for each
     difference says where it is and what happens instead.
     """
-    from console.extras.converters.importer import import_file
-
-    text, differences = read_or_fail(import_file, Path(file))
+    text, differences = read_or_fail(load_extra("import_file"), Path(file))
     if text:
         _write_output(text, out)
     for line in differences:

@@ -4,71 +4,79 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import importlib
 import logging
 import resource
+from pkgutil import resolve_name
 
 import click
+from click.shell_completion import CompletionItem
 
 from console import __version__
+from console.extras import load_extra
 from console.model.exit_codes import ExitCode
-from console.model.text import find_nearest, register_environment_secrets
+from console.model.module_loading import pause_garbage_collection
+from console.model.text import clean_line, find_nearest, register_environment_secrets
 
 from .standard_streams import SIGPIPE_CODE, ExitDecision, OutputLost, open_standard_streams
 
-# command -> its module in this package and the attribute there
-COMMANDS: dict[str, tuple[str, str]] = {
-    "run": ("run", "run"),
-    "demo": ("demo", "demo"),
-    "tutorial": ("tutorial", "tutorial"),
-    "drill": ("drill", "drill"),
-    "replay": ("replay", "replay"),
-    "record": ("replay", "record"),
-    "status": ("status", "status"),
-    "regions": ("regions", "regions"),
-    "watch": ("watch", "watch"),
-    "alerts": ("watch", "alerts"),
-    "schedule": ("job_list", "show_schedule"),
-    "bot": ("bot", "bot"),
-    "services": ("services", "services"),
-    "doctor": ("doctor", "doctor"),
-    "spof": ("spof", "spof"),
-    "up": ("..platforms.docker.commands", "up"),
-    "down": ("..platforms.docker.commands", "down"),
-    "faults": ("inject", "faults"),
-    "inject": ("inject", "inject"),
-    "revert": ("injections", "revert"),
-    "injections": ("injections", "injections"),
-    "nettools": ("nettools", "nettools"),
-    "arm": ("injections", "arm"),
-    "diagnose": ("diagnose", "diagnose"),
-    "incidents": ("diagnose", "incidents"),
-    "tickets": ("tickets", "tickets"),
-    "search": ("search", "search"),
-    "ask": ("ask", "ask"),
-    "synth": ("synth", "synth"),
-    "audit": ("audit", "audit"),
-    "sim": ("sim", "sim"),
-    "catalogue": ("catalogue", "catalogue"),
-    "eval": ("evaluate", "evaluate"),
-    "experiment": ("experiment", "experiment"),
-    "report": ("period_report", "report"),
-    "kpi": ("kpi", "kpi"),
-    "verify": ("verify", "verify"),
-    "completion": ("completion", "completion"),
-    "backup": ("backup", "backup"),
-    "export": ("backup", "export"),
-    "dev": ("dev", "dev"),
-}
+IN_EXTRA = ""  # the table of the extras has the place
+# section of the help -> command -> its "module:attribute" below `console`, and the first sentence of its help
 COMMANDS_BY_SECTION = {
-    "Start": ("run", "tutorial", "demo", "drill", "up", "down", "doctor"),
-    "Look at a cluster": ("status", "regions", "incidents", "diagnose", "spof", "ask"),
-    "Break it, and put it back": ("faults", "inject", "injections", "revert", "arm", "experiment", "verify"),
-    "Look back": ("tickets", "record", "replay", "search", "report", "kpi", "audit", "synth"),
-    "Run as a service": ("watch", "alerts", "schedule", "bot", "services"),
-    "Maintain": ("backup", "export", "completion", "sim", "catalogue", "dev"),
+    "Start": {
+        "run": ("cli.run:run", "Open the console."),
+        "tutorial": (IN_EXTRA, "Learn the console in five minutes, on a simulated cluster."),
+        "demo": (IN_EXTRA, "Play a failure in chapters, from health to report."),
+        "drill": (IN_EXTRA, "Find out what is wrong with a simulated cluster."),
+        "up": ("platforms.docker.commands:up", "Start the lab and wait until it can take a fault."),
+        "down": ("platforms.docker.commands:down", "Revert what is injected, then stop and remove the lab."),
+        "doctor": ("cli.doctor:doctor", "Check what the console needs."),
+    },
+    "Look at a cluster": {
+        "status": ("cli.status:status", "Show the state of the cluster."),
+        "regions": ("cli.regions:regions", "List regions with their leaders and peers."),
+        "incidents": ("cli.diagnose:incidents", "List the open incidents."),
+        "diagnose": ("cli.diagnose:diagnose", "Watch for an incident and diagnose it."),
+        "spof": ("cli.spof:spof", "List single points of failure."),
+        "ask": (IN_EXTRA, "Ask about the cluster, a ticket, a fault or the manual."),
+    },
+    "Break it, and put it back": {
+        "faults": ("cli.inject:faults", "List every fault kind, and whether it works here."),
+        "inject": ("cli.inject:inject", "Inject KIND on TARGET and exit."),
+        "injections": ("cli.injections:injections", "List the live injections in every lab that this machine knows."),
+        "revert": ("cli.injections:revert", "Revert one INJECTION, or everything, whoever injected it."),
+        "arm": ("cli.injections:arm", "Allow injections again after the kill switch."),
+        "experiment": ("cli.experiment:experiment", "Run and check experiments."),
+        "verify": ("cli.verify:verify", "Check that all is well again after a RUN."),
+    },
+    "Look back": {
+        "tickets": ("cli.tickets:tickets", "List and change the tickets of incidents."),
+        "record": ("cli.replay:record", "List the flight records."),
+        "replay": ("cli.replay:replay", "Replay a flight record."),
+        "search": ("cli.search:search", "Find WORDS in everything that is kept."),
+        "report": ("cli.period_report:report", "Print the report of a period, as Markdown."),
+        "kpi": ("cli.kpi:kpi", "Print key figures."),
+        "audit": ("cli.audit:audit", "Read the audit log."),
+        "synth": (IN_EXTRA, "Sum up a run or a discussion: contradictions and decision."),
+    },
+    "Run as a service": {
+        "watch": (IN_EXTRA, "Observe, explain and alert until interrupted."),
+        "alerts": (IN_EXTRA, "The alert routes of `watch`."),
+        "schedule": (IN_EXTRA, "List the jobs that `watch` repeats."),
+        "bot": (IN_EXTRA, "Set up the slash commands of Discord and Slack."),
+        "services": ("cli.services:services", "Check the services that the settings name."),
+    },
+    "Maintain": {
+        "backup": ("cli.backup:backup", "Copy the database to FILE, also while consoles run."),
+        "export": ("cli.backup:export", "Print the whole database as JSON."),
+        "completion": ("cli.completion:completion", "Print the completion script for a shell."),
+        "sim": ("cli.sim:sim", "Serve a simulated TiKV cluster until interrupted."),
+        "catalogue": (IN_EXTRA, "The failure modes of a cluster, and attacks on the console."),
+        "dev": ("cli.dev:dev", "Measure diagnoses and advice, build the helper image."),
+    },
 }
-UNLISTED_COMMANDS = ("eval", "nettools")  # the older spelling of commands in the group `dev`, which goes on working
+# The older spelling of commands in the group `dev`, which goes on working.
+UNLISTED_COMMANDS = {"eval": ("cli.evaluate:evaluate", ""), "nettools": ("cli.dev:nettools", "")}
+COMMANDS = {name: row for rows in (*COMMANDS_BY_SECTION.values(), UNLISTED_COMMANDS) for name, row in rows.items()}
 
 
 class LazyGroup(click.Group):
@@ -81,18 +89,25 @@ class LazyGroup(click.Group):
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """List the commands by what they are for."""
-        for section, names in COMMANDS_BY_SECTION.items():
-            commands = ((name, self.get_command(ctx, name)) for name in names)
+        del ctx
+        for section, rows in COMMANDS_BY_SECTION.items():
             with formatter.section(section):
-                formatter.write_dl([(f"{n:<10}", c.get_short_help_str(formatter.width - 16)) for n, c in commands if c])
+                formatter.write_dl([(f"{name:<10}", summary) for name, (_, summary) in rows.items()])
+
+    def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
+        """Complete the name of a command, or an option, without importing any command."""
+        names = (name for name in self.list_commands(ctx) if name.startswith(incomplete))
+        options = click.Command.shell_complete(self, ctx, incomplete)
+        return [*(CompletionItem(name, help=COMMANDS[name][1]) for name in names), *options]
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         """Import one command."""
         del ctx
         if cmd_name not in COMMANDS:
             return None
-        module, attribute = COMMANDS[cmd_name]
-        command = getattr(importlib.import_module(module if "." in module else f".{module}", __package__), attribute)
+        place = COMMANDS[cmd_name][0]
+        with pause_garbage_collection():
+            command = resolve_name(f"console.{place}") if place else load_extra(f"{cmd_name} command")
         assert isinstance(command, click.Command)
         return command
 
@@ -199,6 +214,4 @@ def _describe_system_error(error: BaseException | None) -> str | None:
 
 
 def _print_error(message: str) -> None:
-    from console.model.text import clean_line
-
     click.echo(f"chaos-console: {clean_line(message, 600)}", err=True)

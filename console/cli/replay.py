@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.model.theme_names import THEME_NAMES
 
@@ -69,14 +70,8 @@ def replay(file: Path, as_json: bool, blind: bool, without: str, reveal: bool, s
         record.observations = [o for o in record.observations if find_vantage(o) not in hidden]
     if tape is None:
         return _show_record(record, blind=blind, reveal=reveal, speed=speed, theme=theme)
-    from console.demo.commands import build_tape_format, write_tape
-    from console.demo.tape.recording import record_replay
-
     out = Path(tape or f"{file.name.split('.')[0]}.cast")
-    form = build_tape_format(out, size, version, theme)
-    write_tape(
-        out, lambda told: record_replay(out, record, form, blind=blind, reveal=reveal, speed=speed, progress=told)
-    )
+    load_extra("write_replay_tape")(out, record, size, version, theme, blind=blind, reveal=reveal, speed=speed)
     return ExitCode.OK
 
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.model.text import redact_known_secrets
 
@@ -45,7 +46,7 @@ def send_to_run_routes(options: Options, title: str, text: str, files: Sequence[
     """Send a report (Markdown) to the routes for runs; return a message for each, also for a failure."""
     messages = []
     for route in _list_run_routes(options):
-        error = _deliver_to_route(route, redact_known_secrets(title), redact_known_secrets(text), files)
+        error = load_extra("deliver_to_route")(route, redact_known_secrets(title), redact_known_secrets(text), files)
         messages.append(
             f"the report was not sent to {route.name}: {error}" if error else f"the report was sent to {route.name}"
         )
@@ -58,18 +59,6 @@ def _list_run_routes(options: Options) -> list[AlertRoute]:
 
 def send_report(name: str, title: str, text: str, files: Sequence[Path] = ()) -> None:
     """Send a report (Markdown) to a route now. Raises Failure."""
-    if error := _deliver_to_route(find_route(name), title, text, files):
+    if error := load_extra("deliver_to_route")(find_route(name), title, text, files):
         raise Failure(f"{name}: {error}", ExitCode.UNREACHABLE)
     click.echo(f"{name} has accepted it", err=True)
-
-
-def _deliver_to_route(route: AlertRoute, title: str, text: str, files: Sequence[Path]) -> Exception | None:
-    """Deliver a report, and return the error if that fails."""
-    from console.extras.watch.alerts.delivery import NotDelivered, deliver_report
-    from console.extras.watch.alerts.route import BadRoute, resolve_address
-
-    try:
-        deliver_report(resolve_address(route), title, text, files)
-    except (NotDelivered, BadRoute) as error:
-        return error
-    return None

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.model.module_loading import pause_garbage_collection
 from console.model.theme_names import THEME_NAMES
@@ -58,8 +59,6 @@ def run(read_only: bool, theme: str | None, no_mouse: bool, fps: float, web: boo
         await session.start()
         return session
 
-    from console.extras.drills.command import list_drill_entries, open_drill
-
     return show_console(
         connect,
         options.settings,
@@ -67,8 +66,8 @@ def run(read_only: bool, theme: str | None, no_mouse: bool, fps: float, web: boo
         no_mouse=no_mouse,
         read_only=read_only,
         fps=fps,
-        read_drills=list_drill_entries,
-        open_drill=open_drill,
+        read_drills=lambda: load_extra("list_drill_entries")(),
+        open_drill=lambda name: load_extra("open_drill")(name),
     )
 
 

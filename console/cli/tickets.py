@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.model.text import format_utc
 from console.model.ticket import TicketAct
@@ -212,13 +213,12 @@ def open_issue(ticket: str, as_json: bool) -> int:
     """
     from console.boundary.secret_reference import NoSecret
     from console.boundary.web_api import ApiError
-    from console.extras.watch.github.ticket_issue import open_ticket_issue
     from console.settings import SettingsError, load_settings
     from console.storage.tickets import TicketError
 
     try:
         settings = load_settings().github
-        name, url = run_async(query_database(lambda db: open_ticket_issue(db, settings, ticket)))
+        name, url = run_async(query_database(lambda db: load_extra("open_ticket_issue")(db, settings, ticket)))
     except (TicketError, SettingsError, NoSecret) as error:
         raise Failure(str(error), ExitCode.USAGE) from error
     except ApiError as error:

@@ -1,4 +1,4 @@
-"""The command `demo`: play the guided demo on the screen, as plain lines or into a tape, or show its speaker notes."""
+"""The commands `demo` and `tutorial`, and the tapes of `demo` and `replay`."""
 
 from __future__ import annotations
 
@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from console.demo.tape.staged_session import PlayedDemo
     from console.model.session_api import SessionApi
     from console.model.view import Chapter
+    from console.observe.record import FlightRecord
 
 
 @click.command()
@@ -62,6 +63,14 @@ def build_tape_format(path: Path, size: str, version: str, theme: str | None = N
         raise Failure(f"--record: {error}", ExitCode.USAGE) from error
     except BadSize as error:
         raise Failure(f"--size: {error}", ExitCode.USAGE) from error
+
+
+def write_replay_tape(path: Path, record: FlightRecord, size: str, version: str, theme: str | None, **how: Any) -> None:
+    """Write the tape of a flight record for `replay --record`. `how`: as for `record_replay`. Raises Failure."""
+    from .tape.recording import record_replay
+
+    form = build_tape_format(path, size, version, theme)
+    write_tape(path, lambda told: record_replay(path, record, form, progress=told, **how))
 
 
 def write_tape(path: Path, make: Callable[[ProgressListener], None]) -> None:

@@ -1,4 +1,7 @@
-"""Reads an experiment file, YAML or JSON, with the line of every field for error messages."""
+"""Reads an experiment file, YAML or JSON, with the line of every field, and recognises the files of other tools.
+
+docs/facts/other-tools.md describes those files.
+"""
 
 from __future__ import annotations
 

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Coroutine
+from functools import cached_property
+from typing import Any
 
+from console.extras import load_extra
 from console.model.listed_rows import ServiceStatus
+from console.model.session_api import TrialsApi
 from console.settings import Settings
 from console.storage import Database
 
@@ -15,8 +18,7 @@ from .run_reports import Reports
 from .search_desk import LogReader, SearchDesk, read_no_logs
 from .tickets import Tickets
 
-if TYPE_CHECKING:
-    from console.extras.assessment.desk import StartTask, TrialDesk
+StartTask = Callable[[str, Coroutine[Any, Any, object]], None]
 
 
 class Desks:
@@ -39,7 +41,6 @@ class Desks:
         self.reports = Reports(db)
         self.tickets = tickets or Tickets()
         self.figures = KpiReader(db, mode)
-        self._trials: TrialDesk | None = None
 
     @property
     def audit(self) -> AuditReader:
@@ -53,14 +54,11 @@ class Desks:
         """The full-text search over all stored data and the components' logs."""
         return SearchDesk(self._db, secret=self._keeps_secret(), read_logs=self._read_logs)
 
-    @property
-    def trials(self) -> TrialDesk:
+    @cached_property
+    def trials(self) -> TrialsApi:
         """The trials of the failure modes; their catalogue is imported on request."""
-        if self._trials is None:
-            from console.extras.assessment.desk import TrialDesk
-
-            self._trials = TrialDesk(self._db, self._start_task)
-        return self._trials
+        desk: TrialsApi = load_extra("TrialDesk")(self._db, self._start_task)
+        return desk
 
     async def check_services(self) -> tuple[ServiceStatus, ...]:
         """Ask the services around the console for their present state; a record asks none."""

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from console.boundary import caps
 from console.diagnose.pipeline import JudgedIncident
+from console.extras import load_extra
 from console.model.cluster import Cluster
 from console.model.cluster_level import judge_level
 from console.model.component_health import is_load_running
@@ -319,11 +320,9 @@ class Session:
         from_shell: bool = False,
     ) -> AdvisorApi:
         """Return the advisor. `visible_session`: this session as a learner in a drill sees it; `remote`: for a chat."""
-        from console.extras.advisor import desk as advice_desk
-
         secret, lab = self.operations.master.keeps_secret, self.desks.tickets.lab
         asking_session = visible_session or cast("SessionApi", self)
-        return advice_desk.build_advisor(
+        advisor: AdvisorApi = load_extra("build_advisor")(
             asking_session,
             self.components,
             self.tools.run_tool,
@@ -333,6 +332,7 @@ class Session:
             remote=remote,
             from_shell=from_shell,
         )
+        return advisor
 
     def note(self, text: str) -> None:
         """Add the operator's note to the timeline and to the audit log."""

@@ -5,10 +5,12 @@ from __future__ import annotations
 from functools import cached_property
 from typing import TYPE_CHECKING, cast
 
+from console.extras import load_extra
+
 from .desks import Desks
 
 if TYPE_CHECKING:
-    from console.model.session_api import AdvisorApi, SessionApi
+    from console.model.session_api import AdvisorApi
 
 
 class ShownSession:
@@ -27,9 +29,7 @@ class ShownSession:
 
     def advisor(self) -> AdvisorApi:
         """Return the advisor over the shown data."""
-        from console.extras.advisor import desk as advice_desk
-
-        return advice_desk.build_record_advisor(cast("SessionApi", self))
+        return cast("AdvisorApi", load_extra("build_record_advisor")(self))
 
     def cancel_diagnosis(self) -> bool:
         """Return False: no diagnosis is streaming."""

@@ -10,12 +10,14 @@ import traceback
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
+from pkgutil import resolve_name
 from typing import cast
 
 from rich.console import RenderableType
 from textual import on
 from textual.timer import Timer
 
+from console.extras import load_extra
 from console.model.common_beat import calculate_beat_delay
 from console.model.drill_sheet import DrillEntry
 from console.model.session_api import Demo, Live, SessionApi, Transport
@@ -41,6 +43,18 @@ from .view_feed import CHECK_PERIOD_S, FIRST_CHECK_PERIOD_S, FIRST_CHECKS, ViewF
 SessionConnector = Callable[[], Awaitable[SessionApi]]
 LOG = logging.getLogger(__name__)
 NOTICE_DURATION_S = {"info": 5.0, "good": 6.0, "warn": 9.0, "bad": 20.0}
+# The screens that open by name, each imported on first use, so that the first paint waits for none. Textual's own
+# `SCREENS` would keep one instance of each, and these start anew each time they open.
+CORE_SCREENS = {
+    "incidents": "incidents:IncidentsScreen",
+    "timeline": "timeline:TimelineScreen",
+    "regions": "regions:RegionsScreen",
+    "experiments": "experiments:ExperimentsScreen",
+    "reports": "reports:ReportsScreen",
+    "audit": "audit:AuditScreen",
+    "kpis": "kpis:KpisScreen",
+    "services": "services:ServicesScreen",
+}
 
 
 class ConsoleApp(TerminalApp, inherit_bindings=False):
@@ -225,9 +239,11 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
 
     def show_screen(self, name: str, initial_row: str = "") -> None:
         """Open a screen by its name, unless it is open. `initial_row`: the ticket or run to select first."""
-        from console.ui.screens.registry import SCREEN_LOADERS
-
-        kind = SCREEN_LOADERS[name]()
+        kind = (
+            resolve_name(f"console.ui.screens.{CORE_SCREENS[name]}")
+            if name in CORE_SCREENS
+            else load_extra(f"{name} screen")
+        )
         if not isinstance(self.current, kind):
             screen = kind()
             screen.initial_row = initial_row
@@ -241,12 +257,11 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
 
     def ask_advisor(self, question: str) -> None:
         """Ask the advisor. The question belongs to the ticket that is selected, if any."""
-        from console.extras.advisor.screen import AdviceScreen
-
-        if isinstance(self.current, AdviceScreen):
+        kind = load_extra("advice screen")
+        if isinstance(self.current, kind):
             self.current.ask_question(question)
         else:
-            self.push_screen(AdviceScreen(question, self.current.ticket_id))
+            self.push_screen(kind(question, self.current.ticket_id))
 
     def show_help(self, places: tuple[Where, ...]) -> None:
         """List every key that works in these places."""

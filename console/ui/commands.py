@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+from console.extras import load_extra
 from console.model.component import natural_sort_key
 from console.model.fault import Fault
 from console.model.finite_number import parse_decimal
@@ -98,13 +99,11 @@ def parse_command(text: str, view: View) -> Command | Problem:
 
 def _translate_chat_command(word: str, text: str) -> str:
     """Return the line for a command of Discord or Slack, with or without its slash, or an empty text."""
-    from console.extras.advisor.prompts.chat_questions import translate_command
-
     name = word.removeprefix("/")
     verb = "kpi" if name == "stats" else name
     if verb != "logs" and _find_command_key(verb) is not None:  # in a chat, `logs` is a question to the advisor
         return f"{verb} {text}"
-    if (translated := translate_command(name, text)) is None:
+    if (translated := load_extra("translate_command")(name, text)) is None:
         return ""
     mode, question = translated
     return f"ask @{mode} {question}" if mode else f"ask {question}"
@@ -202,9 +201,8 @@ def _list_arguments(verb: str, before: Sequence[str], view: View) -> list[tuple[
 
 def _list_advisor_modes() -> list[tuple[str, str]]:
     """Return the advisor's modes with their titles. They are read from disk on the first use."""
-    from console.extras.advisor.prompts.advice_mode import load_modes
-
-    return [(f"@{m.name}", f"{m.title}{' (FILE)' if m.takes == 'file' else ''}") for m in load_modes().values()]
+    modes = load_extra("load_modes")().values()
+    return [(f"@{m.name}", f"{m.title}{' (FILE)' if m.takes == 'file' else ''}") for m in modes]
 
 
 def _list_inject_arguments(before: Sequence[str], view: View) -> list[tuple[str, str]]:

@@ -21,8 +21,7 @@ from .conversation import Conversations
 from .fact import AdviceRequest, FactSources
 from .file_facts import UnreadableFile, decode_material
 from .model_answer import FactsBySection, ModelAuthor
-from .prompts.advice_mode import DEFAULT_MODE, AdviceMode, load_modes
-from .prompts.chat_questions import DOCUMENT_QUESTION
+from .prompts import DEFAULT_MODE, DOCUMENT_QUESTION, AdviceMode, load_modes
 from .topic_choice import choose_topic
 from .topics import SECTION_TOPICS
 from .unknown_command import describe_unknown_command

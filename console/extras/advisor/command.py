@@ -23,6 +23,7 @@ from console.cli.common import (
     start_session,
     wait_until_observed,
 )
+from console.extras import load_extra
 from console.model.diagnosis import DiagnosisStatus
 from console.model.exit_codes import ExitCode
 
@@ -79,15 +80,16 @@ def ask(
       chaos-console ask --ticket T3 and how often did that happen
       chaos-console ask /docs
     """
-    from console.extras.advisor.prompts.chat_questions import translate_question
     from console.extras.advisor.unknown_command import describe_unknown_command
+
+    from .prompts import translate_question
 
     if list_modes:
         return _print_modes(as_json)
     if words[:1] == ("eval",) and set(words[1:]) <= {"quick", "scripted"}:
-        from console.extras.assessment.commands import evaluate_advisor
-
-        return evaluate_advisor(quick="quick" in words, scripted="scripted" in words, as_json=as_json)
+        return int(
+            load_extra("evaluate_advisor")(quick="quick" in words, scripted="scripted" in words, as_json=as_json)
+        )
     if words and words[0] in _SHELL_COMMANDS and not mode:
         raise Failure(f"{words[0]} is no question; use `chaos-console {_SHELL_COMMANDS[words[0]]}`", ExitCode.USAGE)
     mode, question = translate_question(mode, " ".join(words))
@@ -111,7 +113,7 @@ def ask(
 
 
 def _print_modes(as_json: bool) -> int:
-    from console.extras.advisor.prompts.advice_mode import load_modes
+    from .prompts import load_modes
 
     if as_json:
         emit_json(

@@ -13,7 +13,7 @@ from console.model.text import clean_block, clean_line
 from console.storage.advice import Turn
 
 from .fact import AdviceRequest, Fact
-from .prompts.advice_mode import AdviceMode, AnswerSection
+from .prompts import AdviceMode, AnswerSection
 from .proposals import PROPOSABLE_COMMANDS
 
 SYSTEM_PROMPT = """You are the advisor in an operator's console for a TiKV cluster: PD members, TiKV stores, a go-ycsb

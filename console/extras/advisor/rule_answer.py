@@ -13,7 +13,7 @@ from .example_index import OUTSIDE_TOPIC
 from .fact import AdviceRequest, Fact
 from .kept_facts import search_records
 from .live_facts import describe_unknown_components
-from .prompts.advice_mode import AdviceMode, AnswerSection
+from .prompts import AdviceMode, AnswerSection
 from .proposals import is_possible, remove_duplicates
 from .topic_choice import choose_topic, find_page, narrow_request
 from .topics import SECTION_TOPICS, Topic, gather_topic

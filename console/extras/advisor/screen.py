@@ -9,7 +9,6 @@ from textual import on
 from textual.app import ComposeResult
 from textual.worker import Worker
 
-from console.extras.advisor.prompts.chat_questions import translate_question
 from console.model.advice import Advice
 from console.model.diagnosis import DiagnosisStatus
 from console.model.text import pluralize
@@ -20,6 +19,8 @@ from console.ui.screens.base import ConsoleScreen
 from console.ui.styled_text import EMPTY_LINE, Line, line, wrap
 from console.ui.styles import find_style_sheets
 from console.ui.widgets.listing import Listing, Row
+
+from .prompts import translate_question
 
 NO_PROPOSALS = "No command is proposed."
 _STATUS_WORDS = {

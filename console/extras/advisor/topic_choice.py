@@ -10,7 +10,7 @@ from console.model.view import View
 from . import manual_index, manual_lookup
 from .example_index import OUTSIDE_TOPIC, Match, load_index, split_words
 from .fact import AdviceRequest, Fact
-from .prompts.chat_questions import DOCUMENT_QUESTION
+from .prompts import DOCUMENT_QUESTION
 from .topics import DOCUMENT_TOPIC, LIVE_PAGE_TOPICS, QUESTION_TOPICS, Topic
 from .wording import Question
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from console.model.text import describe_not_found, find_nearest
 
-from .prompts.chat_questions import RESOLVE_PREFIX, list_commands
+from .prompts import RESOLVE_PREFIX, list_commands
 from .tension_facts import load_tensions
 
 _COMMAND_PATTERN = re.compile(r"/[\w-]*")

@@ -14,7 +14,7 @@ from console.extras.advisor.advisor import Advisor
 from console.extras.advisor.conversation import Conversations
 from console.extras.advisor.fact import AdviceRequest, FactSources
 from console.extras.advisor.model_question import number_facts
-from console.extras.advisor.prompts.advice_mode import DEFAULT_MODE, load_modes
+from console.extras.advisor.prompts import DEFAULT_MODE, load_modes
 from console.extras.advisor.wording import parse_question
 from console.model.advice import RULES_AUTHOR, AttachedFile
 from console.settings import Settings

@@ -1,4 +1,4 @@
-"""The command `catalogue`: show the failure scenarios, and check that they are detected and diagnosed correctly."""
+"""The commands `catalogue` and `dev advice`: check diagnoses and advice against cases whose answers are known."""
 
 from __future__ import annotations
 

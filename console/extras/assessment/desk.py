@@ -5,20 +5,18 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
-from collections.abc import Callable, Coroutine
-from typing import Any
 
 from console.diagnose.signatures import load_signatures
 from console.model.diagnosis import SEVERITIES
 from console.model.listed_rows import TrialEntry, TrialOutcome
 from console.model.text import clean_line
+from console.session.desks import StartTask
 from console.sim.scenarios import BadScenario, Scenario, load_scenarios
 from console.sim.scenarios.scenario import ATTACK_FAMILY
 from console.storage import Database, StorageError, trials
 
 MAX_RESULTS = 12  # results shown for each mode
 TRIAL_COMMAND = ("nice", sys.executable, "-P", "-m", "console", "catalogue", "run")
-StartTask = Callable[[str, Coroutine[Any, Any, object]], None]
 
 
 def is_critical(scenario: Scenario) -> bool:

@@ -5,8 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from console.extras.advisor.prompts.advice_mode import DEFAULT_MODE, load_modes
-from console.extras.advisor.prompts.chat_questions import RESOLVE_PREFIX, TENSION_MODE, translate_question
+from console.extras.advisor.prompts import DEFAULT_MODE, RESOLVE_PREFIX, TENSION_MODE, load_modes, translate_question
 from console.extras.advisor.tension_facts import load_tensions
 from console.model.advice import Advice
 from console.model.view import View

@@ -1,4 +1,4 @@
-"""The commands `watch` and `alerts`: run the console without a screen, and manage the routes of its alerts."""
+"""The commands `watch`, `alerts`, `schedule` and `bot`: the console without a screen, its routes, jobs and chats."""
 
 from __future__ import annotations
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from console.extras.advisor.advisor import Advisor
 from console.extras.advisor.conversation import Conversations
-from console.extras.advisor.prompts.chat_questions import translate_question
+from console.extras.advisor.prompts import translate_question
 from console.settings import Settings
 
 from .grounds import ask_advisor, build_diagnosed_view, build_fact_sources, wait_for_answer

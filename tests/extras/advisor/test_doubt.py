@@ -2,7 +2,7 @@
 
 import pytest
 
-from console.extras.advisor.prompts.chat_questions import translate_question
+from console.extras.advisor.prompts import translate_question
 from console.extras.advisor.rule_answer import NO_ANSWER
 from console.extras.advisor.topic_choice import UNDECIDED_NOTICE, UNDECIDED_TOPIC, choose_topic
 from console.extras.advisor.wording import parse_question

@@ -13,7 +13,7 @@ from console.extras.advisor.change_kinds import load_change_kinds
 from console.extras.advisor.conversation import Conversations
 from console.extras.advisor.fact import FactSources
 from console.extras.advisor.manual_index import read_whole_sections
-from console.extras.advisor.prompts.advice_mode import BadMode, find_flaws, load_modes, read_mode
+from console.extras.advisor.prompts import BadMode, find_flaws, load_modes, read_mode
 from console.extras.advisor.topics import SECTION_TOPICS
 from console.model.advice import RULES_AUTHOR
 from console.model.diagnosis import DiagnosisStatus

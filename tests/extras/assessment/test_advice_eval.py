@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.extras.advisor.prompts.advice_mode import load_modes
+from console.extras.advisor.prompts import load_modes
 from console.extras.assessment.advice_eval import score_advisor
 from console.extras.assessment.question_file import EVERYDAY_GROUP, HELD_OUT_GROUP, load_worlds
 from console.extras.assessment.scripted_model import answer_from_facts, answer_with_inventions

@@ -14,9 +14,11 @@ from typing import Any
 from console.boundary.web_api import ApiError, call_api
 from console.model.text import redact_known_secrets
 from console.reports.plain_table import align_tables
+from console.settings import AlertRoute
 
 from .alert import Alert, Phase
 from .refusal import describe_refusal
+from .route import BadRoute, resolve_address
 
 PAGERDUTY_URL = "https://events.pagerduty.com/v2/enqueue"
 DEADLINE_S = 10.0
@@ -89,6 +91,15 @@ def _send_by_apprise(address: str, alert: Alert) -> None:
     good, bad = apprise.NotifyType.SUCCESS, apprise.NotifyType.FAILURE
     kind = good if alert.phase is Phase.OVER else bad if alert.severity == "critical" else apprise.NotifyType.WARNING
     _send_notification(address, alert.title, alert.text, kind, apprise.NotifyFormat.TEXT)
+
+
+def deliver_to_route(route: AlertRoute, title: str, text: str, files: Sequence[Path]) -> Exception | None:
+    """Deliver a report to a route of the settings, and return the error if that fails."""
+    try:
+        deliver_report(resolve_address(route), title, text, files)
+    except (NotDelivered, BadRoute) as error:
+        return error
+    return None
 
 
 def deliver_report(address: str, title: str, text: str, files: Sequence[Path] = ()) -> None:

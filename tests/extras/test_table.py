@@ -1,0 +1,36 @@
+"""Test the table by which the core finds the extras."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+import console
+from console.cli.main import COMMANDS, IN_EXTRA
+from console.extras import EXTRA_PARTS, load_extra
+
+
+@pytest.mark.parametrize("name", EXTRA_PARTS)
+def test_every_part_can_be_loaded(name: str) -> None:
+    assert callable(load_extra(name))
+
+
+def test_the_table_has_the_names_that_the_code_asks_for_and_no_others() -> None:
+    source = "".join(path.read_text(encoding="utf-8") for path in Path(console.__file__).parent.rglob("*.py"))
+    commands = {f"{name} command" for name, (place, _) in COMMANDS.items() if place == IN_EXTRA}
+    screens = {name for name in EXTRA_PARTS if name.endswith(" screen")}  # tests/ui/test_keys.py opens each
+    assert set(re.findall(r'load_extra\("([^"]+)"\)', source)) | commands | screens == set(EXTRA_PARTS)
+
+
+def test_the_help_and_a_console_load_no_extra() -> None:
+    code = (
+        "import sys, console.cli.main, console.cli.run, console.ui.app, console.session.factory;"
+        "console.cli.main.run(['--help']);"
+        "print([m for m in sys.modules if m.startswith(('console.extras.', 'console.demo'))])"
+    )
+    printed = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout
+    assert printed.splitlines()[-1] == "[]"
