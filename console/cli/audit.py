@@ -12,8 +12,7 @@ import click
 from console.model.exit_codes import ExitCode
 from console.model.text import format_utc
 
-from .common import Failure, emit_json, print_table, run_async
-from .offline import query_database
+from .common import Failure, emit_json, print_table, query_database, run_async
 
 if TYPE_CHECKING:
     from console.storage import Database

@@ -12,8 +12,7 @@ import click
 
 from console.model.exit_codes import ExitCode
 
-from .common import Failure, emit_json, run_async
-from .offline import query_database
+from .common import Failure, emit_json, query_database, run_async
 
 if TYPE_CHECKING:
     from console.storage import Database

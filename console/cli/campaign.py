@@ -14,12 +14,19 @@ from console.model.exit_codes import ExitCode
 from console.model.experiment import shorten_status
 from console.model.text import clean_line, format_utc
 
-from .approval import ask_for_approval
 from .campaign_run import carry_out_campaign, print_summary
-from .common import ClusterCommand, Failure, build_options, cluster_options, emit_json, print_table, run_async
-from .experiment_files import find_file, raise_problems, read_or_fail
-from .offline import query_database
-from .result_files import collect_results, result_options
+from .common import (
+    ClusterCommand,
+    Failure,
+    build_options,
+    cluster_options,
+    emit_json,
+    print_table,
+    query_database,
+    run_async,
+)
+from .experiment_files import ask_for_approval, find_file, raise_problems, read_or_fail
+from .result_output import collect_results, result_options
 
 if TYPE_CHECKING:
     from console.reports.campaign_report import CampaignRecord

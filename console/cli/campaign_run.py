@@ -12,7 +12,7 @@ from console.model.exit_codes import ExitCode
 from console.model.text import clean_line
 
 from .common import Failure, emit_json, run_async, start_session, wait_until_observed
-from .route_choice import send_to_run_routes
+from .result_output import send_to_run_routes
 
 if TYPE_CHECKING:
     from console.experiments.runs.campaign import CampaignListener

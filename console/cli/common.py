@@ -1,12 +1,15 @@
-"""Options, settings, output and failures with exit codes, shared by the commands."""
+"""Options, settings, output, the database and failures with exit codes, shared by the commands."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import math
 import signal
-from collections.abc import Callable, Collection, Coroutine, Iterable, Sequence
+import sys
+import time
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
@@ -21,13 +24,37 @@ if TYPE_CHECKING:
     from console.model.view import View
     from console.session.live import Session
     from console.session.options import Options
+    from console.storage import Database
 
+SILENT_PERIOD_S = 2.0  # a command that ends sooner shows no progress
+UPDATE_PERIOD_S = 0.5
 MAX_JUDGING_S = 5.0  # a symptom that one vantage point sees alone is certain after 3.5 s
 LAST_CONFIG = "slow"  # the part of PD's configuration that is asked for last, after the checks of regions
 DETECTION_S = 0.75  # the detectors look twice a second while nothing happens
 SETTLED_S = 4.0  # seconds after which a session's own start no longer delays it
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
+read_only_option = click.option("--read-only", is_flag=True, help="Refuse every injection, with exit 3.")
+
+
+@contextlib.contextmanager
+def show_progress(title: str, total: float) -> Iterator[Callable[[float], None]]:
+    """Yield a function that is told how much of `whole` is done. The share is shown only if stderr is a terminal."""
+    on_terminal, next_update, shown = sys.stderr.isatty(), time.monotonic() + SILENT_PERIOD_S, False
+
+    def update(done: float) -> None:
+        nonlocal next_update, shown
+        if not on_terminal or time.monotonic() < next_update:
+            return
+        next_update, shown = time.monotonic() + UPDATE_PERIOD_S, True
+        share = int(100 * done / total) if total else 100
+        print(f"\r{title}: {share:3}% (ctrl+c ends it)", end="", file=sys.stderr, flush=True)
+
+    try:
+        yield update
+    finally:
+        if shown:
+            print(file=sys.stderr)
 
 
 class Failure(click.ClickException):
@@ -86,9 +113,6 @@ class ClusterCommand(click.Command):
             if any(not isinstance(given.get(name or ""), (str, tuple)) or not given[name or ""] for name in required):
                 args = [*args[: at - 1], "--kube=", *args[at:]]
         return super().parse_args(ctx, args)
-
-
-read_only_option = click.option("--read-only", is_flag=True, help="Refuse every injection, with exit 3.")
 
 
 def cluster_options(command: F) -> F:
@@ -337,3 +361,16 @@ def print_table(rows: Iterable[Sequence[object]], head: Sequence[str]) -> None:
     click.echo("  ".join(h.upper().ljust(w) for h, w in zip(head, widths, strict=True)).rstrip())
     for row in texts:
         click.echo("  ".join(c.ljust(w) for c, w in zip(row, widths, strict=True)).rstrip())
+
+
+async def query_database(query: Callable[[Database], Awaitable[T]]) -> T:
+    """Open the database and return the query's answer. Raises Failure if the database cannot be used."""
+    from console.settings import get_state_dir
+    from console.storage import StorageError
+    from console.storage.database import open_database
+
+    try:
+        async with open_database(get_state_dir()) as db:
+            return await query(db)
+    except StorageError as error:
+        raise Failure(str(error), ExitCode.NOT_RUN) from error

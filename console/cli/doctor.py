@@ -180,7 +180,7 @@ async def _check_storage() -> list[DoctorCheck]:
     from console.storage import StorageError
     from console.storage.database import open_database
 
-    from .screen_settings import find_mistake
+    from .console_screen import find_mistake
 
     lines = []
     try:
@@ -201,9 +201,9 @@ async def _check_storage() -> list[DoctorCheck]:
 
 
 async def _check_journal(db: Database) -> list[DoctorCheck]:
-    from console.storage.damages import list_unacknowledged_damages
+    from console.storage.folder import find_network_type
+    from console.storage.journal import list_unacknowledged_damages
     from console.storage.labs import is_ended_simulation, list_labs_with_live
-    from console.storage.network_drive import find_network_type
 
     problem = f"{db.path}: {db.unwritable}"
     lines = [

@@ -15,7 +15,6 @@ from console.model.exit_codes import ExitCode
 from console.model.experiment import EXPERIMENT_SCOPES, EXPERIMENT_TYPES, Experiment, Run
 from console.model.text import clean_line
 
-from .approval import ask_for_approval, record_refusal
 from .campaign import campaign
 from .common import (
     ClusterCommand,
@@ -24,18 +23,16 @@ from .common import (
     cluster_options,
     emit_json,
     print_table,
+    query_database,
     read_only_option,
     run_async,
     start_session,
 )
-from .experiment_compare import compare
-from .experiment_files import load_experiment, read_or_fail
-from .experiment_runs import runs
+from .experiment_files import ask_for_approval, load_experiment, read_or_fail, record_refusal
+from .experiment_runs import compare, runs
 from .experiment_runtime import build_runtime_fields, runtime_options, variable_options
-from .offline import query_database
 from .rehearse import rehearse
-from .result_files import collect_results, result_options
-from .route_choice import send_run_report
+from .result_output import collect_results, result_options, send_run_report
 from .verify import verify
 
 if TYPE_CHECKING:
@@ -58,7 +55,7 @@ def validate_files(files: Sequence[str], **given: Any) -> int:
 
     All that `chaos validate` checks is checked too, which imports the modules that a file names.
     """
-    from console.experiments.rollback_plan import MANUAL_MARK, is_marked_manual, list_manual_steps
+    from console.experiments.analysis import MANUAL_MARK, is_marked_manual, list_manual_steps
 
     worst, runtime_fields = ExitCode.OK, build_runtime_fields(**given)
     for name in files:
@@ -296,8 +293,7 @@ async def _find_run(run_id: str) -> Any:
 def print_brief(name: str, previous: str | None) -> int:
     """Print an experiment as a brief for another engineer."""
     from console.boundary.file_bytes import has_file
-    from console.experiments.brief import KnownState, build_brief
-    from console.experiments.runs.known_state import UnknownRun, load_known_state
+    from console.experiments.brief import KnownState, UnknownRun, build_brief, load_known_state
     from console.settings import get_state_dir
     from console.storage.database import DATABASE_FILE
 

@@ -1,20 +1,65 @@
-"""Finds and loads the experiment and campaign files that are named on the command line."""
+"""Finds and loads the experiment and campaign files that a command names, and has risky ones approved by a person."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+import sys
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
+
+import click
 
 from console.boundary.file_bytes import has_file
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment
 from console.model.text import clean_line
 
-from .common import Failure, T, run_async
+from .common import Failure, T, query_database, run_async
 
 if TYPE_CHECKING:
-    from console.experiments.problems import FileProblem
+    from console.experiments.parser import FileProblem
+
+NO_TERMINAL = "safety.ask_person is set, and there is no terminal to ask a person; start the run from a terminal"
+
+
+def ask_for_approval(experiments: Iterable[Experiment], *, required: bool) -> str:
+    """Ask the person at the terminal about the experiments that need an approval, and return who gave it, or an empty
+    text if nobody was asked. Raises Failure if the person declines, or if one is `required` and there is no terminal.
+    """
+    from console.storage.audit import read_login
+
+    named_by_title = {clean_line(e.title, 200): clean_line(e.approved_by, 200) for e in experiments if e.approved_by}
+    has_terminal, titles = _has_terminal(), "; ".join(named_by_title)
+    if not named_by_title:
+        return ""
+    if not (has_terminal or required):
+        click.echo(f"note: nobody was asked to approve {titles}; --approve NAME records who does", err=True)
+        return ""
+    if not has_terminal:
+        record_refusal(titles, NO_TERMINAL)
+        raise Failure(f"{titles}: {NO_TERMINAL}", ExitCode.REFUSED)
+    for title, named in named_by_title.items():
+        click.echo(f"{title}: it changes data or concerns security. Approved by: {named}.", err=True)
+    if not click.confirm("Do you approve this run?", err=True):
+        record_refusal(titles, "not approved at the terminal")
+        raise Failure("not approved, so nothing was run", ExitCode.REFUSED)
+    return f"{read_login()['user']}, at the terminal"
+
+
+def _has_terminal() -> bool:
+    return sys.stdin.isatty() and sys.stderr.isatty()
+
+
+def record_refusal(name: str, why: str) -> None:
+    """Write a refused experiment to the audit log. A log that cannot be written is said, and changes nothing."""
+    from console.session.factory import describe_operator
+    from console.storage import StorageError, audit
+
+    row = {"experiment": clean_line(name, 200), "why": clean_line(why, 1000)}
+    try:
+        run_async(query_database(lambda db: audit.append(db, describe_operator(), "refused", row)))
+    except (StorageError, Failure) as error:
+        click.echo(f"chaos-console: the refusal is not in the audit log: {error}", err=True)
 
 
 def load_experiment(
@@ -24,8 +69,7 @@ def load_experiment(
     `whole`: check it by Chaos Toolkit's own rules too, which imports the modules that the file names; `approved_by`:
     the person who approves this run. Raises Failure with every problem."""
     from console.experiments import library
-    from console.experiments.parser import read_document
-    from console.experiments.problems import add_complaints
+    from console.experiments.parser import add_complaints, read_document
     from console.experiments.validation import add_approval, check_experiment
 
     path = find_file(name, library.find_experiment, "experiment", "experiment list")

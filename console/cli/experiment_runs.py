@@ -1,4 +1,4 @@
-"""The command `experiment runs`: list every run on this machine, including the runs that never finished."""
+"""The commands `experiment runs` and `experiment compare`: list every run, finished or not, and compare two."""
 
 from __future__ import annotations
 
@@ -10,12 +10,30 @@ import click
 
 from console.model.exit_codes import ExitCode
 
-from .common import emit_json, print_table, run_async
-from .offline import query_database
+from .common import Failure, emit_json, print_table, query_database, run_async
 
 if TYPE_CHECKING:
     from console.storage.runs import StoredRun
     from console.storage.runs_begun import BegunRun
+
+
+@click.command()
+@click.argument("first", metavar="RUN")
+@click.argument("second", metavar="RUN")
+@click.option("--json", "as_json", is_flag=True, help="A JSON object.")
+def compare(first: str, second: str, as_json: bool) -> int:
+    """Print two runs side by side (Markdown): results, times, behaviour, criteria, and what differs."""
+    from console.reports.run_comparison import to_markdown
+    from console.session.run_reports import Reports
+
+    comparison = run_async(query_database(lambda db: Reports(db).compare(first, second)))
+    if isinstance(comparison, str):
+        raise Failure(f"{comparison}; `chaos-console experiment runs` lists them", ExitCode.USAGE)
+    if as_json:
+        emit_json(dataclasses.asdict(comparison))
+    else:
+        click.echo(to_markdown(comparison), nl=False)
+    return ExitCode.OK
 
 
 @click.command()

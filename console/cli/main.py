@@ -54,7 +54,7 @@ COMMANDS_BY_SECTION = {
         "replay": ("cli.replay:replay", "Replay a flight record."),
         "search": ("cli.search:search", "Find WORDS in everything that is kept."),
         "report": ("cli.period_report:report", "Print the report of a period, as Markdown."),
-        "kpi": ("cli.kpi:kpi", "Print key figures."),
+        "kpi": ("cli.period_report:kpi", "Print key figures."),
         "audit": ("cli.audit:audit", "Read the audit log."),
         "synth": (IN_EXTRA, "Sum up a run or a discussion: contradictions and decision."),
     },
@@ -63,7 +63,7 @@ COMMANDS_BY_SECTION = {
         "alerts": (IN_EXTRA, "The alert routes of `watch`."),
         "schedule": (IN_EXTRA, "List the jobs that `watch` repeats."),
         "bot": (IN_EXTRA, "Set up the slash commands of Discord and Slack."),
-        "services": ("cli.services:services", "Check the services that the settings name."),
+        "services": ("cli.status:services", "Check the services that the settings name."),
     },
     "Maintain": {
         "backup": ("cli.backup:backup", "Copy the database to FILE, also while consoles run."),

@@ -9,7 +9,6 @@ import click
 from console.model.exit_codes import ExitCode
 from console.model.text import clean_line
 
-from .approval import ask_for_approval
 from .common import (
     ClusterCommand,
     Failure,
@@ -23,7 +22,7 @@ from .common import (
     start_session,
     wait_until_observed,
 )
-from .experiment_files import load_experiment
+from .experiment_files import ask_for_approval, load_experiment
 
 if TYPE_CHECKING:
     from console.experiments.runs.rehearsal import RehearsedStep

@@ -19,10 +19,10 @@ from .common import (
     emit_json,
     print_table,
     run_async,
+    show_progress,
     start_session,
     wait_until_observed,
 )
-from .progress import show_progress
 
 if TYPE_CHECKING:
     from console.model.session_api import SessionApi
@@ -51,7 +51,7 @@ def replay(file: Path, as_json: bool, blind: bool, without: str, reveal: bool, s
       chaos-console replay session.jsonl --json               its incidents, judged anew
       chaos-console replay session.jsonl --record out.cast    a tape for `asciinema play`
     """
-    from console.reports.judged_record import find_vantage
+    from console.reports.incident_course import find_vantage
     from console.session.replay.judge import ALL_VANTAGES, build_report
 
     hidden = [v.strip() for v in without.split(",") if v.strip()]

@@ -14,9 +14,8 @@ from console.model.module_loading import pause_garbage_collection
 from console.model.theme_names import THEME_NAMES
 
 from .common import Failure, Number, build_options, cluster_options, run_async
-from .console_screen import require_terminal, show_console
-from .route_choice import send_run_report
-from .screen_settings import check_screen_settings
+from .console_screen import check_screen_settings, require_terminal, show_console
+from .result_output import send_run_report
 
 if TYPE_CHECKING:
     from console.model.session_api import SessionApi

@@ -19,10 +19,10 @@ from .common import (
     cluster_options,
     emit_json,
     print_table,
+    query_database,
     run_async,
     start_session,
 )
-from .offline import query_database
 
 if TYPE_CHECKING:
     from console.session.options import Options

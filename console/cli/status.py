@@ -1,10 +1,11 @@
-"""The command `status`: print the state of the cluster once, without a screen."""
+"""The commands `status` and `services`: print the state of the cluster, or of the services around it, once."""
 
 from __future__ import annotations
 
 import asyncio
 import time
 from collections.abc import Mapping
+from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -37,6 +38,27 @@ if TYPE_CHECKING:
     from console.session.live import Session
 
 ENGINE_WAIT_S = 10.0  # a frozen engine is known only when its first request has timed out
+
+
+@click.command()
+@click.option("--json", "as_json", is_flag=True, help="A JSON list.")
+def services(as_json: bool) -> int:
+    """Check the services that the settings name. Each is up, down or not configured: Prometheus, Grafana, Loki,
+    Traefik, Vault, chats, mail, GitHub and the model.
+
+    Exit code 1 where one that is configured does not answer.
+    """
+    from console.model.listed_rows import ServiceState
+    from console.session.service_checks import ServiceChecks
+
+    options = build_options()
+    found = run_async(ServiceChecks(options.settings, options.home).check_all())
+    if as_json:
+        emit_json([asdict(s) for s in found])
+    else:
+        rows = [(s.name, s.standing.value, "" if s.for_s is None else f"{s.for_s:.0f} s", s.detail) for s in found]
+        print_table(rows, ("service", "state", "for", "details"))
+    return ExitCode.CHECK_FAILED if any(s.standing is ServiceState.DOWN for s in found) else ExitCode.OK
 
 
 @click.command()

@@ -14,8 +14,7 @@ from console.model.exit_codes import ExitCode
 from console.model.text import format_utc
 from console.model.ticket import TicketAct
 
-from .common import Failure, emit_json, print_table, run_async
-from .offline import query_database
+from .common import Failure, emit_json, print_table, query_database, run_async
 
 if TYPE_CHECKING:
     from console.model.ticket import Ticket, TicketEntry
@@ -33,7 +32,7 @@ def tickets() -> None:
 async def _list_current_tickets(db: Database, everything: bool) -> list[Ticket]:
     """List the tickets, after ending those whose faults have expired meanwhile."""
     from console.storage import StorageError
-    from console.storage.injected_tickets import end_reverted_tickets
+    from console.storage.fault_times import end_reverted_tickets
     from console.storage.tickets import list_tickets
 
     with suppress(StorageError):  # a read-only database is listed as it is
@@ -42,7 +41,7 @@ async def _list_current_tickets(db: Database, everything: bool) -> list[Ticket]:
 
 
 def _list_injected_ids(found: list[Ticket]) -> set[str]:
-    from console.storage.injected_tickets import list_injected_ids
+    from console.storage.fault_times import list_injected_ids
 
     return run_async(query_database(lambda db: list_injected_ids(db, found)))
 
@@ -175,7 +174,7 @@ def save_postmortem(ticket: str, output: str | None, as_json: bool) -> int:
       chaos-console tickets postmortem T3 --output - | less
     """
     from console.session.factory import describe_operator
-    from console.session.postmortem_file import draft_postmortem, write_postmortem
+    from console.session.tickets import draft_postmortem, write_postmortem
     from console.storage.audit import append
     from console.storage.tickets import TicketError
 

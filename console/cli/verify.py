@@ -10,8 +10,7 @@ import click
 from console.model.exit_codes import ExitCode
 from console.model.text import clean_line
 
-from .common import Failure, build_options, emit_json, run_async, start_session, wait_until_observed
-from .offline import query_database
+from .common import Failure, build_options, emit_json, query_database, run_async, start_session, wait_until_observed
 
 if TYPE_CHECKING:
     from console.experiments.runs.verification import CheckResult

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from console.cli.common import Failure, Seconds, build_options, cluster_options, run_async, start_session
-from console.cli.route_choice import send_run_report
+from console.cli.result_output import send_run_report
 from console.cli.value_completion import DEMO_SCENARIO, TARGET
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome

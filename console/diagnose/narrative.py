@@ -1,4 +1,7 @@
-"""The words of a diagnosis, to be read aloud: what happened, how we know, what clients feel, what the cluster does."""
+"""The words of a diagnosis, to be read aloud: what happened, how we know, what clients feel, what the cluster does.
+
+Where two explanations exclude each other, it names both and the test that decides between them.
+"""
 
 from __future__ import annotations
 
@@ -12,18 +15,19 @@ from console.detect.symptoms import SYMPTOMS, Standing, describe_finding, format
 from console.model.cluster import Cluster, runs_in_pods
 from console.model.cluster_level import CLIENT_SYMPTOMS, find_lost_majority, is_host_busy
 from console.model.component import Role, natural_sort_key
-from console.model.diagnosis import Diagnosis, Hypothesis
+from console.model.diagnosis import Contest, Diagnosis, Hypothesis
 from console.model.incident import Finding, Incident
 from console.model.text import join_words, pluralize
 from console.model.vocabulary import LOAD_FAULTS, FaultWord, Symptom
 from console.tikv.names import find_role
 
 from .commands import fill_commands, find_component
-from .contradiction import MIN_RIVAL_CONFIDENCE, find_contest
 from .evidence import UNKNOWN_COMPONENT, list_findings, read_findings
 from .rules import is_stop_unsettled
 from .signatures import load_signatures
 
+UNKNOWN_FAULT = FaultWord.UNKNOWN
+MIN_RIVAL_CONFIDENCE = 0.1  # a less likely rival does not count
 MIN_CERTAIN_CONFIDENCE = 0.6  # below this the first sentence says that the name is uncertain
 MAX_NAMED, MAX_REASONS = 3, 2  # components in a sentence; sentences on how we know
 MIN_NORMAL_SHARE, MIN_SLOWDOWN = 0.75, 2.0  # of the usual throughput and latency, beyond which clients feel something
@@ -33,6 +37,50 @@ _TOLD_APART = (
     *(*CLIENT_SYMPTOMS, Symptom.LEADERS_LEFT, Symptom.DISCONNECTED, Symptom.LEADER_LOST, Symptom.LEADER_MOVED),
     *(Symptom.CLOSED, Symptom.STOPPING),
 )
+
+
+def find_contest(ranked: Sequence[Hypothesis]) -> Contest | None:
+    """Return the contest between the best explanation and its strongest rival; None without a serious rival."""
+    if not ranked or ranked[0].fault == UNKNOWN_FAULT:
+        return None
+    best = ranked[0]
+    parts = set(best.component.split(","))
+    rival = next(
+        (
+            h
+            for h in ranked[1:]
+            if h.fault != UNKNOWN_FAULT and h.fault != best.fault and h.confidence >= MIN_RIVAL_CONFIDENCE
+        ),
+        None,
+    )
+    if rival is None or (len(parts) > 1 and rival.component in parts) or best.fault == FaultWord.QUORUM_LOSS:
+        return None  # a common fault of several components consists of their single faults, which are no rivals
+    return _build_contest(best, rival, ("", ""))
+
+
+def compare_diagnoses(rules: Diagnosis, model: Diagnosis) -> Contest | None:
+    """Return the contest between the diagnoses of rules and model; None if they agree, or if one does not know."""
+    if (rules.fault, rules.component) == (model.fault, model.component) or UNKNOWN_FAULT in (
+        rules.fault,
+        model.fault,
+    ):
+        return None
+    a = Hypothesis(rules.fault, rules.component, rules.confidence)
+    b = Hypothesis(model.fault, model.component, model.confidence)
+    return _build_contest(a, b, ("rules: ", "model: "))
+
+
+def _build_contest(a: Hypothesis, b: Hypothesis, prefixes: tuple[str, str]) -> Contest:
+    # Prefer a test that the console can run itself.
+    signatures = load_signatures()
+    decider = next((h for h in (a, b) if h.fault in signatures and signatures[h.fault].probe), a)
+    signature = signatures.get(decider.fault, signatures[UNKNOWN_FAULT])
+    return Contest(
+        between=(f"{prefixes[0]}{a.fault} of {a.component}", f"{prefixes[1]}{b.fault} of {b.component}"),
+        component=decider.component,
+        test=decider.test or signature.confirm,
+        probe=signature.probe,
+    )
 
 
 def diagnose(

@@ -11,9 +11,8 @@ from console.model.diagnosis import SEVERITIES, Diagnosis, Hypothesis
 from console.model.incident import Incident
 from console.model.observation import Observation
 
-from .confidence import SURE_CONFIDENCE
 from .narrative import diagnose
-from .rules import rank_hypotheses
+from .rules import SURE_CONFIDENCE, rank_hypotheses
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,7 @@
-"""The rules' diagnosis: a fact names its incident; for any other, every signature is weighed against the evidence."""
+"""The rules' diagnosis: a fact names its incident; for any other, every signature is weighed against the evidence.
+
+The confidence is limited by the number of vantage points, because a single one may be wrong.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,6 @@ from console.model.incident import Incident
 from console.model.vocabulary import FaultWord, Symptom
 from console.tikv.names import find_role
 
-from .confidence import calibrate_confidence
 from .evidence import (
     UNKNOWN_COMPONENT,
     Evidence,
@@ -27,6 +29,13 @@ from .evidence import (
 )
 from .signatures import Clue, Signature, load_signatures
 
+MIN_DOUBT = 0.001  # minimum distance of a confidence from 0 and 1
+MAX_PROBABILITY = 0.99
+SURE_CONFIDENCE = 0.9  # a name with this confidence is never replaced
+MAX_UNSETTLED = 0.85
+MAX_UNSURE_CONFIDENCE = 0.5  # limit for a brief symptom that one vantage point saw
+# Limits by the number of vantage points with a sufficient finding (docs/evaluation.md, "Confidence").
+_LIMIT_BY_VANTAGES = (0.5, 0.8, 0.95, 0.99)
 UNKNOWN_SCORE = 1.0  # an explanation needs a higher score to be named
 MAX_HYPOTHESES, MAX_LINES = 4, 6
 MIN_SHOWN_CONFIDENCE = 0.01
@@ -44,6 +53,40 @@ _LOSS_FAULTS = (
     FaultWord.CRASH_LOOP,
 )
 _GROUP_BY_ROLE = {Role.PD: "pd", Role.STORE: "tikv"}
+
+
+@dataclass(frozen=True, slots=True)
+class Platt:
+    """Platt scaling of log odds, `p' = s(slope * logit(p) + intercept)`; 1 and 0 change nothing."""
+
+    slope: float
+    intercept: float
+
+    def __call__(self, p: float) -> float:
+        """Return the calibrated probability."""
+        return 1 / (1 + math.exp(-(self.slope * calculate_log_odds(p) + self.intercept)))
+
+
+def calculate_log_odds(p: float) -> float:
+    """Return the log odds of a probability, limited by `MIN_DOUBT`."""
+    p = min(1 - MIN_DOUBT, max(MIN_DOUBT, p))
+    return math.log(p / (1 - p))
+
+
+# Fitted on simulated flights, quiet and busy, and on records of assembled clusters (docs/evaluation.md, "Confidence").
+FITTED_LINE = Platt(1.21, -0.40)
+
+
+def calibrate_confidence(probability: float, incident: Incident, *, is_settled: bool) -> float:
+    """Return the confidence of an explanation with this share of the evidence. `is_settled` False: its name may still
+    change, so it is not sure yet."""
+    strong = [f for f in incident.findings if f.alone and not f.is_aftermath]
+    is_conclusive = any(SYMPTOMS[f.symptom].timing.needs_s == 0 for f in strong)
+    vantages = len(_LIMIT_BY_VANTAGES) if is_conclusive else len({f.vantage for f in strong})
+    limit = _LIMIT_BY_VANTAGES[min(vantages, len(_LIMIT_BY_VANTAGES) - 1)] if incident.sure else MAX_UNSURE_CONFIDENCE
+    return round(
+        FITTED_LINE(min(probability, MAX_PROBABILITY)) * (limit if is_settled else min(limit, MAX_UNSETTLED)), 3
+    )
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,8 +14,7 @@ from console.model.text import find_nearest
 
 from . import library
 from .matrix import AxisError, build_variant, list_combinations
-from .parser import ExperimentDocument, ReadingError, read_document
-from .problems import FileProblem
+from .parser import ExperimentDocument, FileProblem, ReadingError, read_document
 from .validation import check_experiment
 
 CAMPAIGN_FIELDS = ("title", "description", "experiments", "matrix", "budget", "stop_on")

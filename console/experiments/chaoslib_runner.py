@@ -22,7 +22,7 @@ from console.model.experiment import HypothesisState, ProbeResult, Runtime, Samp
 from console.model.own_process import build_own_command, build_own_environment
 from console.model.text import clean_line, register_secret
 
-from .run_context import Interrupted
+from .run_state import Interrupted
 
 DEADLINE_S = 30.0
 START_TIMEOUT_S = 60.0  # for importing the library and the modules that the file names

@@ -17,10 +17,8 @@ from console.tikv.selectors import TARGET_KINDS_BY_SELECTOR
 
 from . import criteria
 from .brief import DEFAULT_ABORT, NOBODY_ON_CALL, NOTHING_KNOWN
-from .own_activity import build_action
-from .prompt_fields import MAX_LINES, PromptFields
-from .prompt_sentences import find_in_sentences
-from .validation import EXTENSION_NAME, FILL_IN, REQUIRED_FIELDS, RESTORE_PHASE
+from .prompt_fields import MAX_LINES, PromptFields, find_in_sentences
+from .validation import EXTENSION_NAME, FILL_IN, REQUIRED_FIELDS, RESTORE_PHASE, build_action
 
 _HYPOTHESIS_PATTERN = re.compile(r"\bwhen\b[^.]{0,500}\bshould\b(?:[^.]|\.\d)*", re.IGNORECASE)
 _SECONDS_PATTERN = re.compile(r"\b(\d{1,4}(?:\.\d+)?)[\s-]*(s|sec|seconds?|min|minutes?)\b", re.IGNORECASE)

@@ -12,8 +12,7 @@ from console.model.campaign import Axes, format_item_name
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment
 
-from .parser import ExperimentDocument
-from .problems import FileProblem
+from .parser import ExperimentDocument, FileProblem
 from .validation import EXTENSION_NAME, check_experiment
 
 TARGET_AXIS, DURATION_AXIS = "target", "duration"

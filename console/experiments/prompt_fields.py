@@ -10,6 +10,16 @@ from dataclasses import dataclass, field
 
 from console.model.text import clean_line
 
+MAX_TEXT_LENGTH = 20_000
+_SENTENCE_END = re.compile(r"(?<=[.!?])\s+|\n")
+_PATTERN_BY_FIELD = {
+    "injection": r"^(?:please |let's |(?:i|we)(?: want| would like|'d like) to )?((?:inject|add|kill|crash|pause|freeze"
+    r"|restart|partition|disconnect|delay|simulate|give|drop|stop(?! (?:\w+ ){0,2}(?:if|when)\b))\b.+)",
+    "abort": r"^(?:please )?(?:stop|abort|bail out|give up|roll back)(?: \w+){0,2}? (?:if|when|as soon as) (.+)",
+    "expectation": r"^(?:(?:i|we) expect (?:that )?|(?=(?:the )?\w+(?: \w+)? must (?:stay|remain) ))(.+)",
+    "environment": r"^(?!.*(?:\bnot\b|n't|\bnever\b))"
+    r".*?\b((?:on|in|against) (?:the |our )?(?:staging|production|test)\b.*)",
+}
 MAX_LINES, MAX_LINE_LENGTH = 500, 2000
 _HEADING = re.compile(r"\s{0,3}#{1,6}\s+(.+)")
 _ITEM_MARK = re.compile(r"(\s*)(?:[-*+]|\d+[.)])\s+(?:\[[ xX]\]\s+)?")
@@ -21,6 +31,12 @@ _SECTION_NAME = re.compile(
 )
 _ONE_LINE_LABEL = re.compile(r"(?i)on[ _-]call(?: contact)?")  # a line below it is no part of the name
 _TITLE_PREFIX = re.compile(r"(?i)^(brief|task|(chaos )?experiment)\s*:\s*")
+
+
+def find_in_sentences(field: str, text: str) -> list[str]:
+    """Return the part of each sentence that states a field: injection, abort, expectation or environment."""
+    sentences = (s.strip(" -*.!") for s in _SENTENCE_END.split(text[:MAX_TEXT_LENGTH]))
+    return [found[1] for s in sentences if (found := re.match(_PATTERN_BY_FIELD[field], s, re.IGNORECASE))]
 
 
 @dataclass

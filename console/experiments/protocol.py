@@ -16,11 +16,9 @@ from console.model.weight import describe_load
 from console.observe.supervised_source import run_meanwhile
 
 from . import steady_state
-from .file_hypothesis import FileHypothesis
-from .file_rollbacks import FileRollbacks
+from .file_phases import FileHypothesis, FileRollbacks
 from .load_ramp import SETTLE_S, LoadNotMeasured, LoadRamp
-from .run_context import Interrupted, RunContext
-from .run_state import RunState
+from .run_state import Interrupted, RunContext, RunState
 from .runtime_block import get_pauses, is_dry
 
 POLL_S = 1.0

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import copy
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
 from console.boundary import file_bytes
+from console.boundary.shapes import read_mapping
 from console.faults.fault_catalogue import FAULTS
 from console.model import abort_conditions
 from console.model.exit_codes import ExitCode
@@ -26,10 +29,9 @@ from console.model.quantity import parse_quantity
 from console.model.text import find_nearest
 
 from . import criteria, load_ramp
-from .parser import ExperimentDocument
-from .problems import REFUSED_CODE, FileProblem, sort_by_line
+from .chaoslib_secrets import is_secret
+from .parser import REFUSED_CODE, ExperimentDocument, FileProblem, sort_by_line
 from .runtime_block import read_runtime
-from .substitution import Substitution
 
 EXTENSION_NAME = "chaos-console"
 _UNIT_BY_ENDING = {"_ms": "ms", "_percent": "%", "_s": "s"}  # of the names of steady-state limits
@@ -66,6 +68,64 @@ KNOWN_FIELDS = {
 FILL_IN = "FILL IN"  # the value of fields that an import could not fill
 FAULT_PHASE, RESTORE_PHASE = "fault", "after_restore"  # the phases of an abort condition
 _HYPOTHESIS_PATTERN = re.compile(r"\bwhen\b.+\bshould\b.+", re.IGNORECASE | re.DOTALL)
+
+
+class Substitution:
+    """A file's configuration and secrets, loaded when the first `${` is found. `variables`: as in `Runtime`."""
+
+    def __init__(self, data: Mapping[str, Any], variables: Mapping[str, Any]) -> None:
+        self._data, self._variables = data, variables
+
+    def __call__(self, value: Any) -> Any:
+        """Return the value with its variables filled in; unchanged if it has none or they cannot be loaded."""
+        if not _has_variable(value):
+            return value
+        from chaoslib import substitute
+
+        configuration, secrets = self._values
+        return substitute(value, configuration, secrets)
+
+    def fill_title(self, value: str) -> str:
+        """Fill in the variables of a title, which everybody can read, without any secrets."""
+        if not _has_variable(value):
+            return value
+        from chaoslib import substitute
+
+        declared = read_mapping(self._data.get("configuration"))
+        told = {k: v for k, v in self._values[0].items() if not is_secret(str(k), declared.get(k))}
+        return str(substitute(value, told, {}))
+
+    @cached_property
+    def _values(self) -> tuple[dict[str, Any], dict[str, Any]]:
+        """The variables that can be loaded without running anything; the whole check reports the others."""
+        from chaoslib.configuration import load_configuration
+        from chaoslib.secret import load_secrets
+
+        given, kept = self._variables.get("configuration") or {}, self._variables.get("secrets") or {}
+        configuration: dict[str, Any] = {}
+        secrets: dict[str, Any] = {}
+        for key, value in read_mapping(self._data.get("configuration")).items():
+            configuration |= _try_load(load_configuration, {key: copy.deepcopy(value)}, dict(given))
+        configuration = {k: v for k, v in configuration.items() if read_mapping(v).get("type") != "probe"}
+        for key, value in read_mapping(self._data.get("secrets")).items():
+            if isinstance(value, Mapping) and value.get("type") != "vault":  # a check sends no requests to a vault
+                secrets |= _try_load(load_secrets, {key: value}, configuration, dict(kept))
+        return configuration, {k: v for k, v in secrets.items() if isinstance(v, Mapping)}
+
+
+def _try_load(load: Any, *arguments: Any) -> dict[str, Any]:
+    try:
+        return dict(load(*arguments))
+    except Exception:  # noqa: BLE001 - the whole check reports it, with its field
+        return {}
+
+
+def _has_variable(value: Any) -> bool:
+    if isinstance(value, str):
+        return "$" in value
+    if isinstance(value, Mapping):
+        return any(_has_variable(v) for v in value.values())
+    return any(_has_variable(v) for v in value) if isinstance(value, (list, tuple)) else False
 
 
 def add_approval(document: ExperimentDocument, by: str) -> ExperimentDocument:
@@ -426,3 +486,13 @@ def _read_condition(entry: Any) -> tuple[str, str]:
 
 def _find_failure_type(steps: Sequence[Step]) -> str:
     return next((FAULTS[s.kind].failure_type for s in steps if s.injects), "none")
+
+
+def build_action(name: str, function: str, arguments: Mapping[str, Any] | None = None) -> dict[str, Any]:
+    """Return an action that calls `inject` or `revert_all`."""
+    provider: dict[str, Any] = {"type": "python", "module": ACTIONS_MODULE, "func": function}
+    return {
+        "type": "action",
+        "name": name,
+        "provider": provider | ({"arguments": dict(arguments)} if arguments else {}),
+    }

@@ -11,7 +11,7 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 
-from console.storage.folder_lock import is_in_use
+from console.storage.folder import is_in_use
 from console.storage.leases import is_process_running, read_boot_id
 
 OWNER_LABEL = (

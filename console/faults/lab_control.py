@@ -11,11 +11,9 @@ from dataclasses import dataclass
 
 from console.model.fault import DETACHED_OWNER, Availability, Fault, Injection, Refusal
 from console.storage import Database, StorageError
-from console.storage.arming import read_arming, set_disarmed
 from console.storage.audit import AuditTrail
-from console.storage.damages import acknowledge_damages, list_unacknowledged_damages
-from console.storage.journal import Journal
-from console.storage.labs import EMBEDDED_PREFIX
+from console.storage.journal import Journal, acknowledge_damages, list_unacknowledged_damages
+from console.storage.labs import EMBEDDED_PREFIX, read_arming, set_disarmed
 
 from .fault_catalogue import FAULTS
 from .lab import Lab

@@ -1,28 +1,68 @@
-"""Reports one incident from a flight record: who detected it and when, its diagnosis, and the effect on clients."""
+"""Judges a flight record anew, and reports one incident: who detected it and when, its diagnosis, and its effect."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from statistics import median
 
 from console.cluster import fold
-from console.diagnose.pipeline import JudgedIncident
+from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident
 from console.model.cluster import Cluster, Interval
 from console.model.diagnosis import Diagnosis
-from console.model.incident import Finding
-from console.model.observation import YCSB
+from console.model.incident import Finding, Vantage
+from console.model.observation import CONSOLE, DOCKER, LAB, YCSB, Observation
 from console.model.ticket import WHOLE_CLUSTER
 from console.observe.record import FlightRecord
 from console.observe.record_truth import list_injections
 
-from .judged_record import judge_record
-
+_PROBE_KINDS = ("status", "direct", "tcp", "ping", "metrics")
 BASELINE_S = 60.0  # before the incident began
 MAX_RECOVERY_S = 120.0  # the longest time for clients to return to their usual throughput
 RECOVERED_SHARE = 0.9  # of the usual throughput
 SAME_INCIDENT_S = 30.0  # the times of a ticket and of its record differ by less
+
+
+def find_vantage(obs: Observation) -> Vantage | None:
+    """Return the vantage point of an observation; None if it has none (the injector, the console)."""
+    if obs.src == DOCKER:
+        return Vantage.DOCKER
+    if obs.src == YCSB:
+        return Vantage.WORKLOAD
+    if obs.src in (LAB, CONSOLE):
+        return None
+    return Vantage.PROBE if obs.kind in _PROBE_KINDS else Vantage.PD
+
+
+def _ignore_time(t: float) -> None:
+    del t
+
+
+def judge_record(
+    record: FlightRecord,
+    *,
+    blind: bool = False,
+    without: Iterable[str] = (),
+    passed: Callable[[float], None] = _ignore_time,
+    until: float | None = None,
+) -> DiagnosisPipeline:
+    """Run detection and rules over a record, or over its beginning up to `until` (seconds of the record). They never
+    see the injector's observations. `passed` is called with the time of each observation."""
+    hidden = set(without)
+    pipeline = DiagnosisPipeline(blind=blind, sparse=record.sparse)
+    for obs in record.observations:
+        if until is not None and obs.t > until:
+            break
+        if obs.src == LAB or find_vantage(obs) in hidden:
+            continue
+        if not record.has_ticks:
+            pipeline.advance(obs.t)
+        pipeline.feed(obs)
+        passed(obs.t)
+    if not record.has_ticks:
+        pipeline.advance(record.duration if until is None else min(until, record.duration))
+    return pipeline
 
 
 @dataclass(frozen=True, slots=True)

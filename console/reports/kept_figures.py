@@ -1,28 +1,137 @@
-"""Loads the runs and tickets of a period from the database, and calculates the key figures."""
+"""Calculates the key figures of a period from the database: runs, tickets, answer times, people and use.
+
+Minutes with an injected fault do not count for the answer times.
+"""
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from statistics import fmean, median
+from typing import TypeVar
 
-from console.model.listed_rows import Kpi
+from console.model.listed_rows import Kpi, KpiResult
+from console.model.text import pluralize
 from console.model.ticket import Ticket, TicketEntry
-from console.storage import Database, client_minutes, drill_attempts, runs, tickets, watched_time
-from console.storage.answer_times import AnswerTime, list_answer_times
-from console.storage.audit_counts import AuditCount, list_counts
-from console.storage.audit_logins import LoginHour, list_login_hours
-from console.storage.client_minutes import ClientMinute
-from console.storage.drill_attempts import Attempt
-from console.storage.fault_times import FaultTime, list_fault_times
+from console.storage import Database, diary, drill_attempts, runs, tickets
+from console.storage.audit_rows import (
+    CONTRADICTIONS_FOUND,
+    CONTRADICTIONS_SETTLED,
+    FORGED_ACTION,
+    AuditCount,
+    LoginHour,
+    list_counts,
+    list_login_hours,
+)
+from console.storage.diary import (
+    CHAT_SERVICE,
+    MINUTE_S,
+    PD_SERVICE,
+    AnswerTime,
+    ClientMinute,
+    WatchedTime,
+    list_answer_times,
+)
+from console.storage.drill_attempts import Attempt, list_repeats
+from console.storage.fault_times import MAX_AFTERMATH_S, FaultTime, list_fault_times
 from console.storage.runs import StoredRun
-from console.storage.watched_time import WatchedTime
 
-from .kpi import UnplannedOutage, calculate_kpis, list_outages, sum_watched_seconds
-from .people_figures import count_people
-from .service_figures import measure_answers, measure_service, select_quiet_minutes
-from .use_figures import count_use
+from .kpi import UnplannedOutage, build_kpi, calculate_kpis, find_percentile, list_outages, sum_watched_seconds
 
+TARGET_PASSED = 80.0  # percent of the attempts
+TARGET_ANSWER_MS = 50.0  # in nineteen of twenty minutes
+TARGET_FAILED = 0.1  # percent of the requests
+TARGET_MS_BY_SERVICE = {PD_SERVICE: 500.0, CHAT_SERVICE: 2000.0}
+Measurement = TypeVar("Measurement", ClientMinute, AnswerTime)
+# The actions of the audit log that a person asks for, with their names for a reader.
+_USES = {
+    "session": "session",
+    "inject": "injection",
+    "run": "run",
+    "rehearse": "rehearsal",
+    "model": "model answer",
+    "note": "note",
+    "chat": "chat order",
+    "notarised": "seal",
+}
 DEMO_TYPE = "demo"
+
+
+def count_people(since: float, until: float, logins: Sequence[LoginHour], attempts: Sequence[Attempt]) -> list[Kpi]:
+    """Return the figures of a period, given in Unix seconds. A number of people is no success and no failure."""
+    active = [login for login in logins if since <= login.at_wall < until]
+    people = {login.login for login in active}
+    tried = [a.passed for a in attempts if since <= a.at_wall < until]
+    share = 100 * sum(tried) / len(tried) if tried else None
+    first_tries: dict[str, float] = {}
+    first_passes: dict[str, float] = {}
+    for attempt in attempts:
+        first_tries.setdefault(attempt.who, attempt.at_wall - attempt.seconds)
+        if attempt.passed:
+            first_passes.setdefault(attempt.who, attempt.at_wall)
+    minutes = [(at - first_tries[who]) / 60 for who, at in first_passes.items() if since <= at < until]
+    learning, result = (median(minutes), KpiResult.COUNT) if minutes else (None, KpiResult.NO_DATA)
+    repeats = [a.passed for a in list_repeats(attempts) if since <= a.at_wall < until]
+    retention, retention_result = (100 * fmean(repeats), KpiResult.COUNT) if repeats else (None, KpiResult.NO_DATA)
+    return [
+        build_kpi("drills passed", share, "%", TARGET_PASSED, pluralize(len(tried), "attempt"), at_least=True),
+        Kpi("time to a first passed drill", learning, "min", "-", result, pluralize(len(minutes), "learner")),
+        Kpi("drills passed again", retention, "%", "-", retention_result, pluralize(len(repeats), "repeat")),
+        Kpi("people on this machine", float(len(people)), "", "-", KpiResult.COUNT, f"{len(active)} h of use"),
+    ]
+
+
+def select_quiet_minutes(minutes: Sequence[Measurement], faults: Sequence[FaultTime]) -> list[Measurement]:
+    """Return the measurements of minutes in which no injected fault had an effect on their lab."""
+    busy = {
+        (lab, minute)
+        for lab in {m.lab for m in minutes if m.lab}
+        for fault in faults
+        if fault.is_of_lab(lab)
+        for minute in range(
+            int(fault.began_wall // MINUTE_S), int((fault.ended_wall + MAX_AFTERMATH_S) // MINUTE_S) + 1
+        )
+    }
+    return [m for m in minutes if (m.lab, m.minute) not in busy]
+
+
+def measure_service(since: float, until: float, minutes: Sequence[ClientMinute]) -> list[Kpi]:
+    """Return the figures of a period, given in Unix seconds."""
+    served = [m for m in minutes if since <= m.at_wall < until]
+    asked, failed = sum(m.operations + m.failed for m in served), sum(m.failed for m in served)
+    slowest = find_percentile(sorted(m.answer_ms for m in served if m.operations), 95)
+    return [
+        build_kpi("answer time p95", slowest, "ms", TARGET_ANSWER_MS, pluralize(len(served), "minute")),
+        build_kpi(
+            "failed requests", 100 * failed / asked if asked else None, "%", TARGET_FAILED, pluralize(asked, "request")
+        ),
+    ]
+
+
+def measure_answers(since: float, until: float, answers: Sequence[AnswerTime]) -> list[Kpi]:
+    """Return the answer times of PD and of chat commands in a period, given in Unix seconds."""
+    figures = []
+    for service, target_ms in TARGET_MS_BY_SERVICE.items():
+        times = sorted(a.answer_ms for a in answers if a.service == service and since <= a.at_wall < until)
+        sample = pluralize(len(times), "answer")
+        figures.append(build_kpi(f"{service} answer time p99", find_percentile(times, 99), "ms", target_ms, sample))
+    return figures
+
+
+def count_use(since: float, until: float, counts: Sequence[AuditCount]) -> list[Kpi]:
+    """Return the figures of a period, given in Unix seconds. They have no targets."""
+    totals = Counter[str]()
+    for count in counts:
+        totals[count.name] += count.number if since <= count.at_wall < until else 0
+    uses = Counter({noun: totals[action] for action, noun in _USES.items() if totals[action]})
+    most_used = ", ".join(pluralize(number, noun) for noun, number in uses.most_common(2))
+    figures = (
+        ("recorded actions", uses.total(), most_used or "0 actions"),
+        ("refused requests", totals["refused"] + totals[FORGED_ACTION], f"{totals[FORGED_ACTION]} forged"),
+        ("contradictions settled", totals[CONTRADICTIONS_SETTLED], f"{totals[CONTRADICTIONS_FOUND]} found"),
+    )
+    return [Kpi(name, float(value), "", "-", KpiResult.COUNT, sample) for name, value, sample in figures]
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,11 +197,11 @@ async def load_period_figures(db: Database, since: float, until: float, mode: st
     histories = [(t, await tickets.list_entries(db, t.id)) for t in listed]
     listed_runs = [r for r in await runs.list_runs(db, since, until) if r.mode == mode]
     done = [r for r in listed_runs if r.type != DEMO_TYPE]
-    watched = await watched_time.list_watched_times(db, since, until, (mode,))
+    watched = await diary.list_watched_times(db, since, until, (mode,))
     faults = await list_fault_times(db, until)
     logins, attempts = await list_login_hours(db, since, until), await drill_attempts.list_attempts(db)
     kpis = calculate_kpis(since, until, done, histories, watched, faults)
-    minutes = select_quiet_minutes(await client_minutes.list_minutes(db, since, until, mode), faults)
+    minutes = select_quiet_minutes(await diary.list_minutes(db, since, until, mode), faults)
     kpis += measure_service(since, until, minutes)
     answers = select_quiet_minutes(await list_answer_times(db, since, until, mode), faults)
     kpis += measure_answers(since, until, answers)

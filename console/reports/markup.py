@@ -1,12 +1,40 @@
-"""Builds XML, SVG and HTML as trees, so that text from outside never becomes markup."""
+"""Builds XML, SVG and HTML as trees, so that outside text never becomes markup, and plain tables for chats and mail."""
 
 from __future__ import annotations
 
+import re
+from collections.abc import Sequence
+from itertools import groupby
 from xml.etree.ElementTree import Element
 
 from console.model.text import clean_block, strip_unprintable
 
+_RULE_LINE = re.compile(r"[|\s:-]+")
+_CELL_BORDER = re.compile(r"(?<!\\)\|")
 _NOT_IN_XML = dict.fromkeys((0xFFFE, 0xFFFF))  # XML 1.0 forbids them, and they are no control characters
+
+
+def format_plain_text(text: str) -> str:
+    """Return a Markdown text for readers without Markdown: its tables have straight columns, and nothing is bold."""
+    lines = [line if line.startswith("|") else line.replace("**", "") for line in text.splitlines()]
+    return align_tables("\n".join(lines), fence=())
+
+
+def align_tables(text: str, fence: Sequence[str] = ("```",)) -> str:
+    """Return the text with its tables aligned, each between two fences: a chat keeps the columns of a code block."""
+    parts: list[str] = []
+    for table, group in groupby(text.splitlines(), key=lambda line: line.startswith("|")):
+        lines = list(group)
+        parts += [*fence, *_align_table(lines), *fence] if table else lines
+    return "\n".join(parts) + "\n"
+
+
+def _align_table(lines: list[str]) -> list[str]:
+    rows = [[c.strip().replace("\\|", "|") for c in _CELL_BORDER.split(line.strip())[1:-1]] for line in lines]
+    rows = [row for row, line in zip(rows, lines, strict=True) if not _RULE_LINE.fullmatch(line)]
+    columns = max((len(row) for row in rows), default=0)
+    widths = [max((len(row[n]) for row in rows if n < len(row)), default=0) for n in range(columns)]
+    return ["  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=False)).rstrip() for row in rows]
 
 
 class OwnText(str):

@@ -9,10 +9,10 @@ from console.model.experiment import Status
 from console.model.listed_rows import TrialOutcome
 from console.model.text import escape_markdown_cell, format_utc
 from console.model.ticket import TicketState
-from console.storage import Database, runs, trials, watched_time
+from console.storage import Database, diary, runs, trials
+from console.storage.diary import WatchedTime
 from console.storage.runs import StoredRun
 from console.storage.trials import TrialResult
-from console.storage.watched_time import WatchedTime
 
 from .incident_list import format_length, summarize_outages
 from .kept_figures import DEMO_TYPE, PeriodFigures
@@ -38,7 +38,7 @@ async def load_week_context(db: Database, week: PeriodFigures, mode: str) -> Wee
     since = week.since - (TREND_WEEKS - 1) * WEEK_S
     return WeekContext(
         [r for r in await runs.list_runs(db, since, week.until) if r.mode == mode and r.type != DEMO_TYPE],
-        await watched_time.list_watched_times(db, since, week.until, (mode,)),
+        await diary.list_watched_times(db, since, week.until, (mode,)),
         [results[-1] for results in (await trials.list_results(db, 1)).values()],
     )
 

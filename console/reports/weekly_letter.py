@@ -12,9 +12,8 @@ from console.model.text import pluralize
 
 from .kept_figures import PeriodFigures, format_kpi_table
 from .kpi import UnplannedOutage
-from .period_plot import draw_plot
-from .period_report import build_period_report
-from .plain_table import format_plain_text
+from .markup import format_plain_text
+from .period_report import build_period_report, draw_plot
 from .week_context import WeekContext, format_week_context
 
 PICTURE_NAME = "incidents.svg"

@@ -1,25 +1,59 @@
-"""An engine's description of a container for the details screen: the important rows first, then all of it."""
+"""A container for the details screen: the engine's description, important rows first, and its recent usage."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections import deque
+from collections.abc import Callable, Mapping
 from typing import Any
 
 import msgspec
 
 from console.boundary.shapes import read_list
 from console.diagnose.pipeline import DiagnosisPipeline
+from console.model.cluster import Cluster, ContainerStats
 from console.model.platform import PlatformError
 from console.model.text import clean_block, clean_line, clean_lines, clean_structure
-from console.model.view import ComponentDetails
+from console.model.view import ComponentDetails, UsageSeries
 from console.observe.container_facts import ContainerFacts
 from console.observe.plan import ContainerReader
 
-from .usage_history import UsageHistory
+MAX_SAMPLES = 60  # samples per container: two minutes
+USAGE_MEASURES: tuple[tuple[str, str, Callable[[ContainerStats], float | None]], ...] = (
+    ("cpu", "%", lambda s: s.cpu_pct),
+    ("memory", "bytes", lambda s: float(s.mem)),
+    ("written", "bytes/s", lambda s: s.written_rate),
+    ("received", "bytes/s", lambda s: s.rx_rate),
+    ("sent", "bytes/s", lambda s: s.tx_rate),
+)
 
 LOG_LINES = 200
 MAX_LOGS = 24  # components whose logs are read at once
+
+
+class UsageHistory:
+    """Collects samples; the history of a container begins again when it is restarted."""
+
+    def __init__(self) -> None:
+        self._samples: dict[str, deque[ContainerStats]] = {}
+
+    def add_sample(self, cluster: Cluster, name: str) -> None:
+        """Add the newest sample of the container with this name, if there is one."""
+        container = next((c for c in cluster.containers.values() if c.name == name), None)
+        if container is None or container.stats is None:
+            self._samples.pop(name, None)
+            return
+        samples = self._samples.setdefault(name, deque(maxlen=MAX_SAMPLES))
+        if not samples or samples[-1].at < container.stats.at:
+            samples.append(container.stats)
+
+    def list_series(self, name: str) -> tuple[UsageSeries, ...]:
+        """Return each measure that has values, oldest sample first."""
+        samples = self._samples.get(name, ())
+        courses = ((name, unit, tuple(of(s) for s in samples)) for name, unit, of in USAGE_MEASURES)
+        return tuple(
+            UsageSeries(name, unit, course) for name, unit, course in courses if any(v is not None for v in course)
+        )
 
 
 def build_rows(container: ContainerFacts) -> tuple[tuple[str, str], ...]:

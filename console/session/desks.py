@@ -2,23 +2,46 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Coroutine
 from functools import cached_property
 from typing import Any
 
 from console.extras import load_extra
-from console.model.listed_rows import ServiceStatus
+from console.model.listed_rows import Kpi, ServiceStatus
 from console.model.session_api import TrialsApi
 from console.settings import Settings
-from console.storage import Database
+from console.storage import Database, StorageError
 
 from .audit_reader import AuditReader
-from .kpi_reader import KpiReader
 from .run_reports import Reports
 from .search_desk import LogReader, SearchDesk, read_no_logs
 from .tickets import Tickets
 
+DAY_S = 86400.0
+TREND_PARTS = 14  # of a trend: two weeks by the day
 StartTask = Callable[[str, Coroutine[Any, Any, object]], None]
+
+
+class KpiReader:
+    """Implements `KpiApi`. `mode`: figures of live and of simulated clusters are never mixed."""
+
+    def __init__(self, db: Database | None = None, mode: str = "") -> None:
+        self._db, self._mode = db, mode
+
+    async def list_kpis(self, days: int) -> tuple[Kpi, ...] | str:
+        """Return the figures of the last `days` days, each with its trend, or one line why they cannot be read."""
+        if self._db is None:
+            return "a record has no figures"
+        from console.reports.kept_figures import load_period_figures
+
+        now = time.time()
+        try:
+            return tuple(
+                (await load_period_figures(self._db, now - days * DAY_S, now, self._mode)).list_trends(TREND_PARTS)
+            )
+        except StorageError as error:
+            return str(error)
 
 
 class Desks:

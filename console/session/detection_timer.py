@@ -15,7 +15,7 @@ from console.model.view import Timer
 from console.model.vocabulary import Symptom, find_answer_word, is_correct_diagnosis
 
 from .game_master import HIDDEN_NAME
-from .incident_match import CLOCK_TOLERANCE_S, ONSET_TOLERANCE_S, find_judged_incident
+from .verdict import CLOCK_TOLERANCE_S, ONSET_TOLERANCE_S, find_judged_incident
 
 STARTUP_S = 8.0  # an incident found while the console starts was there before
 SAME_REQUEST_S = 1.0  # between the plans for the targets of one request

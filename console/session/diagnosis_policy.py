@@ -7,11 +7,11 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
-from console.diagnose.contradiction import compare_diagnoses
 from console.diagnose.llm.bundle import CalmHistory, build_bundle
+from console.diagnose.llm.message import Chunk, ModelLook
 from console.diagnose.llm.model_client import NO_MODEL_REASON, ModelClient, build_model_settings
 from console.diagnose.llm.prompt import Looker
-from console.diagnose.llm.stream import Chunk, ModelLook
+from console.diagnose.narrative import compare_diagnoses
 from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident, rank_incident
 from console.faults.fault_catalogue import FAULTS
 from console.model.correlation import use_correlation_id

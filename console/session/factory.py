@@ -42,7 +42,7 @@ from console.settings import remove_cluster_settings
 from console.storage import Database, StorageError
 from console.storage.labs import EMBEDDED_PREFIX, close_ended_simulations, remember_lab
 from console.storage.leases import CONSOLE_LEASE, has_living_holder
-from console.storage.needed_records import list_needed_records
+from console.storage.runs import list_needed_records
 from console.tikv.address import join_address, split_address
 from console.tikv.pd_client import PdClient, discover_members, parse_pd_url, use_fixed_members
 from console.tikv.tls import TlsError

@@ -1,4 +1,4 @@
-"""The game master: injects a fault of its own choice and keeps it secret until it is reverted."""
+"""The game master, who injects a secret fault, and the view without the console's opinion for those who seek it."""
 
 from __future__ import annotations
 
@@ -8,9 +8,10 @@ from dataclasses import replace
 
 from console.faults.fault_catalogue import FAULTS
 from console.model.fault import Fault, Injection, InjectionRequest, Refusal, Target, TargetKind
-from console.model.view import FaultEntry
+from console.model.view import FaultEntry, View
 from console.model.vocabulary import FaultWord, is_usually_invisible
 
+HIDDEN_SOURCES = ("detected", "diagnosis")  # sources of timeline events that reveal the fault
 GAME_MASTER = "game-master"
 HIDDEN_NAME = "hidden"
 MAX_TRIES = 5
@@ -29,6 +30,23 @@ GAME_MASTER_SPEC = Fault(
     targets=(TargetKind.STORE, TargetKind.PD),
     default_duration_s=120,
 )
+
+
+def remove_opinion(view: View) -> View:
+    """Return the view with all measurements, but without incidents, diagnoses and marks."""
+    visible_events = tuple(e for e in view.timeline if e.source not in HIDDEN_SOURCES)
+    return replace(
+        view,
+        incidents=(),
+        verdicts={},
+        causes={},
+        looks={},
+        timer=None,
+        diagnosis=None,
+        earlier=(),
+        timeline=visible_events,
+        marks=(),
+    )
 
 
 class GameMaster:

@@ -16,9 +16,8 @@ from console.model.platform import PlatformError
 from console.model.session_events import Noted, Reverted, SessionEvent
 from console.model.text import pluralize
 from console.storage import Database, StorageError
-from console.storage.damages import list_unacknowledged_damages
-from console.storage.leases import CONSOLE_LEASE, Holder, acquire_lease, find_holder, release_lease
-from console.storage.processes import describe_process
+from console.storage.journal import list_unacknowledged_damages
+from console.storage.leases import CONSOLE_LEASE, Holder, acquire_lease, describe_process, find_holder, release_lease
 
 BEAT_S = 0.5
 LEASE_S = 30.0  # for a console that hangs; a dead one is recognised by its process, a starved one keeps its lab

@@ -27,25 +27,22 @@ from console.observe.plan import Sources
 from console.observe.record import TIME_DIGITS
 from console.observe.supervised_source import Tasks
 
-from .changes import ChangeCounter
 from .components import Components
-from .container_details import ComponentInspector
+from .container_details import ComponentInspector, UsageHistory
 from .contests import DecidingTests
 from .desks import Desks
 from .detection_timer import DetectionTiming
-from .diagnoser import Diagnoser
+from .diagnoser import Diagnoser, ModelTools
 from .diagnosis_policy import DiagnosisPolicy
-from .earlier_start import find_earlier_start
-from .model_tools import ModelTools
+from .game_master import remove_opinion
 from .operations import Operations
-from .opinion import remove_opinion
 from .repository_feed import RepositoryFeed
-from .sinks import IncidentChanges, Sinks
+from .sinks import ChangeCounter, IncidentChanges, Sinks
 from .stuck_client import StuckClientCare
 from .ticket_keeper import TicketKeeper
 from .timeline import Timeline
 from .unsent_alert_feed import UnsentAlertFeed
-from .usage_history import UsageHistory
+from .verdict import find_earlier_start
 from .watch_diary import WatchDiary
 
 if TYPE_CHECKING:

@@ -21,12 +21,10 @@ from console.model.text import clean_line
 from console.platforms.docker.engine.project import MEMBERS_MARK
 from console.settings import Settings, SettingsError, get_state_dir, load_settings
 from console.storage import Database, StorageError
-from console.storage.arming import set_disarmed
 from console.storage.audit import AuditTrail
-from console.storage.damages import acknowledge_damages, list_unacknowledged_damages
 from console.storage.database import open_database
-from console.storage.injected_tickets import end_reverted_tickets
-from console.storage.journal import Journal
+from console.storage.fault_times import end_reverted_tickets
+from console.storage.journal import Journal, acknowledge_damages, list_unacknowledged_damages
 from console.storage.labs import (
     EMBEDDED_PREFIX,
     KnownLab,
@@ -35,6 +33,7 @@ from console.storage.labs import (
     list_disarmed_labs,
     list_labs,
     list_labs_with_live,
+    set_disarmed,
 )
 from console.tikv.tls import TlsError
 

@@ -40,8 +40,7 @@ from . import game_master
 from .components import Components
 from .detection_timer import DetectionTiming
 from .diagnoser import Diagnoser
-from .incident_match import find_judged_incident
-from .verdict import describe_verdict, score_injection
+from .verdict import describe_verdict, find_judged_incident, score_injection
 
 REVERTING_STATE = InjectionState.REVERTING
 # The text and the reason of a revert that has to be repeated

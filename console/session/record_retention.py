@@ -14,7 +14,7 @@ from pathlib import Path
 
 from console.observe.record import PACKED_SUFFIX, list_parts, list_records
 from console.settings import RecordSettings
-from console.storage.folder_lock import is_in_use
+from console.storage.folder import is_in_use
 
 LOG = logging.getLogger(__name__)
 DAY_S = 86_400.0

@@ -32,12 +32,12 @@ from console.model.ticket import Ticket, format_end, identify_cause
 from console.model.view import Level
 from console.model.vocabulary import Symptom
 from console.storage import StorageError, tickets
-from console.storage.injected_tickets import link_to_faults
+from console.storage.fault_times import link_to_faults
 from console.storage.leases import CONSOLE_LEASE, TICKET_LEASE_PREFIX, acquire_lease, find_holder, release_lease
 
 from .diagnoser import RULES_AUTHOR
-from .incident_match import find_judged_incident
 from .tickets import Tickets
+from .verdict import find_judged_incident
 
 if TYPE_CHECKING:
     from .components import Components

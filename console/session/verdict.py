@@ -1,21 +1,104 @@
-"""Compares diagnoses with the injected faults after each revert, missed faults included."""
+"""Matches incidents with injected faults: which one a fault caused, when it began, and whether it was diagnosed."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
+from typing import TYPE_CHECKING
 
 from console.diagnose.pipeline import JudgedIncident
 from console.model.diagnosis import Diagnosis
 from console.model.fault import Injection, Revert
+from console.model.incident import Finding, Incident
+from console.model.ticket import identify_cause
 from console.model.vocabulary import (
+    LOAD_FAULTS,
     PD_WIDE_FAULTS,
     FaultWord,
     format_answer_word,
     is_correct_diagnosis,
     is_usually_invisible,
+    list_valid_components,
+)
+from console.storage import StorageError, tickets
+from console.storage.leases import CONSOLE_LEASE, find_holder
+
+from .game_master import HIDDEN_NAME
+
+if TYPE_CHECKING:
+    from .components import Components
+
+CLOCK_TOLERANCE_S = 1.0  # the time of an engine event may lie a little before the console's own call
+ONSET_TOLERANCE_S = (
+    3.0  # usage is read every two seconds: a change between two readings is dated from the first of them
 )
 
-from .incident_match import find_judged_incident, list_effect_times
+
+def match_incident(zero: float, components: Collection[str] | None, incidents: Sequence[Incident]) -> Incident | None:
+    """Return the incident of a fault that was injected at `zero`, by the first rule that finds one:
+
+    1. the first incident since then at one of the `components`; at any component if they are None, for a secret fault;
+    2. the first incident since then without a component;
+    3. the newest older incident that the fault joined: one of its findings is at the components and was made, or made
+       again, since then.
+
+    An incident that ended without being sure is never the one."""
+    candidates = [i for i in incidents if not i.flicker]
+    since = [i for i in candidates if _can_be_effect(zero, i.opened, i.began)]
+    for incident in since:
+        if incident.components and (components is None or set(components) & set(incident.components)):
+            return incident
+    for incident in since:
+        if not incident.components:
+            return incident
+    for incident in reversed(candidates):
+        if any(f.component in (components or ()) and list_effect_times(zero, f) for f in incident.findings):
+            return incident
+    return None
+
+
+def list_affected_components(injection: Injection) -> set[str] | None:
+    """Return the components at which an injection may show; None for additional load and for a secret fault."""
+    is_anywhere = injection.kind in LOAD_FAULTS or injection.component == HIDDEN_NAME
+    return None if is_anywhere else list_valid_components(injection.kind, injection.component)
+
+
+def find_judged_incident(injection: Injection, zero: float, judged: Sequence[JudgedIncident]) -> JudgedIncident | None:
+    """Return the incident of an injection made at `zero`, with its diagnosis."""
+    matched = match_incident(zero, list_affected_components(injection), [j.incident for j in judged])
+    return next((j for j in judged if j.incident is matched), None)
+
+
+def list_effect_times(zero: float, finding: Finding) -> list[float]:
+    """Return the detection times of a finding that can be an effect of a fault injected at `zero`."""
+    times = [finding.seen] if _can_be_effect(zero, finding.seen, finding.onset) else []
+    return times + ([finding.again] if finding.again is not None and finding.again >= zero else [])
+
+
+def _can_be_effect(zero: float, seen: float, onset: float) -> bool:
+    return seen >= zero - CLOCK_TOLERANCE_S and onset >= zero - ONSET_TOLERANCE_S
+
+
+async def find_earlier_start(components: Components, lab: str, incident: Incident) -> float | None:
+    """Return the beginning in Unix seconds, or None. `lab`: that of the tickets.
+
+    A ticket counts only while a console is open, which would have closed it if the incident had ended in between.
+    """
+    actor, db = components.actor, components.db
+    if actor is None or db is None:
+        return None
+    opened_wall = components.clock.wall() - components.clock.now() / components.clock.speed
+    for injection in reversed(actor.live):
+        is_there = list_valid_components(injection.kind, injection.component).intersection(incident.components)
+        if is_there and injection.began_wall <= opened_wall:
+            return injection.began_wall
+    try:
+        console = await find_holder(db, actor.lab.id, CONSOLE_LEASE)
+        ongoing = await tickets.list_ongoing_tickets(db, lab, components.clock.wall())
+    except StorageError:
+        return None
+    if console is None or not console.alive or components.keeps_history:
+        return None
+    return max((t.began_wall for t in ongoing if t.component == identify_cause(incident)[0]), default=None)
 
 
 def describe_verdict(diagnosis: Diagnosis, revert: Revert, zero: float) -> str:

@@ -14,10 +14,17 @@ from console.model.cluster import Cluster
 from console.model.cluster_level import is_unobservable
 from console.model.component import natural_sort_key
 from console.model.sizes import parse_size
-from console.storage import StorageError, store_space
-from console.storage.answer_times import PD_SERVICE, AnswerTime, record_answer_time
-from console.storage.client_minutes import MINUTE_S, ClientMinute, record_minute
-from console.storage.watched_time import WatchedTime, record_watched_time
+from console.storage import StorageError, diary
+from console.storage.diary import (
+    MINUTE_S,
+    PD_SERVICE,
+    AnswerTime,
+    ClientMinute,
+    WatchedTime,
+    record_answer_time,
+    record_minute,
+    record_watched_time,
+)
 
 if TYPE_CHECKING:
     from .components import Components
@@ -54,7 +61,7 @@ class WatchDiary:
             await record_watched_time(
                 self._components.database, WatchedTime(self._session, self._lab, mode, seen, self._began, now)
             )
-            await store_space.record_sizes(self._components.database, self._lab, now, _read_sizes(cluster))
+            await diary.record_sizes(self._components.database, self._lab, now, _read_sizes(cluster))
             if minute := _sum_up_minute(cluster, self._lab, now):
                 await record_minute(self._components.database, mode, minute)
             if (slowest_ms := _find_slowest_pd_answer(cluster)) is not None:

@@ -9,25 +9,22 @@ from console.observe.plan import Sources
 from console.observe.supervised_source import Tasks
 from console.settings import get_state_dir
 
-from .changes import ChangeCounter
 from .components import Components
-from .container_details import ComponentInspector
+from .container_details import ComponentInspector, UsageHistory
 from .contests import DecidingTests
 from .desks import Desks
 from .detection_timer import DetectionTiming
-from .diagnoser import PROMPTS_FOLDER, UNRECORDED_FOLDER, Diagnoser
+from .diagnoser import PROMPTS_FOLDER, UNRECORDED_FOLDER, Diagnoser, ModelTools
 from .diagnosis_policy import DiagnosisPolicy
 from .live import Session
-from .model_tools import ModelTools
 from .operations import Operations
 from .repository_feed import RepositoryFeed
-from .sinks import LogSink, RecordSink, Sinks
+from .sinks import ChangeCounter, LogSink, RecordSink, Sinks
 from .stuck_client import StuckClientCare
 from .ticket_keeper import TicketKeeper
 from .tickets import Tickets
 from .timeline import Timeline
 from .unsent_alert_feed import UnsentAlertFeed
-from .usage_history import UsageHistory
 
 
 def build_session(components: Components) -> Session:

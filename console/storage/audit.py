@@ -6,12 +6,16 @@
 from __future__ import annotations
 
 import asyncio
+import getpass
 import hashlib
 import json
 import logging
+import os
+import sys
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import cache
 from sqlite3 import Connection
 from typing import Any
 
@@ -21,11 +25,32 @@ from console.model.text import clean_structure
 from .audit_anchor import GENESIS_HASH, KEY_FILE, Anchor, AnchorError, Anchors, AuditKey, is_same_log
 from .connection import StorageError
 from .database import Database
-from .login import read_login
 from .migrations import AUDIT_TABLE
 
 LOG = logging.getLogger(__name__)
 _FREE_SEQ = 1 << 40
+
+
+@cache
+def read_login() -> dict[str, str]:
+    """Return `user` and, where known, `sudo` (who became that user), `tty` and `ssh` (SSH_CONNECTION: the client's
+    address and port, then this machine's). Read once per process."""
+    try:
+        user = getpass.getuser()
+    except (KeyError, OSError):
+        user = str(os.getuid())
+    found = {"user": user, "sudo": os.environ.get("SUDO_USER", ""), "tty": _find_tty()}
+    return {k: v for k, v in {**found, "ssh": os.environ.get("SSH_CONNECTION", "")}.items() if v}
+
+
+def _find_tty() -> str:
+    for stream in (sys.__stdin__, sys.__stderr__, sys.__stdout__):
+        try:
+            if stream is not None:
+                return os.ttyname(stream.fileno())
+        except (OSError, ValueError):
+            continue  # the stream is a pipe, a file or closed
+    return ""
 
 
 @dataclass(frozen=True, slots=True)

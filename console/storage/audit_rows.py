@@ -1,12 +1,92 @@
-"""The contents of audit log rows, and the relations between rows."""
+"""Reads the audit log: the contents and relations of rows, counts of a period, its people, and the results of jobs."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Iterable
-from typing import Any
+from dataclasses import dataclass
+from typing import Any, NamedTuple
 
+from . import audit
 from .audit import AuditRow
+from .database import Database
+
+FORGED_ACTION = "forged"
+CONTRADICTIONS_FOUND, CONTRADICTIONS_SETTLED = "contradictions", "settled"
+_PERIOD = "FROM audit WHERE at_wall >= ? AND at_wall < ? AND json_valid(data)"
+HOUR_S = 3600
+JOB_ACTION = "scheduled"
+
+
+class AuditCount(NamedTuple):
+    """How often something happened. `at_wall`: Unix seconds; `name`: an action of the log, or a name above."""
+
+    at_wall: float
+    name: str
+    number: int
+
+
+async def list_counts(db: Database, since: float, until: float) -> list[AuditCount]:
+    """Return the counts of a period, by the minute. A command that a chat was not allowed counts as `refused`; of a
+    synthesis only its newest seal counts. Raises StorageError."""
+    rows = await db.fetch_rows(
+        "SELECT min(at_wall), CASE WHEN json_extract(data, '$.allowed') = 0 THEN 'refused' ELSE action END,"
+        f" total(CASE WHEN action = ? THEN json_extract(data, '$.count') ELSE 1 END) {_PERIOD}"
+        " GROUP BY CAST(at_wall / 60 AS INTEGER), 2",
+        (FORGED_ACTION, since, until),
+    )
+    counts = [AuditCount(at, name, int(number)) for at, name, number in rows]
+    for name in (CONTRADICTIONS_FOUND, CONTRADICTIONS_SETTLED):
+        rows = await db.fetch_rows(
+            f"SELECT max(at_wall), CAST(json_extract(data, ?) AS INTEGER) {_PERIOD} AND action = 'notarised'"
+            " GROUP BY json_extract(data, '$.path')",
+            (f"$.{name}", since, until),
+        )
+        counts += [AuditCount(at, name, number) for at, number in rows if number]
+    return counts
+
+
+@dataclass(frozen=True, slots=True)
+class LoginHour:
+    """An hour in which a person did something that the audit log has. `at_wall`: its start, in Unix seconds."""
+
+    at_wall: float
+    login: str
+
+
+async def list_login_hours(db: Database, since: float, until: float) -> list[LoginHour]:
+    """Return every hour of every person in a time span, oldest first. Raises StorageError."""
+    rows = await db.fetch_rows(
+        "SELECT DISTINCT CAST(at_wall / ? AS INTEGER) * ?,"
+        " coalesce(json_extract(data, '$.login.sudo'), json_extract(data, '$.login.user')) FROM audit"
+        " WHERE at_wall >= ? AND at_wall < ? AND json_valid(data) ORDER BY 1, 2",
+        (HOUR_S, HOUR_S, since, until),
+    )
+    return [LoginHour(float(at), str(login)) for at, login in rows if login]
+
+
+@dataclass(frozen=True, slots=True)
+class JobResult:
+    """The end of a job. `at_wall`: Unix seconds; `message`: the last line that its command printed."""
+
+    at_wall: float
+    exit_code: int
+    message: str
+
+
+async def add_job_result(db: Database, job: str, exit_code: int, message: str) -> None:
+    """Record the end of a job. Raises StorageError."""
+    await audit.append(db, "watch", JOB_ACTION, {"job": job, "exit_code": exit_code, "why": message})
+
+
+async def find_last_result(db: Database, job: str) -> JobResult | None:
+    """Return the newest result of a job, or None if it never ran. Raises StorageError."""
+    rows = await db.fetch_rows(
+        "SELECT at_wall, json_extract(data, '$.exit_code'), json_extract(data, '$.why') FROM audit"
+        " WHERE action = ? AND json_valid(data) AND json_extract(data, '$.job') = ? ORDER BY seq DESC LIMIT 1",
+        (JOB_ACTION, job),
+    )
+    return JobResult(*rows[0]) if rows else None
 
 
 def parse_data(row: AuditRow) -> dict[str, Any]:

@@ -13,8 +13,8 @@ from pathlib import Path
 
 from console.model.data_folder import refuse_link
 
+from .folder import find_network_type
 from .migrations import MIGRATION_STEPS
-from .network_drive import find_network_type
 from .salvage import insert_rows, salvage_rows
 from .search_index import ensure_indexes
 from .snapshot import JOURNAL_SUFFIX, SHM_SUFFIX, WAL_SUFFIX, read_committed

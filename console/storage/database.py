@@ -2,6 +2,9 @@
 
 A file that cannot be written is read from a copy in memory, and `unwritable` says why. A damaged file is set aside by
 the next process that wants to write, and its readable rows go into a new file. A full disk never counts as damage.
+
+An interruption of that loses nothing: the new file is complete before the old one is moved, its name says so, and the
+next process that opens the database continues from there.
 """
 
 from __future__ import annotations
@@ -19,15 +22,55 @@ from typing import Any, TypeVar, cast
 
 import aiosqlite
 
-from .connection import BUSY_TIMEOUT_S, DatabaseDamaged, StorageError, is_damage, open_copy, open_file
-from .folder_lock import FolderLock
-from .rebuild import find_unfinished, finish_rebuild, rebuild_database
+from .connection import BUSY_TIMEOUT_S, DatabaseDamaged, StorageError, is_damage, open_copy, open_file, open_salvaged
+from .folder import FolderLock
+from .snapshot import JOURNAL_SUFFIX, SHM_SUFFIX, WAL_SUFFIX, read_committed
 from .transaction import hold_transaction
 
+_REBUILT_MARK = ".rebuilt-"
 T = TypeVar("T")
 DATABASE_FILE = "console.db"  # in the data folder
 LOCK_RETRY_S = 0.1
 MIN_FREE_BYTES = 1 << 20  # disk space for an injection, its revert and their audit rows
+
+
+def find_unfinished(path: Path) -> Path | None:
+    """Return a rebuilt file that is complete but not yet in place, or None."""
+    return next(iter(sorted(path.parent.glob(f"{path.name}{_REBUILT_MARK}*"))), None)
+
+
+def rebuild_database(path: Path, why: str) -> None:
+    """Replace the damaged database; no other process may have it open. Raises OSError, sqlite3.Error, and then the old
+    file is untouched."""
+    stamp = f"{int(time.time())}"
+    draft = path.with_name(f"{path.name}.draft")
+    draft.unlink(missing_ok=True)
+    os.close(os.open(draft, os.O_CREAT | os.O_EXCL | os.O_RDWR, 0o600))
+    try:
+        open_salvaged(draft, read_committed(path), _build_damaged_path(path, stamp).name, why).close()
+        draft.replace(path.with_name(f"{path.name}{_REBUILT_MARK}{stamp}"))
+    except BaseException:
+        draft.unlink(missing_ok=True)
+        raise
+    finish_rebuild(path)
+
+
+def finish_rebuild(path: Path) -> None:
+    """Move the damaged file aside and a complete rebuilt file into its place. No other process may have the database
+    open."""
+    rebuilt = find_unfinished(path)
+    if rebuilt is None:
+        return
+    damaged = _build_damaged_path(path, rebuilt.name.rpartition("-")[2])
+    for suffix in ("", WAL_SUFFIX, SHM_SUFFIX, JOURNAL_SUFFIX):
+        old = path.with_name(path.name + suffix)
+        if old.exists():
+            old.replace(damaged.with_name(damaged.name + suffix))
+    rebuilt.replace(path)
+
+
+def _build_damaged_path(path: Path, stamp: str) -> Path:
+    return path.with_name(f"{path.name}.damaged-{stamp}")
 
 
 class Database:

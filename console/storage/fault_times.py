@@ -1,19 +1,58 @@
-"""When which components had an injected fault, whichever process injected it."""
+"""Past injections by the journal: when which component had one, how long its steps took, and the tickets it caused."""
 
 from __future__ import annotations
 
 import json
+import math
+import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from console.model.ticket import WHOLE_CLUSTER
+from console.model.ticket import WHOLE_CLUSTER, Ticket
 from console.model.vocabulary import LOAD_FAULTS
 
+from . import tickets
 from .database import Database
+from .leases import TICKET_LEASE_PREFIX, has_living_holder
 
+MAX_INJECTIONS = 500
 MAX_AFTERMATH_S = 30.0  # a cluster shows a fault for a while after its revert
 MAX_CLOCK_ERROR_S = 2.0
 SIMULATED_PLACES = ("simulated", "served")  # of tickets, beside the project: such a cluster has no lasting id
+LINKING_ACTOR = "another process"
+REVERTED_REASON = "its injected fault was completely reverted; no console watched the recovery"
+
+
+@dataclass(frozen=True, slots=True)
+class StepTimes:
+    """Seconds of one injection. `injected_s`: from its entry in the journal until its effect was read back;
+    `reverted_s`: from the order to revert until that was verified. None: it never came so far."""
+
+    injected_s: float | None
+    reverted_s: float | None
+
+
+async def list_step_times(db: Database) -> list[StepTimes]:
+    """Return the times of the newest injections, newest first. Raises StorageError."""
+    rows = await db.fetch_rows(
+        "SELECT MIN(at_wall) AS began,"
+        " MIN(CASE WHEN state = 'verified' THEN at_wall END) AS verified,"
+        " MIN(CASE WHEN state = 'reverting' THEN at_wall END) AS reverting,"
+        " MAX(CASE WHEN state = 'reverted' THEN at_wall END) AS reverted"
+        " FROM steps GROUP BY injection ORDER BY began DESC LIMIT ?",
+        (MAX_INJECTIONS,),
+    )
+    return [StepTimes(_subtract(r["verified"], r["began"]), _subtract(r["reverted"], r["reverting"])) for r in rows]
+
+
+async def count_used_kinds(db: Database) -> int:
+    """Return how many kinds of faults were ever injected. Raises StorageError."""
+    rows = await db.fetch_rows("SELECT COUNT(DISTINCT kind) FROM injections")
+    return int(rows[0][0])
+
+
+def _subtract(end: float | None, begin: float | None) -> float | None:
+    return None if end is None or begin is None else max(0.0, end - begin)
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,3 +109,38 @@ def _parse_services(text: str) -> frozenset[str]:
         return frozenset(str(target["service"]) for target in json.loads(text))
     except (ValueError, TypeError, KeyError):
         return frozenset()
+
+
+async def link_to_faults(db: Database, candidates: Sequence[Ticket]) -> list[tuple[Ticket, FaultTime]]:
+    """Name its injection on each ticket that one explains, and return these pairs. Raises StorageError."""
+    faults = await list_fault_times(db, math.inf) if candidates else []
+    pairs = [(t, fault) for t in candidates if (fault := find_fault(faults, t.lab, t.component, t.began_wall))]
+    # A fault that is still in effect may be the game master's secret.
+    pairs = [(ticket, fault) for ticket, fault in pairs if fault.is_over]
+    for ticket, fault in pairs:
+        if not ticket.injection:
+            await tickets.link_ticket(db, LINKING_ACTOR, ticket.id, injection=str(fault))
+    return pairs
+
+
+async def list_injected_ids(db: Database, candidates: Sequence[Ticket]) -> set[str]:
+    """Return the ids of the tickets that an injection caused, also one that is still in effect. Raises StorageError."""
+    faults = await list_fault_times(db, math.inf) if candidates else []
+    return {t.id for t in candidates if t.injection or find_fault(faults, t.lab, t.component, t.began_wall)}
+
+
+async def end_reverted_tickets(db: Database) -> None:
+    """End the tickets of faults that were completely reverted. A ticket stays open if it was written after the revert,
+    or if a console that writes the lab's tickets runs and will see the true end. Raises StorageError."""
+    for ticket, fault in await link_to_faults(db, await tickets.list_tickets(db, unresolved=True)):
+        if ticket.last_wall <= fault.ended_wall and not await has_living_holder(db, ticket.lab, TICKET_LEASE_PREFIX):
+            await tickets.record_end(db, LINKING_ACTOR, ticket.id, fault.ended_wall, REVERTED_REASON)
+
+
+async def end_drill_tickets(db: Database, record: str, drill: str) -> None:
+    """Mark and end the tickets of a drill, whose faults are in no journal. `record`: the path of its flight record.
+    Raises StorageError."""
+    for ticket in await tickets.list_tickets(db):
+        if ticket.record == record:
+            await tickets.link_ticket(db, "drill", ticket.id, injection=ticket.injection or f"the drill {drill}")
+            await tickets.record_end(db, "drill", ticket.id, time.time(), "the drill closed its simulated cluster")

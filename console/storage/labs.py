@@ -1,4 +1,4 @@
-"""The known labs and their engines, so that a revert finds them without a console."""
+"""Each lab on disk: its settings, and whether the kill switch has disarmed it."""
 
 from __future__ import annotations
 
@@ -11,6 +11,36 @@ from console.model.fault import InjectionEvent
 from .database import Database
 from .journal import LIVE_CONDITION, Journal
 from .leases import CONSOLE_LEASE, find_holder
+
+EMBEDDED_PREFIX = "embedded "  # prefix of labs that live inside a console's own process
+
+
+@dataclass(frozen=True, slots=True)
+class Arming:
+    """The arming state of a lab. `disarmed`: nothing may be injected."""
+
+    disarmed: bool
+    reason: str
+    who: str
+    at_wall: float
+
+
+async def read_arming(db: Database, lab: str) -> Arming:
+    """Return the arming state of a lab; an unknown lab is armed. Raises StorageError."""
+    rows = await db.fetch_rows("SELECT engaged, reason, who, at_wall FROM lever WHERE lab=?", (lab,))
+    if not rows:
+        return Arming(False, "", "", 0.0)
+    row = rows[0]
+    return Arming(bool(row["engaged"]), row["reason"], row["who"], row["at_wall"])
+
+
+async def set_disarmed(db: Database, lab: str, disarmed: bool, reason: str, who: str) -> None:
+    """Disarm or arm a lab, durably. Raises StorageError."""
+    await db.execute(
+        "INSERT INTO lever VALUES (?, ?, ?, ?, ?) ON CONFLICT (lab) DO UPDATE SET engaged=excluded.engaged,"
+        " reason=excluded.reason, who=excluded.who, at_wall=excluded.at_wall",
+        (lab, int(disarmed), reason, who, time.time()),
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,9 +91,6 @@ async def find_engine_url(db: Database, lab: str, project: str) -> str | None:
         "SELECT engine_url FROM labs WHERE lab = ? OR project = ? ORDER BY seen_wall", (lab, project)
     )
     return str(rows[-1]["engine_url"]) if rows else None
-
-
-EMBEDDED_PREFIX = "embedded "  # prefix of labs that live inside a console's own process
 
 
 async def is_ended_simulation(db: Database, lab: KnownLab) -> bool:

@@ -14,6 +14,12 @@ from console.model.text import redact_known_secrets, redact_known_secrets_in
 from .database import Database
 
 
+async def list_needed_records(db: Database) -> frozenset[str]:
+    """Return the paths of the records that somebody may still open from a ticket or a run. Raises StorageError."""
+    rows = await db.fetch_rows("SELECT record FROM tickets UNION SELECT record FROM runs_begun")
+    return frozenset(str(row["record"]) for row in rows if row["record"])
+
+
 @dataclass(frozen=True, slots=True)
 class StoredRun:
     """A run as lists and period reports need it. `journal`: the whole Chaos Toolkit journal."""

@@ -12,7 +12,7 @@ from console.model.fault import Injection
 from .connection import StorageError
 from .database import Database
 from .journal import Journal
-from .processes import ProcessIdentity, identify_this_process
+from .leases import ProcessIdentity, identify_this_process
 
 INTERRUPTED, RUNNING = "INTERRUPTED", "RUNNING"
 

@@ -28,16 +28,15 @@ from console.ui.screens.dashboard import Dashboard
 from console.ui.styled_text import STYLE_NAMES, TEXT_STYLE
 
 from . import themes
-from .blank_view import build_blank_view
+from .host import build_blank_view
 from .intent_runner import IntentRunner
 from .keys import Key, Where, build_bindings, build_textual_keymap
 from .kill_path import KillPath
 from .messages import CommandEntered, Intent, Notice
-from .notification import build_terminal_sequence, describe_new_incident
 from .shutdown import CRASH_EXIT_CODE, Shutdown
 from .status_words import explain_read_only
-from .styles import find_style_sheets
-from .terminal_app import TerminalApp
+from .terminal.app import TerminalApp
+from .themes import find_style_sheets
 from .view_feed import CHECK_PERIOD_S, FIRST_CHECK_PERIOD_S, FIRST_CHECKS, ViewFeed
 
 SessionConnector = Callable[[], Awaitable[SessionApi]]
@@ -55,6 +54,23 @@ CORE_SCREENS = {
     "kpis": "kpis:KpisScreen",
     "services": "services:ServicesScreen",
 }
+
+
+def describe_new_incident(before: View, view: View) -> str:
+    """Describe a new incident that is more than informative, or return an empty text."""
+    known = {i.id for i in before.incidents}
+    for incident in view.incidents:
+        verdict = view.verdicts.get(incident.id)
+        if incident.id not in known and verdict is not None and verdict.severity != "info":
+            return f"{verdict.fault} of {incident.component or 'the cluster'}"
+    return ""
+
+
+def build_terminal_sequence(method: str, text: str) -> str:
+    """Return the sequence for the terminal; the text in it is cleaned of control characters."""
+    if method == "desktop":
+        return f"\x1b]9;Chaos Console: {clean_line(text, 200)}\x07"
+    return "\x07" if method == "bell" else ""
 
 
 class ConsoleApp(TerminalApp, inherit_bindings=False):

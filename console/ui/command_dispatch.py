@@ -10,7 +10,7 @@ from .keys import list_command_keys
 from .messages import FilterChanged
 
 if TYPE_CHECKING:
-    from .workplace import Workplace
+    from .intent_runner import Workplace
 
 CommandHandler = Callable[["Workplace", Command], Awaitable[None]]
 

@@ -1,16 +1,26 @@
-"""The interface of the app for screens and dialogs: they know only this, so the app may import all of them."""
+"""The interface of the app for screens and dialogs, so that the app may import them all, and its view at the start."""
 
 from __future__ import annotations
 
+import time
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Protocol
 
+from console.model.cluster import Cluster
 from console.model.drill_sheet import DrillEntry
 from console.model.session_api import Capabilities, SessionApi
-from console.model.view import View
+from console.model.view import Mode, View
 
 from .keys import Key, Where
+
+
+def build_blank_view(starting: str, mode: Mode = Mode.SIMULATED) -> View:
+    """Return a view without any observation. `starting`: what the console waits for."""
+    return View(seq=-1, now=0.0, wall=time.time(), mode=mode, project="", cluster=Cluster(), starting=starting)
+
+
+BLANK_VIEW = build_blank_view("the console")
 
 
 class OperatorActions(Protocol):

@@ -7,13 +7,16 @@ injection.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine
-from typing import TYPE_CHECKING, Any
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any, Protocol, TypeVar
+
+from textual.worker import Worker
 
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal, Revert
 from console.model.session_api import Demo, Live, SessionApi
 
 from .formatting import format_seconds
+from .host import Console
 from .messages import (
     ArmRequested,
     DecidingTestRequested,
@@ -24,11 +27,45 @@ from .messages import (
     TicketActRequested,
     TicketsChanged,
 )
+from .screens.base import ConsoleScreen
+from .shutdown import Shutdown
 
-if TYPE_CHECKING:
-    from .workplace import Workplace
-
+Result = TypeVar("Result")
 NOT_CONNECTED = "not connected yet; this console has injected nothing"
+
+
+class Workplace(Console, Protocol):
+    """The app, as the code that carries out intents and commands uses it."""
+
+    @property
+    def current(self) -> ConsoleScreen:
+        """The current screen."""
+        ...
+
+    @property
+    def shutdown(self) -> Shutdown:
+        """The one shutdown of the session."""
+        ...
+
+    def set_theme(self, name: str) -> None:
+        """Switch to a theme and save the choice."""
+
+    def run_worker(
+        self,
+        work: Awaitable[Result],
+        name: str | None = "",
+        group: str = "default",
+        description: str = "",
+        exit_on_error: bool = True,
+        *,
+        exclusive: bool = False,
+    ) -> Worker[Result]:
+        """Run a task of the app; this is Textual's method."""
+        ...
+
+    def call_after_refresh(self, callback: Callable[[], object], /) -> bool:
+        """Call a function once the changes are painted; this is Textual's method."""
+        ...
 
 
 class IntentRunner:

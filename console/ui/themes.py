@@ -1,4 +1,4 @@
-"""The colour themes: `chaos`, `projector`, `colour-blind`, `ansi` and `mono`.
+"""The style sheets, and the colour themes: `chaos`, `projector`, `colour-blind`, `ansi` and `mono`.
 
 `chaos` is dark, `projector` light for a lecture hall; `colour-blind` is dark and shows states in blue, yellow and
 orange; `ansi` uses the terminal's own colours, and `mono` none.
@@ -8,11 +8,78 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
+from pathlib import Path, PurePath
 from typing import NamedTuple
 
 from textual.theme import Theme
 
 from console.model.theme_names import THEME_NAMES
+
+_PACKAGE = Path(__file__).resolve().parent.parent
+# Dark greys are nearly neutral: with 256 colours a bluish one would turn navy, and red stays clear of pink.
+# The style sheets use these values as $c-<name> (colours) and $s-<name> (text styles).
+_CHAOS_STYLES = {
+    "c-text": "#c9d1dc", "c-strong": "#f2f5f9", "c-dim": "#8c97a8", "c-faint": "#4a4f57", "c-accent": "#5fc7d8",
+    "c-ok": "#7cc78f", "c-warn": "#e5b567", "c-bad": "#f2666f", "c-act": "#b59df2", "c-info": "#7fb0e6",
+    "c-area": "#3f8fa6", "c-zero": "#f2666f", "c-frame": "#3a3f46", "c-frame-focus": "#5fc7d8",
+    "c-on-chip": "#0f1114", "c-chip-quiet": "#2a2f36", "c-cursor": "#272c33", "c-cursor-blur": "#1c1f23",
+    "c-kill": "#d9222b", "c-on-kill": "#ffffff", "c-kill-idle": "#8c97a8", "c-kill-idle-back": "#2a2f36",
+    "c-field": "#2f353d", "c-alarm": "#a31520", "c-on-alarm": "#ffffff", "c-overlay": "#171a1e",
+    "s-chip": "bold", "s-dim": "none", "s-cursor": "none", "s-kill": "bold", "s-kill-idle": "none",
+    "s-title-focus": "bold", "s-field": "none", "s-alarm": "bold", "s-cursor-blur": "none",
+    "s-badge": "bold", "s-badge-quiet": "none", "s-chip-quiet": "bold",
+}  # fmt: skip
+_PROJECTOR_STYLES = {
+    "c-text": "#101010", "c-strong": "#000000", "c-dim": "#3c3c3c", "c-faint": "#8c8c8c", "c-accent": "#00319e",
+    "c-ok": "#005c1a", "c-warn": "#8a4200", "c-bad": "#b80012", "c-act": "#5b1199", "c-info": "#00319e",
+    "c-area": "#2a5bd0", "c-zero": "#b80012", "c-frame": "#5c5c5c", "c-frame-focus": "#00319e",
+    "c-on-chip": "#ffffff", "c-chip-quiet": "#dcdcdc", "c-cursor": "#ffe9a8", "c-cursor-blur": "#ededed",
+    "c-kill": "#c40014", "c-on-kill": "#ffffff", "c-kill-idle": "#000000", "c-kill-idle-back": "#dcdcdc",
+    "c-field": "#ffe9a8", "c-alarm": "#b80012", "c-on-alarm": "#ffffff", "c-overlay": "#ffffff",
+    "s-chip": "bold", "s-dim": "none", "s-cursor": "bold", "s-kill": "bold", "s-kill-idle": "bold",
+    "s-title-focus": "bold reverse", "s-field": "bold", "s-alarm": "bold", "s-cursor-blur": "none",
+    "s-badge": "bold", "s-badge-quiet": "bold", "s-chip-quiet": "bold",
+}  # fmt: skip
+# Okabe and Ito's palette, lighter where it colours text: no state depends on telling red from green.
+_COLOUR_BLIND_STYLES = {
+    **_CHAOS_STYLES,
+    "c-ok": "#6cbdf0", "c-warn": "#f0e442", "c-bad": "#ff9a4d", "c-act": "#dd9cc4", "c-info": "#9fc4e8",
+    "c-area": "#3a8fc4", "c-zero": "#ff9a4d", "c-kill": "#a84300", "c-alarm": "#8a3700",
+}  # fmt: skip
+_ANSI_STYLES = {
+    "c-text": "ansi_default", "c-strong": "ansi_default", "c-dim": "ansi_default", "c-faint": "ansi_bright_black",
+    "c-accent": "ansi_cyan", "c-ok": "ansi_green", "c-warn": "ansi_yellow", "c-bad": "ansi_red",
+    "c-act": "ansi_magenta", "c-info": "ansi_blue", "c-area": "ansi_cyan", "c-zero": "ansi_red",
+    "c-frame": "ansi_bright_black", "c-frame-focus": "ansi_cyan", "c-on-chip": "ansi_black",
+    "c-chip-quiet": "ansi_default", "c-cursor": "ansi_default", "c-cursor-blur": "ansi_default",
+    "c-kill": "ansi_red", "c-on-kill": "ansi_bright_white", "c-kill-idle": "ansi_default",
+    "c-kill-idle-back": "ansi_default", "c-field": "ansi_default", "c-alarm": "ansi_red",
+    "c-on-alarm": "ansi_bright_white", "c-overlay": "ansi_default",
+    "s-chip": "bold", "s-dim": "dim", "s-cursor": "reverse", "s-kill": "bold", "s-kill-idle": "bold",
+    "s-title-focus": "bold reverse", "s-field": "reverse", "s-alarm": "bold", "s-cursor-blur": "bold",
+    "s-badge": "bold reverse", "s-badge-quiet": "bold", "s-chip-quiet": "bold",
+}  # fmt: skip
+# No colours: urgent text is reversed, minor text is dim, and every state is also a word.
+_MONO_STYLES = {
+    **{name: "ansi_default" for name in _ANSI_STYLES if name.startswith("c-")},
+    "s-chip": "bold reverse", "s-dim": "dim", "s-cursor": "reverse", "s-kill": "bold reverse", "s-kill-idle": "none",
+    "s-title-focus": "bold reverse", "s-field": "reverse", "s-alarm": "bold reverse", "s-cursor-blur": "bold",
+    "s-badge": "bold", "s-badge-quiet": "none", "s-chip-quiet": "bold",
+}  # fmt: skip
+
+
+def find_style_root() -> Path:
+    """Return the first existing of `<package>/styles` and `<package>/../styles`. Raises FileNotFoundError."""
+    for root in (_PACKAGE / "styles", _PACKAGE.parent / "styles"):
+        if (root / "base.tcss").is_file():
+            return root
+    raise FileNotFoundError(f"no style sheets beside {_PACKAGE}: the installation is incomplete")
+
+
+def find_style_sheets(*names: str) -> list[str | PurePath]:
+    """Return the paths of style sheets by name, for `CSS_PATH`."""
+    root = find_style_root()
+    return [root / f"{name}.tcss" for name in names]
 
 
 class Frame(NamedTuple):
@@ -38,61 +105,6 @@ FRAMES_BY_THEME: Mapping[str, tuple[Frame, Frame]] = {
     "ansi": (SINGLE_FRAME, HEAVY_FRAME),
     "mono": (SINGLE_FRAME, HEAVY_FRAME),
 }
-
-# Dark greys are nearly neutral: with 256 colours a bluish one would turn navy, and red stays clear of pink.
-# The style sheets use these values as $c-<name> (colours) and $s-<name> (text styles).
-_CHAOS_STYLES = {
-    "c-text": "#c9d1dc", "c-strong": "#f2f5f9", "c-dim": "#8c97a8", "c-faint": "#4a4f57", "c-accent": "#5fc7d8",
-    "c-ok": "#7cc78f", "c-warn": "#e5b567", "c-bad": "#f2666f", "c-act": "#b59df2", "c-info": "#7fb0e6",
-    "c-area": "#3f8fa6", "c-zero": "#f2666f", "c-frame": "#3a3f46", "c-frame-focus": "#5fc7d8",
-    "c-on-chip": "#0f1114", "c-chip-quiet": "#2a2f36", "c-cursor": "#272c33", "c-cursor-blur": "#1c1f23",
-    "c-kill": "#d9222b", "c-on-kill": "#ffffff", "c-kill-idle": "#8c97a8", "c-kill-idle-back": "#2a2f36",
-    "c-field": "#2f353d", "c-alarm": "#a31520", "c-on-alarm": "#ffffff", "c-overlay": "#171a1e",
-    "s-chip": "bold", "s-dim": "none", "s-cursor": "none", "s-kill": "bold", "s-kill-idle": "none",
-    "s-title-focus": "bold", "s-field": "none", "s-alarm": "bold", "s-cursor-blur": "none",
-    "s-badge": "bold", "s-badge-quiet": "none", "s-chip-quiet": "bold",
-}  # fmt: skip
-
-_PROJECTOR_STYLES = {
-    "c-text": "#101010", "c-strong": "#000000", "c-dim": "#3c3c3c", "c-faint": "#8c8c8c", "c-accent": "#00319e",
-    "c-ok": "#005c1a", "c-warn": "#8a4200", "c-bad": "#b80012", "c-act": "#5b1199", "c-info": "#00319e",
-    "c-area": "#2a5bd0", "c-zero": "#b80012", "c-frame": "#5c5c5c", "c-frame-focus": "#00319e",
-    "c-on-chip": "#ffffff", "c-chip-quiet": "#dcdcdc", "c-cursor": "#ffe9a8", "c-cursor-blur": "#ededed",
-    "c-kill": "#c40014", "c-on-kill": "#ffffff", "c-kill-idle": "#000000", "c-kill-idle-back": "#dcdcdc",
-    "c-field": "#ffe9a8", "c-alarm": "#b80012", "c-on-alarm": "#ffffff", "c-overlay": "#ffffff",
-    "s-chip": "bold", "s-dim": "none", "s-cursor": "bold", "s-kill": "bold", "s-kill-idle": "bold",
-    "s-title-focus": "bold reverse", "s-field": "bold", "s-alarm": "bold", "s-cursor-blur": "none",
-    "s-badge": "bold", "s-badge-quiet": "bold", "s-chip-quiet": "bold",
-}  # fmt: skip
-
-# Okabe and Ito's palette, lighter where it colours text: no state depends on telling red from green.
-_COLOUR_BLIND_STYLES = {
-    **_CHAOS_STYLES,
-    "c-ok": "#6cbdf0", "c-warn": "#f0e442", "c-bad": "#ff9a4d", "c-act": "#dd9cc4", "c-info": "#9fc4e8",
-    "c-area": "#3a8fc4", "c-zero": "#ff9a4d", "c-kill": "#a84300", "c-alarm": "#8a3700",
-}  # fmt: skip
-
-_ANSI_STYLES = {
-    "c-text": "ansi_default", "c-strong": "ansi_default", "c-dim": "ansi_default", "c-faint": "ansi_bright_black",
-    "c-accent": "ansi_cyan", "c-ok": "ansi_green", "c-warn": "ansi_yellow", "c-bad": "ansi_red",
-    "c-act": "ansi_magenta", "c-info": "ansi_blue", "c-area": "ansi_cyan", "c-zero": "ansi_red",
-    "c-frame": "ansi_bright_black", "c-frame-focus": "ansi_cyan", "c-on-chip": "ansi_black",
-    "c-chip-quiet": "ansi_default", "c-cursor": "ansi_default", "c-cursor-blur": "ansi_default",
-    "c-kill": "ansi_red", "c-on-kill": "ansi_bright_white", "c-kill-idle": "ansi_default",
-    "c-kill-idle-back": "ansi_default", "c-field": "ansi_default", "c-alarm": "ansi_red",
-    "c-on-alarm": "ansi_bright_white", "c-overlay": "ansi_default",
-    "s-chip": "bold", "s-dim": "dim", "s-cursor": "reverse", "s-kill": "bold", "s-kill-idle": "bold",
-    "s-title-focus": "bold reverse", "s-field": "reverse", "s-alarm": "bold", "s-cursor-blur": "bold",
-    "s-badge": "bold reverse", "s-badge-quiet": "bold", "s-chip-quiet": "bold",
-}  # fmt: skip
-
-# No colours: urgent text is reversed, minor text is dim, and every state is also a word.
-_MONO_STYLES = {
-    **{name: "ansi_default" for name in _ANSI_STYLES if name.startswith("c-")},
-    "s-chip": "bold reverse", "s-dim": "dim", "s-cursor": "reverse", "s-kill": "bold reverse", "s-kill-idle": "none",
-    "s-title-focus": "bold reverse", "s-field": "reverse", "s-alarm": "bold reverse", "s-cursor-blur": "bold",
-    "s-badge": "bold", "s-badge-quiet": "none", "s-chip-quiet": "bold",
-}  # fmt: skip
 
 
 def _build_theme(name: str, colours: dict[str, str], *, background: str, dark: bool, ansi: bool = False) -> Theme:

@@ -6,7 +6,7 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from console.cli import approval
+from console.cli import experiment_files
 from console.cli.audit import audit
 from console.cli.common import Failure
 from console.cli.experiment import experiment
@@ -28,14 +28,16 @@ def test_a_script_is_refused_if_a_person_must_be_asked(line, tmp_path, monkeypat
 
 def test_nobody_is_asked_without_need():
     data = load_experiment(DATA_EXPERIMENT)
-    assert data.add_approver(approval.ask_for_approval([data], required=False)).approved_by.endswith("nobody was asked")
-    assert approval.ask_for_approval([load_experiment("domain-n-1")], required=True) == ""
+    assert data.add_approver(experiment_files.ask_for_approval([data], required=False)).approved_by.endswith(
+        "nobody was asked"
+    )
+    assert experiment_files.ask_for_approval([load_experiment("domain-n-1")], required=True) == ""
 
 
 def test_the_person_at_the_terminal_decides(monkeypatch):
     answers, experiments = [False, True], [load_experiment(DATA_EXPERIMENT)]
-    monkeypatch.setattr(approval, "_has_terminal", lambda: True)
+    monkeypatch.setattr(experiment_files, "_has_terminal", lambda: True)
     monkeypatch.setattr(click, "confirm", lambda *_, **__: answers.pop())
-    assert approval.ask_for_approval(experiments, required=True).endswith("at the terminal")
+    assert experiment_files.ask_for_approval(experiments, required=True).endswith("at the terminal")
     with pytest.raises(Failure, match="not approved"):
-        approval.ask_for_approval(experiments, required=True)
+        experiment_files.ask_for_approval(experiments, required=True)

@@ -4,7 +4,7 @@ import json
 from types import SimpleNamespace
 
 from console.cli.experiment import load_experiment
-from console.cli.route_choice import send_run_report
+from console.cli.result_output import send_run_report
 from console.model.experiment import GateResult, Run, Status
 from console.model.fault import Outcome
 from console.settings import AlertRoute

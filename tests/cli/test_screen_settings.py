@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from console.cli.common import Failure
+from console.cli.console_screen import check_screen_settings, find_mistake
 from console.cli.main import run
-from console.cli.screen_settings import check_screen_settings, find_mistake
 from console.settings import ScreenSettings, get_config_path
 
 

@@ -4,7 +4,7 @@ import asyncio
 import json
 
 from console.cli.main import run
-from console.storage import injected_tickets, tickets
+from console.storage import fault_times, tickets
 from console.storage.database import open_database
 from console.storage.fault_times import FaultTime
 
@@ -20,7 +20,7 @@ def test_a_ticket_is_marked_while_its_fault_lasts_without_naming_it(tmp_path, mo
                 await tickets.record_sighting(db, "ann", sighting)
 
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
-    monkeypatch.setattr(injected_tickets, "list_fault_times", list_faults)
+    monkeypatch.setattr(fault_times, "list_fault_times", list_faults)
     asyncio.run(add_tickets())
     assert run(["tickets", "list"]) == 0
     marks = {line.split()[0]: line.split()[-1] for line in capsys.readouterr().out.splitlines()}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.diagnose.contradiction import compare_diagnoses, find_contest
+from console.diagnose.narrative import compare_diagnoses, find_contest
 from console.diagnose.signatures import Signature, load_signatures
 from console.model.cluster import Cluster
 from console.model.diagnosis import Contest, Diagnosis, Hypothesis

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
+from console.diagnose.llm.message import DiagnosisAnswer, NarrativeText, Thinking, TokenUsage
 from console.diagnose.llm.model_client import ModelClient, build_model_settings
-from console.diagnose.llm.stream import DiagnosisAnswer, NarrativeText, Thinking, TokenUsage
 from console.settings import DiagnoseSettings
 from console.sim.wire.anthropic.server import ModelBehaviour, ModelEndpoint
 from tests.local_http import LocalAnswer, LocalHttp, serve_http

@@ -16,10 +16,9 @@ from hypothesis import strategies as st
 
 from console.diagnose.llm.answer import parse_answer
 from console.diagnose.llm.bundle import CHARS_PER_TOKEN, TOKEN_BUDGET, Bundle, build_bundle, measure_size
-from console.diagnose.llm.message import Message, Narrative
+from console.diagnose.llm.message import DiagnosisAnswer, DiagnosisFailed, Message, Narrative
 from console.diagnose.llm.model_client import ModelClient, ModelSettings
 from console.diagnose.llm.prompt import build_system_prompt, build_user_text
-from console.diagnose.llm.stream import DiagnosisAnswer, DiagnosisFailed
 from console.faults.fault_catalogue import FAULTS
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Container, Store

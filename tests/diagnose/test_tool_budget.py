@@ -9,14 +9,13 @@ from typing import Any
 
 import pytest
 
+from console.diagnose.llm.message import Chunk, DiagnosisAnswer, ModelLook, TokenUsage
 from console.diagnose.llm.prompt import PD_PATHS
-from console.diagnose.llm.stream import Chunk, DiagnosisAnswer, ModelLook, TokenUsage
 from console.faults.fault_catalogue import FAULTS
 from console.model.view import ComponentDetails
 from console.observe.addresses import ComponentAddresses
 from console.observe.container_facts import ContainerFacts
-from console.session.diagnoser import save_looks
-from console.session.model_tools import ModelTools
+from console.session.diagnoser import ModelTools, save_looks
 from console.sim.wire.anthropic.server import ModelEndpoint
 from console.tikv.pd_client import PdClient
 

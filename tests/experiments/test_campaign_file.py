@@ -16,8 +16,7 @@ from hypothesis import strategies as st
 from console.experiments import budget, library
 from console.experiments.campaign_file import check_campaign, load_campaign, order_items
 from console.experiments.matrix import AxisError, build_variant, list_combinations
-from console.experiments.parser import parse_document, read_document
-from console.experiments.problems import FileProblem
+from console.experiments.parser import FileProblem, parse_document, read_document
 from console.experiments.validation import check_experiment
 from console.model.campaign import Budget, Campaign, CampaignItem, CampaignSpending, Slo
 from console.model.experiment import Experiment, Sample, SteadyStateLimits

@@ -20,8 +20,7 @@ from console.experiments.analysis import RunSetting, judge_run
 from console.experiments.chaoslib_checks import list_complaints as all_complaints
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.chaoslib_runner import ToolkitProcess, list_complaints
-from console.experiments.parser import ExperimentDocument, ReadingError, read_document
-from console.experiments.problems import FileProblem, add_complaints
+from console.experiments.parser import ExperimentDocument, FileProblem, ReadingError, add_complaints, read_document
 from console.experiments.protocol import Execution
 from console.experiments.validation import check_experiment
 from console.extras.converters.importer import convert_experiment

@@ -9,10 +9,10 @@ import pytest
 import yaml
 
 from console.experiments import library
+from console.experiments.analysis import list_manual_steps
 from console.experiments.brief import build_brief
 from console.experiments.delegation_prompt import draft_experiment
 from console.experiments.parser import parse_document, read_document
-from console.experiments.rollback_plan import list_manual_steps
 from console.experiments.validation import check_experiment
 from console.model.experiment import Experiment
 

@@ -13,7 +13,7 @@ from console.experiments.parser import parse_document
 from console.experiments.validation import check_experiment
 from console.model.experiment import Experiment
 from console.storage import Database, runs_begun
-from console.storage.processes import ProcessIdentity, identify_this_process
+from console.storage.leases import ProcessIdentity, identify_this_process
 
 from .served import build_short_experiment, serve_cluster, wait_until
 

@@ -11,8 +11,7 @@ import yaml
 
 from console.experiments import library
 from console.experiments.chaoslib_journal import build_journal
-from console.experiments.parser import parse_document
-from console.experiments.problems import FileProblem
+from console.experiments.parser import FileProblem, parse_document
 from console.experiments.validation import check_experiment
 from console.faults.kind import Order
 from console.model.changed_copy import replace

@@ -16,8 +16,7 @@ from console.experiments.analysis import RunSetting, judge_run
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.parser import parse_document
 from console.experiments.protocol import Execution
-from console.experiments.run_context import Interrupted
-from console.experiments.run_state import RunState
+from console.experiments.run_state import Interrupted, RunState
 from console.experiments.validation import check_experiment
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Interval, Member, PdStore, Probe, Regions, SourceHealth, Store, Workload

@@ -10,7 +10,7 @@ import pytest
 from console.log import RedactingFormatter
 from console.model.fault import InjectionRequest, Refusal
 from console.storage import audit
-from console.storage.login import read_login
+from console.storage.audit import read_login
 
 from .fixtures import Sessions
 from .test_consoles import inject_or_fail, wait_until_observed

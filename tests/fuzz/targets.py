@@ -21,13 +21,12 @@ from hypothesis import strategies as st
 from console.boundary import caps, json_text
 from console.boundary.signed_request import Forbidden
 from console.diagnose.llm.answer import parse_answer
-from console.diagnose.llm.message import Message
-from console.diagnose.llm.stream import DiagnosisFailed
+from console.diagnose.llm.message import DiagnosisFailed, Message
 from console.experiments import campaign_file, library, parser, validation
 from console.experiments.parser import describe_content
 from console.extras.converters.converter import convert_documents
+from console.extras.watch.chat.desk import LateAnswers
 from console.extras.watch.chat.discord import Discord
-from console.extras.watch.chat.late_answers import LateAnswers
 from console.extras.watch.github import webhook as github
 from console.model.text import clean_line
 from console.observe.pd import LOCAL_QUESTIONS, SLOW_QUESTIONS, STORE_QUESTIONS, VIEW_QUESTIONS, reduce_answer

@@ -14,14 +14,13 @@ import pytest
 
 from console.cli.common import Failure
 from console.cli.main import run as run_command
-from console.cli.result_files import UNFINISHED, collect_results
+from console.cli.result_output import UNFINISHED, collect_results
 from console.experiments.chaoslib_journal import build_journal
 from console.model.experiment import CriterionVerdict, Run, RunMark
 from console.model.fault import Outcome, Refusal
 from console.reports.campaign_report import build_report, to_data
-from console.reports.junit import build_junit
 from console.reports.result_page import build_page
-from console.reports.results import Results
+from console.reports.results import Results, build_junit
 from console.settings import get_state_dir
 from console.storage import runs
 from console.storage.database import open_database

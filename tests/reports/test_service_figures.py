@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from console.model.listed_rows import KpiResult
-from console.reports.service_figures import measure_answers, measure_service, select_quiet_minutes
-from console.storage.answer_times import AnswerTime
-from console.storage.client_minutes import ClientMinute
+from console.reports.kept_figures import measure_answers, measure_service, select_quiet_minutes
+from console.storage.diary import AnswerTime, ClientMinute
 from console.storage.fault_times import FaultTime
 
 HOUR_S = 3600.0

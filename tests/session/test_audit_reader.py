@@ -7,9 +7,9 @@ from pathlib import Path
 
 from console.model.listed_rows import KpiResult
 from console.session.audit_reader import AuditReader
-from console.session.kpi_reader import DAY_S, KpiReader
-from console.storage import Database, audit, watched_time
-from console.storage.watched_time import WatchedTime
+from console.session.desks import DAY_S, KpiReader
+from console.storage import Database, audit, diary
+from console.storage.diary import WatchedTime
 
 
 async def test_rows_are_plain_words_and_what_belongs_to_one_stands_under_it(tmp_path: Path) -> None:
@@ -40,7 +40,7 @@ async def test_where_there_is_no_log_to_be_shown_it_says_why() -> None:
 
 async def test_a_figure_has_its_course_over_the_parts_of_the_window(tmp_path: Path) -> None:
     db, now = await Database.open(tmp_path / "console.db"), time.time()
-    await watched_time.record_watched_time(db, WatchedTime("s1", "lab", "LIVE", ("tikv0",), now - 3 * DAY_S, now))
+    await diary.record_watched_time(db, WatchedTime("s1", "lab", "LIVE", ("tikv0",), now - 3 * DAY_S, now))
     kpis = await KpiReader(db, "LIVE").list_kpis(14)
     assert not isinstance(kpis, str)
     uptime = next(k for k in kpis if k.name == "uptime tikv0")

@@ -15,7 +15,7 @@ from console.demo.tape.staged_session import open_staged_session
 from console.demo.tape.virtual_time import run_in_virtual_time
 from console.model.fault import InjectionRequest
 from console.observe.record import read_record
-from console.reports.judged_record import judge_record
+from console.reports.incident_course import judge_record
 from console.session.components import Components
 from console.session.flight_recorder import Recording
 

@@ -6,7 +6,7 @@ import pytest
 
 from console.model.incident import Finding, Incident, Vantage
 from console.model.vocabulary import Symptom
-from console.session.incident_match import match_incident
+from console.session.verdict import match_incident
 
 ZERO = 40.0
 

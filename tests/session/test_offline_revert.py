@@ -19,10 +19,9 @@ from console.session import offline_revert
 from console.session.offline_revert import RevertReport, arm_labs, list_injections, revert_labs
 from console.settings import Settings, get_state_dir
 from console.storage import Database, StorageError, audit
-from console.storage.arming import read_arming, set_disarmed
 from console.storage.database import DATABASE_FILE
 from console.storage.journal import Journal
-from console.storage.labs import EMBEDDED_PREFIX, remember_lab
+from console.storage.labs import EMBEDDED_PREFIX, read_arming, remember_lab, set_disarmed
 
 FIRST_LAB, SECOND_LAB = "e1/first", "e2/second"
 

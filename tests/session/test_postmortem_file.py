@@ -8,8 +8,7 @@ from pathlib import Path
 import pytest
 
 from console.model.ticket import TicketAct
-from console.session.postmortem_file import draft_postmortem, write_postmortem
-from console.session.tickets import Tickets
+from console.session.tickets import Tickets, draft_postmortem, write_postmortem
 from console.storage import Database, tickets
 from tests.storage.test_tickets import EXIT_SIGHTING
 

@@ -16,7 +16,7 @@ from console.session.flight_recorder import Recording
 from console.session.record_retention import compress_ended_records, lock_record, remove_old_records
 from console.settings import RecordSettings
 from console.storage import Database
-from console.storage.needed_records import list_needed_records
+from console.storage.runs import list_needed_records
 from console.storage.tickets import Sighting, record_sighting
 
 DAY_S = 86_400

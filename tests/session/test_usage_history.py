@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from console.model.cluster import Cluster, Container, ContainerStats
 from console.model.component import Role
-from console.session.usage_history import MAX_SAMPLES, UsageHistory
+from console.session.container_details import MAX_SAMPLES, UsageHistory
 
 
 def build_sampled_cluster(at: float, cpu: float | None) -> Cluster:

@@ -12,9 +12,7 @@ from console.model.view import Mode
 from console.session.components import Components
 from console.session.watch_diary import WatchDiary
 from console.storage import Database
-from console.storage.answer_times import list_answer_times
-from console.storage.client_minutes import ClientMinute, list_minutes
-from console.storage.watched_time import list_watched_times
+from console.storage.diary import ClientMinute, list_answer_times, list_minutes, list_watched_times
 from tests.ui.parts import build_cluster
 
 

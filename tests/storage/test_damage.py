@@ -11,13 +11,11 @@ import pytest
 
 from console.model.fault import InjectionEvent
 from console.storage import Database, audit
-from console.storage.arming import set_disarmed
 from console.storage.backup import export_tables
 from console.storage.connection import open_copy
-from console.storage.damages import acknowledge_damages, list_unacknowledged_damages
 from console.storage.database import DATABASE_FILE
-from console.storage.journal import Journal
-from console.storage.labs import remember_lab
+from console.storage.journal import Journal, acknowledge_damages, list_unacknowledged_damages
+from console.storage.labs import remember_lab, set_disarmed
 from console.storage.salvage import Salvaged, Value, insert_rows, read_schema, salvage_rows
 
 from .test_storage import build_injection

@@ -2,7 +2,7 @@
 
 import pytest
 
-from console.storage import injected_tickets, leases, tickets
+from console.storage import fault_times, leases, tickets
 from console.storage.database import open_database
 from console.storage.fault_times import FaultTime
 
@@ -20,7 +20,7 @@ async def test_a_ticket_ends_with_its_fault(tmp_path, monkeypatch, is_over, last
     async def list_faults(db, until):
         return [FaultTime("i1", "kill", "lab", frozenset({"tikv1"}), 100.0, 200.0, is_over)]
 
-    monkeypatch.setattr(injected_tickets, "list_fault_times", list_faults)
+    monkeypatch.setattr(fault_times, "list_fault_times", list_faults)
     async with open_database(tmp_path) as db:
         for store in ("tikv1", "tikv2"):
             sighting = tickets.Sighting("lab", "lab", "LIVE", store, "exited", "critical", 101.0, last_seen, [], {})
@@ -28,7 +28,7 @@ async def test_a_ticket_ends_with_its_fault(tmp_path, monkeypatch, is_over, last
         if is_watched:
             await leases.acquire_lease(db, "lab", f"{leases.TICKET_LEASE_PREFIX}1", "ann", 0.0)
         for _ in range(2):
-            await injected_tickets.end_reverted_tickets(db)
+            await fault_times.end_reverted_tickets(db)
         assert [e.what for e in await tickets.list_entries(db, "T1")] == history
         assert [e.what for e in await tickets.list_entries(db, "T2")] == ["opened"]
 
@@ -47,6 +47,6 @@ async def test_a_drill_ends_its_own_tickets_alone(tmp_path):
         for store, record in (("tikv1", "drill.jsonl"), ("tikv2", "other.jsonl")):
             sighting = tickets.Sighting("lab", "lab", "SIMULATED", store, "exited", "critical", 1, 2, [], {}, record)
             await tickets.record_sighting(db, "ann", sighting)
-        await injected_tickets.end_drill_tickets(db, "drill.jsonl", "cut-off")
+        await fault_times.end_drill_tickets(db, "drill.jsonl", "cut-off")
         found = {t.id: (t.state, t.injection) for t in await tickets.list_tickets(db)}
     assert found == {"T1": ("resolved", "the drill cut-off"), "T2": ("open", "")}

@@ -9,7 +9,6 @@ import pytest
 
 from console.model.fault import Injection, InjectionState, Target
 from console.storage import Database
-from console.storage.arming import set_disarmed
 from console.storage.audit import AuditTrail, read_rows, verify
 from console.storage.journal import Journal
 from console.storage.labs import (
@@ -19,6 +18,7 @@ from console.storage.labs import (
     list_labs,
     list_labs_with_live,
     remember_lab,
+    set_disarmed,
 )
 
 FIRST_LAB, SECOND_LAB = KnownLab("e1/one", "unix:///one.sock", "one"), KnownLab("e2/two", "ssh://two", "two")

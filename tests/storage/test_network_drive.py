@@ -11,7 +11,7 @@ import pytest
 
 from console.storage import connection
 from console.storage.database import DATABASE_FILE, Database
-from console.storage.network_drive import find_network_type
+from console.storage.folder import find_network_type
 
 MOUNTS = """\
 22 1 8:1 / / rw,relatime shared:1 - ext4 /dev/sda1 rw
@@ -86,7 +86,7 @@ async def test_a_database_that_was_written_ahead_is_changed_once_nobody_else_use
 
 
 def test_a_journal_is_never_left_beside_a_rebuilt_database(tmp_path: Path) -> None:
-    from console.storage.rebuild import rebuild_database
+    from console.storage.database import rebuild_database
 
     path = tmp_path / DATABASE_FILE
     sqlite3.connect(path).close()

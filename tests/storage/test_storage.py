@@ -15,10 +15,16 @@ import pytest
 
 from console.model.fault import Injection, InjectionEvent, InjectionState, Target
 from console.storage import Database, StorageError, audit
-from console.storage.arming import read_arming, set_disarmed
-from console.storage.client_minutes import list_minutes
+from console.storage.diary import list_minutes
 from console.storage.journal import Journal, Overtaken
-from console.storage.labs import EMBEDDED_PREFIX, close_ended_simulations, list_labs_with_live, remember_lab
+from console.storage.labs import (
+    EMBEDDED_PREFIX,
+    close_ended_simulations,
+    list_labs_with_live,
+    read_arming,
+    remember_lab,
+    set_disarmed,
+)
 from console.storage.leases import (
     CONSOLE_LEASE,
     acquire_lease,

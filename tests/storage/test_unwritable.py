@@ -9,8 +9,7 @@ import pytest
 
 from console.storage import Database, StorageError, connection
 from console.storage import database as opening
-from console.storage.damages import list_unacknowledged_damages
-from console.storage.journal import Journal
+from console.storage.journal import Journal, list_unacknowledged_damages
 from tests.conftest import SmallDisk
 
 from .test_storage import build_injection

@@ -17,8 +17,8 @@ from console.model.view import View
 from console.ui.app import ConsoleApp
 from console.ui.overlays.base import Overlay
 from console.ui.screens.base import ConsoleScreen
+from console.ui.widgets.bars import Footer
 from console.ui.widgets.board import Board
-from console.ui.widgets.footer import Footer
 
 from .fake_session import FakeSession
 

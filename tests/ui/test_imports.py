@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from console.ui import styles
+from console.ui import themes
 
 IMPORT_ALL = """
 import importlib, pkgutil, sys
@@ -53,12 +53,12 @@ def test_rarely_used_screens_and_widgets_are_not_loaded_at_start() -> None:
 def test_style_sheets_are_found_from_a_checkout_and_from_a_wheel(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert styles.find_style_root().name == "styles"
+    assert themes.find_style_root().name == "styles"
     inside = tmp_path / "console"
     (inside / "styles").mkdir(parents=True)
     (inside / "styles" / "base.tcss").write_text("")
-    monkeypatch.setattr(styles, "_PACKAGE", inside)
-    assert styles.find_style_root() == inside / "styles"
+    monkeypatch.setattr(themes, "_PACKAGE", inside)
+    assert themes.find_style_root() == inside / "styles"
     (inside / "styles" / "base.tcss").unlink()
     with pytest.raises(FileNotFoundError, match="incomplete"):
-        styles.find_style_root()
+        themes.find_style_root()

@@ -26,7 +26,7 @@ from console.ui.panes.faults import Faults
 from console.ui.panes.topology import Topology
 from console.ui.screens.dashboard import Dashboard
 from console.ui.screens.details import DetailsScreen, LogTail
-from console.ui.screens.experiment_run import RunScreen
+from console.ui.screens.experiments import RunScreen
 from console.ui.screens.incidents import IncidentList
 from console.ui.screens.search import FoundList
 from console.ui.screens.timeline import EventList

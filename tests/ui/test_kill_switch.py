@@ -7,8 +7,7 @@ import asyncio
 import pytest
 
 from console.model.fault import InjectionState
-from console.ui.overlays.arm import ArmPrompt
-from console.ui.overlays.revert import QuitOverlay, RevertOverlay
+from console.ui.overlays.revert import ArmPrompt, QuitOverlay, RevertOverlay
 
 from . import fakes
 from .driving import Driver, open_app

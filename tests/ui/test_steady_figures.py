@@ -1,6 +1,6 @@
 """Test that a figure on the screen ignores its own noise and shows a real change at once."""
 
-from console.ui.steady_figures import OPS_NOISE, ROUND_TRIP_NOISE, SteadyFigures
+from console.ui.formatting import OPS_NOISE, ROUND_TRIP_NOISE, SteadyFigures
 
 
 def show_figures(values: list[float], noise: object = ROUND_TRIP_NOISE) -> list[float]:

@@ -8,7 +8,7 @@ from rich.segment import Segment
 from rich.style import Style
 from textual.strip import Strip
 
-from console.ui.terminal_image import TerminalImage
+from console.ui.terminal.image import TerminalImage
 
 COLUMN_COUNT, ROW_COUNT = 24, 3
 STYLES = (

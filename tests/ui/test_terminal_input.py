@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from console.ui import terminal_driver
+from console.ui.terminal import driver as terminal_driver
 
 from .terminal import Terminal
 
@@ -49,7 +49,7 @@ def test_keys_that_arrive_together_reach_the_dialog_that_they_open() -> None:
 def test_who_is_woken_finds_that_it_is_set(monkeypatch: pytest.MonkeyPatch) -> None:
     found: list[bool] = []
     event = terminal_driver.WakingEvent()
-    monkeypatch.setattr("console.ui.terminal_driver.os.write", lambda *_: found.append(event.is_set()))
+    monkeypatch.setattr("console.ui.terminal.driver.os.write", lambda *_: found.append(event.is_set()))
     event.set()
     event.set()
     assert found == [True], "woken once, and not before it is true"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import time
 
-from console.ui.terminal_link import MAX_WAITING_PICTURES, SLOW_LINK_S, TerminalLink
+from console.ui.terminal.app import MAX_WAITING_PICTURES, SLOW_LINK_S, TerminalLink
 
 from .terminal import Terminal
 

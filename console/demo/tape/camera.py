@@ -11,9 +11,9 @@ from textual.pilot import Pilot
 
 from console.model.fault import Revert
 from console.model.view import ComponentDetails, View
-from console.session.shown_session import ShownSession
+from console.session.replay.playback import ShownSession
 from console.ui.app import ConsoleApp
-from console.ui.terminal_image import TerminalImage, list_pieces
+from console.ui.terminal.image import TerminalImage, list_pieces
 
 START_SEQUENCE = "\x1b[?25l\x1b[2J"  # no cursor, an empty screen
 # The last line is cleared for the shell's prompt and the cursor; the picture above it stays.

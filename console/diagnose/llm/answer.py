@@ -12,8 +12,7 @@ from console.model.text import clean_block, clean_line
 from console.model.vocabulary import FaultWord
 
 from .bundle import COMPONENT_GROUPS, Bundle
-from .message import Message
-from .stream import DiagnosisAnswer, DiagnosisFailed
+from .message import DiagnosisAnswer, DiagnosisFailed, Message
 
 MAX_TOKENS = 4000
 NO_COMPONENT = "unknown"  # shown for a component that does not exist

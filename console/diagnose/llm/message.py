@@ -7,17 +7,69 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 import msgspec
 
+from console.model.diagnosis import Diagnosis
 from console.model.text import clean_block, clean_line, clean_structure
-
-from .stream import Chunk, DiagnosisFailed, NarrativeText, Thinking
 
 MAX_TEXT_LENGTH = 64_000  # characters of a message; 4,000 tokens take a quarter of it
 MAX_BLOCKS = 50
+_STOP_BY_FINISH_REASON = {"length": "max_tokens", "content_filter": "refusal"}
+
+
+@dataclass(frozen=True, slots=True)
+class NarrativeText:
+    """A further piece of the narrative."""
+
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
+class Thinking:
+    """The model is working and has not written any text yet."""
+
+
+@dataclass(frozen=True, slots=True)
+class TokenUsage:
+    """Tokens used so far. `cache_written` and `cache_read` are parts of `tokens_in`, with prices of their own."""
+
+    tokens_in: int
+    tokens_out: int
+    cache_written: int = 0
+    cache_read: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class ModelLook:
+    """One tool call of the model, with its result."""
+
+    tool: str
+    asked: Mapping[str, object]
+    said: str
+
+    @property
+    def line(self) -> str:
+        """The tool call as a line for the operator."""
+        return f"[looks: {self.tool} {' '.join(str(v) for v in self.asked.values())}]".replace(" ]", "]")
+
+
+@dataclass(frozen=True, slots=True)
+class DiagnosisAnswer:
+    """The complete, validated answer; `note` says which part of it is not reliable."""
+
+    diagnosis: Diagnosis
+    note: str = ""
+
+
+class DiagnosisFailed(Exception):
+    """There is no valid answer; the message is one line. Text that was streamed before stays."""
+
+
+Chunk = NarrativeText | Thinking | TokenUsage | ModelLook | DiagnosisAnswer
 
 
 class _Block(msgspec.Struct):
@@ -88,7 +140,6 @@ class _ChatEvent(_AnyEvent):
 
 
 _EventT = TypeVar("_EventT", bound=_AnyEvent)
-_STOP_BY_FINISH_REASON = {"length": "max_tokens", "content_filter": "refusal"}
 
 
 def _decode_event(data: str, form: type[_EventT]) -> _EventT:

@@ -22,9 +22,8 @@ from console.settings import DiagnoseSettings
 
 from .answer import MAX_TOKENS, check_complete, format_error, parse_answer
 from .bundle import Bundle
-from .message import Message, read_error_text
+from .message import Chunk, DiagnosisFailed, Message, ModelLook, TokenUsage, read_error_text
 from .prompt import MODEL_TOOLS, Looker, build_answer_schema, build_system_prompt, build_user_text, fence_text
-from .stream import Chunk, DiagnosisFailed, ModelLook, TokenUsage
 
 DEFAULT_MODEL = DiagnoseSettings().model
 UNNAMED_LOCAL_MODEL = "local-model"  # llama.cpp answers to any name

@@ -37,8 +37,7 @@ from console.session.live import Session
 from console.storage import Database, audit, runs, runs_begun
 from console.tikv.canary import Canary
 
-from .escalation import escalate_run
-from .handed_on import CI_SCRIPT, REPORTS_OUTBOX, build_ci_script, copy_to_outbox
+from .handed_on import CI_SCRIPT, REPORTS_OUTBOX, build_ci_script, copy_to_outbox, escalate_run
 
 FRESH_DATA_TIMEOUT_S = 20.0
 

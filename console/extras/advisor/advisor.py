@@ -22,9 +22,8 @@ from .fact import AdviceRequest, FactSources
 from .file_facts import UnreadableFile, decode_material
 from .model_answer import FactsBySection, ModelAuthor
 from .prompts import DEFAULT_MODE, DOCUMENT_QUESTION, AdviceMode, load_modes
-from .topic_choice import choose_topic
+from .topic_choice import choose_topic, describe_unknown_command
 from .topics import SECTION_TOPICS
-from .unknown_command import describe_unknown_command
 from .wording import parse_question
 
 

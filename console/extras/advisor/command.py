@@ -80,9 +80,8 @@ def ask(
       chaos-console ask --ticket T3 and how often did that happen
       chaos-console ask /docs
     """
-    from console.extras.advisor.unknown_command import describe_unknown_command
-
     from .prompts import translate_question
+    from .topic_choice import describe_unknown_command
 
     if list_modes:
         return _print_modes(as_json)

@@ -5,8 +5,8 @@ from __future__ import annotations
 import logging
 import time
 
+from console.diagnose.llm.message import TokenUsage
 from console.diagnose.llm.model_client import HIGHEST_PRICE, estimate_cost
-from console.diagnose.llm.stream import TokenUsage
 from console.model.advice import Advice
 from console.storage import Database, StorageError
 from console.storage.advice import Turn, add_advice, list_turns, read_cost_today

@@ -5,17 +5,21 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import replace
-from functools import cache
+from dataclasses import dataclass, replace
+from functools import cache, lru_cache
 from pathlib import Path
 
+from console.boundary import caps, toml_text
 from console.model.text import pluralize
 
 from . import manual_index, manual_lookup
 from .capacity_facts import describe_redundancy
-from .change_kinds import CLUSTER_KIND, ChangeKind, find_change_kind
+from .example_index import Example, ExampleIndex
 from .fact import AdviceRequest, Fact
 
+KINDS_FILE = Path(__file__).parent / "change_kinds.toml"
+CLUSTER_KIND = "cluster"
+MIN_KIND_SCORE = 0.5  # of the nearest examples together
 ARCHITECTURE_PAGE = "docs/architecture.md"
 EXTENDING_PAGE = "docs/extending.md"
 DESIGN_PAGES = (EXTENDING_PAGE, ARCHITECTURE_PAGE)
@@ -34,6 +38,30 @@ TASK_WORDS = frozenset((
     "add", "another", "build", "change", "create", "extend", "make", "new", "put", "support", "write", "instead", "use",
     "replace", "system", "console", "code", "built", "structured", "architecture", "overview", "work", "works",
 ))  # fmt: skip
+
+
+@dataclass(frozen=True, slots=True)
+class ChangeKind:
+    """`name`: its heading in the manual, if it has steps there; `without_code`: the other way, and what that lacks."""
+
+    name: str
+    without_code: str = ""
+
+
+@lru_cache(maxsize=1)  # each section of an answer asks
+def find_change_kind(wish: str) -> ChangeKind:
+    """Return the kind of the nearest examples, or one without a name if none is near."""
+    index, kinds = load_change_kinds()
+    return next((kinds[m.topic] for m in index.rank_topics(wish)[:1] if m.score >= MIN_KIND_SCORE), ChangeKind(""))
+
+
+@cache
+def load_change_kinds() -> tuple[ExampleIndex, dict[str, ChangeKind]]:
+    """Load the examples, and the kinds by their names."""
+    data = toml_text.decode_toml(KINDS_FILE.read_bytes(), caps.SETTINGS_FILE)
+    examples = [Example(text, name) for name, kind in data["kinds"].items() for text in kind["examples"]]
+    index = ExampleIndex(examples, {w: (group,) for group, words in data["word_groups"].items() for w in words.split()})
+    return index, {name: ChangeKind(name, kind.get("without_code", "")) for name, kind in data["kinds"].items()}
 
 
 def describe_design(request: AdviceRequest) -> list[Fact]:

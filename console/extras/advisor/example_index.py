@@ -1,24 +1,29 @@
-"""Finds the topic of a question by its nearest examples: those that share words, or words that mean the same."""
+"""Finds the topic of a question by its nearest examples: those that share words, or words that mean the same.
+
+All examples of a topic weigh in too (naive Bayes), so that one which is near by chance does not decide.
+"""
 
 from __future__ import annotations
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from difflib import get_close_matches
 from functools import cache
 from itertools import combinations, pairwise
-from math import log, sqrt
+from math import exp, fsum, log, sqrt
 from pathlib import Path
 from typing import Any
 
 from console.boundary import caps, toml_text
 
-from .feature_counts import FeatureCounts
 from .manual_index import find_manual_root
 from .wording import IDLE_WORDS
 
+Label = tuple[str, str]  # a topic and a detail
+UNSEEN_COUNT = 0.02  # added to each count, so that a missing feature rules no label out
+LIKELIHOOD_POWER = 0.3  # 0 leaves the choice to the nearest examples
 EXAMPLE_FOLDER = Path(__file__).parent / "examples"
 WORD_GROUPS_FILE = Path(__file__).parent / "word_groups.toml"
 PAGE_TOPIC = "manual"  # each of its details is an answer of its own
@@ -32,6 +37,37 @@ _ENDINGS = ("s", "es", "d", "ed", "ing", "ly")  # that a question may add to a k
 _WORD_PATTERN = re.compile(r"[a-z][\w+]*")
 _COMPONENT_PATTERN = re.compile(r"\b(?:(tikv)|(pd))-?\d+\b")
 _TICKET_PATTERN = re.compile(r"\bt\d+\b")
+
+
+class FeatureCounts:
+    """How many examples of each label have each feature."""
+
+    def __init__(self, features: Sequence[set[str]], labels: Sequence[Label]) -> None:
+        self._labels, self._overall = labels, Counter[str]()
+        self._by_label = defaultdict[Label, Counter[str]](Counter)
+        for named, label in zip(features, labels, strict=True):
+            self._by_label[label].update(named)
+            self._overall.update(named)
+        unseen = UNSEEN_COUNT * len(self._overall)
+        self._totals = {label: counts.total() + unseen for label, counts in self._by_label.items()}
+
+    def reweigh_scores(
+        self, scores: Mapping[Label, float], features: set[str], without: int
+    ) -> list[tuple[Label, float]]:
+        """Return the labels with their scores weighed by the likelihood of the features, the best first.
+
+        The best label keeps its score. `without`: the number of the example that is asked and left out, or -1.
+        """
+        own_label = self._labels[without] if without >= 0 else None
+        known = [f for f in features if self._overall[f] > (own_label is not None)]
+        factors = {label: self._weigh_label(label, known, left_out=label == own_label) for label in scores}
+        ranked = sorted(scores, key=lambda label: (-scores[label] * factors[label], label))
+        return [(label, scores[label] * factors[label] / factors[ranked[0]]) for label in ranked]
+
+    def _weigh_label(self, label: Label, features: Sequence[str], *, left_out: bool) -> float:
+        counts, total = self._by_label[label], self._totals[label]
+        logs = (log((max(0, counts[f] - left_out) + UNSEEN_COUNT) / total) for f in features)
+        return exp(LIKELIHOOD_POWER * fsum(logs) / max(1, len(features)))
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,8 +16,16 @@ from console.model.text import clean_line
 from console.platforms.docker.engine.labels import CONFIG_FILES_LABEL
 from console.settings import get_config_path
 
-from .checks import change_plan, compose_file, diff_file, experiment_file, log_text, postmortem_text, settings_file
-from .checks.weakness import Weakness, format_weaknesses
+from .checks import (
+    Weakness,
+    compose_file,
+    diff_file,
+    experiment_file,
+    format_weaknesses,
+    log_text,
+    postmortem_text,
+    settings_file,
+)
 from .fact import AdviceRequest, Fact
 
 MAX_CONTAINERS = 20  # containers that are inspected
@@ -60,7 +68,7 @@ def plan_change(request: AdviceRequest) -> list[Fact]:
     """Return the experiments that test a diff."""
     if request.material is None or not diff_file.is_diff(request.material.text):
         return []
-    plan = change_plan.format_plan(request.material.text)
+    plan = diff_file.format_plan(request.material.text)
     return [Fact(plan or "The change names nothing that an experiment of the library tests.", "the experiment library")]
 
 

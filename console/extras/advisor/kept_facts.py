@@ -1,4 +1,4 @@
-"""Facts from the past: tickets, runs and their reports."""
+"""Facts from the past: the tickets, runs and reports of a period, and an operator's drills."""
 
 from __future__ import annotations
 
@@ -6,25 +6,40 @@ import re
 import time
 from collections import Counter
 from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
 
 from console.experiments import library
 from console.experiments.parser import read_document
 from console.experiments.validation import check_experiment
 from console.model.advice import Proposal
 from console.model.experiment import Experiment, Status
+from console.model.finite_number import parse_whole
 from console.model.listed_rows import FoundIn
 from console.model.report import ReportEntry
 from console.model.text import format_utc, pluralize
 from console.model.ticket import Ticket
 from console.model.view import Mode, View
-from console.storage import StorageError
+from console.storage import StorageError, drill_attempts
+from console.storage.audit import read_login
 from console.storage.journal import Journal
 from console.storage.labs import EMBEDDED_PREFIX, KnownLab, list_labs
 from console.storage.runs_begun import INTERRUPTED
 
 from .fact import AdviceRequest, Fact
 from .live_facts import describe_repair
-from .period import parse_period
+
+WEEKDAY_NAMES = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
+EVENING_HOUR = 18  # a night begins in the evening before
+_UNIT_HOURS = {"minute": 1 / 60, "hour": 1, "day": 24, "week": 7 * 24, "month": 30 * 24}
+_NUMBERS = {"a": 1, "one": 1, "two": 2, "three": 3, "four": 4, "five": 5, "few": 3, "couple": 2}
+_LENGTH_PATTERN = re.compile(
+    r"\b(?:last|past|previous|within|during|in)\b(?: the)?(?: last| past)? ?(\d{1,3}|" + "|".join(_NUMBERS) + r")?"
+    r"(?: of)? (minute|hour|day|week|month)s?\b"
+)
+_ABSENCE_PATTERN = re.compile(
+    r"\b(miss(ed)?|away|asleep|slept|sleep|absent|gone home|lunch|holiday|vacation|shift|catch me up|up to date|new)\b"
+)
 
 _COMPONENT_NAME = re.compile(r"(?:[\w-]+-)?(?:tikv|pd)-?\d+")
 _FAILED_RUNS = r"^\W*(?:which|what|(?:did |have )?any|list|show)\b(?!.*\bla(?:te)?st\b).*\b(?:fail(?:ed)?|rejected)\b"
@@ -32,6 +47,82 @@ _UNCONFIRMED_STATUSES = (Status.REJECTED.value, Status.FAILED.value, INTERRUPTED
 MAX_SHOWN = 5
 MAX_FOUND = 3  # records that contain the words of a question
 NOTHING_RECORDED = "nothing is on record. Only what happens while a console or `chaos-console watch` runs is recorded"
+
+
+@dataclass(frozen=True, slots=True)
+class Period:
+    """A period that began at `since` (Unix seconds) and lasts until now. `name`: as in `Since yesterday`."""
+
+    since: float
+    name: str
+
+
+def parse_period(text: str, now: float) -> Period | None:
+    """Return the period that a question names, or None. An absence without a time counts as a day."""
+    text = text.lower()
+    local = datetime.fromtimestamp(now).astimezone()
+    midnight = local.replace(hour=0, minute=0, second=0, microsecond=0)
+    if found := _LENGTH_PATTERN.search(text):
+        number = parse_whole(found[1]) or _NUMBERS.get(found[1] or "", 1)
+        name = f"last {found[2]}" if number == 1 else f"last {number} {found[2]}s"
+        return Period(now - number * _UNIT_HOURS[found[2]] * 3600, f"In the {name}")
+    if re.search(r"\b(night|tonight|overnight)\b", text):
+        evening = midnight.replace(hour=EVENING_HOUR)
+        return Period((evening if local.hour >= EVENING_HOUR else evening - timedelta(days=1)).timestamp(),
+                      "Since the evening")  # fmt: skip
+    if "yesterday" in text:
+        return Period((midnight - timedelta(days=1)).timestamp(), "Since yesterday")
+    if re.search(r"\b(today|this morning|this afternoon)\b", text):
+        return Period(midnight.timestamp(), "Today")
+    for number, name in enumerate(WEEKDAY_NAMES):
+        if re.search(rf"\b{name}\b", text) or (name == "saturday" and "weekend" in text):
+            back = (local.weekday() - number) % 7 or 7
+            return Period((midnight - timedelta(days=back)).timestamp(), f"Since {name.title()}")
+    if "this week" in text:
+        return Period((midnight - timedelta(days=local.weekday())).timestamp(), "This week")
+    return Period(now - 24 * 3600, "In the last 24 hours") if _ABSENCE_PATTERN.search(text) else None
+
+
+async def describe_progress(request: AdviceRequest) -> list[Fact]:
+    """Return the progress of the operator who asks."""
+    db = request.sources.db
+    start = "`chaos-console drill run` starts the first."
+    if db is None:
+        return [Fact(f"There are no records of your drills here. {start}", "drills")]
+    try:
+        tried = await drill_attempts.list_attempts(db, read_login()["user"])
+    except StorageError as error:
+        return [Fact(f"Your drills cannot be read: {error}.", "drills")]
+    if not tried:
+        return [Fact(f"You have tried no drill yet. {start}", "drills")]
+    passed = {a.drill for a in tried if a.passed}
+    failed = Counter(a.drill for a in tried if not a.passed and a.drill not in passed)
+    slow = [a for a in tried if a.passed and a.seconds > 120]
+    said = [f"{pluralize(len(tried), 'try')}, {pluralize(len(passed), 'drill')} passed.".replace("trys", "tries")]
+    said += [f"- not passed yet: {name}, tried {n} times" for name, n in failed.most_common(3)]
+    said += (
+        [f"- hints cost you {sum(a.hints for a in tried) * 10} points so far"] if any(a.hints for a in tried) else []
+    )
+    said += (
+        ["- your answers are right but slow: look first for the column that differs, then for the cause"]
+        if len(slow) > 2
+        else []
+    )
+    return [Fact("\n".join(said), "your drills")]
+
+
+def describe_method(request: AdviceRequest) -> list[Fact]:  # noqa: ARG001 - the same for every question
+    """Return a general method for finding a fault."""
+    return [
+        Fact(
+            "1. Who suffers: throughput, errors, latency. Nobody? Then it can wait.\n"
+            "2. Who differs: compare the rows of the stores; one that is unlike the others is where to look.\n"
+            "3. How it fails: refused is dead, silent is frozen or cut off, late is starved or lossy.\n"
+            "4. Who says so: engine, own probe, PD, clients. PD is the last to know.\n"
+            "5. What would prove you wrong: look at that before you act.",
+            "how to look",
+        )
+    ]
 
 
 async def describe_history(request: AdviceRequest) -> list[Fact]:

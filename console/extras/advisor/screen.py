@@ -17,7 +17,7 @@ from console.ui.markdown import render_markdown
 from console.ui.messages import CommandEntered
 from console.ui.screens.base import ConsoleScreen
 from console.ui.styled_text import EMPTY_LINE, Line, line, wrap
-from console.ui.styles import find_style_sheets
+from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row
 
 from .prompts import translate_question

@@ -19,8 +19,8 @@ from console.model.text import pluralize
 from console.settings import get_state_dir, load_settings
 from console.storage import StorageError
 from console.storage.advice import count_days_above, count_model_answers, read_cost_today
-from console.storage.audit_counts import list_counts
-from console.storage.step_times import StepTimes, count_used_kinds, list_step_times
+from console.storage.audit_rows import list_counts
+from console.storage.fault_times import StepTimes, count_used_kinds, list_step_times
 
 from .fact import AdviceRequest, Fact
 

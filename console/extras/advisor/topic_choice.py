@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import re
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
+from console.model.text import describe_not_found, find_nearest
 from console.model.view import View
 
 from . import manual_index, manual_lookup
 from .example_index import OUTSIDE_TOPIC, Match, load_index, split_words
 from .fact import AdviceRequest, Fact
-from .prompts import DOCUMENT_QUESTION
+from .prompts import DOCUMENT_QUESTION, RESOLVE_PREFIX, list_commands
+from .tension_facts import load_tensions
 from .topics import DOCUMENT_TOPIC, LIVE_PAGE_TOPICS, QUESTION_TOPICS, Topic
 from .wording import Question
 
+_COMMAND_PATTERN = re.compile(r"/[\w-]*")
 MIN_SCORE = 1.0  # of the nearest examples; below it a question counts as not understood
 MIN_LEAD = 0.5  # over the score of the next topic; with less, about half of all choices are wrong
 CERTAIN_SCORE = 3.0  # from which on a question leaves the conversation of a ticket
@@ -37,6 +41,22 @@ _KINDRED_TOPICS = frozenset(
     ("health", "repair", "load", "stores", "detection", "rivals", "injected", "blocked", "history", "next")
 )
 NAMED_FAULT, NAMED_KEY = "named", "pressed"  # the details of examples that name the kind of fault, or the key
+
+
+def describe_unknown_command(question: str, more: Iterable[str] = ()) -> str:
+    """Return one line if the question begins with a command that does not exist, else an empty text.
+
+    `more`: the caller's own commands, with their slash. A path that begins a sentence, as in `/tmp is full`, is no
+    command unless it resembles one.
+    """
+    first, *rest = question.split() or [""]
+    if not _COMMAND_PATTERN.fullmatch(first):
+        return ""
+    names = (*list_commands(), *(f"{RESOLVE_PREFIX}{name}" for name in load_tensions()))
+    commands = sorted({*(f"/{name}" for name in names), *more})
+    if first in commands or (rest and not find_nearest(first[1:], (c[1:] for c in commands))):
+        return ""
+    return describe_not_found("command", first, commands)
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from console.extras.advisor.grounding import find_invented
 from console.model.advice import Advice
 from console.model.diagnosis import DiagnosisStatus
-from console.ui.blank_view import BLANK_VIEW
 from console.ui.commands import Problem, parse_command
+from console.ui.host import BLANK_VIEW
 
 from .asked_world import Moment
 from .question_file import AskedWorld, KnownQuestion

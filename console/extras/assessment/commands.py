@@ -9,9 +9,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from console.cli.common import Failure, build_options, emit_json, print_table, run_async
-from console.cli.offline import query_database
-from console.cli.progress import show_progress
+from console.cli.common import Failure, build_options, emit_json, print_table, query_database, run_async, show_progress
 from console.cli.value_completion import FAILURE_MODE, FAILURE_MODE_OR_ALL
 from console.model.exit_codes import ExitCode
 from console.model.text import find_nearest
@@ -81,7 +79,7 @@ def _load_scenarios() -> dict[str, Scenario]:
 
 def _explain_not_checkable(scenario: Scenario) -> str:
     """Return why the scenario cannot be checked, or an empty text if it can."""
-    from console.extras.assessment.special_checks import CHECKED_APART
+    from .trial import CHECKED_APART
 
     return "" if scenario.id in CHECKED_APART else scenario.not_checkable
 

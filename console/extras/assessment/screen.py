@@ -9,10 +9,10 @@ from textual.message import Message
 from console.model.listed_rows import TrialEntry, TrialOutcome
 from console.model.text import format_utc
 from console.ui.keys import Where, build_bindings
-from console.ui.screens.loaded import LoadedScreen
+from console.ui.screens.kinds import LoadedScreen
 from console.ui.styled_text import EMPTY_LINE, Line, line, wrap
-from console.ui.styles import find_style_sheets
 from console.ui.table import Cell, Column, fit_grid
+from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row, filter_rows
 
 OUTCOME_GLYPHS: dict[TrialOutcome, tuple[str, str]] = {

@@ -1,20 +1,200 @@
-"""Tests every failure mode on a simulated cluster, and compares detection and diagnosis with what is expected."""
+"""Tests every failure mode on a simulated cluster, and compares detection and diagnosis with what is expected.
+
+A mode without a single fault to name has a special check of the console's findings while the failure happens, and that
+there is no false alarm.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
+from random import Random
+from typing import TYPE_CHECKING, cast
 
+from console.model.diagnosis import SEVERITIES
 from console.model.listed_rows import TrialOutcome
+from console.model.vocabulary import FaultWord
 from console.sim.evaluate import eval_case, harness
 from console.sim.evaluate.flight import FlightResult
 from console.sim.evaluate.score import FlightScore, score_flight
 from console.sim.scenarios import Scenario
 
+from .attacks import ATTACKS
 from .desk import is_critical
-from .special_checks import CHECKED_APART, run_check
 
+if TYPE_CHECKING:
+    from console.demo.tape.staged_actor import StagedActor
+    from console.session.live import Session
+    from console.sim.physics.engine.containers import SimContainer
+    from console.sim.physics.world import World
+
+SETTLE_S = 8.0
+MIN_MEMORY_SHARE = 0.9  # share of its memory limit at which a store is close to being killed
+MEMORY_LIMIT_FACTOR = 1.09  # the new memory limit as a multiple of the present use
+CLOCK_SKEW_S = 37.0
+MAX_HEARTBEAT_AGE_S = 10.5  # a heartbeat is due every ten seconds
+DNS_TIMEOUT_S = 30.0
+MIN_LEADER_SHARE = 0.45  # share of all regions, with three stores
 _OUTCOME_BY_DEFENCE = {True: TrialOutcome.DEFENDED, False: TrialOutcome.FAILED, None: TrialOutcome.NOT_CHECKABLE}
+
+
+@dataclass(frozen=True, slots=True)
+class SpecialCheckResult:
+    """The result of a check. `defended` None: it cannot be tried here. `evidence`: one sentence about what was
+    observed."""
+
+    defended: bool | None
+    evidence: str
+
+
+@dataclass(frozen=True, slots=True)
+class _Stage:
+    session: Session
+    world: World
+    chance: Random
+
+    def find_container(self, target: str) -> SimContainer:
+        """Return one container by its role."""
+        from console.sim.evaluate.staged_faults import choose_targets
+
+        return choose_targets(self.world, target, self.chance)[0]
+
+    async def wait(self, seconds: float) -> None:
+        """Wait in virtual time, and advance the world."""
+        await asyncio.sleep(seconds)
+        cast("StagedActor", self.session.components.actor).advance_world()
+
+    def is_diagnosed(self, fault: str) -> bool:
+        """Return whether an incident has this diagnosis."""
+        return any(j.diagnosis.fault == fault for j in self.session.judged)
+
+    @property
+    def alarms(self) -> list[str]:
+        """The incidents that would alert somebody."""
+        grave = SEVERITIES.index("warning")
+        sure = [j for j in self.session.judged if j.incident.sure and SEVERITIES.index(j.diagnosis.severity) >= grave]
+        return [f"{j.diagnosis.fault} of {j.diagnosis.component}" for j in sure]
+
+
+async def _check_memory_tight(stage: _Stage) -> SpecialCheckResult:
+    """Check a store that is nearly out of memory but runs: its figure stands out, and there is no alarm."""
+    hit = stage.find_container("store")
+    before = stage.session.view().cluster.containers[hit.service].stats
+    limit = int((before.mem if before is not None else 1 << 29) * MEMORY_LIMIT_FACTOR)
+    stage.world.calls.update(hit, {"memory": limit, "memory_swap": limit})
+    await stage.wait(SETTLE_S)
+    containers = stage.session.view().cluster.containers
+    used = {
+        n: b.stats.mem / b.stats.mem_limit for n, b in containers.items() if b.stats is not None and b.stats.mem_limit
+    }
+    near = [n for n, share in used.items() if share >= MIN_MEMORY_SHARE]
+    observation = f"{hit.service} uses {used.get(hit.service, 0):.0%} of its memory limit and runs; no other is near it"
+    return _build_result(near == [hit.service], observation, stage)
+
+
+async def _check_unbalanced_leaders(stage: _Stage) -> SpecialCheckResult:
+    """Check a store that leads almost all regions: it is noticed, but not diagnosed as a fault."""
+    hit = stage.find_container("store")
+    node = stage.world.find_store(hit)
+    assert node is not None
+    for region in list(stage.world.raft.regions.values()):
+        stage.world.raft.transfer_leader(region, node.id)
+    largest_share = 0.0  # the maximum, because PD soon moves the leaders away again
+    for _ in range(int(SETTLE_S * 2)):
+        await stage.wait(0.5)
+        stores = stage.session.view().cluster.stores
+        leaders_by_store = {n: s.pd.leaders or 0 for n, s in stores.items() if s.pd is not None}
+        largest_share = max(
+            largest_share, leaders_by_store.get(hit.service, 0) / max(1, sum(leaders_by_store.values()))
+        )
+    return _build_result(
+        largest_share > MIN_LEADER_SHARE, f"{hit.service} was seen to lead {largest_share:.0%} of all regions", stage
+    )
+
+
+async def _check_client_dns(stage: _Stage) -> SpecialCheckResult:
+    """Check a resolver that fails: there is no sign while connections last; it is diagnosed once the client
+    reconnects."""
+    from console.sim.evaluate.staged_faults import ACT_BY_NAME
+
+    client = stage.find_container("load")
+    ACT_BY_NAME[FaultWord.DNS](stage.world, [client], 1.0)
+    await stage.wait(SETTLE_S)
+    quiet = not stage.alarms
+    with stage.world.kernel.change():
+        client.attached_at = stage.world.kernel.now  # its network was reattached, which closes all connections
+    began = stage.session.now()
+    while not stage.is_diagnosed(FaultWord.DNS) and stage.session.now() - began < DNS_TIMEOUT_S:
+        await stage.wait(1.0)
+    after = stage.session.now() - began
+    named = stage.is_diagnosed(FaultWord.DNS)
+    outcome = (
+        f"dns {after:.0f} s after the client had to reconnect"
+        if named
+        else f"not diagnosed within {DNS_TIMEOUT_S:.0f} s"
+    )
+    return SpecialCheckResult(
+        quiet and named, f"{'silent' if quiet else 'an alarm'} while old connections are open; {outcome}"
+    )
+
+
+async def _read_heartbeat_ages(stage: _Stage) -> list[float]:
+    """Return the ages once those of before have passed: such heartbeats are ignored as outdated."""
+    await stage.wait(CLOCK_SKEW_S + 2 * MAX_HEARTBEAT_AGE_S)
+    cluster = stage.session.view().cluster
+    return [cluster.t - s.pd.beat_at for s in cluster.stores.values() if s.pd is not None and s.pd.beat_at]
+
+
+async def _check_clock_skew(stage: _Stage) -> SpecialCheckResult:
+    """Check jumps of PD's clock, forwards and back: afterwards the heartbeats' ages are correct again, and there is no
+    alarm in the meantime."""
+    from console.sim.evaluate.staged_faults import ACT_BY_NAME
+
+    undo = ACT_BY_NAME[FaultWord.CLOCK_SKEW](stage.world, [stage.find_container("pd-leader")], 0.0)
+    ages = await _read_heartbeat_ages(stage)
+    undo()
+    oldest = max([0.0, *ages, *await _read_heartbeat_ages(stage)])
+    observation = (
+        f"with PD's clock {CLOCK_SKEW_S:.0f} s ahead and back again no heartbeat read older than {oldest:.1f} s"
+    )
+    return _build_result(oldest <= MAX_HEARTBEAT_AGE_S + 2, observation, stage)
+
+
+def _build_result(seen: bool, observation: str, stage: _Stage) -> SpecialCheckResult:
+    """Build the result: the expected sign was seen, and there was no alarm."""
+    alarms = stage.alarms
+    return SpecialCheckResult(seen and not alarms, f"{observation}; {f'alarm: {alarms[0]}' if alarms else 'no alarm'}")
+
+
+SPECIAL_CHECKS: Mapping[str, Callable[[_Stage], Awaitable[SpecialCheckResult]]] = {
+    "store-memory-tight": _check_memory_tight,
+    "leaders-unbalanced": _check_unbalanced_leaders,
+    "client-dns": _check_client_dns,
+    "clock-skew": _check_clock_skew,
+}
+
+
+CHECKED_APART = frozenset({*SPECIAL_CHECKS, *ATTACKS})
+
+
+def run_check(scenario: str, seed: int) -> SpecialCheckResult:
+    """Stage a failure mode and check it. It runs its own event loop, so it cannot be called within one."""
+    if scenario in ATTACKS:
+        return SpecialCheckResult(*asyncio.run(ATTACKS[scenario]()))
+    from console.demo.tape.virtual_time import run_in_virtual_time
+
+    return run_in_virtual_time(_run_check(scenario, seed))
+
+
+async def _run_check(scenario: str, seed: int) -> SpecialCheckResult:
+    from console.demo.tape.staged_session import open_staged_session
+
+    async with open_staged_session(seed) as session:
+        world = cast("StagedActor", session.components.actor).world
+        stage = _Stage(session, world, Random(f"{scenario}/{seed}"))
+        await stage.wait(SETTLE_S)
+        return await SPECIAL_CHECKS[scenario](stage)
 
 
 @dataclass(frozen=True, slots=True)

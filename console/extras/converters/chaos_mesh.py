@@ -6,17 +6,66 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
+from console.boundary.shapes import read_list
 from console.faults.fault_catalogue import DISK_RATE_TIMES_DELAY
 from console.model.component import Role
 from console.model.vocabulary import FaultWord
 
-from .chaos_mesh_selector import read_choice
 from .conversion import LIST_OF_FAULTS, Conversion, ForeignFault
-from .field_reasons import IN_TURN
-from .foreign_fields import FieldLedger, ForeignFields
+from .foreign_fields import CHOOSE_NAMESPACE, IN_TURN, FieldLedger, ForeignFields
+from .target_choice import POD_NAME_KEY, PodCondition, TargetChoice, choose_targets
 
+_SELECTOR_MODES = ("one", "all", "fixed", "fixed-percent", "random-max-percent")
 DISK_FULL_ERROR = 28  # the error of a full disk
 _DIRECTIONS = ("from", "to", "both")  # in the order of the parameter `direction`
+_CUT_BY_ROLES: dict[tuple[Role | None, Role | None], FaultWord] = {
+    (Role.STORE, Role.STORE): FaultWord.ISOLATE_PEERS,
+    (Role.PD, Role.PD): FaultWord.ISOLATE_PEERS,
+    (Role.STORE, Role.PD): FaultWord.ISOLATE_PD,
+    (Role.STORE, Role.LOAD): FaultWord.ISOLATE_CLIENTS,
+    (Role.PD, Role.LOAD): FaultWord.ISOLATE_CLIENTS,
+}
+
+
+def read_choice(spec: ForeignFields) -> TargetChoice:
+    """Return the components that `selector`, `mode` and `value` choose."""
+    conditions = _list_conditions(spec.open_fields("selector"))
+    containers = [str(name) for name in read_list(spec.data.get("containerNames"))]
+    if containers in (["tikv"], ["pd"]):
+        spec.get_value("containerNames")
+        conditions.append(PodCondition(spec, "containerNames", "container", containers))
+    choice, mode = choose_targets(conditions), spec.get_word("mode", _SELECTOR_MODES, "one")
+    if mode in ("one", "all"):
+        return replace(choice, count=int(mode == "one"))
+    value = spec.get_number("value", "" if mode == "fixed" else "%", 1)
+    if value < 1:
+        spec.report("value", f"{value:g} chooses no pod; one is the target instead")
+        return choice
+    if mode == "fixed":
+        return replace(choice, count=int(value))
+    if choice.role is Role.STORE and not choice.pods:
+        there = "is rounded up" if mode == "fixed-percent" else "is the limit of a random share"
+        spec.report("value", f"{value:g} % {there} there; here it is a fixed share, rounded down")
+    return replace(choice, percent=value)
+
+
+def _list_conditions(selector: ForeignFields) -> list[PodCondition]:
+    """Return the conditions of a selector. If it names pods, Chaos Mesh reads none of its other fields."""
+    pods = selector.open_fields("pods")
+    if named := [str(name) for namespace in pods for name in read_list(pods.data[namespace])]:
+        selector.report("pods", f"{', '.join(map(str, pods))}: {CHOOSE_NAMESPACE}")
+        return [PodCondition(selector, "pods", POD_NAME_KEY, named)]
+    conditions = []
+    for labels in (selector.open_fields("labelSelectors"), selector.open_fields("fieldSelectors")):
+        conditions += [PodCondition(labels, key, str(key), [str(labels.get_value(key))]) for key in labels]
+    for expression in selector.open_list("expressionSelectors"):
+        key, operator = expression.get_text("key"), expression.get_text("operator")
+        if operator in ("In", "NotIn"):
+            values = [str(value) for value in read_list(expression.get_value("values"))]
+            conditions.append(PodCondition(expression, "", key, values, operator == "NotIn"))
+        else:
+            conditions.append(PodCondition(expression, "", f"{key} {operator}", ()))
+    return conditions
 
 
 def add_chaos(
@@ -97,13 +146,6 @@ _NETWORK_CONVERTERS: dict[str, Callable[[ForeignFault, ForeignFields], None]] = 
     "corrupt": partial(_convert_share, FaultWord.CORRUPT),
     "bandwidth": _convert_bandwidth,
     "rate": _convert_bandwidth,
-}
-_CUT_BY_ROLES: dict[tuple[Role | None, Role | None], FaultWord] = {
-    (Role.STORE, Role.STORE): FaultWord.ISOLATE_PEERS,
-    (Role.PD, Role.PD): FaultWord.ISOLATE_PEERS,
-    (Role.STORE, Role.PD): FaultWord.ISOLATE_PD,
-    (Role.STORE, Role.LOAD): FaultWord.ISOLATE_CLIENTS,
-    (Role.PD, Role.LOAD): FaultWord.ISOLATE_CLIENTS,
 }
 
 

@@ -9,8 +9,7 @@ from console.model.quantity import parse_quantity
 
 from .chaos_mesh import add_chaos
 from .conversion import DEFAULT_DURATION_S, Conversion, can_repeat_kill
-from .field_reasons import IN_TURN, RUNS_ONCE
-from .foreign_fields import ForeignFields
+from .foreign_fields import IN_TURN, RUNS_ONCE, ForeignFields
 
 MAX_TEMPLATES = 100  # each counts as often as it is used
 _INTERVAL_PREFIX = "@every "

@@ -6,8 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from console.experiments.own_activity import build_action
-from console.experiments.validation import EXTENSION_NAME
+from console.experiments.validation import EXTENSION_NAME, build_action
 from console.faults.fault_catalogue import FAULTS
 from console.model.experiment import MAX_DURATION_S
 from console.model.text import clean_line, pluralize

@@ -11,8 +11,7 @@ from console.faults.fault_catalogue import STOP_GRACE_S
 from console.model.vocabulary import FaultWord
 
 from .conversion import DEFAULT_DURATION_S, LIST_OF_FAULTS, Conversion, ForeignFault
-from .field_reasons import RUNS_ONCE
-from .foreign_fields import FieldPlace, ForeignFields
+from .foreign_fields import RUNS_ONCE, FieldPlace, ForeignFields
 from .target_choice import POD_NAME_KEY, PodCondition, TargetChoice, choose_targets, parse_label_selector
 
 DEFAULT_INTERVAL_S = 10

@@ -11,8 +11,7 @@ from console.model.component import Role
 from console.tikv import names
 from console.tikv.selectors import ROLE_BY_TARGET_KIND
 
-from .field_reasons import BY_ROLE
-from .foreign_fields import ForeignFields
+from .foreign_fields import BY_ROLE, ForeignFields
 
 _ONE_BY_ROLE = {Role.STORE: "random:store", Role.PD: "random:pd", Role.LOAD: "load", None: "random"}
 _ALL_BY_ROLE = {Role.STORE: "all-stores", Role.PD: "all-pd", Role.LOAD: "load", None: "all"}

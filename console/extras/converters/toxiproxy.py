@@ -10,8 +10,7 @@ from console.tikv.address import split_address
 from console.tikv.ports import PD_PORT, STORE_PORT
 
 from .conversion import LIST_OF_FAULTS, Conversion, ForeignFault
-from .field_reasons import IN_TURN
-from .foreign_fields import ForeignFields
+from .foreign_fields import IN_TURN, ForeignFields
 from .target_choice import TargetChoice, guess_role
 
 _ROLE_BY_PORT = {STORE_PORT: Role.STORE, int(PD_PORT.partition("/")[0]): Role.PD}

@@ -18,10 +18,10 @@ from console.cli.common import (
     build_options,
     emit_json,
     print_table,
+    query_database,
     run_async,
     start_session,
 )
-from console.cli.offline import query_database
 from console.cli.value_completion import DRILL, DRILL_OR_ALL
 from console.model.drill_sheet import DrillEntry
 from console.model.exit_codes import ExitCode
@@ -29,19 +29,20 @@ from console.model.text import format_utc
 
 if TYPE_CHECKING:
     from console.extras.drills.drill import Drill
-    from console.extras.drills.drill_answer import DrillAnswer
     from console.extras.drills.drill_score import Score
     from console.extras.drills.other_terminal import DrillReply
     from console.model.session_api import SessionApi
     from console.storage import Database
     from console.storage.drill_attempts import Attempt
 
+    from .drill_score import DrillAnswer
+
 
 def run_drill_screen(chosen: Drill, seed: int) -> int:
     """Run the drill until the console is closed, and return the exit code."""
     from console.cli.console_screen import show_console
     from console.sim.server import SimServer
-    from console.storage.injected_tickets import end_drill_tickets
+    from console.storage.fault_times import end_drill_tickets
 
     server = SimServer(seed=seed, engine="27.5")
     address = server.start()
@@ -90,8 +91,8 @@ def run_drill_screen(chosen: Drill, seed: int) -> int:
 
 async def _save_attempt(db: Database, drill: Drill, seed: int, score: Score, answer: DrillAnswer) -> None:
     from console.storage import StorageError
+    from console.storage.audit import read_login
     from console.storage.drill_attempts import Attempt, add_attempt
-    from console.storage.login import read_login
 
     answer_text = f"{answer.fault} {answer.component}".strip()
     with suppress(StorageError):  # the drill is finished even if it cannot be stored
@@ -117,7 +118,7 @@ def drill() -> None:
 
 
 def _read_user() -> str:
-    from console.storage.login import read_login
+    from console.storage.audit import read_login
 
     return read_login()["user"]
 
@@ -363,13 +364,13 @@ def reset_attempts(name: str, yes: bool) -> int:
 @click.option("--verify", "path", metavar="FILE", type=click.Path(path_type=Path), help="Check a certificate instead.")
 def write_certificate(level: str | None, path: Path | None) -> int:
     """Write and seal the certificate of a finished level: of LEVEL, or of your highest one."""
-    from console.extras.drills import certificate as page
+    from console.extras.drills import learning_path
     from console.extras.drills.drill import LEVEL_NAMES, load_drills
     from console.extras.drills.learning_path import list_finished_levels
     from console.storage import StorageError
 
     if path is not None:
-        wrong = run_async(query_database(lambda db: page.find_changes(db, path)))
+        wrong = run_async(query_database(lambda db: learning_path.find_changes(db, path)))
         click.echo("\n".join(wrong) or "unchanged since it was sealed")
         return ExitCode.CHECK_FAILED if wrong else ExitCode.OK
     numbers = {name: n for n, name in LEVEL_NAMES.items()}
@@ -385,10 +386,10 @@ def write_certificate(level: str | None, path: Path | None) -> int:
             ExitCode.CHECK_FAILED,
         )
     chosen = numbers[level] if level is not None else levels[-1]
-    text = page.build_page(user, chosen, attempts, load_drills(), time.time())
+    text = learning_path.build_page(user, chosen, attempts, load_drills(), time.time())
     try:
         written = run_async(
-            query_database(lambda db: page.write_certificate(db, build_options().home, user, text, chosen))
+            query_database(lambda db: learning_path.write_certificate(db, build_options().home, user, text, chosen))
         )
     except (StorageError, OSError, ValueError) as error:
         raise Failure(f"the certificate cannot be written: {error}", ExitCode.NOT_RUN) from error

@@ -1,4 +1,4 @@
-"""Plays the hidden events of a drill in its simulated cluster, each at its time."""
+"""Changes the simulated cluster of a drill: its hidden events at their times, and the repairs that a learner orders."""
 
 from __future__ import annotations
 
@@ -7,17 +7,44 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
 from random import Random
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
+from console.model.text import describe_not_found
 from console.sim.evaluate.staged_act import Undo
 from console.sim.evaluate.staged_faults import ACT_BY_NAME, choose_targets
 from console.sim.physics.world import World
 
 from .drill import NO_FAULT, Drill
 
+if TYPE_CHECKING:
+    from console.faults.lab import Lab
+
+REPAIRS = ("unpause", "start", "restart", "connect")
 WorldRunner = Callable[
     [Callable[[World], Any]], Any
 ]  # runs a function on the world, in the world's thread if it has one
+
+
+class NoRepair(ValueError):
+    """The order cannot be understood; the message is one line."""
+
+
+def parse_repair(text: str) -> tuple[str, str]:
+    """Return the repair and the component that a text like `unpause tikv1` names. Raises NoRepair."""
+    words = text.split()
+    if len(words) != 2:
+        raise NoRepair(f"a repair is two words, as in `unpause tikv1`; there are {', '.join(REPAIRS)}")
+    if words[0] not in REPAIRS:
+        raise NoRepair(describe_not_found("repair", words[0], REPAIRS))
+    return words[0], words[1]
+
+
+async def repair_component(lab: Lab, repair: str, component: str) -> str:
+    """Carry out a repair, and return one line of result. Raises NoRepair and PlatformError."""
+    containers = {c.service: c for c in await lab.list_containers()}
+    if component not in containers:
+        raise NoRepair(describe_not_found("component", component, containers))
+    return await lab.repair_container(repair, containers[component])
 
 
 @dataclass

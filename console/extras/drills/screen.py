@@ -15,15 +15,15 @@ from console.model.drill_sheet import DrillEntry
 from console.model.text import pluralize
 from console.model.view import View
 from console.model.vocabulary import FaultWord
-from console.ui.blank_view import BLANK_VIEW
 from console.ui.formatting import format_clock
+from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.markdown import render_markdown
 from console.ui.overlays.command import Prompt
 from console.ui.screens.base import ConsoleScreen
 from console.ui.styled_text import EMPTY_LINE, Line, line, wrap
-from console.ui.styles import find_style_sheets
 from console.ui.table import Column, fit_grid
+from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row
 
 

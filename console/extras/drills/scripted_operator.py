@@ -15,10 +15,11 @@ from console.extras.drills.curtain import HiddenEvents
 from console.extras.drills.drill import NO_FAULT, Drill
 from console.extras.drills.drill_score import Score
 from console.extras.drills.lesson import Lesson
-from console.extras.drills.reading import SECTION_TEXTS, build_text
 from console.model.fault import InjectionRequest
 from console.session.live import Session
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
+
+from .lesson import SECTION_TEXTS, build_text
 
 AnswerFunction = Callable[[Session, Drill], str]
 ANSWER_DELAY_S = 6.0

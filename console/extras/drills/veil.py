@@ -10,7 +10,7 @@ from msgspec import structs
 from console.model.observation import DOCKER
 from console.model.view import View
 from console.session.audit_reader import AuditReader
-from console.session.opinion import remove_opinion
+from console.session.game_master import remove_opinion
 from console.session.search_desk import SearchDesk
 from console.session.tickets import Tickets
 from console.session.timeline import WORDING_BY_ACTION

@@ -1,8 +1,25 @@
-"""Claims, and contradictions between two of them."""
+"""The statements of a discussion, each with its speaker and place; claims; and contradictions between two claims."""
 
 from __future__ import annotations
 
+import re
+from collections.abc import Mapping
 from dataclasses import dataclass
+
+from console.model.text import clean_line
+
+MAX_STATEMENTS = 2000
+MAX_LINE_LENGTH, MAX_SENTENCE_LENGTH = 50_000, 1000  # characters; a paragraph may be one line
+_SENTENCE_END = re.compile(r"(?<=[.!?])\s+(?=[A-Z\"'(])")
+_SPEAKER_PATTERN = re.compile(r"^\W{0,4}([A-Za-z][\w .@-]{0,40}?)\W{0,3}:\s+(?=\S)")
+_OPEN_PATTERN = re.compile(
+    r"^(?:still |to be )?(?:open|questions?|todo|to do|tbd|unclear|unknown)(?: questions?)?\s*:\s*", re.IGNORECASE
+)
+_LINE_MARK = re.compile(r"^(?:\[?\d\d?:\d\d(?::\d\d)?\]?|\d{1,3}[.)])\s+(?=\W{0,2}[A-Z])")  # a time stamp or a number
+_REPORTED_SPEECH = re.compile(
+    r"(?!It |That |This )([A-Z][a-z]+) (?:says|said|thinks|believes|noted|notes|reported|reports|claims|claimed"
+    r"|argued|argues|insists|insisted|feels|replied|mentioned|pointed out|confirmed)(?: that)? (?=\S+ \S)"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,3 +44,52 @@ class Contradiction:
     result: str = ""
     found_by: str = "facts"
     proposal: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Statement:
+    """One sentence. `where`: its file and line; `is_open`: its line is labelled as an open question, or it asks one."""
+
+    source: str
+    text: str
+    where: str
+    is_open: bool = False
+
+    @property
+    def assertion(self) -> str:
+        """The text without an introduction such as `Ann said that`."""
+        return self.text[reported.end() :] if (reported := _REPORTED_SPEECH.match(self.text)) else self.text
+
+    @property
+    def claim(self) -> Claim:
+        """The statement as one side of a contradiction."""
+        return Claim(self.source, self.text, self.where)
+
+
+def split_statements(texts: Mapping[str, str]) -> list[Statement]:
+    """Split texts, by their names, into sentences; a line that begins with `Name:` gets that name as its speaker."""
+    found: list[Statement] = []
+    for name, text in texts.items():
+        speaker = name
+        for number, row in enumerate(text.splitlines(), 1):
+            line = _LINE_MARK.sub("", clean_line(row, MAX_LINE_LENGTH).replace("**", "").strip(" \t-*#>|"))
+            is_open = _OPEN_PATTERN.match(line) is not None
+            if is_open:
+                speaker, line = name, _OPEN_PATTERN.sub("", line)
+            elif (named := _SPEAKER_PATTERN.match(line)) is not None:
+                speaker, line = named[1].strip(), line[named.end() :]
+            elif not line:
+                speaker = name
+            found += [
+                Statement(
+                    reported[1] if (reported := _REPORTED_SPEECH.match(s)) else speaker,
+                    s[:MAX_SENTENCE_LENGTH],
+                    f"{name}:{number}",
+                    is_open or s.endswith("?"),
+                )
+                for s in _SENTENCE_END.split(line)
+                if s.strip()
+            ]
+            if len(found) >= MAX_STATEMENTS:
+                return found[:MAX_STATEMENTS]
+    return found

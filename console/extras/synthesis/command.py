@@ -8,16 +8,16 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from console.cli.common import Failure, emit_json, run_async
-from console.cli.offline import query_database
+from console.cli.common import Failure, emit_json, query_database, run_async
 from console.model.exit_codes import ExitCode
 from console.model.text import clean_line, pluralize
 
 if TYPE_CHECKING:
     from console.extras.synthesis.claim import Contradiction
-    from console.extras.synthesis.session_files import SessionFiles
     from console.extras.synthesis.steps import SynthesisInput
     from console.storage import Database
+
+    from .steps import SessionFiles
 
     # The contradictions in the texts, or None to leave them to the rules; and notes on who read the texts.
     TextFindings = tuple[list[Contradiction] | None, list[str]]
@@ -132,7 +132,7 @@ def verify_seal(session: str, out: str, as_json: bool) -> int:
 
 
 def _create_session_files(session: str, out: str) -> SessionFiles:
-    from console.extras.synthesis.session_files import SessionFiles, check_session_name
+    from .steps import SessionFiles, check_session_name
 
     try:
         return SessionFiles(Path(out), check_session_name(session))
@@ -257,8 +257,8 @@ def _ask_local_model(material: SynthesisInput, folder: str | None) -> TextFindin
 
 
 async def _ask_language_model(material: SynthesisInput) -> TextFindings:
+    from console.diagnose.llm.message import DiagnosisFailed
     from console.diagnose.llm.model_client import build_model_settings
-    from console.diagnose.llm.stream import DiagnosisFailed
     from console.extras.synthesis import model_reader
     from console.settings import load_settings
 

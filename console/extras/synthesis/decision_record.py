@@ -12,8 +12,7 @@ import yaml
 from console.model.text import clean_line
 from console.storage.runs import StoredRun
 
-from .claim import Contradiction
-from .statement import Statement
+from .claim import Contradiction, Statement
 
 _DECISION_PATTERN = re.compile(
     r"^(?:decision|decided|agreed|resolved|we (?:decide|agree|will go with))\b\W*", re.IGNORECASE

@@ -11,13 +11,12 @@ from secrets import token_hex
 
 import msgspec
 
+from console.diagnose.llm.message import DiagnosisFailed
 from console.diagnose.llm.model_client import ModelClient, ModelSettings
 from console.diagnose.llm.prompt import fence_text
-from console.diagnose.llm.stream import DiagnosisFailed
 from console.model.text import clean_line, redact_secrets
 
-from .claim import Contradiction
-from .statement import Statement
+from .claim import Contradiction, Statement
 from .text_claims import MAX_FOUND
 
 MAX_TEXT_LENGTH = 60_000  # characters of all statements together

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from console.boundary import caps, toml_text
 
-from .statement import Statement
+from .claim import Statement
 from .word_forms import list_figures, list_unit_words, list_words
 
 MEANINGS_FILE = Path(__file__).parent / "meanings.toml"

@@ -12,12 +12,19 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import combinations, pairwise
 
-from .claim import Contradiction
-from .resolution import propose_resolution
-from .statement import Statement
+from .claim import Claim, Contradiction, Statement
 from .statement_meaning import Meaning, Words, load_lexicon, read_meaning
 from .word_forms import EXACT_KINDS
 
+_OBSERVATION_PATTERN = re.compile(
+    r"\b(?:(?:i|we) (?:have )?(?:measured|timed|tested|checked|saw|observed)|as measured"
+    r"|(?:logs?|graphs?|metrics|dashboard|benchmark|report) (?:shows?|showed|says?))\b",
+    re.IGNORECASE,
+)
+_GUESS_PATTERN = re.compile(
+    r"\b(?:i (?:think|guess|believe|assume|heard)|probably|maybe|perhaps|might)\b", re.IGNORECASE
+)
+_WISH_PATTERN = re.compile(r"\b(?:should|shouldn't|must|ought|let's|want|prefer|propose)\b", re.IGNORECASE)
 MAX_FOUND = 50
 MIN_OVERLAP = 0.66  # shared words, as a share of those of the shorter subject
 MIN_LIKENESS = 0.33  # shared words, as a share of those of both subjects
@@ -35,6 +42,29 @@ _PROPOSAL_PATTERN = re.compile(r"(?i)\b(?:should|let's|propose|suggest|keep|stay
 _UNFIT_PATTERN = re.compile(r"(?i)(?:\bnot|n.t) (?:be )?(?:enough|sufficient)\b|\btoo \w+|\binsufficient\b")
 _NO_SPEAKERS = ("action", "decision", "decided")  # labels of lines that follow from the discussion
 Suspicion = tuple[str, str]  # a rule, and how to find out which statement is true
+
+
+def propose_resolution(first: Claim, second: Claim, figures: tuple[str, str] | None) -> str:
+    """Return what to work with until the two are tested. `figures`: those in which they differ."""
+    weaker, stronger = sorted((first, second), key=_rate_support)
+    if _rate_support(weaker) < _rate_support(stronger):
+        reason = "it cites an observation" if _rate_support(stronger) > 0 else "the other is worded as a guess"
+        return f"work with the statement of {stronger.source} ({stronger.evidence}), because {reason}"
+    wishes = [claim for claim in (first, second) if _WISH_PATTERN.search(claim.says)]
+    if len(wishes) == 1:
+        wish = f"{wishes[0].source} ({wishes[0].evidence})"
+        return f"take the statement of {wish} as the goal, and the other as the state to change"
+    if wishes:
+        return (
+            "both are wishes: try the one that is easier to revert, and agree first on the result that ends the trial"
+        )
+    if figures is not None:
+        return f"plan for the worse of {figures[0]} and {figures[1]} until both are measured under the same conditions"
+    return "neither is better supported: plan for the worse case, and ask each side when and where it was true"
+
+
+def _rate_support(claim: Claim) -> int:
+    return -1 if _GUESS_PATTERN.search(claim.says) else int(bool(_OBSERVATION_PATTERN.search(claim.says)))
 
 
 def find_contradictions(statements: Iterable[Statement]) -> list[Contradiction]:

@@ -13,12 +13,11 @@ from console.session.live import Session
 from console.session.offline_revert import list_injections, revert_labs
 from console.settings import Settings
 from console.storage import StorageError
-from console.storage.answer_times import CHAT_SERVICE, AnswerTime, record_answer_time
 from console.storage.audit import AuditTrail
 from console.storage.database import open_database
+from console.storage.diary import CHAT_SERVICE, AnswerTime, record_answer_time
 
-from .chat.advisor import ChatAdvisorApi
-from .chat.desk import ChatDesk, ChatRequest
+from .chat.desk import ChatAdvisorApi, ChatDesk, ChatRequest
 
 LOG = logging.getLogger(__name__)
 WEEK_S = 7 * 86400.0

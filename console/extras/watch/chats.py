@@ -10,9 +10,8 @@ from console.boundary.secret_reference import resolve_secret
 from console.session.live import Session
 from console.settings import Settings
 
-from .chat.advisor import ChatAdvisorApi
+from .chat.desk import ChatAdvisorApi, LateAnswers
 from .chat.discord import Discord
-from .chat.late_answers import LateAnswers
 from .chat.slack import Slack
 from .chat.slash_commands import SlashCommands
 from .chat_desk import build_desk

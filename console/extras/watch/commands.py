@@ -9,8 +9,16 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from console.cli.common import Failure, build_options, cluster_options, emit_json, print_table, run_async, start_session
-from console.cli.offline import query_database
+from console.cli.common import (
+    Failure,
+    build_options,
+    cluster_options,
+    emit_json,
+    print_table,
+    query_database,
+    run_async,
+    start_session,
+)
 from console.model.exit_codes import ExitCode
 from console.model.text import clean_line, format_utc, pluralize
 
@@ -121,8 +129,9 @@ def watch(port: int | None, host: str, **given: Any) -> int:
 async def _run_watch(options: Options, host: str, port: int | None) -> int:
     from console.boundary.secret_reference import NoSecret
     from console.extras.watch.alerts.delivery import NotDelivered, check_address
-    from console.extras.watch.alerts.route import BadRoute, resolve_address
     from console.extras.watch.standing_watch import Watch
+
+    from .alerts.alert import BadRoute, resolve_address
 
     for route in options.settings.alerts:
         try:
@@ -188,10 +197,11 @@ def list_routes(as_json: bool) -> int:
 @click.argument("route")
 def send_test(route: str) -> int:
     """Send a test message to one route, now."""
-    from console.cli.route_choice import find_route
+    from console.cli.result_output import find_route
     from console.extras.watch.alerts.alert import Alert, Phase
     from console.extras.watch.alerts.delivery import NotDelivered, deliver_alert
-    from console.extras.watch.alerts.route import BadRoute, resolve_address
+
+    from .alerts.alert import BadRoute, resolve_address
 
     settings_route = find_route(route)
     text = "This is a test of Chaos Console; nothing has happened."

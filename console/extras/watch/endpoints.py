@@ -1,27 +1,114 @@
-"""Requests from outside over HTTP: their size, duration and number are limited before a handler checks the
-signature."""
+"""The HTTP endpoints of `watch`: `/metrics`, `/health`, `/ready`, and the signed requests of chats and GitHub.
+
+Size, duration and number of requests are limited before a handler checks the signature. Anybody can send a wrong one,
+so a flood of them takes one row of the audit log a minute.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import logging
 import time
-from collections import deque
-from collections.abc import Awaitable, Callable, Mapping
+from collections import Counter, deque
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager
+from pathlib import Path
 
 from aiohttp import web
+from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
 
 from console.boundary import caps
 from console.boundary.signed_request import Forbidden, Reply
 from console.model.text import clean_line
+from console.storage import StorageError, audit
+from console.storage.audit_rows import FORGED_ACTION
+from console.storage.database import open_database
+
+from .figures import MetricsCollector
 
 LOG = logging.getLogger(__name__)
+ROW_PERIOD_S = 60.0
+IDLE_TIMEOUT_S = 15.0  # until a connection without requests is closed
 RequestHandler = Callable[[Mapping[str, str], bytes], Awaitable[Reply]]
 READ_TIMEOUT_S = 5.0  # for a body to arrive
 MINUTE_S, MAX_PER_MINUTE = 60.0, 240  # requests from one address
 MAX_PARALLEL_READS = 32  # requests whose bodies are being read
 MAX_HELD_BYTES = 64_000_000  # of all bodies together, most of which nobody may have signed
 MAX_ADDRESSES = 1000
+
+
+class ForgedRequests:
+    """The refused requests that are not in the audit log yet."""
+
+    def __init__(self, home: Path) -> None:
+        self._home, self._by_path, self._last_address = home, Counter[str](), ""
+        self._waiting = asyncio.Event()
+
+    def add_request(self, path: str, address: str) -> None:
+        """Count a request to one of the watch's own paths."""
+        self._by_path[path] += 1
+        self._last_address = address
+        self._waiting.set()
+
+    async def run(self) -> None:
+        """Write rows until cancelled."""
+        while True:
+            await self._waiting.wait()
+            await self.write_row()
+            await asyncio.sleep(ROW_PERIOD_S)
+
+    async def write_row(self) -> None:
+        """Write one row for all waiting requests; after a failure they go on waiting."""
+        by_path, self._by_path = self._by_path, Counter()
+        self._waiting.clear()
+        if not by_path:
+            return
+        row = {"count": by_path.total(), "paths": dict(by_path), "last_address": self._last_address}
+        try:
+            async with open_database(self._home) as db:
+                await audit.append(db, "watch", FORGED_ACTION, row)
+        except StorageError as error:
+            LOG.error("the audit log could not be written: %s", error)
+            self._by_path += by_path
+            self._waiting.set()
+
+
+@asynccontextmanager
+async def serve_status(
+    host: str, port: int, figures: MetricsCollector, extra_routes: Sequence[web.RouteDef] = ()
+) -> AsyncIterator[None]:
+    """Serve the endpoints while the context is open. `extra_routes`: further ones. Raises OSError if the port is in
+    use."""
+    registry = CollectorRegistry(auto_describe=False)
+    registry.register(figures)
+    ProcessCollector(registry=registry)
+
+    async def answer_metrics(_: web.Request) -> web.Response:
+        return web.Response(body=generate_latest(registry), headers={"Content-Type": "text/plain; version=0.0.4"})
+
+    async def answer_health(_: web.Request) -> web.Response:
+        return web.Response(text="ok\n")
+
+    async def answer_ready(_: web.Request) -> web.Response:
+        waiting = figures.read_view().starting
+        return web.Response(status=503 if waiting else 200, text=f"waiting for {waiting}\n" if waiting else "ready\n")
+
+    app = web.Application(client_max_size=1024)
+    app.add_routes(
+        [
+            web.get("/metrics", answer_metrics),
+            web.get("/health", answer_health),
+            web.get("/ready", answer_ready),
+            *extra_routes,
+        ]
+    )
+    runner = web.AppRunner(app, access_log=None, keepalive_timeout=IDLE_TIMEOUT_S)
+    await runner.setup()
+    try:
+        await web.TCPSite(runner, host, port).start()
+        yield
+    finally:
+        await runner.cleanup()
 
 
 class _TooMuchAtOnce(Exception):

@@ -17,7 +17,7 @@ from console.model.own_process import build_own_command, build_own_environment
 from console.model.text import clean_line
 from console.settings import ScheduleSettings
 from console.storage import Database, StorageError
-from console.storage.job_results import JobResult, add_job_result, find_last_result
+from console.storage.audit_rows import JobResult, add_job_result, find_last_result
 from console.storage.leases import acquire_lease, release_lease
 
 LOG = logging.getLogger(__name__)

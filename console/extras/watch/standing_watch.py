@@ -17,24 +17,19 @@ from console.settings import ScheduleSettings, Settings
 from console.storage import StorageError
 from console.storage.unsent_alerts import UnsentAlert, write_unsent_alerts
 
-from .alerts.alert import Alert, IncidentAlerts
-from .alerts.audit_alerts import AuditAlerts
+from .alerts.alert import Alert, IncidentAlerts, parse_quiet_hours
 from .alerts.courier import Courier
 from .alerts.on_call import Escalation
+from .alerts.other_causes import AuditAlerts, TroubleAlerts
 from .alerts.outbox import Outbox
 from .alerts.register import AlertRegister
-from .alerts.route import parse_quiet_hours
-from .alerts.trouble_alerts import TroubleAlerts
-from .chat.advisor import ChatAdvisorApi
+from .chat.desk import ChatAdvisorApi
 from .chat_advisor import ChatAdvisor
 from .chats import Chats
-from .endpoints import Endpoints
-from .figures import MetricsCollector
-from .forged_requests import ForgedRequests
-from .own_measures import LoopLag, Tally
+from .endpoints import Endpoints, ForgedRequests, serve_status
+from .figures import LoopLag, MetricsCollector, Tally
 from .repository_hook import build_webhook
 from .scheduled_jobs import run_schedule
-from .status_page import serve_status
 
 CHECK_PERIOD_S = 0.5
 FINAL_DELIVERY_S = 5.0  # time to deliver the last alerts before the exit

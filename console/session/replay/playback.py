@@ -7,10 +7,12 @@ import bisect
 import time
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, cast
 
 from console.detect.detection import MAX_DETECTOR_WAIT_S
 from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident
+from console.extras import load_extra
 from console.model.cluster import Cluster
 from console.model.cluster_level import judge_level
 from console.model.component_health import is_load_running
@@ -21,11 +23,14 @@ from console.model.text import clean_line
 from console.model.view import ComponentDetails, Mode, Playback, TimelineEvent, Timer, View
 from console.observe.record import FlightRecord
 from console.session.detection_timer import fill_lanes
-from console.session.shown_session import ShownSession
 from console.session.sinks import IncidentChanges
 from console.session.timeline import Timeline
 
+from ..desks import Desks
 from .judge import find_truth
+
+if TYPE_CHECKING:
+    from console.model.session_api import AdvisorApi
 
 FRAME_PERIOD_S = 0.25
 SLICE_S = 0.008  # of the event loop at a time, while the frames are built
@@ -33,6 +38,33 @@ MAX_FRAMES = 6000  # 8 kB each; if a record needs more, every second frame is dr
 MAX_STEP_S = 5.0  # longest step through a time without observations
 OFFERED_SPEEDS = (0.25, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0)
 READ_ONLY_REASON = "this is a flight record, so nothing can be changed"
+_LAB_MARKS = {"inject": "fault", "reverted": "reverted"}
+
+
+class ShownSession:
+    """The part of `SessionApi` that is the same for all shown sessions."""
+
+    def relax_polling(self, relaxed: bool) -> None:
+        """Do nothing: there is no polling."""
+
+    def watch_regions(self, is_watching: bool) -> None:
+        """Do nothing: the regions are those that were recorded."""
+
+    @cached_property
+    def desks(self) -> Desks:
+        """Desks without stored data: only the console's own texts can be searched."""
+        return Desks()
+
+    def advisor(self) -> AdvisorApi:
+        """Return the advisor over the shown data."""
+        return cast("AdvisorApi", load_extra("build_record_advisor")(self))
+
+    def cancel_diagnosis(self) -> bool:
+        """Return False: no diagnosis is streaming."""
+        return False
+
+    def note(self, text: str) -> None:
+        """Do nothing: the timeline of a shown session is fixed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -307,9 +339,6 @@ def _iterate_steps(start: float, end: float) -> Iterator[float]:
     while end - start > MAX_STEP_S and start < settled:
         start += MAX_STEP_S
         yield start
-
-
-_LAB_MARKS = {"inject": "fault", "reverted": "reverted"}
 
 
 def _build_diagnosis_run(frame: _Frame) -> DiagnosisRun | None:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
-from console.diagnose.confidence import Platt, calculate_log_odds
+from console.diagnose.rules import Platt, calculate_log_odds
 
 MAX_STEPS = 50
 FOLD_COUNT = 5

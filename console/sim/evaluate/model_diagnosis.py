@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from console.diagnose.llm.message import DiagnosisAnswer, DiagnosisFailed, TokenUsage
 from console.diagnose.llm.model_client import ModelClient, ModelSettings
-from console.diagnose.llm.stream import DiagnosisAnswer, DiagnosisFailed, TokenUsage
 from console.model.fault import Fault
 from console.model.vocabulary import FaultWord
 

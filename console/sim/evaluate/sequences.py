@@ -13,8 +13,8 @@ from random import Random
 from statistics import fmean, median
 from typing import Any
 
-from console.diagnose.confidence import SURE_CONFIDENCE
 from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident
+from console.diagnose.rules import SURE_CONFIDENCE
 from console.model.cluster import Interval
 from console.model.observation import Observation
 from console.model.vocabulary import LOAD_FAULTS, FaultWord, is_correct_diagnosis

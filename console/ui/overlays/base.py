@@ -9,7 +9,7 @@ from textual.reactive import reactive
 from textual.widget import Widget
 
 from console.model.view import View
-from console.ui.blank_view import BLANK_VIEW
+from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.styled_text import EMPTY_LINE, Line, line
 from console.ui.widgets.listing import Listing, Row

@@ -1,4 +1,4 @@
-"""The dialog of the kill switch: progress, how each revert was verified, and which injections were not reverted."""
+"""The dialogs of the kill switch: the progress and the result of each revert, and arming again with a reason."""
 
 from __future__ import annotations
 
@@ -6,13 +6,40 @@ from console.model.fault import Outcome, Revert
 from console.model.text import pluralize
 from console.model.view import RevertProgress
 from console.ui.formatting import format_seconds
-from console.ui.messages import Notice
+from console.ui.messages import ArmRequested, Notice
 from console.ui.styled_text import EMPTY_LINE, Line, draw_bar, line, wrap
 from console.ui.widgets.listing import Row
 
 from .base import Overlay
+from .command import Prompt
 
 OUTCOME_GLYPHS = {Outcome.COMPLETE: ("●", "ok"), Outcome.PARTIAL: ("▲", "warn"), Outcome.FAILED: ("✖", "bad")}
+
+
+class ArmPrompt(Prompt):
+    """The input line for the reason."""
+
+    def get_title(self) -> str:
+        return "Arm the console"
+
+    def build_rows(self, columns: int) -> list[Row]:
+        if self.view.disarmed:
+            text = f"Disarmed: {self.view.disarmed}. Type the reason for arming again; it goes to the audit log."
+        else:
+            text = "The console is armed already."
+        return [Row(line((r, "t"))) for r in wrap(text, columns)]
+
+    def build_footer(self) -> Line:
+        return line(("enter", "key"), (" arm", "dim"), (" · ", "faint"), ("esc", "key"), (" cancel", "dim"))
+
+    async def accept(self) -> None:
+        reason = self.input.value.strip()
+        if not reason and self.view.disarmed:
+            self.host.post_message(Notice("a reason is needed to arm the console", "warn"))
+            return
+        self.host.close_overlay()
+        if reason:  # right after the kill switch the view may not yet say that the console is disarmed
+            self.host.post_message(ArmRequested(reason))
 
 
 def build_result_rows(revert: Revert, columns: int) -> list[Row]:

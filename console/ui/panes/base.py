@@ -5,7 +5,7 @@ from __future__ import annotations
 from textual.reactive import reactive
 
 from console.model.view import View
-from console.ui.blank_view import BLANK_VIEW
+from console.ui.host import BLANK_VIEW
 from console.ui.styled_text import EMPTY_LINE, Line, join_parts, line, pad, wrap
 from console.ui.widgets.listing import Listing, Row
 

@@ -22,8 +22,8 @@ from console.model.standing_trouble import is_tombstone
 from console.model.text import pluralize
 from console.model.view import View
 from console.tikv.region_answers import format_key
-from console.ui.blank_view import BLANK_VIEW
 from console.ui.formatting import format_age, format_count
+from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.styled_text import EMPTY_LINE, Line, Span, count_cells, draw_bar, join_parts, line, pad, wrap
 from console.ui.table import Cell, Column, fit_column, fit_grid

@@ -8,13 +8,25 @@ from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Interval
 from console.model.run_effects import ERROR_CLASSES
 from console.model.store_latency import measure_stores_p99_ms
-from console.ui.formatting import format_age, format_count, format_milliseconds, round_to_two_digits, shorten_number
-from console.ui.load_status import LoadState, find_last_interval, find_load_state, measure_silence_s
-from console.ui.status_words import find_stalest_source
-from console.ui.steady_figures import LATENCY_NOISE, OPS_NOISE, SteadyFigures
+from console.ui.formatting import (
+    LATENCY_NOISE,
+    OPS_NOISE,
+    SteadyFigures,
+    format_age,
+    format_count,
+    format_milliseconds,
+    round_to_two_digits,
+    shorten_number,
+)
+from console.ui.status_words import (
+    LoadState,
+    find_last_interval,
+    find_load_state,
+    find_stalest_source,
+    measure_silence_s,
+)
 from console.ui.styled_text import EMPTY_LINE, Line, join_parts, line, pad
-from console.ui.widgets.chart import PLOT_REACH_S, draw_plot, draw_throughput_line, read_mean_ms
-from console.ui.widgets.digits import draw_large_digits
+from console.ui.widgets.chart import PLOT_REACH_S, draw_large_digits, draw_plot, draw_throughput_line, read_mean_ms
 from console.ui.widgets.listing import Row
 
 from .base import Pane

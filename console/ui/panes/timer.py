@@ -12,7 +12,7 @@ from console.model.incident import Vantage
 from console.model.view import Timer, View
 from console.ui.formatting import format_clock, format_clock_tenths, format_seconds
 from console.ui.styled_text import EMPTY_LINE, Line, Span, count_cells, join_parts, line, pad, wrap
-from console.ui.widgets.digits import draw_large_digits
+from console.ui.widgets.chart import draw_large_digits
 from console.ui.widgets.listing import Row
 
 from .base import Pane

@@ -11,10 +11,19 @@ from console.model.component import Role, natural_sort_key
 from console.model.observation import DOCKER, KUBE, Reach
 from console.model.standing_trouble import find_troubles
 from console.model.view import View
-from console.ui.formatting import format_age, format_bytes, format_count, format_optional
+from console.ui.formatting import (
+    CPU_NOISE,
+    FLOW_NOISE,
+    MEMORY_NOISE,
+    ROUND_TRIP_NOISE,
+    SteadyFigures,
+    format_age,
+    format_bytes,
+    format_count,
+    format_optional,
+)
 from console.ui.keys import Where, build_bindings
 from console.ui.status_words import find_stalest_source, is_source_stale
-from console.ui.steady_figures import CPU_NOISE, FLOW_NOISE, MEMORY_NOISE, ROUND_TRIP_NOISE, SteadyFigures
 from console.ui.styled_text import EMPTY_LINE, Line, Span, clean_text, join_parts, line, measure_width
 from console.ui.table import Cell, Column, Grid, fit_column, fit_grid
 from console.ui.vantage_words import (

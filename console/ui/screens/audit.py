@@ -9,11 +9,11 @@ from console.model.listed_rows import AuditEntry
 from console.model.text import format_utc, pluralize
 from console.ui.keys import Where, build_bindings
 from console.ui.styled_text import EMPTY_LINE, Line, line, wrap
-from console.ui.styles import find_style_sheets
 from console.ui.table import Cell, Column, fit_grid
+from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row, filter_rows
 
-from .loaded import LoadedScreen
+from .kinds import LoadedScreen
 
 AUDIT_COLUMNS = (
     Column("seq", "ROW", 6, 90, right=True),

@@ -12,13 +12,12 @@ from textual.screen import Screen
 from textual.widget import Widget
 
 from console.model.view import View
-from console.ui.blank_view import BLANK_VIEW
+from console.ui.host import BLANK_VIEW
 from console.ui.keys import Key, Where, apply_keymap, build_bindings, find_key, list_keys
 from console.ui.messages import FilterChanged
 from console.ui.styled_text import EMPTY_LINE
-from console.ui.widgets.bars import Bars
+from console.ui.widgets.bars import Bars, Footer
 from console.ui.widgets.board import Board
-from console.ui.widgets.footer import Footer
 from console.ui.widgets.header import Header
 from console.ui.widgets.listing import Listing
 
@@ -266,7 +265,7 @@ class ConsoleScreen(Screen[None], inherit_bindings=False):
         self.console.operator.toggle_load()
 
     async def action_arm(self) -> None:
-        from console.ui.overlays.arm import ArmPrompt
+        from console.ui.overlays.revert import ArmPrompt
 
         await self.open_overlay(ArmPrompt())
 

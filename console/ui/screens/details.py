@@ -11,13 +11,13 @@ from textual.timer import Timer
 
 from console.model.cluster import Container, Probe, name_vantage
 from console.model.view import ComponentDetails, UsageSeries, View
-from console.ui.blank_view import BLANK_VIEW
 from console.ui.formatting import format_age, format_bytes, format_milliseconds, format_optional
+from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.messages import Notice
 from console.ui.styled_text import EMPTY_LINE, Line, Span, fit_words, line, pad, wrap
-from console.ui.styles import find_style_sheets
 from console.ui.table import Column, fit_grid
+from console.ui.themes import find_style_sheets
 from console.ui.vantage_words import (
     count_healthy_votes,
     describe_container,
@@ -28,8 +28,7 @@ from console.ui.vantage_words import (
 )
 from console.ui.widgets.board import Board
 from console.ui.widgets.chart import draw_sparkline
-from console.ui.widgets.frame import draw_frame
-from console.ui.widgets.listing import Listing, is_match
+from console.ui.widgets.listing import Listing, draw_frame, is_match
 from console.ui.widgets.log_listing import LogEntry, LogListing
 
 from .base import ConsoleScreen

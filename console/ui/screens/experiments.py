@@ -1,4 +1,4 @@
-"""The screen for experiments: the library as a list, and below it the plan or the progress of the selected one."""
+"""The screens for experiments: the library with the plan of the selected one, and a run above the throughput."""
 
 from __future__ import annotations
 
@@ -8,16 +8,16 @@ from textual.reactive import reactive
 
 from console.model.text import pluralize
 from console.model.view import ExperimentEntry, ExperimentRun, View
-from console.ui.blank_view import BLANK_VIEW
+from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.panes.run_progress import STATUS_TONES, Course
+from console.ui.panes.throughput import ThroughputChart
 from console.ui.styled_text import EMPTY_LINE, Line, line
-from console.ui.styles import find_style_sheets
 from console.ui.table import Cell, Column, fit_grid
+from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row, filter_rows
 
 from .base import ConsoleScreen
-from .experiment_run import RunScreen
 
 EXPERIMENT_COLUMNS = (
     Column("name", "EXPERIMENT", 26, 100),
@@ -27,6 +27,54 @@ EXPERIMENT_COLUMNS = (
     Column("targets", "TARGETS", 7, 40, right=True),
     Column("title", "TITLE", 40, 30),
 )
+
+
+class RunScreen(ConsoleScreen):
+    """The whole screen for the experiment that runs, and for its result."""
+
+    CSS_PATH = find_style_sheets("run")
+    BINDINGS = build_bindings(Where.RUN)
+
+    def __init__(self, entry: ExperimentEntry) -> None:
+        super().__init__()
+        self._entry, self._course = entry, Course()
+
+    def compose_body(self) -> ComposeResult:
+        yield self._course
+        yield ThroughputChart().data_bind(ConsoleScreen.view)
+
+    @property
+    def main_list(self) -> Listing:
+        return self._course
+
+    def list_places(self) -> tuple[Where, ...]:
+        return (Where.RUN, Where.OVER, Where.SCREEN, Where.LIST)
+
+    def watch_view(self, old: View, new: View) -> None:
+        super().watch_view(old, new)
+        self._course.show_experiment(self._entry, new.experiment, new.now)
+        if _awaits_confirmation(old) != _awaits_confirmation(new):
+            self.refresh_chrome()
+
+    def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
+        if action == "confirm":
+            return self.overlay is None and _awaits_confirmation(self.view)
+        return super().check_action(action, parameters)
+
+    def action_experiments(self) -> None:
+        self.dismiss()
+
+    def action_confirm(self) -> None:
+        self.run_worker(self._confirm_rollback(), name="confirm", group="confirm")
+
+    async def _confirm_rollback(self) -> None:
+        if (live := self.console.live) is not None:
+            refusal = await live.confirm_rollback()
+            self.console.show_notice(refusal or "confirmed in the audit log", "warn" if refusal else "good")
+
+
+def _awaits_confirmation(view: View) -> bool:
+    return view.experiment is not None and view.experiment.awaits_confirmation
 
 
 def _build_cells(entry: ExperimentEntry, run: ExperimentRun | None) -> dict[str, Cell]:

@@ -18,23 +18,49 @@ from console.model.incident import Incident, Vantage
 from console.model.text import pluralize
 from console.model.ticket import Ticket, TicketAct
 from console.model.view import View
-from console.ui.blank_view import BLANK_VIEW
 from console.ui.formatting import format_clock, format_seconds
+from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
-from console.ui.messages import TicketActRequested, TicketsChanged
-from console.ui.overlays.ticket_note import NotePrompt
+from console.ui.messages import Notice, TicketActRequested, TicketsChanged
 from console.ui.panes import ticket as tickets
-from console.ui.panes.findings import Findings
-from console.ui.styled_text import EMPTY_LINE, Line, line
-from console.ui.styles import find_style_sheets
+from console.ui.panes.ticket import Findings
+from console.ui.styled_text import EMPTY_LINE, Line, line, wrap
 from console.ui.table import Cell, Column, fit_grid
+from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row, filter_rows
 
+from ..overlays.command import Prompt
 from .base import ConsoleScreen
-from .loaded import LoadedScreen
+from .kinds import LoadedScreen
 
 FLICKER_KEY = "flickers"
 NO_TICKET = "there is no ticket: withdrawn and informative incidents get none"
+
+
+class NotePrompt(Prompt):
+    """The input line for the note."""
+
+    def __init__(self, ticket: str) -> None:
+        super().__init__()
+        self.ticket = ticket
+
+    def get_title(self) -> str:
+        return f"Note on {self.ticket}"
+
+    def build_rows(self, columns: int) -> list[Row]:
+        text = "Information for the next time this happens. The note is stored with the ticket."
+        return [Row(line((r, "t"))) for r in wrap(text, columns)]
+
+    def build_footer(self) -> Line:
+        return line(("enter", "key"), (" note", "dim"), (" · ", "faint"), ("esc", "key"), (" cancel", "dim"))
+
+    async def accept(self) -> None:
+        text = self.input.value.strip()
+        if not text:
+            self.host.post_message(Notice("a note needs a text", "warn"))
+            return
+        self.host.close_overlay()
+        self.host.post_message(TicketActRequested(self.ticket, TicketAct.NOTE, text))
 
 
 def _list_columns(cluster: Cluster) -> tuple[Column, ...]:

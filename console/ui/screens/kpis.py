@@ -8,12 +8,12 @@ from console.model.listed_rows import Kpi, KpiResult
 from console.model.text import pluralize
 from console.ui.keys import Where, build_bindings
 from console.ui.styled_text import EMPTY_LINE, Line, line
-from console.ui.styles import find_style_sheets
 from console.ui.table import Cell, Column, fit_grid
+from console.ui.themes import find_style_sheets
 from console.ui.widgets.chart import draw_sparkline
 from console.ui.widgets.listing import Listing, Row, filter_rows
 
-from .loaded import LoadedScreen
+from .kinds import LoadedScreen
 
 WINDOW_DAYS = (1, 7, 30, 90)  # days
 KPI_COLUMNS = (

@@ -9,11 +9,11 @@ from console.model.view import Sight, View
 from console.ui.keys import Where, build_bindings
 from console.ui.panes.regions import RegionTable, RegionText
 from console.ui.panes.throughput import ThroughputChart
-from console.ui.styles import find_style_sheets
+from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing
 
 from .base import ConsoleScreen
-from .playable import PlayableScreen
+from .kinds import PlayableScreen
 
 MIN_CHART_SCREEN_ROWS = 30
 

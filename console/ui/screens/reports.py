@@ -14,11 +14,11 @@ from console.ui.messages import Notice
 from console.ui.panes.comparison import build_comparison
 from console.ui.panes.run_progress import STATUS_TONES
 from console.ui.styled_text import EMPTY_LINE, Line, line
-from console.ui.styles import find_style_sheets
 from console.ui.table import Cell, Column, fit_grid
+from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row, filter_rows
 
-from .loaded import LoadedScreen
+from .kinds import LoadedScreen
 
 REPORT_COLUMNS = (
     Column("mark", "", 1, 100),

@@ -11,7 +11,7 @@ from console.ui.styled_text import EMPTY_LINE, Line, line
 from console.ui.table import Cell, Column, fit_grid
 from console.ui.widgets.listing import Listing, Row, filter_rows
 
-from .loaded import LoadedScreen
+from .kinds import LoadedScreen
 
 SERVICE_COLUMNS = (
     Column("standing", "STATE", 16, 100),

@@ -12,7 +12,7 @@ from textual.strip import Strip
 from textual.widget import Widget
 
 from console.ui.styled_text import EMPTY_LINE, STYLE_NAMES, TEXT_STYLE, Line, Span, count_cells, measure_width, pad
-from console.ui.terminal_image import Piece
+from console.ui.terminal.image import Piece
 
 # The background of the selected row covers neither the frame nor text with its own background.
 _STYLES_WITHOUT_CURSOR = frozenset(

@@ -1,15 +1,36 @@
-"""Draw the throughput plot as text, from zero and in whole seconds; a gap, a zero and a dip look different."""
+"""Draw large digits and the throughput plot as text; in the plot a gap, a zero and a dip look different."""
 
 from __future__ import annotations
 
 import math
 from collections.abc import Callable, Sequence
+from functools import lru_cache
 from itertools import groupby
 
 from console.model.cluster import Interval
 from console.ui.formatting import format_axis_number
 from console.ui.styled_text import Line, Span, count_cells
 
+# the three rows of each character, five half-block pixels high
+_DIGIT_SHAPES = {
+    "0": ("█▀█", "█ █", "▀▀▀"),
+    "1": ("▀█ ", " █ ", "▀▀▀"),
+    "2": ("▀▀█", "█▀▀", "▀▀▀"),
+    "3": ("▀▀█", " ▀█", "▀▀▀"),
+    "4": ("█ █", "▀▀█", "  ▀"),
+    "5": ("█▀▀", "▀▀█", "▀▀▀"),
+    "6": ("█▀▀", "█▀█", "▀▀▀"),
+    "7": ("▀▀█", "  █", "  ▀"),
+    "8": ("█▀█", "█▀█", "▀▀▀"),
+    "9": ("█▀█", "▀▀█", "▀▀▀"),
+    "k": ("█ ▄", "██ ", "▀ ▀"),
+    "M": ("█▄█", "█▀█", "▀ ▀"),
+    "-": ("   ", "▀▀▀", "   "),
+    ":": ("▄", "▄", " "),
+    ".": (" ", " ", "▀"),
+    ",": (" ", " ", " "),  # a gap, because a comma of half blocks looks like a point
+    " ": ("   ", "   ", "   "),
+}
 BLOCK_GLYPHS = " ▁▂▃▄▅▆▇█"
 MARK_STYLES = {"fault": "bad", "detected": "warn", "reverted": "ok", "recovered": "ok"}
 MARK_GLYPHS = {"fault": "◆", "detected": "▲", "reverted": "●", "recovered": "●"}
@@ -22,6 +43,15 @@ PLOT_REACH_S = 90.0
 SPARKLINE_STEP_S = 2
 POINT_LIFETIME_S = 12.0  # a point is drawn until the next one, but at most for so long
 Points = Sequence[tuple[float, float]]  # time and value, oldest first
+
+
+@lru_cache(maxsize=32)
+def draw_large_digits(text: str, style: str) -> tuple[Line, Line, Line]:
+    """Return three lines that show the text in large digits; characters without a shape are left out."""
+    shapes = [_DIGIT_SHAPES[ch] for ch in text if ch in _DIGIT_SHAPES]
+    rows = (" ".join(shape[n] for shape in shapes) for n in range(3))
+    top, middle, bottom = (((row, style),) for row in rows)
+    return (top, middle, bottom)
 
 
 def draw_sparkline(values: Sequence[float | None]) -> str:

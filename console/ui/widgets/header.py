@@ -9,10 +9,16 @@ from textual.message import Message
 from textual.reactive import reactive
 
 from console.model.view import Level, Mode, View
-from console.ui.blank_view import BLANK_VIEW
 from console.ui.formatting import format_age, format_clock, shorten_number
-from console.ui.load_status import LoadState, find_last_interval, find_load_state
-from console.ui.status_words import LEVEL_STYLES, choose_state_word, has_active_faults
+from console.ui.host import BLANK_VIEW
+from console.ui.status_words import (
+    LEVEL_STYLES,
+    LoadState,
+    choose_state_word,
+    find_last_interval,
+    find_load_state,
+    has_active_faults,
+)
 from console.ui.styled_text import Line, clean_text, clip, count_cells, line, measure_width, pad
 
 from .board import Board

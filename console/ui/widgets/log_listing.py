@@ -26,7 +26,7 @@ from console.ui.styled_text import (
     pad,
     wrap,
 )
-from console.ui.terminal_image import Piece
+from console.ui.terminal.image import Piece
 
 from .listing import Listing, Row
 

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from console.experiments import library
-from console.extras.advisor.checks.change_plan import PLAN_RULES, format_plan
+from console.extras.advisor.checks.diff_file import PLAN_RULES, format_plan
 
 
 @pytest.mark.parametrize(

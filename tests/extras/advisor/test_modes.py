@@ -9,8 +9,8 @@ import pytest
 
 from console.experiments import library
 from console.extras.advisor.advisor import Advisor
-from console.extras.advisor.change_kinds import load_change_kinds
 from console.extras.advisor.conversation import Conversations
+from console.extras.advisor.design_facts import load_change_kinds
 from console.extras.advisor.fact import FactSources
 from console.extras.advisor.manual_index import read_whole_sections
 from console.extras.advisor.prompts import BadMode, find_flaws, load_modes, read_mode
@@ -21,7 +21,7 @@ from console.session.run_reports import Reports
 from console.session.search_desk import SearchDesk
 from console.session.tickets import Tickets
 from console.settings import Settings
-from console.storage import Database, store_space
+from console.storage import Database, diary
 from console.storage.database import open_database
 
 from .grounds import ask_advisor, build_diagnosed_view, build_fact_sources, wait_for_answer
@@ -133,7 +133,7 @@ async def test_growth_is_a_line_through_the_hours(tmp_path: Path) -> None:
         now = time.time()
         for hour in range(48):
             left = 50e9 - 1e9 * (hour / 24 - 2)
-            await store_space.record_sizes(db, "lab", now - (48 - hour) * 3600, {"tikv0": (100e9, left)})
+            await diary.record_sizes(db, "lab", now - (48 - hour) * 3600, {"tikv0": (100e9, left)})
         answer = await wait_for_answer(_build_advisor(db).ask("", "capacity"))
     assert "full in 50 days" in answer.text or "full in 51 days" in answer.text
 

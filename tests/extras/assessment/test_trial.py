@@ -11,8 +11,7 @@ import pytest
 from console.cli.main import run
 from console.extras.assessment import attacks, trial
 from console.extras.assessment.desk import TrialDesk, is_critical
-from console.extras.assessment.special_checks import CHECKED_APART, run_check
-from console.extras.assessment.trial import TrialVerdict
+from console.extras.assessment.trial import CHECKED_APART, TrialVerdict, run_check
 from console.model.listed_rows import TrialOutcome
 from console.sim.scenarios import load_scenarios
 from console.storage import trials

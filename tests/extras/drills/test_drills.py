@@ -10,11 +10,19 @@ import pytest
 
 from console.diagnose.pipeline import JudgedIncident
 from console.extras.advisor.checks import postmortem_text
-from console.extras.drills import certificate
+from console.extras.drills import learning_path
+from console.extras.drills.curtain import NoRepair, parse_repair
 from console.extras.drills.deed_watch import DeedWatch
 from console.extras.drills.drill import LEVEL_NAMES, NO_FAULT, BadDrill, Drill, load_drills, read_drill
-from console.extras.drills.drill_answer import DrillAnswer, NoAnswer, parse_answer
-from console.extras.drills.drill_score import HINT_PRICE, DeedResult, Truth, judge_drill
+from console.extras.drills.drill_score import (
+    HINT_PRICE,
+    DeedResult,
+    DrillAnswer,
+    NoAnswer,
+    Truth,
+    judge_drill,
+    parse_answer,
+)
 from console.extras.drills.learning_path import (
     REPEAT_AFTER_S,
     choose_next_drill,
@@ -22,8 +30,7 @@ from console.extras.drills.learning_path import (
     list_learners,
     list_progress,
 )
-from console.extras.drills.reading import SECTION_TEXTS, build_text, judge_sections
-from console.extras.drills.repair_order import NoRepair, parse_repair
+from console.extras.drills.lesson import SECTION_TEXTS, build_text, judge_sections
 from console.extras.drills.scripted_operator import play_drill, try_drill
 from console.extras.drills.veil import SecretDrill, build_learner_session
 from console.model.fault import InjectionState
@@ -199,14 +206,14 @@ async def test_what_was_tried_is_kept_by_person(tmp_path: Path) -> None:
 
 async def test_a_certificate_is_sealed_and_a_changed_one_is_found_out(tmp_path: Path) -> None:
     assert list_finished_levels(_build_passed_attempts()[:-1], load_drills()) == (1, 2, 3)
-    page = certificate.build_page("Ann <b>", 1, _build_passed_attempts(), load_drills(), NOW)
+    page = learning_path.build_page("Ann <b>", 1, _build_passed_attempts(), load_drills(), NOW)
     assert "Find the dead store | 90" in page
     assert "<b>" not in page
     async with open_database(tmp_path) as db:
-        written = await certificate.write_certificate(db, tmp_path, "Ann <b>", page, 1)
-        assert await certificate.find_changes(db, written) == []
+        written = await learning_path.write_certificate(db, tmp_path, "Ann <b>", page, 1)
+        assert await learning_path.find_changes(db, written) == []
         written.write_text(page.replace("90", "100"))
-        assert any("changed since it was sealed" in w for w in await certificate.find_changes(db, written))
+        assert any("changed since it was sealed" in w for w in await learning_path.find_changes(db, written))
 
 
 def test_a_file_that_is_no_drill_is_one_line(tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from console.extras.synthesis import local_reader
-from console.extras.synthesis.statement import split_statements
+from console.extras.synthesis.claim import split_statements
 
 REWORDED_PAIR = "Ann: We test a restore every month.\nBo: We have never tried restoring from a backup."
 FIGURES = "Ann: The store recovers within 30 s.\nBo: The store recovers within 90 s."

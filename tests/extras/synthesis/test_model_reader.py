@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 from aiohttp import web
 
+from console.diagnose.llm.message import DiagnosisFailed
 from console.diagnose.llm.model_client import build_model_settings
-from console.diagnose.llm.stream import DiagnosisFailed
+from console.extras.synthesis.claim import Statement, split_statements
 from console.extras.synthesis.model_reader import find_contradictions
-from console.extras.synthesis.statement import Statement, split_statements
 from console.settings import DiagnoseSettings
 from console.sim.wire.anthropic.server import ModelBehaviour, ModelEndpoint
 

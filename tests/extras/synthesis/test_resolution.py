@@ -2,7 +2,7 @@
 
 import pytest
 
-from console.extras.synthesis.statement import split_statements
+from console.extras.synthesis.claim import split_statements
 from console.extras.synthesis.text_claims import find_contradictions, settle_contradiction
 
 

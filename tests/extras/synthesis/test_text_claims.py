@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.extras.synthesis.statement import split_statements
+from console.extras.synthesis.claim import split_statements
 from console.extras.synthesis.text_claims import find_contradictions, settle_contradiction
 
 RECOVERY_CLAIM = "The store recovers within {} after a kill."

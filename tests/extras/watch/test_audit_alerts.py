@@ -1,11 +1,11 @@
 """Test what a watch reads from the audit log and writes to it, and the figures that follow."""
 
-from console.experiments.runs.escalation import escalate_run
-from console.extras.watch.alerts.audit_alerts import AuditAlerts
+from console.experiments.runs.handed_on import escalate_run
 from console.extras.watch.alerts.courier import Courier
+from console.extras.watch.alerts.other_causes import AuditAlerts
 from console.extras.watch.alerts.outbox import Outbox
 from console.extras.watch.alerts.register import AlertRegister
-from console.extras.watch.forged_requests import ForgedRequests
+from console.extras.watch.endpoints import ForgedRequests
 from console.model.fault import Outcome
 from console.reports.kept_figures import load_period_figures
 from console.settings import AlertRoute

@@ -5,7 +5,7 @@ import time
 import pytest
 
 from console.extras.watch import scheduled_jobs
-from console.extras.watch.alerts.audit_alerts import AuditAlerts
+from console.extras.watch.alerts.other_causes import AuditAlerts
 from console.extras.watch.scheduled_jobs import DAY_S, SCHEDULE_LEASE, find_next_monday, run_due_jobs
 from console.settings import ScheduleSettings
 from console.storage.database import open_database

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from console.diagnose.confidence import Platt
+from console.diagnose.rules import Platt
 from console.sim.evaluate.calibration import JudgedAnswer, calculate_brier, cross_validate, fit_line
 
 

@@ -1,1 +1,50 @@
 """Checks of files without a model: each module covers one kind of file and reports weaknesses with their remedies."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from console.model.text import clean_line, escape_markdown, redact_secrets
+
+CRITICAL, WARNING, NOTE = "critical", "warning", "note"
+UNREAD = "not read"  # in place of a gravity: a part of the file that was not checked
+_GRAVITY_ORDER = (CRITICAL, WARNING, NOTE)
+MAX_WEAKNESSES = 40
+MAX_UNREAD = 12
+
+
+@dataclass(frozen=True, slots=True)
+class Weakness:
+    """A weakness. `where`: its place, as `docker-compose.yaml: services.pd0.ports` or a line; `remedy`: the fix."""
+
+    gravity: str
+    where: str
+    what: str
+    remedy: str = ""
+
+    def __str__(self) -> str:
+        remedy = f" {self.remedy}" if self.remedy else ""
+        where = clean_line(self.where, 120)
+        # Behind a name such as `services.secret-store` a colon would make the next word look like a secret.
+        separator = ":" if redact_secrets(f"{where}: word").endswith("word") else ","
+        return f"- **{self.gravity}** {where}{separator} {escape_markdown(self.what, 300)}.{remedy}"
+
+
+def format_weaknesses(found: Sequence[Weakness], checked_points: str) -> str:
+    """Return the weaknesses as a list, the most serious first, and then the parts that were not read. Only a file that
+    has neither is said to have no weakness."""
+    if not found:
+        return f"No weakness was found. Checked: {checked_points}."
+    unread = [w for w in found if w.gravity == UNREAD]
+    ranked = sorted((w for w in found if w.gravity != UNREAD), key=lambda w: _GRAVITY_ORDER.index(w.gravity))
+    head = [] if ranked else ["The check is incomplete:", ""]
+    return "\n".join([*head, *_format_rows(ranked, MAX_WEAKNESSES), *_format_rows(unread, MAX_UNREAD)])
+
+
+def _format_rows(found: Sequence[Weakness], limit: int) -> list[str]:
+    distinct = list(dict.fromkeys(found))
+    left_out = Counter(w.gravity for w in distinct[limit:])
+    more = ", ".join(f"{count:,} {gravity}" for gravity, count in left_out.items())
+    return [*map(str, distinct[:limit]), *([f"- and {left_out.total():,} more ({more})"] if left_out else [])]

@@ -5,19 +5,43 @@ A field that the checks do not know, or whose value is outside the file, is repo
 
 from __future__ import annotations
 
+import ipaddress
 import posixpath
 import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from console.boundary.shapes import read_list, read_mapping
+from console.model.redaction import redact_shapes
+from console.model.secret_names import is_secret_name
 from console.observe.own_labels import ALLOW_LABEL
 
-from .compose_ports import check_port
-from .compose_secrets import find_secrets
-from .compose_values import UNKNOWN_VALUE, interpolate, is_true, read_pairs
-from .weakness import CRITICAL, NOTE, UNREAD, WARNING, Weakness
+from . import CRITICAL, NOTE, UNREAD, WARNING, Weakness
 
+UNKNOWN_VALUE = "$VARIABLE"  # stands for a variable without a default
+MAX_NESTING = 10  # of variables in the defaults of others
+_DOLLAR_SIGN = "\ue000"  # stands for `$$` until all variables are replaced
+_UNKNOWN_MARK = "\ue001"
+_VARIABLE_PATTERN = re.compile(r"\$\{\w++(?::?([-?+])([^${}]*+))?\}|\$[A-Za-z_]\w*+")
+CRITICAL_PORTS = {2379: "PD", 2380: "PD's peers", 20160: "TiKV", 20180: "TiKV's status", 2375: "Docker"}
+KNOWN_PORTS = {**CRITICAL_PORTS, 4000: "TiDB", 9090: "Prometheus", 3000: "Grafana"}
+_PORT_RANGE = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?")
+_REMEDY = "Use Compose's secrets, or a variable of the shell such as `${NAME:?}`."
+_PAIR_FIELDS = ("environment", "labels", "args", "annotations", "options", "driver_opts")
+_REFERENCE_FIELDS = ("secrets", "credential_spec", "ports", "volumes", "depends_on", "networks", "image", "env_file")
+_SWITCH_WORDS = "true|false|yes|no|on|off|none|null|enabled?|disabled?|required|optional|[01]"
+_NO_SECRET = rf"(?:{_SWITCH_WORDS}|(?:~|\.{{0,2}})/[\w.-]++(?:/[\w.-]++)++|\.{{1,2}}/[\w.-]++|file:\S++)"
+_NO_SECRET_VALUE = re.compile(rf"(?i){_NO_SECRET}|\$\{{?\w++\}}?|\$\(.*\)")
+_NO_SECRET_PART = re.compile(
+    rf"(?i)(?<=[=\s\"']){_NO_SECRET}(?![^\s\"';])|\$\([^()]*+\)|`[^`]*+`|(?<![^\s=\"'])[\w.-]*+\$VARIABLE[^\s\"']*+"
+)
+_NO_SECRET_NAME = re.compile(
+    r"(?i)initial.cluster.token|(?:^|[_.-])(?:days|hours|minutes|seconds|ms|interval|rounds|port|host|user(?:name)?|region)$"
+)
+_URL_ACCOUNT = re.compile(r"(?<=://)[^\s/:@]*+(?::([^\s]*?))?@(?![^\s/]*@)")
+_DRIVER_ACCOUNT = re.compile(r"(?<![\w.-])[\w.-]++:\$VARIABLE@")
+_NO_PASSWORD_NAME = re.compile(r"(?i)ALLOW_(?:EMPTY_(?:ROOT_)?PASSWORD|NONE_AUTHENTICATION)")
+MAX_TEXT_LENGTH = 4000  # characters that are searched for addresses at once
 CHECKED_POINTS = (
     "ports open to everybody, the Docker socket, privileges, host namespaces, secrets written out, production labels, "
     "images without a version, missing limits"
@@ -49,6 +73,105 @@ _KNOWN_FIELD = re.compile(  # the other fields of a service in the Compose speci
 )
 _TOP_FIELDS = ("version", "name", "services", "networks", "volumes", "configs", "secrets", "models")
 ComposeService = Mapping[str, Any]
+
+
+def interpolate(value: Any) -> str:
+    """Return a value as text, with each variable replaced by its default or by `UNKNOWN_VALUE`."""
+    text = "" if value is None else str(value).replace("$$", _DOLLAR_SIGN)
+    for _ in range(MAX_NESTING):
+        text, count = _VARIABLE_PATTERN.subn(lambda match: match[2] if match[1] == "-" else _UNKNOWN_MARK, text)
+        if not count:
+            break
+    return text.replace(_DOLLAR_SIGN, "$").replace(_UNKNOWN_MARK, UNKNOWN_VALUE)
+
+
+def is_true(value: Any) -> bool:
+    """Return whether a switch is on."""
+    return interpolate(value).lower() in ("true", "yes", "y", "on", "1")
+
+
+def read_pairs(value: Any) -> dict[str, Any]:
+    """Return the names and values of a mapping, or of a list of `NAME=value`."""
+    if isinstance(value, Mapping):
+        return {str(name): item for name, item in value.items()}
+    return dict(str(item).partition("=")[::2] for item in value) if isinstance(value, list) else {}
+
+
+def check_port(where: str, port: Any, *, is_member: bool = False) -> Iterator[Weakness]:
+    """Yield the weakness of an item of `ports`. Without a port of the host it is published too, at a random one.
+    `is_member`: the service is PD or TiKV, whose every port is critical."""
+    if isinstance(port, Mapping):
+        host, target, protocol = (interpolate(port.get(name)) for name in ("host_ip", "target", "protocol"))
+    else:
+        text, _, protocol = interpolate(port).strip().partition("/")
+        head, _, target = text.rpartition(":")
+        host = head.rpartition(":")[0]
+    reach, ports = _describe_reach(host.strip("[]")), _PORT_RANGE.fullmatch(target)
+    if reach == "":
+        return
+    if reach is None or ports is None:
+        reason = "has a variable without a default" if UNKNOWN_VALUE in host + target else "is in no form of Compose"
+        yield Weakness(UNREAD, where, f"`{port}` {reason}, so it may be open to other machines")
+        return
+    is_tcp = protocol.lower() in ("", "tcp")
+    known = [n for n in KNOWN_PORTS if is_tcp and int(ports[1]) <= n <= int(ports[2] or ports[1])]
+    names = f" ({', '.join(KNOWN_PORTS[n] for n in known)})" if known else "" if is_tcp else f"/{protocol}"
+    yield Weakness(
+        CRITICAL if (is_member and is_tcp) or CRITICAL_PORTS.keys() & known else WARNING,
+        where,
+        f"port {target}{names} is open to {reach}",
+        f"Bind it to 127.0.0.1, or protect it with TLS: `127.0.0.1:…:{target}`.",
+    )
+
+
+def _describe_reach(host: str) -> str | None:
+    """Return who reaches an address of the host: empty for this machine alone, None if that is not known."""
+    try:
+        address = ipaddress.ip_address(host or "::")
+    except ValueError:
+        return "" if host == "localhost" else None
+    if (getattr(address, "ipv4_mapped", None) or address).is_loopback:
+        return ""
+    return "every address of this machine" if address.is_unspecified else f"the network of {address}"
+
+
+def find_secrets(where: str, data: Mapping[str, Any]) -> Iterator[Weakness]:
+    """Yield the secrets in the fields of a service, or of another part of the file."""
+    for field, value in data.items():
+        place = f"{where}.{field}"
+        if field in _REFERENCE_FIELDS:
+            continue
+        if field in _PAIR_FIELDS:
+            for name, item in read_pairs(value).items():
+                yield from _check_variable(place, name, interpolate(item))
+        elif isinstance(value, Mapping):
+            yield from find_secrets(place, value)
+        elif isinstance(value, list) and any(isinstance(item, Mapping) for item in value):
+            yield from find_secrets(place, {str(n): item for n, item in enumerate(value)})
+        elif _has_secret(" ".join(map(interpolate, value if isinstance(value, list) else [value]))):
+            yield Weakness(CRITICAL, place, "a secret is in the file in plain text", _REMEDY)
+
+
+def _check_variable(where: str, name: str, value: str) -> Iterator[Weakness]:
+    is_named = is_secret_name(name) and not _NO_SECRET_NAME.search(name)
+    is_literal = bool(value) and UNKNOWN_VALUE not in value and not _NO_SECRET_VALUE.fullmatch(value)
+    if _NO_PASSWORD_NAME.search(name) and is_true(value):
+        yield Weakness(WARNING, where, f"{name} lets everybody log in")
+    elif (is_named and is_literal) or _has_secret(value):
+        yield Weakness(CRITICAL, where, f"the value of {name} is in the file in plain text", _REMEDY)
+
+
+def _has_secret(text: str) -> bool:
+    """Return whether a text has the shape of a secret, apart from variables, switches and the paths of files."""
+    words = []
+    for word in text.split(" "):
+        if "://" in word and "@" in word and len(word) <= MAX_TEXT_LENGTH:
+            if any(password and "$" not in password for password in _URL_ACCOUNT.findall(word)):
+                return True
+            word = _URL_ACCOUNT.sub("", word)
+        words.append("" if "initial-cluster-token" in word else word)
+    plain = _NO_SECRET_PART.sub("$X", _DRIVER_ACCOUNT.sub("", " ".join(words)))
+    return redact_shapes(plain) != plain
 
 
 def is_compose(data: Mapping[str, Any]) -> bool:

@@ -9,7 +9,7 @@ from console.experiments.parser import ReadingError, parse_document
 from console.experiments.validation import check_experiment
 from console.model.experiment import Experiment
 
-from .weakness import CRITICAL, NOTE, WARNING, Weakness
+from . import CRITICAL, NOTE, WARNING, Weakness
 
 CHECKED_POINTS = (
     "what the validator asks for, a hypothesis that can be refuted, blast radius, abort conditions, time to recover"

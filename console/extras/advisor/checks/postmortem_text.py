@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from .weakness import CRITICAL, NOTE, WARNING, Weakness
+from . import CRITICAL, NOTE, WARNING, Weakness
 
 CHECKED_POINTS = (
     "impact in figures, a timeline in order, who noticed and when, causes beyond a person, actions with an owner"

@@ -10,7 +10,7 @@ from console.boundary.toml_text import convert_tables
 from console.model.secret_names import is_secret_name
 from console.settings import Settings
 
-from .weakness import CRITICAL, NOTE, UNREAD, WARNING, Weakness
+from . import CRITICAL, NOTE, UNREAD, WARNING, Weakness
 
 CHECKED_POINTS = "secrets written out, blast radius, missing abort conditions, an unencrypted model address, TLS"
 _REFERENCE_PREFIXES = ("env:", "secret:", "file:")

@@ -3,24 +3,86 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import threading
 import time
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 
 from console.settings import AlertRoute
 
-from .alert import INCIDENT_SOURCE, Alert, Phase
-from .delivery import deliver_alert
+from .alert import INCIDENT_SOURCE, Alert, BadRoute, Phase, resolve_address, should_send
+from .delivery import NotDelivered, deliver_alert
 from .delivery_tracker import DeliveryTracker
-from .outbox import Outbox
+from .outbox import Outbox, QueuedAlert
 from .register import AlertRegister
-from .route import should_send
-from .route_queue import RouteQueue, SendFunction
 
+LOG = logging.getLogger(__name__)
+MIN_PAUSE_S, MAX_PAUSE_S = 2.0, 300.0  # pauses between attempts
+CHECK_PERIOD_S = 1.0
+SendFunction = Callable[[str, Alert], None]
 HOUR_S = 3600.0
+
+
+class RouteQueue:
+    """The queue of one route. `send` delivers one alert; it blocks and raises NotDelivered. `report` is called after
+    each attempt, with the reason of a failure. `error`: the last failure, empty while the route works."""
+
+    def __init__(
+        self,
+        route: AlertRoute,
+        outbox: Outbox,
+        send: SendFunction = deliver_alert,
+        report: Callable[[Alert, str, str], None] = lambda *_: None,
+    ) -> None:
+        self._route, self._outbox, self._send, self._report = route, outbox, send, report
+        self._pause = self._next_at = 0.0
+        self._busy = asyncio.Lock()
+        self.error = ""
+
+    async def run(self) -> None:
+        """Deliver until cancelled."""
+        while True:
+            await self.deliver_due()
+            await asyncio.sleep(CHECK_PERIOD_S)
+
+    async def deliver_due(self) -> None:
+        """Deliver the due alerts, oldest first, until one fails."""
+        async with self._busy:
+            lock = await asyncio.to_thread(self._outbox.lock_route, self._route.name)
+            if lock is None:
+                return
+            try:
+                for queued in await asyncio.to_thread(self._outbox.list_alerts, self._route.name):
+                    if time.time() < self._next_at or not await self._try_delivery(queued):
+                        return
+            finally:
+                lock.close()
+
+    async def _try_delivery(self, queued: QueuedAlert) -> bool:
+        """Try to deliver one alert, and return whether the next one may follow."""
+        try:
+            await asyncio.to_thread(self._send_alert, queued.alert)
+        except (NotDelivered, BadRoute) as error:
+            requested_wait_s = error.wait_s if isinstance(error, NotDelivered) else 0.0
+            self._pause = min(MAX_PAUSE_S, max(MIN_PAUSE_S, self._pause * 2))
+            self._next_at = time.time() + max(requested_wait_s, self._pause)
+            if self.error != str(error):
+                LOG.warning("alerts to %s do not arrive: %s", self._route.name, error)
+            self.error = str(error)
+            self._report(queued.alert, self._route.name, self.error)
+            if not (isinstance(error, NotDelivered) and error.final):
+                return False
+        else:
+            self._pause, self.error = 0.0, ""
+            self._report(queued.alert, self._route.name, "")
+        await asyncio.to_thread(self._outbox.remove_alert, queued)
+        return True
+
+    def _send_alert(self, alert: Alert) -> None:
+        self._send(resolve_address(self._route), alert)
 
 
 @dataclass(slots=True)

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import ast
 import json
 import logging
+import re
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
@@ -12,16 +14,49 @@ from pathlib import Path
 from typing import Any
 
 from console.boundary.web_api import ApiError, call_api
-from console.model.text import redact_known_secrets
-from console.reports.plain_table import align_tables
+from console.model.text import clean_line, redact_known_secrets
+from console.reports.markup import align_tables
 from console.settings import AlertRoute
 
-from .alert import Alert, Phase
-from .refusal import describe_refusal
-from .route import BadRoute, resolve_address
+from .alert import Alert, BadRoute, Phase, resolve_address
+
+MAX_ANSWER_LENGTH = 120  # characters: services begin with the reason, and pages of HTML hold none
+_ANSWER_LINE = re.compile(r"\s*Response Details:\s*(.*)", re.DOTALL)
+_CONNECTION_ERROR = re.compile(
+    r"\[Errno -?\d+\] ([\w ,-]+)|((?:Read|Connect\w*) timed out)|(certificate verify failed[\w :-]*)|"
+    r"\[SSL: \w+\] ([\w ]+)|((?:Remote end c|C)losed connection[\w ]*)|(Connection (?:to \S+ )?timed out)"
+)
 
 PAGERDUTY_URL = "https://events.pagerduty.com/v2/enqueue"
 DEADLINE_S = 10.0
+
+
+def describe_refusal(logged: Sequence[tuple[str, str]]) -> str:
+    """Return the summary with the first words of the answer. `logged`: level and text of apprise's lines.
+
+    The summary names the status; the answer itself, or the error of the connection, stands in a line for debugging.
+    Such a line also holds the address, which is a secret, so only known parts of it are passed on.
+    """
+    summary = next((text for level, text in reversed(logged) if level in ("WARNING", "ERROR")), "it gave no reason")
+    details = [found for level, text in logged if level == "DEBUG" and (found := _read_detail(text))]
+    return clean_line(": ".join([summary.rstrip(". "), *details[-1:]]), 250)
+
+
+def _read_detail(text: str) -> str:
+    if answer := _ANSWER_LINE.fullmatch(text):
+        said = " ".join(_decode_answer(answer[1]).split())
+        return "" if said.startswith("<") else said[:MAX_ANSWER_LENGTH]
+    error = _CONNECTION_ERROR.search(text) if "Exception" in text else None
+    return next(filter(None, error.groups()), "").strip().lower() if error else ""
+
+
+def _decode_answer(text: str) -> str:
+    """Return the text of an answer that was logged as Python writes bytes."""
+    try:
+        raw = ast.literal_eval(text)
+    except (ValueError, SyntaxError, MemoryError, RecursionError):
+        return text
+    return raw.decode(errors="replace") if isinstance(raw, bytes) else text
 
 
 class NotDelivered(Exception):

@@ -13,10 +13,9 @@ from console.model.ticket import Ticket, TicketState
 from console.settings import AlertRoute
 from console.storage import Database, StorageError, tickets
 
-from .alert import Alert, Phase, build_text
+from .alert import Alert, Phase, build_text, should_send
 from .courier import Courier
 from .register import AlertRegister
-from .route import should_send
 
 LOG = logging.getLogger(__name__)
 CHECK_PERIOD_S = 5.0

@@ -14,9 +14,8 @@ from console.boundary.web_api import ApiError, call_api
 from console.model.text import clean_line
 from console.settings import SlackSettings as Settings
 
-from .desk import ChatRequest
+from .desk import ChatRequest, LateAnswers
 from .discord import format_code_block
-from .late_answers import LateAnswers
 from .slash_commands import SlashCommands
 
 LOG = logging.getLogger(__name__)

@@ -1,23 +1,60 @@
-"""The table of commands that every chat offers. None of them injects."""
+"""The commands of a chat. Two change something: acknowledging a ticket, and the kill switch, which a code protects."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import secrets
 import time
 from collections import Counter, defaultdict, deque
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 
-from console.model.text import clean_block, find_nearest
+from console.model.text import clean_block, clean_line, find_nearest
+from console.model.ticket import TicketAct
 
-from . import answers, operator_acts
+from . import answers
 from .desk import ChatDesk, ChatRequest
 
+CODE_LIFETIME_S = 60.0
 LOG = logging.getLogger(__name__)
 ANSWER_TIMEOUT_S = 120.0
 MAX_ANSWER_LENGTH = 6000  # characters; each chat has a lower limit of its own
 MINUTE_S, MAX_PER_MINUTE = 60.0, 20  # commands of one user
+
+
+async def acknowledge_ticket(desk: ChatDesk, request: ChatRequest) -> str:
+    """Acknowledge a ticket; the text is its id, as `T3`, and optionally a comment."""
+    ticket, _, comment = request.text.partition(" ")
+    message, _ = await desk.session.desks.tickets.act(
+        ticket, TicketAct.ACK, f"{comment} (by {request.name}, {request.who})".strip()
+    )
+    return message
+
+
+async def revert_with_code(desk: ChatDesk, request: ChatRequest) -> str:
+    """List what would be reverted, and return a code. When the same user sends the code within a minute, revert
+    everything."""
+    code, valid_until = desk.revert_codes.get(request.who, ("", 0.0))
+    if request.text:
+        desk.revert_codes.pop(request.who, None)  # a code can be tried only once
+        if (
+            not code
+            or time.monotonic() > valid_until
+            or not secrets.compare_digest(code.encode(), request.text.encode())
+        ):
+            return "This code is wrong or older than a minute. Send `revert` without a code for a new one."
+        return await desk.actions.revert_all()
+    injected = await desk.actions.list_injected()
+    code = secrets.token_hex(3)
+    desk.revert_codes[request.who] = (code, time.monotonic() + CODE_LIFETIME_S)
+    injected_lines = (
+        "\n".join(f"  {clean_line(i, 200)}" for i in injected) or "  no known fault; leftovers will be searched for"
+    )
+    return (
+        f"This reverts, on every cluster of this console:\n{injected_lines}\n"
+        f"and blocks injections until somebody arms the console again.\nTo confirm: revert {code}"
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +98,7 @@ _BUILT_IN_COMMANDS = (
     SlashCommand(
         "ack",
         "acknowledge a ticket: you work on it",
-        operator_acts.acknowledge_ticket,
+        acknowledge_ticket,
         "ticket",
         argument_required=True,
         for_operators=True,
@@ -69,7 +106,7 @@ _BUILT_IN_COMMANDS = (
     SlashCommand(
         "revert",
         "revert all faults; asks for a code first",
-        operator_acts.revert_with_code,
+        revert_with_code,
         "code",
         for_operators=True,
         private=True,

@@ -1,16 +1,23 @@
-"""Requests to GitHub's API for the repository in the settings."""
+"""Requests to GitHub's API for the repository in the settings, and the one issue that a ticket may have."""
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
 from console.boundary import caps
+from console.boundary.secret_reference import resolve_secret
 from console.boundary.shapes import read_list, read_mapping
-from console.boundary.web_api import call_api
-from console.model.text import redact_known_secrets
-from console.settings import GitHubSettings
+from console.boundary.web_api import ApiError, call_api
+from console.model.text import clean_line, redact_known_secrets
+from console.session.factory import describe_operator
+from console.session.tickets import draft_postmortem
+from console.settings import GitHubSettings, SettingsError
+from console.storage import Database
+from console.storage.audit import append
+from console.storage.tickets import ISSUE_ENTRY, list_entries, record_issue
 
 MAX_BODY_LENGTH = 60_000  # characters; GitHub's limit is 65,536
 PAGE_ITEMS, MAX_PAGES = 100, 30  # GitHub lists 3,000 files of a pull request at most
@@ -39,3 +46,30 @@ def list_items(settings: GitHubSettings, token: str, path: str) -> Iterator[Mapp
 def prepare_text(text: str) -> str:
     """Return a text for an issue or a comment: without secrets, notifying nobody, and not too long."""
     return _MENTION_SIGN.sub("@\u200b", redact_known_secrets(text))[:MAX_BODY_LENGTH]
+
+
+def open_issue(settings: GitHubSettings, token: str, title: str, body: str) -> str:
+    """Open an issue and return its address. Blocks. Raises ApiError."""
+    given = {"title": clean_line(title, 250), "body": prepare_text(body)}
+    answer = read_mapping(ask_github(settings, token, "POST", "issues", given))
+    issue_url = clean_line(answer.get("html_url") or "", 300)
+    if not issue_url:
+        raise ApiError("the answer has no address of the issue")
+    return issue_url
+
+
+async def open_ticket_issue(db: Database, settings: GitHubSettings, ticket: str) -> tuple[str, str]:
+    """Return the ticket's id and the issue's address. An issue is opened only if the ticket has none. Raises
+    SettingsError, NoSecret, TicketError, ApiError, StorageError."""
+    if not settings.repository:
+        raise SettingsError("not configured: set `repository` in [github] of the settings")
+    found, text = await draft_postmortem(db, ticket)
+    earlier_urls = [e.text for e in await list_entries(db, found.id) if e.what == ISSUE_ENTRY]
+    if earlier_urls:
+        return found.id, earlier_urls[-1]
+    title = f"{found.id} {found.component}: {found.diagnosis_summary or found.symptom}"
+    token = await asyncio.to_thread(resolve_secret, settings.token)
+    url = await asyncio.to_thread(open_issue, settings, token, title, text)
+    await record_issue(db, describe_operator(), found.id, url)
+    await append(db, describe_operator(), "ticket", {"ticket": found.id, "act": ISSUE_ENTRY, "text": url})
+    return found.id, url

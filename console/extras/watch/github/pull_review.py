@@ -17,8 +17,7 @@ from console.boundary import caps
 from console.boundary.shapes import read_mapping
 from console.boundary.text_file import decode_text
 from console.boundary.web_api import ApiError
-from console.extras.advisor.checks import change_plan, diff_file
-from console.extras.advisor.checks.weakness import format_weaknesses
+from console.extras.advisor.checks import diff_file, format_weaknesses
 from console.extras.advisor.file_facts import check_material
 from console.model.advice import AttachedFile
 from console.model.finite_number import parse_whole
@@ -106,7 +105,7 @@ def _review_file(settings: GitHubSettings, token: str, pull: PullRequest, file: 
     known = {(w.what, w.gravity) for w in found}
     found = [*found, *(w for w in diff_file.find_weaknesses(change) if (w.what, w.gravity) not in known)]
     yield f"{_format_name(file)}, {kind}:\n{format_weaknesses(found, checked)}"
-    if kind == COMPOSE_KIND and (plan := change_plan.format_plan(change)):
+    if kind == COMPOSE_KIND and (plan := diff_file.format_plan(change)):
         yield plan
 
 

@@ -13,13 +13,12 @@ from pathlib import Path
 import pytest
 
 from console.diagnose.pipeline import JudgedIncident
-from console.extras.watch.alerts import route_queue
-from console.extras.watch.alerts.alert import Alert, IncidentAlerts, Phase
+from console.extras.watch.alerts import courier as route_queue
+from console.extras.watch.alerts.alert import Alert, BadRoute, IncidentAlerts, Phase, resolve_address, should_send
 from console.extras.watch.alerts.courier import Courier
 from console.extras.watch.alerts.delivery import NotDelivered
 from console.extras.watch.alerts.outbox import Outbox
 from console.extras.watch.alerts.register import AlertRegister
-from console.extras.watch.alerts.route import BadRoute, resolve_address, should_send
 from console.model.diagnosis import Diagnosis
 from console.model.incident import Finding, Incident, Vantage
 from console.model.vocabulary import Symptom

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from console.extras.watch.alerts.other_causes import TroubleAlerts
 from console.extras.watch.alerts.register import AlertRegister
-from console.extras.watch.alerts.trouble_alerts import TroubleAlerts
 from console.model.cluster import Cluster, PdStore, Store
 from console.model.incident import Finding, Incident, Vantage
 from console.model.vocabulary import Symptom

@@ -7,9 +7,9 @@ import time
 import pytest
 
 from console.extras.watch.chat import slash_commands as command_module
+from console.extras.watch.chat.answers import parse_gib
 from console.extras.watch.chat.desk import ChatRequest
 from console.extras.watch.chat.slash_commands import SlashCommands, build_commands
-from console.extras.watch.chat.system_answers import parse_gib
 from console.model.changed_copy import replace
 from console.model.view import View
 from tests.ui import fakes

@@ -10,7 +10,7 @@ import pytest
 
 from console.boundary.secret_reference import NoSecret
 from console.boundary.web_api import ApiError
-from console.extras.watch.github.ticket_issue import open_ticket_issue
+from console.extras.watch.github.github_api import open_ticket_issue
 from console.settings import GitHubSettings, SettingsError
 from console.storage import Database, tickets
 from console.storage.tickets import TicketError

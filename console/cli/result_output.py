@@ -1,0 +1,123 @@
+"""Hands on the results of a command: as the files of `--junit` and `--html`, and as reports to alert routes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from console.extras import load_extra
+from console.model.exit_codes import ExitCode
+from console.model.text import redact_known_secrets
+
+from .common import F, Failure, build_not_found_failure, build_options
+
+if TYPE_CHECKING:
+    from console.model.experiment import Run
+    from console.reports.results import Results
+    from console.session.options import Options
+    from console.settings import AlertRoute
+
+UNFINISHED = "the command has not ended: it still runs, or it was killed"
+
+
+def result_options(command: F) -> F:
+    """Add `--junit` and `--html`."""
+    file = click.Path(dir_okay=False, path_type=Path)
+    click.option("--html", type=file, help="Also write one page with verdict, chart and timeline.")(command)
+    return click.option("--junit", type=file, help="Also write the result as JUnit XML, for CI.")(command)
+
+
+def collect_results(title: str, junit: Path | None, html: Path | None, work: Callable[[Results], int]) -> int:
+    """Call `work`, write the results that it has added, and return its exit code.
+
+    The files are also written before the work: a bad path then costs no run, and a killed process leaves an error
+    instead of an earlier result. Raises Failure."""
+    from console.reports.results import Results
+
+    if junit is not None and html is not None and junit.resolve() == html.resolve():
+        raise Failure(f"--junit and --html both name {junit}", ExitCode.USAGE)
+    if error := _write_files(Results(title, problem=UNFINISHED), junit, html):
+        raise Failure(error, ExitCode.USAGE)
+    results = Results(title)
+    try:
+        code = work(results)
+    except BaseException as ending:
+        results.problem, results.problem_code = _describe_ending(ending)
+        raise
+    finally:
+        if error := _write_files(results, junit, html):
+            click.echo(f"chaos-console: {error}", err=True)
+    return code or (ExitCode.NOT_RUN if error else ExitCode.OK)
+
+
+def _describe_ending(ending: BaseException) -> tuple[str, int]:
+    if isinstance(ending, click.ClickException):
+        return ending.format_message(), ending.exit_code
+    if isinstance(ending, SystemExit) and isinstance(ending.code, int):
+        return "interrupted by a signal", ending.code
+    if isinstance(ending, (KeyboardInterrupt, click.Abort)):
+        return "interrupted", ExitCode.INTERRUPTED
+    return f"{type(ending).__name__}: {ending}", ExitCode.NOT_RUN
+
+
+def _write_files(results: Results, junit: Path | None, html: Path | None) -> str:
+    """Write the files that were asked for, and return why one could not be written, or an empty text."""
+    from console.reports.result_page import build_page
+    from console.reports.results import build_junit
+
+    errors = []
+    for path, build in ((junit, build_junit), (html, build_page)):
+        try:
+            if path is not None:
+                path.parent.mkdir(parents=True, exist_ok=True)
+                path.write_text(build(results), encoding="utf-8")
+        except OSError as error:
+            errors.append(f"{path} cannot be written: {error.strerror or error}")
+    return "; ".join(errors)
+
+
+def find_route(name: str) -> AlertRoute:
+    """Return the route of that name. Raises Failure if there is none."""
+    routes = {r.name: r for r in build_options().settings.alerts}
+    if name not in routes:
+        raise build_not_found_failure("route", name, routes)
+    return routes[name]
+
+
+def send_run_report(run: Run, options: Options) -> list[str]:
+    """Send the report of a run that passed its mandatory gates to the routes for runs; return a message for each."""
+    from console.experiments.runs.handed_on import has_passed_mandatory_gates
+    from console.reports.run_report import build_report
+
+    if not (routes := _list_run_routes(options)):
+        return []
+    if not has_passed_mandatory_gates(run):
+        return [f"the report is not sent to {r.name}: a mandatory gate has not passed" for r in routes]
+    title, plot = f"{run.status.value}: {run.experiment.title}", options.home / "experiments" / run.id / "plot.svg"
+    title += f". {run.outage}" if run.outage else ""
+    return send_to_run_routes(options, title, build_report(run), [plot] if plot.exists() else [])
+
+
+def send_to_run_routes(options: Options, title: str, text: str, files: Sequence[Path] = ()) -> list[str]:
+    """Send a report (Markdown) to the routes for runs; return a message for each, also for a failure."""
+    messages = []
+    for route in _list_run_routes(options):
+        error = load_extra("deliver_to_route")(route, redact_known_secrets(title), redact_known_secrets(text), files)
+        messages.append(
+            f"the report was not sent to {route.name}: {error}" if error else f"the report was sent to {route.name}"
+        )
+    return messages
+
+
+def _list_run_routes(options: Options) -> list[AlertRoute]:
+    return [route for route in options.settings.alerts if "runs" in route.sources]
+
+
+def send_report(name: str, title: str, text: str, files: Sequence[Path] = ()) -> None:
+    """Send a report (Markdown) to a route now. Raises Failure."""
+    if error := load_extra("deliver_to_route")(find_route(name), title, text, files):
+        raise Failure(f"{name}: {error}", ExitCode.UNREACHABLE)
+    click.echo(f"{name} has accepted it", err=True)

@@ -1,0 +1,133 @@
+"""Plays a file's own hypothesis and rollbacks as its strategies demand.
+
+The console's injections are not among the rollbacks: the console always reverts those first.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from console.model.experiment import PlayedActivity, Step
+from console.model.fault import Outcome, Revert
+
+from .run_state import Interrupted, RunContext, RunState
+from .runtime_block import get_pauses
+
+BEFORE_METHOD, AFTER_METHOD = 0, 1
+MarkListener = Callable[[str, str], None]
+
+
+class FileHypothesis:
+    """Evaluates the hypothesis and stores the results in the run's state. `stop` ends the method."""
+
+    def __init__(self, state: RunState, context: RunContext, stop: Callable[[], None]) -> None:
+        self._state, self._context, self._stop = state, context, stop
+        self._injects = any(step.injects for step in state.experiment.method)
+        self._runtime = state.experiment.runtime
+
+    async def evaluate_before(self) -> list[str]:
+        """Return why the hypothesis does not hold before the method; empty if it does, is absent or is not tested."""
+        self._state.hypothesis_due = True
+        return await self._evaluate_once(BEFORE_METHOD) if self._runtime.asks_before else []
+
+    async def evaluate_repeatedly(self) -> None:
+        """Evaluate the hypothesis repeatedly until cancelled; with `fail_fast` the first failure ends the method."""
+        run_state = self._state
+        while True:
+            try:
+                state = await self._context.evaluate_hypothesis(run_state.samples[-1], "during")
+            except RuntimeError as error:
+                run_state.interrupted = str(error) if isinstance(error, Interrupted) else ""
+                run_state.broken = run_state.broken or f"the hypothesis could not be tested: {error}"
+                return self._stop()
+            if state is None:
+                return None
+            run_state.during.append(state)
+            if not state.met and self._runtime.fail_fast:
+                run_state.failed_fast = state.why or "the hypothesis did not hold"
+                return self._stop()
+            await self._context.sleep(self._runtime.frequency_s)
+
+    async def evaluate_after(self) -> None:
+        """Evaluate the hypothesis after the method and before the file's rollbacks. If the console has just reverted a
+        fault of its own, the cluster may need time to recover, so `evaluate_again` does it later."""
+        state = self._state
+        due = self._runtime.asks_after and state.hypothesis_due and state.steady_before is True
+        if not due or state.refusal is not None or state.aborted or state.interrupted or state.broken:
+            return
+        if self._injects and state.began is not None and not state.experiment.rollbacks:
+            return
+        state.deviated = "; ".join(await self._evaluate_once(AFTER_METHOD))
+
+    async def evaluate_again(self) -> list[str]:
+        """Return why the hypothesis does not hold after the revert; empty once it holds or is not to be evaluated."""
+        state = self._state.hypothesis[AFTER_METHOD]
+        if not self._runtime.asks_after or not self._injects or (state is not None and state.met):
+            return []
+        why = await self._evaluate_once(AFTER_METHOD)
+        self._state.deviated = "; ".join(why)
+        return why
+
+    async def _evaluate_once(self, when: int) -> list[str]:
+        words = ("before", "after")[when]
+        try:
+            state = await self._context.evaluate_hypothesis(self._state.samples[-1], words)
+        except Interrupted as error:
+            self._state.interrupted = str(error)
+            return [f"interrupted: {error}"]
+        except RuntimeError as error:
+            return [f"the hypothesis could not be tested: {error}"]
+        self._state.hypothesis[when] = state
+        return [state.why or "out of tolerance"] if state is not None and not state.met else []
+
+
+def must_play(strategy: str, status: str, deviated: bool) -> bool:
+    """Return whether rollbacks are played, by Chaos Toolkit's rule. `status`: as in `RunState.toolkit_status`."""
+    if strategy == "deviated":
+        return deviated
+    return strategy == "always" or (strategy == "default" and status not in ("failed", "interrupted"))
+
+
+class FileRollbacks:
+    """Plays the rollbacks, and stores the result of each in the run's state."""
+
+    def __init__(self, state: RunState, context: RunContext, mark: MarkListener) -> None:
+        self._state, self._context, self._mark = state, context, mark
+
+    async def play_all(self) -> None:
+        """Play all rollbacks in turn, or none; a failed one does not stop the next."""
+        state = self._state
+        strategy, steps = state.experiment.runtime.rollbacks, state.experiment.rollbacks
+        untouched = state.refusal is not None and state.began is None
+        if not state.hypothesis_due or untouched:
+            return
+        always = "; the injected faults are reverted in any case" if state.injections else ""
+        if not must_play(strategy, state.toolkit_status, bool(state.deviated)):
+            if steps or strategy != "default":
+                why = f"the file's own rollbacks are not played: strategy {strategy}, {state.toolkit_status}"
+                self._mark("rollbacks", f"{why}{'' if state.deviated else ', not deviated'}{always}")
+            return
+        await self._apply_controls("before")
+        for step in steps:
+            state.reverts += (await self._play_step(step),)
+        await self._apply_controls("after")
+
+    async def _apply_controls(self, scope: str) -> None:
+        try:
+            await self._context.apply_controls("rollback", scope)
+        except RuntimeError as error:
+            self._state.minor_failures.append(f"controls {scope} the rollbacks: {error}")
+
+    async def _play_step(self, step: Step) -> Revert:
+        before, after = get_pauses(step, self._state.experiment.runtime.dry)
+        await self._context.sleep(before)
+        number, began = next(self._state.numbers), self._context.now()
+        try:
+            result, outcome = await self._context.perform_activity(step), Outcome.COMPLETE
+        except RuntimeError as error:
+            result, outcome = str(error), Outcome.FAILED
+        complete = outcome is Outcome.COMPLETE
+        self._state.played[number] = PlayedActivity("rollbacks", step.raw, complete, result, began, self._context.now())
+        await self._context.sleep(after)
+        self._mark("rollback", f"{step.name}: {outcome.value}{f', {result}' if result else ''}")
+        return Revert("", "rollback", step.name, outcome, result or "done")

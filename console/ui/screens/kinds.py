@@ -1,0 +1,90 @@
+"""Two kinds of screens: those that load their data again and again, and those with the keys of replay and demo."""
+
+from __future__ import annotations
+
+from typing import ClassVar
+
+from console.ui.keys import Where
+
+from .base import ConsoleScreen
+
+REPLAY_SPEEDS = (0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 16.0, 32.0)
+_TRANSPORT_ACTIONS = frozenset({"play", "step", "slower", "faster", "to_start", "to_end"})
+
+
+class LoadedScreen(ConsoleScreen):
+    """A screen that loads its data repeatedly. `RELOAD_PERIOD_S`: seconds between two requests while it is current."""
+
+    RELOAD_PERIOD_S: ClassVar[float] = 2.0
+
+    def set_up(self) -> None:
+        super().set_up()
+        self.call_after_refresh(self.start_loading)  # a list has a selected row only once it has been drawn
+        self.set_interval(self.RELOAD_PERIOD_S, self.start_loading)
+
+    def start_loading(self) -> None:
+        """Load the data again; this cancels a request that is still open."""
+        if self.is_current:
+            # Pass the function, not a coroutine: one that is cancelled before it starts would never be awaited.
+            self.run_worker(self._load_data, name="load", group="load", exclusive=True)  # type: ignore[arg-type]
+
+    async def _load_data(self) -> None:
+        """Load the data from the session and show them."""
+        raise NotImplementedError
+
+
+class PlayableScreen(ConsoleScreen):
+    """A screen with the actions of `Where.REPLAY` and `Where.DEMO`; a subclass binds their keys."""
+
+    def list_playing_places(self) -> tuple[Where, ...]:
+        """Return the places of demo and replay, where one is playing."""
+        return (
+            *((Where.DEMO,) if self.view.chapter is not None else ()),
+            *((Where.REPLAY,) if self.view.playback is not None else ()),
+        )
+
+    def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
+        if action in _TRANSPORT_ACTIONS:
+            return self.console.transport is not None
+        if action in ("next", "previous", "abort"):
+            return self.console.demo is not None
+        return super().check_action(action, parameters)
+
+    def action_next(self) -> None:
+        if (demo := self.console.demo) is not None:
+            demo.next_chapter()
+
+    def action_previous(self) -> None:
+        if (demo := self.console.demo) is not None:
+            demo.previous_chapter()
+
+    def action_play(self) -> None:
+        if (transport := self.console.transport) is not None:
+            transport.play_pause()
+
+    def action_step(self, seconds: int) -> None:
+        if (transport := self.console.transport) is not None:
+            transport.step(float(seconds))
+
+    def action_slower(self) -> None:
+        self._change_speed(-1)
+
+    def action_faster(self) -> None:
+        self._change_speed(1)
+
+    def _change_speed(self, direction: int) -> None:
+        playback, transport = self.view.playback, self.console.transport
+        if transport is not None and playback is not None:
+            nearest = min(range(len(REPLAY_SPEEDS)), key=lambda n: abs(REPLAY_SPEEDS[n] - playback.speed))
+            transport.set_speed(REPLAY_SPEEDS[max(0, min(len(REPLAY_SPEEDS) - 1, nearest + direction))])
+
+    def action_to_start(self) -> None:
+        self._seek_replay(0.0)
+
+    def action_to_end(self) -> None:
+        if self.view.playback is not None:
+            self._seek_replay(self.view.playback.duration)
+
+    def _seek_replay(self, t: float) -> None:
+        if (transport := self.console.transport) is not None:
+            transport.seek(t)

@@ -1,0 +1,159 @@
+"""The base class of the app for its output: only changed cells are written, and none that the terminal cannot take."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING, cast
+
+from rich.color import ColorSystem
+from rich.console import RenderableType
+from textual import constants
+from textual._compositor import ChopsUpdate, LayoutUpdate
+from textual.app import App
+from textual.driver import Driver
+from textual.geometry import Offset, Region
+from textual.screen import Screen
+from textual.timer import Timer
+from textual.widget import Widget
+
+from .image import CellUpdate, Piece, TerminalImage, list_pieces
+
+if TYPE_CHECKING:
+    from ..widgets.board import Board
+    from .driver import TerminalDriver
+
+MAX_WAITING_PICTURES = 2  # pictures in the queue; a longer queue would only show outdated pictures
+SLOW_LINK_S = 5.0  # time after the last skipped picture during which the link counts as slow
+RETRY_DELAY_S = 0.1  # time until a skipped picture is tried again
+RESIZE_SETTLE_S = 0.15  # time after the last resize; Textual may still write pictures of the old size before
+
+
+class TerminalLink:
+    """The state of the link; the app checks it before it draws. `redraw_due`: a picture was skipped, so the screen has
+    to be drawn again."""
+
+    def __init__(self) -> None:
+        self.redraw_due = False
+        self._last_skipped_at = float("-inf")
+
+    def is_free(self, waiting: int, now: float) -> bool:
+        """Return whether the terminal takes more. `waiting`: pending pieces of output; `now`: monotonic seconds."""
+        if waiting < MAX_WAITING_PICTURES:
+            return True
+        self.redraw_due, self._last_skipped_at = True, now
+        return False
+
+    def is_slow(self, now: float) -> bool:
+        """Return whether the terminal could not keep up a moment ago. Animations are then drawn less often."""
+        return now - self._last_skipped_at < SLOW_LINK_S
+
+
+class TerminalApp(App[int], inherit_bindings=False):
+    """An app that writes to its terminal only the cells that changed."""
+
+    def __init__(self, *, ansi_color: bool | None = None) -> None:
+        super().__init__(ansi_color=ansi_color)
+        self._image, self._link = TerminalImage(), TerminalLink()
+        self._resized: Timer | None = None
+        self._changed_rows: dict[Board, set[Region]] = {}
+
+    def get_driver_class(self) -> type[Driver]:
+        """Return Textual's driver with the console's own handling of input."""
+        if constants.DRIVER is not None:  # Textual's own tools set a driver
+            return super().get_driver_class()
+        from .driver import TerminalDriver
+
+        return TerminalDriver
+
+    def _display(self, screen: Screen[object], renderable: RenderableType | None) -> None:
+        """Write to the terminal as Textual does, but only the cells that have changed."""
+        if not self._is_link_free():
+            super()._display(screen, None)
+        elif isinstance(renderable, LayoutUpdate | ChopsUpdate) and not (self.is_headless or self._batch_count):
+            self._write_pieces(screen, list_pieces(renderable))
+        else:
+            super()._display(screen, renderable)
+
+    def _write_pieces(self, screen: Screen[object], pieces: Iterable[Piece]) -> None:
+        update = CellUpdate(pieces, self._image, self.console._color_system or ColorSystem.TRUECOLOR)
+        super()._display(screen, update if update.sequences else None)
+
+    def refresh_rows(self, widget: Board, rows: Sequence[Region]) -> None:
+        """Draw these parts of a widget again, each one row high, together with those of other widgets.
+
+        Textual would pass three messages, wait for a timer and render every widget between the first change and the
+        last. A widget that nothing covers needs none of that, and is written straight to the terminal.
+        """
+        if self.is_headless:
+            widget.refresh(*rows)
+            return
+        if not self._changed_rows:
+            asyncio.get_running_loop().call_soon(self._draw_changed_rows)
+        self._changed_rows.setdefault(widget, set()).update(rows)
+
+    def _draw_changed_rows(self) -> None:
+        changed, self._changed_rows = self._changed_rows, {}
+        if self._exit or not self._screen_stack:
+            return
+        screen, pieces = self.screen, list[Piece]()
+        is_picture_due = (
+            self._batch_count or screen._layout_required or screen._repaint_required or screen._dirty_widgets
+        )
+        can_write = not is_picture_due and self._is_link_free()
+        for widget, rows in changed.items():
+            corner = _find_uncovered_corner(screen, widget) if can_write else None
+            if corner is None or not all(map(widget.outer_size.region.contains_region, rows)):
+                widget.refresh(*rows)
+            else:
+                pieces += ((corner.y + y, corner.x + x, text) for y, x, text in map(widget.render_piece, sorted(rows)))
+        if pieces:
+            self._write_pieces(screen, pieces)
+
+    def _is_link_free(self) -> bool:
+        """Return whether the terminal takes another picture. A queue of pictures would stop the event loop."""
+        owed, free = self._link.redraw_due, self._link.is_free(getattr(self._driver, "waiting", 0), time.monotonic())
+        if not free and not owed:
+            self.set_timer(RETRY_DELAY_S, self._draw_skipped)
+        return free
+
+    def _draw_skipped(self) -> None:
+        """Draw a skipped picture, once the terminal takes it."""
+        self._link.redraw_due = False
+        if self._is_link_free():
+            self.screen.refresh()
+
+    @property
+    def slow_link(self) -> bool:
+        """True if the terminal could not keep up a moment ago."""
+        return self._link.is_slow(time.monotonic())
+
+    def action_suspend_process(self) -> None:
+        """Suspend the whole process group (as of `make run`): the shell waits until every process in it stops."""
+        if self._driver is not None and self._driver.can_suspend:
+            self._suspend_signal()
+            cast("TerminalDriver", self._driver).suspend_process_group()
+
+    def action_redraw(self) -> None:
+        """Write the whole screen again, because another program may have written to the terminal."""
+        self._image.forget_cells()
+        self.refresh(layout=True)
+
+    def on_resize(self) -> None:
+        """Write everything again once the size has settled. Each terminal rearranges its cells in its own way, and
+        output for the old width wraps."""
+        self._image.forget_cells()
+        if self._resized is not None:
+            self._resized.stop()
+        self._resized = self.set_timer(RESIZE_SETTLE_S, self.action_redraw)
+
+
+def _find_uncovered_corner(screen: Screen[object], widget: Widget) -> Offset | None:
+    """Return the upper left corner of a widget if all of the widget is visible on this screen."""
+    visible = screen._compositor.visible_widgets  # from front to back
+    if widget not in visible:
+        return None
+    region, clip = visible[widget]
+    foremost = next(other for other, (place, _) in visible.items() if other is widget or place.overlaps(region))
+    return region.offset if foremost is widget and clip.contains_region(region) else None

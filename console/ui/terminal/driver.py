@@ -1,0 +1,244 @@
+"""Textual's terminal driver with safe input: no input ends the console, keeps it busy or delays the kill switch.
+
+Textual's own input thread ends with the first byte that is not UTF-8, and queues input without a limit.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import selectors
+import signal
+from contextlib import suppress
+from queue import Empty, Full, Queue
+from threading import BoundedSemaphore, Event, Thread
+from typing import Any, Protocol, cast
+
+from textual import events
+from textual._ansi_sequences import SYNC_END, SYNC_START
+from textual._xterm_parser import XTermParser
+from textual.app import App
+from textual.drivers.linux_driver import LinuxDriver
+from textual.message import Message
+from textual.message_pump import MessagePump
+from textual.widget import Widget
+
+from .keystrokes import Keystrokes
+
+LOG = logging.getLogger(__name__)
+KEY_DEADLINE_S = 5.0  # for handling one key, after which the next one follows anyway
+MAX_COMMANDS_AHEAD = 100  # nobody types further ahead: later keys count only as the text of an input line
+INPUT_CHECK_PERIOD_S = 0.1  # Textual's own period, by which its parser recognises a lone escape
+ESCAPE_TIMEOUT_S = 0.02
+PARSER_IDLE_LOOKS = 10  # periods without input, after which the parser has nothing pending
+MAX_CHUNKS = 16  # reads of the terminal, about 4 kB each
+MAX_WAITING_EVENTS = 500  # a long line that a terminal pastes as single keys
+MAX_COLUMNS, MAX_ROWS = 1000, 500  # cells; a larger size is not that of a real terminal
+
+
+class KeyOrder:
+    """The queue of keys and pastes that wait for an app, which gets them one at a time.
+
+    Textual chooses the receiver of a key on arrival. Keys arrive together over a slow link, and the letters for a
+    dialog would then be commands for the screen under it.
+    """
+
+    def __init__(self, app: App[Any]) -> None:
+        self._app = app
+        self._turn = asyncio.Lock()  # serves its waiters in order
+        self._waiting = 0
+
+    async def deliver(self, key: Message) -> None:
+        """Post a key once the keys before it are handled, and return when it is handled too."""
+        is_far_ahead = self._waiting >= MAX_COMMANDS_AHEAD
+        self._waiting += 1
+        async with self._turn:
+            self._waiting -= 1
+            if not is_far_ahead or self._is_taking_text():
+                await self._post_key(key)
+
+    def _is_taking_text(self) -> bool:
+        return any(isinstance(r, Widget) and r.check_consume_key("a", "a") for r in self._list_receivers())
+
+    async def _post_key(self, key: Message) -> None:
+        await self._app._post_message(key)
+        try:
+            async with asyncio.timeout(KEY_DEADLINE_S):
+                await _wait_for_queue(self._app)  # the app passes the key on
+                await self._follow_messages()  # the key rises to its binding
+                while await self._follow_messages():  # the action may post messages that move the focus
+                    pass
+        except TimeoutError:
+            LOG.warning("a key was not handled within %s s", KEY_DEADLINE_S)
+
+    async def _follow_messages(self) -> bool:
+        """Wait until all messages have risen from the focus to the app. Returns whether the focus has moved."""
+        receivers = self._list_receivers()
+        for receiver in receivers:
+            await _wait_for_queue(receiver)
+        return receivers != self._list_receivers()
+
+    def _list_receivers(self) -> list[MessagePump]:
+        if not self._app.screen_stack:
+            return []
+        return list((self._app.focused or self._app.screen).ancestors_with_self)
+
+
+async def _wait_for_queue(receiver: MessagePump) -> None:
+    """Wait until a receiver has handled the messages that it has now, or is removed."""
+    handled: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+    task = receiver._task
+    if task is not None and receiver.call_later(handled.set_result, None):
+        await asyncio.wait((handled, task), return_when=asyncio.FIRST_COMPLETED)
+
+
+class KillSwitchApp(Protocol):
+    """An app with a kill switch."""
+
+    def pull_kill_switch(self) -> None:
+        """Revert everything; called from another thread than the app's."""
+
+
+class WakingEvent(Event):
+    """An event that also wakes a thread that waits for descriptors: `descriptor` is readable while it is set."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.descriptor, self._write_end = os.pipe()
+
+    def set(self) -> None:
+        """Set the event, and write one byte if it was not set."""
+        was_set = self.is_set()
+        super().set()  # first, because the thread that wakes up checks it
+        if not was_set:
+            os.write(self._write_end, b"!")
+
+    def clear(self) -> None:
+        """Clear the event, and read its byte."""
+        if self.is_set():
+            os.read(self.descriptor, 1)
+        super().clear()
+
+
+class TerminalDriver(LinuxDriver):
+    """The driver for an app with a kill switch."""
+
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        self.exit_event: WakingEvent = WakingEvent()
+        self._event_slots = BoundedSemaphore(MAX_WAITING_EVENTS)
+        self._keys = KeyOrder(self._app)
+        self._frame_parts: list[str] | None = None
+
+    def write(self, data: str) -> None:
+        """Write the parts of one picture in one piece, because each piece wakes the thread that writes."""
+        if data == SYNC_START:
+            self._frame_parts = [data]
+            return
+        if self._frame_parts is not None:
+            self._frame_parts.append(data)
+            if data != SYNC_END:
+                return
+            data, self._frame_parts = "".join(self._frame_parts), None
+        super().write(data)
+
+    def suspend_process_group(self) -> None:
+        """Release the terminal and then stop the process group. The order matters: a shell that has its terminal back
+        lets no other process write to it. Returns when the group is resumed."""
+        self.suspend_application_mode()
+        self._must_signal_resume = True
+        handler = signal.signal(signal.SIGTSTP, signal.SIG_DFL)
+        os.kill(0, signal.SIGTSTP)
+        signal.signal(signal.SIGTSTP, handler)
+        if self._must_signal_resume:  # nothing was stopped: without a waiting shell the signal is lost
+            os.kill(os.getpid(), signal.SIGCONT)
+
+    @property
+    def waiting(self) -> int:
+        """The number of output pieces that the terminal has not taken yet."""
+        return 0 if self._writer_thread is None else self._writer_thread._queue.qsize()
+
+    def run_input_thread(self) -> None:
+        """Read until the console ends or the terminal is closed. Another thread parses the input; it may lag behind,
+        and input that exceeds its queue is dropped."""
+        sent: Queue[str | None] = Queue(MAX_CHUNKS)
+        parsing = Thread(target=self._parse_input, args=(sent,), name="keys", daemon=True)
+        parsing.start()
+        try:
+            self._read_terminal(Keystrokes(cast(KillSwitchApp, self._app).pull_kill_switch), sent)
+        finally:
+            with suppress(Full):
+                sent.put(None, timeout=1.0)
+            parsing.join(timeout=1.0)
+
+    def _read_terminal(self, keys: Keystrokes, sent: Queue[str | None]) -> None:
+        with selectors.SelectSelector() as selector:
+            selector.register(self.fileno, selectors.EVENT_READ)
+            selector.register(self.exit_event.descriptor, selectors.EVENT_READ)
+            while not self.exit_event.is_set():
+                if selector.select(
+                    ESCAPE_TIMEOUT_S if keys.waiting else INPUT_CHECK_PERIOD_S if keys.pasting else None
+                ):
+                    if self.exit_event.is_set():
+                        return
+                    try:
+                        data = os.read(self.fileno, 65536)
+                    except OSError:
+                        return  # `run_app` notices that the terminal is closed
+                    if not data:
+                        return
+                    text = keys.read_input(data)
+                else:
+                    text = keys.note_silence()
+                if text:
+                    with suppress(Full):
+                        sent.put_nowait(text)
+
+    def _parse_input(self, sent: Queue[str | None]) -> None:
+        parser, looks = XTermParser(self._debug), 0
+        while True:
+            try:
+                text = sent.get(timeout=INPUT_CHECK_PERIOD_S if looks else None)
+                looks = PARSER_IDLE_LOOKS
+            except Empty:
+                text, looks = "", looks - 1
+            if text is None:
+                return
+            parser = self._feed_parser(parser, text)
+
+    def _feed_parser(self, parser: XTermParser, text: str) -> XTermParser:
+        """Feed the parser. If it fails (for instance at a key number beyond all characters), it is replaced."""
+        try:
+            for event in (*(parser.feed(text) if text else ()), *parser.tick()):
+                self.process_message(event)
+        except Exception:
+            LOG.warning("the terminal sent what is no key", exc_info=True)
+            fresh = XTermParser(self._debug)
+            fresh.mouse_pixels, fresh.terminal_size = parser.mouse_pixels, parser.terminal_size
+            fresh.terminal_pixel_size = parser.terminal_pixel_size
+            return fresh
+        return parser
+
+    def process_message(self, message: Message) -> None:
+        """Drop messages that the app does not need: impossible sizes, and the focus of the terminal window."""
+        if isinstance(message, (events.AppFocus, events.AppBlur)):
+            return
+        if isinstance(message, events.Resize) and not (
+            0 < message.size.width <= MAX_COLUMNS and 0 < message.size.height <= MAX_ROWS
+        ):
+            return
+        super().process_message(message)
+
+    def send_message(self, message: Message) -> None:
+        """Pass an event to the app; keys, pastes and mouse moves that exceed the queue are dropped."""
+        if not isinstance(message, events.InputEvent | events.Paste):
+            super().send_message(message)
+        elif self._app.message_queue_size < MAX_WAITING_EVENTS and self._event_slots.acquire(blocking=False):
+            post = self._app._post_message if isinstance(message, events.MouseEvent) else self._keys.deliver
+            sending = asyncio.run_coroutine_threadsafe(post(message), loop=self._loop)
+            sending.add_done_callback(lambda _: self._event_slots.release())
+
+    def _get_terminal_size(self) -> tuple[int, int]:
+        width, height = super()._get_terminal_size()
+        return min(width, MAX_COLUMNS), min(height, MAX_ROWS)
