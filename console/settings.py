@@ -12,6 +12,8 @@ from typing import Literal
 import msgspec
 import platformdirs
 
+from console.model.component import Role
+
 APP_NAME = "chaos-console"
 MAX_LIMIT = 50
 MAX_RECORD_MB = 90  # so that a written part can be read again (`caps.RECORD_PART`), including the line that fills it
@@ -26,7 +28,7 @@ UNIT_BY_FIELD = {
     ("schedule", "failure_modes"): "days",
     ("alerts", "unacknowledged"): "min",
 }
-_ROLE_RULE = "each role must be pd, store, load or other"
+_ROLE_RULE = f"each role must be {', '.join(role for role in Role if role is not Role.OTHER)} or other"
 
 
 class SettingsError(Exception):
@@ -297,7 +299,7 @@ def check_settings(settings: Settings, where: str) -> None:
         (0 < settings.record.days <= 3650, "record.days must be above 0, and 3650 at most"),
         (1 <= settings.record.total_megabytes <= 1_000_000, "record.total_megabytes must be 1 to 1000000"),
         (1 <= settings.record.megabytes <= MAX_RECORD_MB, f"record.megabytes must be 1 to {MAX_RECORD_MB}"),
-        (set(settings.map.roles.values()) <= {"pd", "store", "load", "other"}, f"map.roles: {_ROLE_RULE}"),
+        (set(settings.map.roles.values()) <= set(Role), f"map.roles: {_ROLE_RULE}"),
         (len({r.name for r in settings.alerts}) == len(settings.alerts), "alerts: each route needs a unique name"),
         (all(1 <= r.per_hour <= 1000 for r in settings.alerts), "alerts: per_hour must be 1 to 1000"),
         (

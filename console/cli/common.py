@@ -264,11 +264,11 @@ async def wait_until_observed(session: Session, timeout_s: float = 15.0, *, well
     """
 
     from console.model.cluster_level import has_fresh_answers, is_console_delayed
-    from console.model.component import Role
+    from console.model.component import SERVER_ROLES
     from console.model.component_health import judge_components, list_silent
 
     def is_well(cluster: Cluster) -> bool:
-        return all(h.well for role in (Role.PD, Role.STORE) for h in judge_components(cluster, role))
+        return all(h.well for role in SERVER_ROLES for h in judge_components(cluster, role))
 
     def is_observed() -> bool:
         cluster = session.view().cluster
@@ -304,7 +304,7 @@ async def wait_until_judged(session: Session, timeout_s: float = MAX_JUDGING_S) 
 def check_answered(view: View) -> None:
     """Raise Failure if nothing at all has answered."""
     cluster = view.cluster
-    answered = any(p.reach.answered for m in cluster.members.values() for p in m.probes.values())
+    answered = any(p.reach.answered for name in cluster.members for p in cluster.get_probes(name).values())
     if not (cluster.stores or cluster.containers or answered):
         reason = "; ".join(list_source_errors(cluster)) or "no store, no container"
         raise Failure(
@@ -328,7 +328,7 @@ def _list_unobserved_stores(session: Session) -> list[str]:
         for name, store in cluster.stores.items()
         if has_votes(store.pd)
         and not is_leftover(cluster, name)
-        and (store.pd is None or (store.status.reach is Reach.UNKNOWN and session.is_probed(name)))
+        and (store.pd is None or (cluster.get_port_probe(name).reach is Reach.UNKNOWN and session.is_probed(name)))
     ]
 
 

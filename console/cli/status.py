@@ -12,8 +12,12 @@ import click
 
 from console.model.cluster import Store
 from console.model.cluster_level import describe_console_delay, list_open, list_reasons
-from console.model.component import Role, natural_sort_key
-from console.model.component_health import ComponentHealth, judge_member, judge_store
+from console.model.component import (
+    PLAIN_ROLES,
+    Role,
+    natural_sort_key,
+)
+from console.model.component_health import ComponentHealth, judge_components, judge_member, judge_store
 from console.model.exit_codes import ExitCode
 from console.model.observation import name_engine_source
 from console.model.standing_trouble import list_notes
@@ -120,6 +124,7 @@ def to_data(view: View) -> dict[str, Any]:
             "members": {n: _describe_member(view, n) for n in sorted(cluster.members, key=natural_sort_key)},
         },
         "stores": {n: _describe_store(view, n) for n in sorted(_list_stores(view), key=natural_sort_key)},
+        **({"servers": servers} if (servers := _describe_plain_servers(view)) else {}),
         "troubles": list_reasons(cluster, view.incidents),
         "notes": list_notes(cluster),
         "regions": {"total": cluster.regions.total, **dict(cluster.regions.counts)},
@@ -151,14 +156,33 @@ def _list_stores(view: View) -> set[str]:
     return containers | set(view.cluster.stores)
 
 
-def _describe_member(view: View, name: str) -> dict[str, Any]:
-    member, container = view.cluster.members[name], view.cluster.containers.get(name)
-    ping = member.probes.get("ping")
+def _describe_container(view: View, name: str) -> dict[str, Any]:
+    container = view.cluster.containers.get(name)
     return {
         "host": container.host or None if container else None,
         "zone": container.zone or None if container else None,
         "container": container.state if container else None,
         "unhealthy": container is not None and container.unhealthy,
+    }
+
+
+def _describe_plain_servers(view: View) -> dict[str, dict[str, Any]]:
+    return {
+        health.name: {
+            "role": role.value,
+            **_describe_container(view, health.name),
+            "probe": view.cluster.get_port_probe(health.name).reach.value,
+            **_describe_health(health),
+        }
+        for role in PLAIN_ROLES
+        for health in judge_components(view.cluster, role)
+    }
+
+
+def _describe_member(view: View, name: str) -> dict[str, Any]:
+    member, ping = view.cluster.members[name], view.cluster.get_probes(name).get("ping")
+    return {
+        **_describe_container(view, name),
         "answers": ping.reach.value if ping else None,
         **_describe_health(judge_member(view.cluster, name)),
         "term": member.term,
@@ -167,16 +191,12 @@ def _describe_member(view: View, name: str) -> dict[str, Any]:
 
 
 def _describe_store(view: View, name: str) -> dict[str, Any]:
-    store, container = view.cluster.stores.get(name, Store(name)), view.cluster.containers.get(name)
-    pd = store.pd
+    pd = view.cluster.stores.get(name, Store(name)).pd
     return {
         "id": pd.id if pd else None,
         "address": pd.address if pd else None,
-        "host": container.host or None if container else None,
-        "zone": container.zone or None if container else None,
-        "container": container.state if container else None,
-        "unhealthy": container is not None and container.unhealthy,
-        "probe": store.status.reach.value,
+        **_describe_container(view, name),
+        "probe": view.cluster.get_port_probe(name).reach.value,
         "pd": pd.state if pd else None,
         "engine": pd.engine or None if pd else None,
         **_describe_health(judge_store(view.cluster, name)),
@@ -232,6 +252,16 @@ def _print_status(view: View) -> None:
         ("store", "host", "id", "container", "probe", "pd", "heartbeat", "leaders", "regions", "health"),
         several,
     )
+    if servers := data.get("servers"):
+        click.echo()
+        _print_components(
+            [
+                (n, _format_place(s), s["role"], _format_container(s), s["probe"], _format_health(s))
+                for n, s in servers.items()
+            ],
+            ("server", "host", "role", "container", "probe", "health"),
+            several,
+        )
     for incident in list_open(view.incidents):
         verdict = view.verdicts.get(incident.id)
         fault, component = (verdict.fault, verdict.component) if verdict else ("unknown", incident.component)

@@ -53,9 +53,9 @@ def list_kinds() -> list[str]:
 
 def list_targets() -> list[str]:
     """List the selectors by role; only the engine knows the names of services."""
-    from console.tikv.selectors import TARGET_KINDS_BY_SELECTOR
+    from console.tikv.selectors import ROLES_BY_SELECTOR
 
-    return list(TARGET_KINDS_BY_SELECTOR)
+    return list(ROLES_BY_SELECTOR)
 
 
 DEMO_SCENARIO = _complete_from(list_demo_scenarios, or_file=True)

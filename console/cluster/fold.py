@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from msgspec.structs import replace
 
 from console.model.cluster import BUSY_MEMORY_S, BUSY_PRESSURE, Cluster, SourceHealth, Store
-from console.model.component import Role
+from console.model.component import PLAIN_ROLES, Role
 from console.model.component_health import is_stranger
 from console.model.finite_number import read_finite
 from console.model.observation import CONSOLE, DOCKER, KUBE, LAB, YCSB, HttpAnswer, Observation
@@ -15,7 +15,7 @@ from console.model.region_list import REGION_LIST_KIND
 from console.tikv.names import find_role
 
 from . import engine, metrics, pd, regions, workload
-from .probes import update_probe
+from .probes import add_answer
 from .store_rows import add_store
 
 SICK_LAG_MS = 200.0  # docs/facts/diagnosis.md 3.1: a longer lag means that the console itself is stalled
@@ -23,26 +23,15 @@ SICK_FOR_S = 3.0
 _Folder = Callable[[Cluster, Observation], Cluster]
 
 
-def _fold_status(cluster: Cluster, obs: Observation) -> Cluster:
-    store = cluster.stores.get(obs.src) or Store(obs.src)
-    store = replace(store, status=update_probe(store.status, obs.t, HttpAnswer.parse(obs.data)))
-    return add_store(cluster, store)
-
-
-def _fold_direct(cluster: Cluster, obs: Observation) -> Cluster:
-    if find_role(cluster, obs.src) is Role.PD:
-        return pd.fold_answer(cluster, obs, "direct")[0]
-    store = cluster.stores.get(obs.src) or Store(obs.src)
-    store = replace(store, direct=update_probe(store.direct, obs.t, HttpAnswer.parse(obs.data)))
-    return add_store(cluster, store)
-
-
-def _fold_tcp(cluster: Cluster, obs: Observation) -> Cluster:
-    if find_role(cluster, obs.src) is Role.PD:
-        return pd.fold_answer(cluster, obs, "tcp")[0]
-    store = cluster.stores.get(obs.src) or Store(obs.src)
-    store = replace(store, tcp=update_probe(store.tcp, obs.t, HttpAnswer.parse(obs.data)))
-    return add_store(cluster, store)
+def _fold_probe(cluster: Cluster, obs: Observation) -> Cluster:
+    """Fold `status`, `direct` or `tcp`. A component of no known role is taken for a store that PD has not named yet."""
+    if obs.src not in cluster.stores or obs.src in cluster.members:
+        role = find_role(cluster, obs.src)
+        if role is Role.PD and obs.kind != "status":
+            return pd.fold_answer(cluster, obs, obs.kind)[0]
+        if role not in PLAIN_ROLES:
+            cluster = add_store(cluster, cluster.stores.get(obs.src) or Store(obs.src))
+    return add_answer(cluster, obs, obs.kind, HttpAnswer.parse(obs.data))
 
 
 def _fold_tick(cluster: Cluster, obs: Observation) -> Cluster:
@@ -92,9 +81,9 @@ _FOLDERS_BY_KIND: dict[str, _Folder] = {
     REGION_LIST_KIND: regions.fold_region_list,
     "operators": pd.fold_operators,
     "schedulers": pd.fold_schedulers,
-    "status": _fold_status,
-    "tcp": _fold_tcp,
-    "direct": _fold_direct,
+    "status": _fold_probe,
+    "tcp": _fold_probe,
+    "direct": _fold_probe,
     "metrics": metrics.fold_metrics,
 }
 _FOLDERS_OF_PLATFORMS: dict[str, _Folder] = {

@@ -4,23 +4,22 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from itertools import islice
 from typing import Any
 
 from msgspec.structs import replace
 
 from console.boundary import caps
-from console.model.cluster import Cluster, Member, PdStore, Probe, Regions, Store
+from console.model.cluster import Cluster, Member, PdStore, Regions, Store
 from console.model.component import Role
 from console.model.component_health import is_stranger
 from console.model.finite_number import parse_whole
 from console.model.observation import HttpAnswer, Observation, Reach
 from console.tikv.address import AddressBook, find_component_at, name_by_address
 
-from .probes import update_probe
+from .probes import add_answer
 
-_NEW_PROBE = Probe()
 _HEARTBEAT_TOLERANCE_NS = 1_000_000_000
 _LEADER_ENDPOINTS = ("stores", "members")  # answered by the leader, even if another member was asked
 # docs/facts/tikv.md 0.8: PD knows stores only by their heartbeats, which arrive every ten seconds, and a new leader
@@ -56,13 +55,9 @@ def fold_answer(cluster: Cluster, obs: Observation, endpoint: str) -> tuple[Clus
     """Fold one answer of one endpoint into the asked member; return the answer too."""
     answer = HttpAnswer.parse(obs.data)
     member = _get_member(cluster, obs.src)
-    before = member.probes.get(endpoint)
-    probe = update_probe(before or _NEW_PROBE, obs.t, answer)
-    code = answer.status if answer.reach is Reach.ERROR else None
-    member = replace(member, probes={**member.probes, endpoint: probe})
     if endpoint in _LEADER_ENDPOINTS:
-        member = replace(member, error_code=code)
-    return _add_member(cluster, member), answer
+        member = replace(member, error_code=answer.status if answer.reach is Reach.ERROR else None)
+    return add_answer(_add_member(cluster, member), obs, endpoint, answer), answer
 
 
 def is_pd_leader_known(cluster: Cluster) -> bool:
@@ -71,7 +66,7 @@ def is_pd_leader_known(cluster: Cluster) -> bool:
     A record that omits repeated answers also omits that an answer is pending. Therefore the last good answer of one
     member is out of date if another member has since got silence or an error instead of the leader's answer.
     """
-    probes = [p for m in cluster.members.values() for k in _LEADER_ENDPOINTS if (p := m.probes.get(k)) is not None]
+    probes = [p for n in cluster.members for k in _LEADER_ENDPOINTS if (p := cluster.get_probes(n).get(k))]
     good = [p.at for p in probes if p.reach is Reach.OK]
     if not good or not cluster.sparse:
         return bool(good)
@@ -97,7 +92,7 @@ def fold_stores(cluster: Cluster, obs: Observation) -> Cluster:
     stores = dict(cluster.stores)
     for row, name in zip(rows, name_stores(cluster, rows), strict=True):
         if (before := known.get(int(row["id"]))) is not None and before.name != name:
-            stores = _rename_store(stores, int(row["id"]), name)
+            stores = _rename_store(stores, int(row["id"]), name, cluster.probes)
         address = _read_text(row.get("addr")) or name
         store = stores.get(name) or Store(name)
         if ignores_older and store.pd is not None and _is_older_heartbeat(known, row):
@@ -114,7 +109,7 @@ def name_stores(cluster: Cluster, rows: Sequence[Mapping[str, Any]]) -> list[str
     """
     if not rows:
         return []
-    places = AddressBook(c for c in cluster.containers.values() if c.role in (Role.STORE, Role.OTHER))
+    places = AddressBook(c for c in cluster.containers.values() if c.role not in (Role.PD, Role.LOAD))
     before = {store_id: store.name for store_id, store in _map_stores_by_id(cluster).items()}
     addresses = [_read_text(row.get("addr")) or f"store-{row['id']}" for row in rows]
     joined = [places.find_component(address) for address in addresses]
@@ -132,7 +127,7 @@ def _map_stores_by_id(cluster: Cluster) -> dict[int, Store]:
     return {s.pd.id: s for s in cluster.stores.values() if s.pd is not None}
 
 
-def _rename_store(stores: Mapping[str, Store], store_id: int, name: str) -> dict[str, Store]:
+def _rename_store(stores: Mapping[str, Store], store_id: int, name: str, probed: Collection[str]) -> dict[str, Store]:
     """Move PD's data of a store id to a new name. The name changes when its container becomes known, or when a second
     store appears on the same host."""
     renamed = dict(stores)
@@ -140,7 +135,7 @@ def _rename_store(stores: Mapping[str, Store], store_id: int, name: str) -> dict
         if other == name or store.pd is None or store.pd.id != store_id:
             continue
         without_pd = replace(store, pd=None)
-        if without_pd == Store(other):
+        if without_pd == Store(other) and other not in probed:
             del renamed[other]
         else:
             renamed[other] = without_pd
@@ -286,10 +281,11 @@ def _update_members(cluster: Cluster, urls: Mapping[str, str]) -> Cluster:
         for name, url in urls.items()
     }
     added = {c: Member(c) for c in names.values() if c not in cluster.members}
-    renamed = {n for n, c in names.items() if n != c and n in cluster.members and not cluster.members[n].probes}
+    renamed = {n for n, c in names.items() if n != c and n in cluster.members and n not in cluster.probes}
     listed = replace(cluster, member_names=names)
     members = {n: m for n, m in {**cluster.members, **added}.items() if n not in renamed and not is_stranger(listed, n)}
-    return replace(listed, members=members)
+    strangers = cluster.members.keys() - members.keys()
+    return replace(listed, members=members, probes={n: p for n, p in cluster.probes.items() if n not in strangers})
 
 
 def fold_leader(cluster: Cluster, obs: Observation) -> Cluster:
@@ -302,7 +298,7 @@ def fold_leader(cluster: Cluster, obs: Observation) -> Cluster:
     cluster = _add_member(cluster, replace(_get_member(cluster, obs.src), leader=name))
     # A member that was just resumed still claims the leadership it lost, so a name counts only if all members agree.
     claims = {
-        m.leader for m in cluster.members.values() if m.leader and m.probes.get("leader", _NEW_PROBE).reach is Reach.OK
+        m.leader for m in cluster.members.values() if m.leader and cluster.get_probe(m.name, "leader").reach is Reach.OK
     }
     return _set_leader(cluster, obs.t, name) if len(claims) == 1 else cluster
 

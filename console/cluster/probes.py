@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from console.model.cluster import Probe
-from console.model.observation import HttpAnswer, Reach
+from console.model.cluster import NEVER_PROBED, Cluster, Probe
+from console.model.observation import HttpAnswer, Observation, Reach
 
 # Assumed duration of a request that timed out, if the record does not hold it (flight-record: silence for 2 s).
 SILENCE_S = 2.0
@@ -18,6 +18,15 @@ def find_request_start(t: float, answer: HttpAnswer) -> float:
         return t
     waited = SILENCE_S if answer.rtt_ms is None else answer.rtt_ms / 1000
     return t - waited
+
+
+def add_answer(cluster: Cluster, obs: Observation, endpoint: str, answer: HttpAnswer) -> Cluster:
+    """Return the cluster after one more answer of a component. Only known ones have probes, as a limit."""
+    if obs.src not in cluster.stores and obs.src not in cluster.members and obs.src not in cluster.containers:
+        return cluster
+    probes = cluster.get_probes(obs.src)
+    probe = update_probe(probes.get(endpoint, NEVER_PROBED), obs.t, answer)
+    return replace(cluster, probes={**cluster.probes, obs.src: {**probes, endpoint: probe}})
 
 
 def update_probe(probe: Probe, t: float, answer: HttpAnswer) -> Probe:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from console.model.cluster import name_vantage, runs_in_pods
 from console.model.cluster_level import count_well
-from console.model.component import Role
+from console.model.component import SERVER_ROLES, Role
 from console.model.component_health import judge_components
 from console.model.diagnosis import DiagnosisRun
 from console.model.exit_codes import ExitCode
@@ -347,7 +347,7 @@ class GuidedDemo:
 
     def _describe_unhealthy(self) -> str:
         cluster = self._session.view().cluster
-        unhealthy = (h for role in (Role.STORE, Role.PD) for h in judge_components(cluster, role) if not h.well)
+        unhealthy = (h for role in SERVER_ROLES for h in judge_components(cluster, role) if not h.well)
         return "; ".join(f"{h.name}: {h.why}" for h in unhealthy) or self._session.view().level.value
 
     async def _revert_all(self, reason: str) -> Sequence[Revert]:

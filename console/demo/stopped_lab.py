@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from console.model.component import Role
+from console.model.component import SERVER_ROLES, Role
 from console.model.platform import PlatformError
 from console.observe.own_labels import ALLOW_LABEL
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from console.observe.container_facts import ContainerFacts
     from console.session.live import Session
 
-CLUSTER_ROLES = (Role.PD, Role.STORE, Role.LOAD)
+CLUSTER_ROLES = (*SERVER_ROLES, Role.LOAD)
 
 
 async def list_stopped_containers(session: Session) -> list[ContainerFacts]:

@@ -87,14 +87,14 @@ class Noise:
     def _is_scraped(self, name: str) -> bool:
         if not may_wait_for_scrape(name, self._cluster):
             return False
-        status = self._cluster.stores[name].status
+        status = self._cluster.get_port_probe(name)
         if status.reach is not Reach.SILENT or status.down_since is None:
             return True
         is_missed_by_peers = status.down_since < min(self._unlinked_at.get(name, 0.0), status.at - MOMENT_S)
         return not is_missed_by_peers and is_waiting_for_scrape(name, status, self._cluster)
 
     def _has_path(self, name: str) -> bool:
-        return find_direct_probe(self._cluster, name).path_ms is not None
+        return self._cluster.get_probe(name, "direct").path_ms is not None
 
     @cached_property
     def _is_silence_common(self) -> bool:
@@ -105,7 +105,7 @@ class Noise:
     @cached_property
     def _is_pd_answering(self) -> bool:
         served = any(
-            (p := m.probes.get("stores")) is not None and p.reach.answered and m.error_code is None
+            self._cluster.get_probe(m.name, "stores").reach.answered and m.error_code is None
             for m in self._cluster.members.values()
         )
         return served and (not self._cluster.sparse or is_pd_leader_known(self._cluster))
@@ -113,15 +113,6 @@ class Noise:
 
 def list_published_probes(cluster: Cluster) -> Iterator[tuple[str, Probe]]:
     """Yield each probed process with the probe of its published port."""
-    yield from ((name, s.status) for name, s in cluster.stores.items() if s.status.at or s.tcp.at)
-    yield from ((name, m.probes["ping"]) for name, m in cluster.members.items() if "ping" in m.probes)
-
-
-def find_direct_probe(cluster: Cluster, name: str) -> Probe:
-    """Return the probe of a process at its own address, which bypasses the engine's proxy."""
-    if (store := cluster.stores.get(name)) is not None:
-        return store.direct
-    return cluster.members[name].probes.get("direct", _NEVER_PROBED) if name in cluster.members else _NEVER_PROBED
-
-
-_NEVER_PROBED = Probe()
+    for name, probes in cluster.probes.items():
+        if "status" in probes or "ping" in probes or ("tcp" in probes and name not in cluster.members):
+            yield name, cluster.get_port_probe(name)

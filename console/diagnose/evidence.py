@@ -9,7 +9,6 @@ from statistics import fmean, median, pstdev
 from console.cluster.workload import MIN_USUAL_INTERVALS, compare_throughput
 from console.detect.cause import SHORT_S
 from console.detect.detectors.containers import RESTART_S
-from console.detect.noise import find_direct_probe
 from console.detect.symptoms import MOMENT_S, SYMPTOMS, Standing, Witness, is_own_exit
 from console.model.cluster import Cluster, Store, name_vantage, runs_in_pods
 from console.model.cluster_level import CLIENT_SYMPTOMS
@@ -131,14 +130,14 @@ def _add_finding(evidence: Evidence, finding: Finding, began: float, end: float)
 
 def _add_witnesses(evidence: Evidence, cluster: Cluster, blind: bool) -> None:
     name = evidence.component
-    store, member = cluster.stores.get(name), cluster.members.get(name)
-    is_probed = bool((store and store.status.at) or (member and member.probes))
+    store, port, is_member = cluster.stores.get(name), cluster.get_port_probe(name), name in cluster.members
+    is_probed = bool(port.at or (is_member and name in cluster.probes))
     has_metrics = bool(store and store.metrics and "append_n" in store.metrics.rates)  # more than its CPU time
     for witnesses, is_present in (
         ((Witness.ENGINE,), name in cluster.containers and not blind),
         ((Witness.PORT, Witness.TIMEOUT), is_probed),
-        ((Witness.DELAY,), bool(store and store.status.rtt_usual_ms is not None)),
-        ((Witness.PATH,), find_direct_probe(cluster, name).path_ms is not None),
+        ((Witness.DELAY,), not is_member and port.rtt_usual_ms is not None),
+        ((Witness.PATH,), cluster.get_probe(name, "direct").path_ms is not None),
         ((Witness.METRICS, Witness.WAITS), has_metrics),
         ((Witness.PD, Witness.MEMBERS), bool(cluster.members)),
         ((Witness.HEARTBEATS,), bool(cluster.members) and store is not None),
@@ -173,9 +172,10 @@ def _add_what_is_well(evidence: Evidence, cluster: Cluster, began: float) -> Non
 
 def _is_answering(store: Store, cluster: Cluster) -> bool:
     """Return whether a status port answers, apart from a single time-out or the wait for its page of metrics."""
-    if store.status.reach is not Reach.SILENT:
-        return store.status.reach is Reach.OK
-    return not store.status.lost or is_waiting_for_scrape(store.name, store.status, cluster)
+    status = cluster.get_port_probe(store.name)
+    if status.reach is not Reach.SILENT:
+        return status.reach is Reach.OK
+    return not status.lost or is_waiting_for_scrape(store.name, status, cluster)
 
 
 # The shape of what is left: means are shares of the usual throughput, spreads are deviations as shares of the mean.

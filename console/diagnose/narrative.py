@@ -14,8 +14,12 @@ from console.detect.detectors.clients import MAX_STALLED_SHARE, THROUGHPUT_TUNIN
 from console.detect.symptoms import SYMPTOMS, Standing, describe_finding, format_figure
 from console.model.cluster import Cluster, runs_in_pods
 from console.model.cluster_level import CLIENT_SYMPTOMS, find_lost_majority, is_host_busy
-from console.model.component import Role, natural_sort_key
-from console.model.diagnosis import Contest, Diagnosis, Hypothesis
+from console.model.component import Role
+from console.model.component import natural_sort_key
+from console.model.diagnosis import Contest
+from console.model.diagnosis import Diagnosis
+from console.model.diagnosis import Hypothesis
+from console.model.component import SERVER_ROLES
 from console.model.incident import Finding, Incident
 from console.model.text import join_words, pluralize
 from console.model.vocabulary import LOAD_FAULTS, FaultWord, Symptom
@@ -152,7 +156,8 @@ def _build_words(names: list[str], incident: Incident, cluster: Cluster, known_s
     began = incident.began if known_start is None else known_start
     at_least = "at least " if incident.began_before_session and known_start is None else ""
     duration = at_least + format_duration((cluster.t if incident.cause_ended is None else incident.cause_ended) - began)
-    members = "PD members" if find_role(cluster, names[0]) is Role.PD else "stores"
+    role = find_role(cluster, names[0])
+    members = (role if role in SERVER_ROLES else Role.STORE).plural
     return {
         "c": join_words(names) if len(names) <= MAX_NAMED else f"{len(names)} {members}",
         "has": "has" if len(names) == 1 else "have",
@@ -258,7 +263,7 @@ def _tell_response(best: Hypothesis, names: list[str], incident: Incident, clust
     elif len(names) == 1 and names[0] in cluster.members:
         yield _tell_pd_response(names[0], found, cluster, lasts=lasts)
     if lasts and best.fault != FaultWord.QUORUM_LOSS and find_lost_majority(cluster) is role:
-        yield "PD has lost its majority." if role is Role.PD else "The stores have lost their majority."
+        yield "PD has lost its majority." if role is Role.PD else f"The {role.plural} have lost their majority."
     if before := incident.restarted_before:
         others = join_words(before) if len(before) <= MAX_NAMED else f"{len(before)} others"
         yield f"It is part of a rolling restart, after {others}."

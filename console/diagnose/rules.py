@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from console.detect.detectors.containers import RESTART_S
 from console.detect.symptoms import SYMPTOMS, Standing
 from console.model.cluster import Cluster, runs_in_pods
-from console.model.component import Role, natural_sort_key
+from console.model.component import natural_sort_key
 from console.model.component_health import list_components
 from console.model.diagnosis import Hypothesis
 from console.model.incident import Incident
@@ -52,7 +52,6 @@ _LOSS_FAULTS = (
     FaultWord.MEMORY,
     FaultWord.CRASH_LOOP,
 )
-_GROUP_BY_ROLE = {Role.PD: "pd", Role.STORE: "tikv"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,10 +110,10 @@ def rank_hypotheses(incident: Incident, cluster: Cluster, *, blind: bool = False
     common = replace(each[0], component=",".join(names), confidence=min(h.confidence for h in each))
     role = find_role(cluster, names[0])
     count = len(list_components(cluster, role))
-    if role in _GROUP_BY_ROLE and 2 * len(names) > count and all(h.fault in _LOSS_FAULTS for h in each):
+    if role.traits.votes and 2 * len(names) > count and all(h.fault in _LOSS_FAULTS for h in each):
         test = load_signatures()[FaultWord.QUORUM_LOSS].confirm
         supporting = (f"{len(names)} of {count} are down", *supporting)
-        common = Hypothesis(FaultWord.QUORUM_LOSS, _GROUP_BY_ROLE[role], common.confidence, test=test)
+        common = Hypothesis(FaultWord.QUORUM_LOSS, role.traits.family, common.confidence, test=test)
     return (replace(common, supporting=supporting), *each)[:MAX_HYPOTHESES]
 
 
@@ -164,7 +163,7 @@ def _read_facts(incident: Incident, evidence: Evidence) -> ScoredSignature:
 def rank_signatures(evidences: list[Evidence]) -> list[ScoredSignature]:
     """Return all pairs of fault and component by their score, with `unknown` among them once."""
     signatures = load_signatures()
-    scored = [score_signature(s, e) for e in evidences for s in signatures.values() if e.role in s.roles]
+    scored = [score_signature(s, e) for e in evidences for s in signatures.values() if s.holds_for(e.role)]
     where = next((e for e in evidences if e.component == UNKNOWN_COMPONENT), evidences[0])
     seen = (
         line

@@ -13,7 +13,7 @@ from console.faults.fault_catalogue import FAULTS
 from console.model import abort_conditions
 from console.model.experiment import ENVIRONMENTS, EXPERIMENT_TYPES
 from console.model.text import clean_line, strip_unprintable
-from console.tikv.selectors import TARGET_KINDS_BY_SELECTOR
+from console.tikv.selectors import ROLES_BY_SELECTOR
 
 from . import criteria
 from .brief import DEFAULT_ABORT, NOBODY_ON_CALL, NOTHING_KNOWN
@@ -264,9 +264,9 @@ def _find_target(prompt: PromptFields) -> str:
     spoken = _BUSIEST_PATTERN.sub("hottest store", text.lower()).replace(
         " the ", " "
     )  # `the store with the most leaders`
-    named = [r for r in TARGET_KINDS_BY_SELECTOR if _find_word(r, spoken) >= 0]
+    named = [r for r in ROLES_BY_SELECTOR if _find_word(r, spoken) >= 0]
     if not named and not component:
-        named = [r for r in TARGET_KINDS_BY_SELECTOR if _find_word(r.replace("-", " "), spoken) >= 0]
+        named = [r for r in ROLES_BY_SELECTOR if _find_word(r.replace("-", " "), spoken) >= 0]
     return max(named, key=len) if named else component[0].lower().replace("-", "") if component else ""
 
 

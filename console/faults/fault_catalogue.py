@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from console.model.fault import Fault, Param, TargetKind
+from console.model.component import PLAIN_ROLES, Role
+from console.model.fault import Fault, Param
 from console.model.vocabulary import FaultWord
 
 STOP_GRACE_S = 30.0  # a real TiKV needs up to 25 s to stop in order
 MIN_FREE_MB = 2048  # space on a disk that a disk fill must leave free
 # kB/s x ms: the write rate of `disk-slow` and the delay of each call that stand for each other.
 DISK_RATE_TIMES_DELAY = 40960.0
-_STORE_OR_PD = (TargetKind.STORE, TargetKind.PD)
+_STORE_OR_PD = (Role.STORE, Role.PD)
+_ANY_SERVER = (*_STORE_OR_PD, *PLAIN_ROLES)
 _DIRECTION_PARAM = Param("direction", 2, 0, 2, "", "0 into the target, 1 out of it, 2 both")
 
 _ALL = (
@@ -20,7 +22,7 @@ _ALL = (
         signature="exit code 137, connections refused at once; throughput dips only if it led; PD reports it after "
         "10-20 s",
         help="The process dies as in a crash; it is started again on revert.",
-        targets=_STORE_OR_PD,
+        targets=_ANY_SERVER,
     ),
     Fault(
         kind=FaultWord.STOP,
@@ -28,7 +30,7 @@ _ALL = (
         title="Stop",
         signature="leaders leave first, then exit code 0 or 143; clients notice little or nothing",
         help="The process shuts down in order; it is started again on revert.",
-        targets=_STORE_OR_PD,
+        targets=_ANY_SERVER,
         params=(Param("grace", STOP_GRACE_S, 0, 60, "s", "time until SIGKILL"),),
     ),
     Fault(
@@ -37,7 +39,7 @@ _ALL = (
         title="Pause",
         signature="connections are accepted and never answered; throughput falls to zero within a second",
         help="All threads are frozen; sockets stay open. Resumed on revert.",
-        targets=_STORE_OR_PD,
+        targets=_ANY_SERVER,
     ),
     Fault(
         kind=FaultWord.RESTART,
@@ -45,7 +47,7 @@ _ALL = (
         title="Restart",
         signature="gone and back within seconds under a new start time; PD may never notice",
         help="The process is stopped and started once; there is nothing to revert.",
-        targets=_STORE_OR_PD,
+        targets=_ANY_SERVER,
         params=(Param("grace", STOP_GRACE_S, 0, 60, "s", "time until SIGKILL"),),
         default_duration_s=60,
         momentary=True,
@@ -56,7 +58,7 @@ _ALL = (
         title="Crash loop",
         signature="several deaths with code 137 within a minute; PD flickers or stays Disconnected",
         help="The process dies and comes back repeatedly; it is left dead at the end and started on revert.",
-        targets=(TargetKind.STORE, TargetKind.PD),
+        targets=_ANY_SERVER,
         params=(
             Param("times", 4, 2, 20, "deaths", "how often it dies"),
             Param("every", 4, 1, 30, "s", "from one death to the next"),
@@ -69,7 +71,7 @@ _ALL = (
         title="Partition (from all)",
         signature="alive but unreachable for everybody; its name does not resolve; PD reports it after 10-20 s",
         help="The container loses its networks; on revert it is attached again with its aliases and addresses.",
-        targets=(TargetKind.STORE, TargetKind.PD),
+        targets=_ANY_SERVER,
         failure_type="error",
     ),
     Fault(
@@ -78,7 +80,7 @@ _ALL = (
         title="Isolate from PD",
         signature="data path and leaders stay; heartbeats age past 10.5 s; PD says Disconnected after 20 s",
         help="A store is cut off from PD only.",
-        targets=(TargetKind.STORE,),
+        targets=(Role.STORE,),
         failure_type="error",
     ),
     Fault(
@@ -96,7 +98,7 @@ _ALL = (
         title="Isolate from clients",
         signature="the cluster is healthy; only the client reports errors, for one address",
         help="Only the client cannot reach the target.",
-        targets=_STORE_OR_PD,
+        targets=_ANY_SERVER,
         failure_type="error",
         takes_away=False,
     ),
@@ -116,7 +118,7 @@ _ALL = (
         title="Packet loss",
         signature="connect times in steps of 1 and 3 s, retransmits; throughput ragged and far down; nothing is down",
         help="A share of packets is lost; connections survive, but wait for retransmits.",
-        targets=_STORE_OR_PD,
+        targets=_ANY_SERVER,
         params=(Param("percent", 30, 1, 95, "%", "share of packets dropped"), _DIRECTION_PARAM),
         failure_type="latency",
         takes_away=False,
@@ -127,7 +129,7 @@ _ALL = (
         title="Latency",
         signature="every round trip longer by the same; no loss; throughput down with 1/RTT",
         help="Packets leave late, with jitter; the delay ends with its helper container.",
-        targets=_STORE_OR_PD,
+        targets=_ANY_SERVER,
         params=(
             Param("delay", 50, 1, 2000, "ms", "added to every packet out"),
             Param("jitter", 5, 0, 1000, "ms", "random variation of the delay, up to this much"),
@@ -141,7 +143,7 @@ _ALL = (
         title="Reordering",
         signature="spurious retransmits and a long tail; no loss",
         help="A share of packets overtakes the others.",
-        targets=_STORE_OR_PD,
+        targets=_ANY_SERVER,
         params=(
             Param("percent", 25, 1, 90, "%", "share that overtakes"),
             Param("delay", 20, 1, 500, "ms", "delay of the others"),
@@ -155,7 +157,7 @@ _ALL = (
         title="Duplication",
         signature="duplicate acknowledgements; throughput barely moves",
         help="A share of packets is sent twice.",
-        targets=_STORE_OR_PD,
+        targets=_ANY_SERVER,
         params=(Param("percent", 20, 1, 90, "%", "share sent twice"),),
         failure_type="error",
         takes_away=False,
@@ -166,7 +168,7 @@ _ALL = (
         title="Corruption",
         signature="looks like loss: what fails its checksum is dropped and sent again",
         help="A share of packets has a bit flipped.",
-        targets=_STORE_OR_PD,
+        targets=_ANY_SERVER,
         params=(Param("percent", 5, 0.1, 50, "%", "share corrupted"),),
         failure_type="error",
         takes_away=False,
@@ -177,7 +179,7 @@ _ALL = (
         title="Bandwidth cap",
         signature="bytes out flat at the cap; throughput lower and strikingly even",
         help="The target's link is throttled; a foreign root qdisc is refused, never replaced.",
-        targets=_STORE_OR_PD,
+        targets=_ANY_SERVER,
         params=(Param("rate", 1000, 32, 1_000_000, "kbit/s", "bytes out at most"),),
         failure_type="latency",
         takes_away=False,
@@ -188,7 +190,7 @@ _ALL = (
         title="DNS failure",
         signature="nothing until something has to connect again: then 'no such host'",
         help="Names no longer resolve; this shows only at a reconnect.",
-        targets=(TargetKind.STORE, TargetKind.PD, TargetKind.LOAD),
+        targets=(*_ANY_SERVER, Role.LOAD),
         failure_type="error",
         takes_away=False,
     ),
@@ -198,7 +200,7 @@ _ALL = (
         title="Flapping",
         signature="the same store lost and back again and again; PD may never say Disconnected",
         help="The network comes and goes; this ends with the injection.",
-        targets=_STORE_OR_PD,
+        targets=_ANY_SERVER,
         params=(
             Param("on", 5, 1, 60, "s", "duration of each cut"),
             Param("off", 5, 1, 60, "s", "time between two cuts"),
@@ -224,7 +226,7 @@ _ALL = (
         title="CPU quota",
         signature="throttling counters rise, CPU flat at the quota, throughput far down; nothing is down",
         help="The target gets little CPU time; it still answers, but late.",
-        targets=_STORE_OR_PD,
+        targets=_ANY_SERVER,
         params=(Param("percent", 10, 1, 400, "% of a core", "what it may use"),),
         failure_type="resource",
         takes_away=False,
@@ -235,7 +237,7 @@ _ALL = (
         title="CPU stress",
         signature="the node's CPU at its ceiling; its work slow; throttling only where it has a quota",
         help="Another process uses the node's CPU; the busy loops end with their helper.",
-        targets=_STORE_OR_PD,
+        targets=_ANY_SERVER,
         params=(Param("workers", 2, 1, 64, "loops", "busy loops"),),
         failure_type="resource",
         takes_away=False,
@@ -246,7 +248,7 @@ _ALL = (
         title="Memory limit",
         signature="memory at the limit, then an out-of-memory kill: exit code 137 with OOMKilled",
         help="The memory limit is lowered. The container must have one: an engine cannot remove a limit.",
-        targets=_STORE_OR_PD,
+        targets=_ANY_SERVER,
         params=(Param("megabytes", 128, 16, 65536, "MB", "the limit while it lasts"),),
         failure_type="resource",
     ),
@@ -279,7 +281,7 @@ _ALL = (
         title="PD leader transfer",
         signature="a new leader within a second; every store reads Disconnected for a moment; clients notice nothing",
         help="PD's leader hands over to another member; the leadership goes back on revert.",
-        targets=(TargetKind.PD,),
+        targets=(Role.PD,),
         failure_type="error",
         takes_away=False,
     ),
@@ -289,7 +291,7 @@ _ALL = (
         title="Leader eviction",
         signature="a scheduler in the list, the store's leader count to zero in seconds, its process healthy",
         help="All leaders leave the store; the scheduler is removed on revert.",
-        targets=(TargetKind.STORE,),
+        targets=(Role.STORE,),
         failure_type="resource",
         takes_away=False,
     ),
@@ -299,7 +301,7 @@ _ALL = (
         title="Scheduling stopped",
         signature="no operators while scores differ; no other sign until a replica must be repaired",
         help="PD stops moving leaders and replicas. The zero limits expire; a revert removes them at once.",
-        targets=(TargetKind.PD,),
+        targets=(Role.PD,),
         failure_type="resource",
         takes_away=False,
     ),
@@ -309,7 +311,7 @@ _ALL = (
         title="Store limit",
         signature="replicas move to and from this store very slowly; no other sign",
         help="PD moves replicas very slowly; on revert the rates go back to exactly what they were.",
-        targets=(TargetKind.STORE,),
+        targets=(Role.STORE,),
         params=(Param("rate", 0.1, 0.01, 1000, "peers/min", "for adding and for removing"),),
         failure_type="resource",
         takes_away=False,
@@ -321,7 +323,7 @@ _ALL = (
         signature="PD counts regions that miss a peer while every store is up; clients notice nothing",
         help="A placement rule cannot be met. Refused where a store could take the replica: "
         "PD would copy data. The rule is removed on revert.",
-        targets=(TargetKind.PD,),
+        targets=(Role.PD,),
         failure_type="error",
         takes_away=False,
     ),
@@ -332,7 +334,7 @@ _ALL = (
         signature="the label is gone from PD's list of stores; no other sign until a rule asks for it",
         help="A store loses a label. Refused where a rule asks for that label and "
         "another store could take the replicas. Restored on revert.",
-        targets=(TargetKind.STORE,),
+        targets=(Role.STORE,),
         failure_type="error",
         takes_away=False,
     ),
@@ -342,7 +344,7 @@ _ALL = (
         title="Overload",
         signature="offered load up, latency with it, CPU high on every store alike; no store is at fault",
         help="A second client adds load; it is removed on revert.",
-        targets=(TargetKind.LOAD,),
+        targets=(Role.LOAD,),
         params=(
             Param("threads", 128, 1, 2048, "threads", "of the second client"),
             Param(
@@ -358,7 +360,7 @@ _ALL = (
         title="Hot keys",
         signature="one store far busier than the rest, one region on top of PD's query list; stops with the client",
         help="A second client hammers one key; removed on revert.",
-        targets=(TargetKind.LOAD,),
+        targets=(Role.LOAD,),
         params=(Param("threads", 64, 1, 2048, "threads", "of the second client"),),
         failure_type="resource",
         takes_away=False,
@@ -369,7 +371,7 @@ _ALL = (
         title="Client paused",
         signature="no new lines from the client while every store and PD member is well",
         help="The client is frozen; the cluster is not. Resumed on revert.",
-        targets=(TargetKind.LOAD,),
+        targets=(Role.LOAD,),
         failure_type="resource",
         takes_away=False,
     ),
@@ -381,7 +383,7 @@ _ALL = (
         help="A second store claims the same address. This happens when a configuration is copied. "
         "If PD accepts the store after all, the revert removes it "
         "from PD.",
-        targets=(TargetKind.STORE,),
+        targets=(Role.STORE,),
         failure_type="error",
         takes_away=False,
     ),
@@ -391,7 +393,7 @@ _ALL = (
         title="Corrupt record",
         signature="its checksum does not match; no vantage point reads records",
         help="A canary record is damaged; no other data is. They are written anew, read back and removed on revert.",
-        targets=(TargetKind.LOAD,),
+        targets=(Role.LOAD,),
         failure_type="error",
         takes_away=False,
     ),
@@ -401,7 +403,7 @@ _ALL = (
         title="PD quorum loss",
         signature="PD answers nothing that needs a leader; reads and writes stop at the next timestamp",
         help="A majority is killed at once. Target: majority. Needs --allow-quorum-loss and a blast radius that large.",
-        targets=(TargetKind.PD,),
+        targets=(Role.PD,),
         majority=True,
         default_duration_s=60,
     ),

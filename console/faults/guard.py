@@ -10,13 +10,12 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from console.model.cluster import Cluster, is_container_source
-from console.model.component import Role
-from console.model.component_health import Condition, is_stranger, judge_member, judge_store
+from console.model.component import VOTING_ROLES, Role
+from console.model.component_health import Condition, is_stranger, judge_component
 from console.model.fault import Availability, Fault, Injection, Refusal
 from console.model.text import pluralize
 from console.observe.container_facts import ContainerFacts
 from console.observe.own_labels import ALLOW_LABEL, ENVIRONMENT_LABEL, MISSING_PERMISSION
-from console.tikv.selectors import ROLE_BY_TARGET_KIND
 
 from .replica_shortage import ReplicaShortage
 
@@ -83,7 +82,7 @@ def _check_availability(s: Situation) -> str | None:
 
 
 def _check_any_target(s: Situation) -> str | None:
-    there = ", ".join(c.service for c in s.containers if c.role in {ROLE_BY_TARGET_KIND[k] for k in s.fault.targets})
+    there = ", ".join(c.service for c in s.containers if c.role in s.fault.targets)
     return None if s.targets else f"{s.selector!r} selects nothing in this project; there are: {there or 'none'}"
 
 
@@ -102,7 +101,7 @@ def _check_allow_label(s: Situation) -> str | None:
 
 
 def _check_target_role(s: Situation) -> str | None:
-    roles = {ROLE_BY_TARGET_KIND[k] for k in s.fault.targets}
+    roles = s.fault.targets
     wrong = [t for t in s.targets if t.role not in roles]
     if wrong:
         fits = " or ".join(k.value for k in s.fault.targets)
@@ -219,7 +218,8 @@ def _check_quorum(s: Situation) -> str | None:
         return None
     rounds = [[t] for t in s.targets] if s.fault.one_by_one else [s.targets]
     for targets in rounds:
-        for role, word, votes in ((Role.PD, "PD", None), (Role.STORE, "any region", s.replicas)):
+        for role in VOTING_ROLES:
+            word, votes = ("any region", s.replicas) if role is Role.STORE else (role.name, None)
             sentence = _check_majority(s, targets, role, word, votes)
             if sentence:
                 return sentence
@@ -283,10 +283,7 @@ def _find_lost_voters(s: Situation, role: Role) -> set[str]:
 
 
 def _is_unhealthy(cluster: Cluster, container: ContainerFacts) -> bool:
-    of = judge_store if container.role is Role.STORE else judge_member
-    if container.role not in (Role.STORE, Role.PD):
-        return False
-    health = of(cluster, container.service)
+    health = judge_component(cluster, container.service, container.role)
     return health.failing or health.condition is Condition.LEAVING  # its replicas are on their way to other stores
 
 
@@ -323,9 +320,9 @@ def describe_quorum_effect(s: Situation) -> str:
     if s.fault.one_by_one:
         return "one at a time; the majority holds"
     parts = []
-    for role, word in ((Role.PD, "PD members"), (Role.STORE, "stores")):
+    for role in VOTING_ROLES:
         taken = {t.service for t in s.targets if t.role is role}
         if taken:
             voters = len(_list_voters(s, role))
-            parts.append(f"{voters - len(_find_lost_voters(s, role) | taken)} of {voters} {word} stay")
+            parts.append(f"{voters - len(_find_lost_voters(s, role) | taken)} of {voters} {role.plural} stay")
     return "; ".join(parts) + "; the majority holds" if parts else "no majority is touched"

@@ -22,7 +22,6 @@ from console.tikv.address import AddressBook, find_component_at
 from console.tikv.pd_answers import BadAnswer, reduce_flow, reduce_labels, reduce_stores
 from console.tikv.pd_client import PdClient
 from console.tikv.ports import PD_PORT
-from console.tikv.subject import TIKV
 from console.tikv.tls import NO_TLS, TlsAccess, load_tls
 
 from .replica_shortage import ReplicaShortage, find_short_regions
@@ -178,16 +177,16 @@ class Lab(ABC):
     async def check_health(self, container: ContainerFacts) -> tuple[bool, str]:
         """Return whether the container's own health port answers, and a sentence about it. A port that is not published
         counts as healthy, and the sentence says that it was not checked."""
-        health = TIKV.ports.get(container.role)
-        base = self.build_url(container, health.port) if health else None
-        if health is None or base is None:
+        port, path = container.role.health_port, container.role.traits.path
+        base = self.build_url(container, port) if port else None
+        if base is None:
             return True, f"{container.service}: no health port that can be reached from here, not checked"
-        answer = await self.pd.ask_member(container.service, base, "GET", health.path)
+        answer = await self.pd.ask_member(container.service, base, "GET", path)
         if answer.status == PROXY_FORBIDS:
             return True, f"{container.service}: no right to ask its health port, not checked"
         if not answer.status:
-            return False, f"{container.service} does not answer {health.path}"
-        return answer.status < 500, f"{container.service} answers {health.path} with {answer.status}"
+            return False, f"{container.service} does not answer {path}"
+        return answer.status < 500, f"{container.service} answers {path} with {answer.status}"
 
     async def find_region_stores(self, region: int) -> tuple[list[str], str | None]:
         """Return the stores that hold a peer of the region, and its leader, by service name. Raises PlatformError."""

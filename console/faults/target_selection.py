@@ -27,8 +27,10 @@ from collections.abc import Callable, Sequence
 from fnmatch import fnmatchcase
 
 from console.model.cluster import Cluster
-from console.model.component import Role, natural_sort_key
-from console.model.fault import TargetKind
+from console.model.component import (
+    Role,
+    natural_sort_key,
+)
 from console.observe.container_facts import ContainerFacts
 from console.tikv.selectors import (
     ALL_BUT_PATTERN,
@@ -39,12 +41,11 @@ from console.tikv.selectors import (
     PLACE_PATTERN,
     RANDOM_PATTERN,
     REGION_PATTERN,
-    ROLE_BY_TARGET_KIND,
+    ROLES_BY_GROUP,
     SHARE_PATTERN,
     WHOLE_PD,
 )
 
-_ROLE_GROUPS = {"all": {Role.STORE, Role.PD}, "all-stores": {Role.STORE}, "all-pd": {Role.PD}}
 _REASON_WITHOUT_PLACES = {
     "host": "this cluster runs on a single engine, whose host has no name",
     "zone": "the zones of this cluster's hosts are not known",
@@ -71,7 +72,7 @@ def select_targets(
     selector: str,
     containers: Containers,
     cluster: Cluster,
-    target_kinds: tuple[TargetKind, ...],
+    roles: tuple[Role, ...],
     rng: random.Random,
     region_holders: RegionHolders | None = None,
 ) -> list[ContainerFacts]:
@@ -83,13 +84,13 @@ def select_targets(
     """
     text = selector.strip()
     if text == "majority":
-        fitting = [c for c in containers if c.role in {ROLE_BY_TARGET_KIND[k] for k in target_kinds}]
+        fitting = [c for c in containers if c.role in roles]
         text = f"random:{len(fitting) // 2 + 1}"
     ordered = sorted(containers, key=lambda c: natural_sort_key(c.service))
     exact = [c for c in ordered if text in (c.service, c.name) or (len(text) >= 12 and c.id.startswith(text))]
     if exact:
         return exact[:1]
-    if text == WHOLE_PD and target_kinds == (TargetKind.PD,):
+    if text == WHOLE_PD and roles == (Role.PD,):
         text = "pd-leader"
     peers, leader = region_holders or ([], None)
     if text == HOTTEST_STORE:
@@ -97,7 +98,6 @@ def select_targets(
     if match := REGION_PATTERN.fullmatch(text):
         holders = peers if match["which"] == "stores" else [leader]
         return [c for c in ordered if c.service in holders]
-    roles = {ROLE_BY_TARGET_KIND[k] for k in target_kinds}
     fitting = [c for c in ordered if c.role in roles]
     if NAMES_PATTERN.fullmatch(text):
         return _select_names(text, ordered, fitting)
@@ -108,8 +108,8 @@ def select_targets(
     chance = _choose_at_random(text, [c for c in fitting if c.running and not c.paused], rng)
     if chance is not None:
         return chance
-    if text in _ROLE_GROUPS:
-        return [c for c in fitting if c.role in _ROLE_GROUPS[text]]
+    if text in ROLES_BY_GROUP:
+        return [c for c in fitting if c.role in ROLES_BY_GROUP[text]]
     named = _find_by_role(text, cluster, ordered)
     return [c for c in ordered if c.service in named]
 
@@ -144,7 +144,7 @@ def _choose_at_random(text: str, fitting: Containers, rng: random.Random) -> lis
     for pattern, count in _RANDOM_SELECTORS:
         if match := pattern.fullmatch(text):
             if role := match.groupdict().get("role"):
-                fitting = [c for c in fitting if c.role is ROLE_BY_TARGET_KIND[TargetKind(role)]]
+                fitting = [c for c in fitting if c.role is Role(role)]
             elif pattern is not RANDOM_PATTERN:
                 fitting = [c for c in fitting if c.role is Role.STORE] or fitting
             n = count(match, len(fitting))

@@ -47,6 +47,9 @@ class Probe(Struct, frozen=True):
         return self.reach.lost and self.misses >= MISSES_UNTIL_LOST
 
 
+NEVER_PROBED = Probe()
+
+
 class ContainerStats(Struct, frozen=True):
     """Engine statistics of one container. Counters run since its start; rates cover the last interval."""
 
@@ -137,17 +140,13 @@ class Store(Struct, frozen=True):
 
     name: str
     pd: PdStore | None = None
-    status: Probe = Probe()
     metrics: StoreMetrics | None = None
-    direct: Probe = Probe()  # at the container's own address, if this machine can reach it
-    tcp: Probe = Probe()  # the idle connection: RESET when the process died, OK while it stays open
 
 
 class Member(Struct, frozen=True):
-    """One PD member: its own answers by endpoint, and its view of the other members."""
+    """One PD member: its view of the leader and of the other members."""
 
     name: str
-    probes: Mapping[str, Probe] = EMPTY_MAPPING  # ping, stores, members, health, leader, etcd
     leader: str | None = None  # the PD leader according to this member
     etcd_leader: str | None = None
     term: int | None = None
@@ -303,6 +302,10 @@ class Cluster(Struct, frozen=True):
     stores: Mapping[str, Store] = EMPTY_MAPPING
     members: Mapping[str, Member] = EMPTY_MAPPING
     containers: Mapping[str, Container] = EMPTY_MAPPING  # by service name
+    # By component and endpoint. Every server has `status` (PD: `ping`) at its published port, `direct` at its
+    # container's own address if this machine can reach that, and `tcp`, the idle connection: RESET when the process
+    # died. A PD member has stores, members, health, leader and etcd too.
+    probes: Mapping[str, Mapping[str, Probe]] = EMPTY_MAPPING
     regions: Regions = Regions()
     region_list: RegionList = RegionList()  # asked for only while somebody looks at it
     workload: Workload = Workload()
@@ -322,3 +325,16 @@ class Cluster(Struct, frozen=True):
     schedulers: tuple[str, ...] = ()
     config: Mapping[str, Any] = EMPTY_MAPPING
     sparse: bool = False  # a record may omit repeated answers, so that a missing answer is not a stale one
+
+    def get_probes(self, name: str) -> Mapping[str, Probe]:
+        """Return the probes of a component by endpoint."""
+        return self.probes.get(name, EMPTY_MAPPING)
+
+    def get_probe(self, name: str, endpoint: str) -> Probe:
+        """Return the probe of one endpoint of a component."""
+        return self.get_probes(name).get(endpoint, NEVER_PROBED)
+
+    def get_port_probe(self, name: str) -> Probe:
+        """Return the probe of a server's published health port."""
+        probes = self.get_probes(name)
+        return probes.get("status") or probes.get("ping", NEVER_PROBED)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from .cluster import Cluster, Store, runs_in_pods
-from .component import Role
+from .component import VOTING_ROLES, Role
 from .component_health import Condition, is_load_running, judge_components, list_failing
 from .incident import Incident
 from .observation import KUBE
@@ -50,8 +50,7 @@ def find_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[Troubl
     named = {component for i in list_open(incidents) for component in i.components}
     lost, reasons = find_lost_majority(cluster), list[Trouble]()
     if lost is not None:
-        members = "stores" if lost is Role.STORE else "PD members"
-        reasons.append(Trouble(LOST_MAJORITY, "", f"more than half of the {members} are lost"))
+        reasons.append(Trouble(LOST_MAJORITY, "", f"more than half of the {lost.plural} are lost"))
     if is_load_stalled(cluster):
         reasons.append(Trouble("stalled", "", "clients send requests, and none succeeds"))
     reasons += [
@@ -69,7 +68,7 @@ def list_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[str]:
 
 def find_lost_majority(cluster: Cluster) -> Role | None:
     """Return the role of which more than half of the components are lost, or None."""
-    for role in (Role.STORE, Role.PD):
+    for role in reversed(VOTING_ROLES):  # the stores are named before PD
         components = judge_components(cluster, role)
         if sum(h.condition is Condition.LOST for h in components) * 2 > len(components):
             return role
@@ -115,18 +114,19 @@ def is_unobservable(cluster: Cluster) -> bool:
 def has_fresh_answers(cluster: Cluster) -> bool:
     """Return whether every store, and more than half of PD's members, answered a moment ago: then the state of the
     cluster is known, however late a busy machine lets the console look."""
-    stores = [_find_last_answer(s) for s in cluster.stores.values()]
-    members = [max((p.last_ok or 0.0 for p in m.probes.values()), default=0.0) for m in cluster.members.values()]
+    stores = [_find_last_answer(cluster, s) for s in cluster.stores.values()]
+    members = [max((p.last_ok or 0.0 for p in cluster.get_probes(n).values()), default=0.0) for n in cluster.members]
     oldest = cluster.t - FRESH_S
     is_pd_heard = not members or sum(t >= oldest for t in members) * 2 > len(members)
     return bool(stores) and min(stores) >= oldest and is_pd_heard
 
 
-def _find_last_answer(store: Store) -> float:
+def _find_last_answer(cluster: Cluster, store: Store) -> float:
     """Return when a store answered last; for one that cannot be asked itself, when PD last described it."""
-    if not store.status.at and store.pd is not None:
+    status = cluster.get_port_probe(store.name)
+    if not status.at and store.pd is not None:
         return store.pd.at
-    return max(store.status.last_ok or 0.0, store.direct.last_ok or 0.0)
+    return max(status.last_ok or 0.0, cluster.get_probe(store.name, "direct").last_ok or 0.0)
 
 
 def is_console_delayed(cluster: Cluster) -> bool:

@@ -1,21 +1,63 @@
-"""The roles of components, and the order in which components are listed."""
+"""The table of roles, and the order in which components are listed."""
 
 from __future__ import annotations
 
 import re
 from enum import StrEnum
 from functools import lru_cache
+from typing import NamedTuple
 
 from .finite_number import parse_whole
 
 
-class Role(StrEnum):
-    """The role of a service in the cluster."""
+class RoleTraits(NamedTuple):
+    """How the components of a role are recognised and probed (for TiKV and PD: docs/facts/tikv.md 1.1, 3.1)."""
 
-    PD = "pd"
-    STORE = "store"
-    LOAD = "load"
+    title: str = "component"  # one of them in a sentence
+    family: str = ""  # `pd` stands for the names pd, pd0 and pd-0, for the image, and for the operator's pod label
+    programs: tuple[str, ...] = ()
+    port: int = 0  # of HTTP; a role with a port is a server, which is probed there at `path`
+    path: str = "/"
+    port_flag: str = ""  # the option by which the program binds that port to another number
+    client_port: int = 0  # tells the role of a pod that has no label
+    votes: bool = False  # the cluster needs a majority of them
+
+
+class Role(StrEnum):
+    """The role of a service in the cluster: its word in records and settings, and its traits. A new server is one more
+    row (docs/extending.md)."""
+
+    traits: RoleTraits
+
+    PD = "pd", RoleTraits("PD member", "pd", ("pd-server",), 2379, "/pd/api/v1/ping", "--client-urls", 2379, votes=True)
+    STORE = "store", RoleTraits("store", "tikv", ("tikv-server",), 20180, "/status", "--status-addr", 20160, votes=True)
+    LOAD = "load", RoleTraits("load client", programs=("go-ycsb", "ycsb", "sysbench", "go-tpc"))
     OTHER = "other"
+
+    def __new__(cls, word: str, traits: RoleTraits | None = None) -> Role:
+        """Make a role of one row."""
+        role = str.__new__(cls, word)
+        role._value_, role.traits = word, traits or RoleTraits()
+        return role
+
+    @property
+    def plural(self) -> str:
+        """The title of several: `PD members`."""
+        title = self.traits.title
+        return f"{title[:-1]}ies" if title.endswith("xy") else f"{title}s"
+
+    @property
+    def health_port(self) -> str:
+        """The probed port in the engine's form, `2379/tcp`; empty if the role is no server."""
+        return f"{self.traits.port}/tcp" if self.traits.port else ""
+
+
+SERVER_ROLES = tuple(role for role in Role if role.traits.port)
+VOTING_ROLES = tuple(role for role in Role if role.traits.votes)
+# The servers of which the console knows only their row: their container and their port tell their health.
+PLAIN_ROLES = tuple(role for role in SERVER_ROLES if role not in (Role.PD, Role.STORE))
+ROLE_BY_FAMILY = {role.traits.family: role for role in Role if role.traits.family}
+ROLE_BY_CLIENT_PORT = {role.traits.client_port: role for role in Role if role.traits.client_port}
 
 
 @lru_cache(maxsize=4096)

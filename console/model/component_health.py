@@ -1,4 +1,4 @@
-"""Health of each component: the one answer to whether a store or PD member is well, and why.
+"""Health of each component: the one answer to whether a server is well, and why.
 
 Header, guard, abort conditions, verification, load ramp, gauges and `status` all read it. Pure over the folded cluster.
 A component that nobody has heard of is UNKNOWN, and never counts as well.
@@ -11,8 +11,13 @@ from dataclasses import dataclass
 from enum import StrEnum
 from functools import lru_cache
 
-from .cluster import MISSES_UNTIL_LOST, Cluster, Member, PdStore, Probe, Store
-from .component import Role, natural_sort_key
+from .cluster import MISSES_UNTIL_LOST, Cluster, PdStore, Probe, Store
+from .component import (
+    PLAIN_ROLES,
+    SERVER_ROLES,
+    Role,
+    natural_sort_key,
+)
 from .observation import Reach
 from .standing_trouble import is_leaving, is_tombstone
 from .store_return import SERVING_STATES, StoreSigns, find_missing_sign
@@ -97,16 +102,25 @@ def is_unable_to_lead(cluster: Cluster, name: str) -> bool:
 
 def judge_member(cluster: Cluster, name: str) -> ComponentHealth:
     """Judge one PD member by its container, its own port and the other members' views of it."""
-    member = cluster.members.get(name) or Member(name)
-    ping = member.probes.get("ping")
-    port = _judge_port(_choose_probe(ping, member.probes.get("direct") or Probe())) if ping is not None else None
+    port = _judge_port(_choose_probe(cluster, name))
     container = _judge_container(cluster, name) or _judge_unobservable(cluster, name, port)
     condition, why = container or port or _judge_by_others(cluster, name) or _UNHEARD
-    if condition is Condition.WELL and _never_answered_as_pd(member):
+    if condition is Condition.WELL and _never_answered_as_pd(cluster.get_probes(name)):
         return ComponentHealth(name, Role.PD, Condition.UNKNOWN, "its port answers, and not as PD does")
     if condition is not Condition.LOST and (doubting := _list_doubting(cluster, name)):
         return ComponentHealth(name, Role.PD, Condition.ILL, _format_views(doubting, "unhealthy"))
     return ComponentHealth(name, Role.PD, condition, why)
+
+
+def judge_component(cluster: Cluster, name: str, role: Role) -> ComponentHealth:
+    """Judge one server of any role. PD knows nothing of a plain one, so its container and its port decide."""
+    if role is Role.STORE:
+        return judge_store(cluster, name)
+    if role is Role.PD:
+        return judge_member(cluster, name)
+    port = _judge_port(_choose_probe(cluster, name))
+    judged = _judge_container(cluster, name) or _judge_unobservable(cluster, name, port) or port or _UNHEARD
+    return ComponentHealth(name, role, *judged)
 
 
 def _judge_container(cluster: Cluster, name: str) -> tuple[Condition, str] | None:
@@ -158,10 +172,11 @@ def may_wait_for_scrape(name: str, cluster: Cluster) -> bool:
     store = cluster.stores.get(name)
     if store is None or not cluster.observer.is_host_busy:
         return False
-    if Reach.UNREACHABLE in (store.direct.reach, store.status.reach):
+    status = cluster.get_port_probe(name)
+    if Reach.UNREACHABLE in (cluster.get_probe(name, "direct").reach, status.reach):
         return False
     if store.metrics is None:  # a store that has never answered may have been frozen before the session
-        return cluster.t < FIRST_SCRAPE_S and store.status.last_ok is not None
+        return cluster.t < FIRST_SCRAPE_S and status.last_ok is not None
     return "append_n" in store.metrics.values
 
 
@@ -184,7 +199,7 @@ def _has_worked_since(name: str, t: float, cluster: Cluster) -> bool:
 
 
 def _judge_store_port(cluster: Cluster, store: Store) -> tuple[Condition, str] | None:
-    probe = _choose_probe(store.status, store.direct)
+    probe = _choose_probe(cluster, store.name)
     if probe.reach is Reach.SILENT and is_waiting_for_scrape(store.name, probe, cluster):
         return Condition.WELL, "its port answers late"
     return _judge_port(probe)
@@ -192,7 +207,7 @@ def _judge_store_port(cluster: Cluster, store: Store) -> tuple[Condition, str] |
 
 def list_silent(cluster: Cluster) -> list[str]:
     """List the components that are lost only for want of an answer in time, as a console without CPU time finds too."""
-    components = (h for role in (Role.PD, Role.STORE) for h in judge_components(cluster, role))
+    components = (h for role in SERVER_ROLES for h in judge_components(cluster, role))
     reasons = {f"its port is {reach.value}" for reach in (Reach.SILENT, Reach.UNREACHABLE)}
     return [h.name for h in components if h.condition is Condition.LOST and h.why in reasons]
 
@@ -207,14 +222,15 @@ def answers_directly(published: Probe, direct: Probe) -> bool:
     return direct.last_ok > published.down_since + MAX_ANSWER_TRAVEL_S
 
 
-def _choose_probe(published: Probe, direct: Probe) -> Probe:
+def _choose_probe(cluster: Cluster, name: str) -> Probe:
+    published, direct = cluster.get_port_probe(name), cluster.get_probe(name, "direct")
     return direct if answers_directly(published, direct) else published
 
 
-def _never_answered_as_pd(member: Member) -> bool:
+def _never_answered_as_pd(probes: Mapping[str, Probe]) -> bool:
     """Return whether a port never gave the answers that every PD member gives: another program listens there, or it
     refuses the console."""
-    asked = [p for k in ("stores", "members") if (p := member.probes.get(k)) is not None]
+    asked = [p for k in ("stores", "members") if (p := probes.get(k)) is not None]
     return bool(asked) and all(p.last_ok is None and p.misses >= MISSES_UNTIL_LOST for p in asked)
 
 
@@ -236,7 +252,7 @@ def _list_doubting(cluster: Cluster, name: str) -> list[str]:
     views = {
         other.name: other.health[name]
         for other in cluster.members.values()
-        if other.name != name and name in other.health and not (other.probes.get("ping") or Probe()).lost
+        if other.name != name and name in other.health and not cluster.get_port_probe(other.name).lost
     }
     doubting = sorted(n for n, healthy in views.items() if not healthy)
     return doubting if len(doubting) * 2 > len(views) else []
@@ -281,12 +297,17 @@ def list_components(cluster: Cluster, role: Role, *, voters: bool = True) -> lis
     """
     names = {s for s, c in cluster.containers.items() if c.role is role}
     if role is Role.STORE:
-        names |= set(cluster.stores)
+        names |= cluster.stores.keys() - set(list_plain_servers(cluster))  # PD lists TiFlash as a store
         names -= {n for n, s in cluster.stores.items() if (voters and not has_votes(s.pd)) or is_tombstone(s.pd)}
         names -= {n for n, c in cluster.containers.items() if c.state != "running" and is_leftover(cluster, n)}
     elif role is Role.PD:
         names = {name for name in names | set(cluster.members) if not is_stranger(cluster, name)}
     return list(_sort_names(frozenset(names)))
+
+
+def list_plain_servers(cluster: Cluster) -> list[str]:
+    """List the servers of all plain roles."""
+    return [name for role in PLAIN_ROLES for name in list_components(cluster, role)]
 
 
 @lru_cache(maxsize=8)
@@ -299,34 +320,37 @@ class _Judgements:
     about the same one many times."""
 
     last: tuple[Cluster | None, dict[tuple[Role, bool], list[ComponentHealth]]] = (None, {})
-    by_store: Mapping[str, tuple[object, object, ComponentHealth]] = {}  # with the store and container that were judged
+    by_store: Mapping[str, tuple[object, object, object, ComponentHealth]] = {}  # after its store, container and probes
 
 
 def judge_components(cluster: Cluster, role: Role, *, voters: bool = True) -> list[ComponentHealth]:
-    """Judge every store, or every PD member, in natural order."""
+    """Judge every server of a role, in natural order."""
     judged_cluster, known = _Judgements.last
     if judged_cluster is not cluster:
         known = {}
         _Judgements.last = cluster, known
     if (role, voters) not in known:
         names = list_components(cluster, role, voters=voters)
-        is_store = role is Role.STORE
-        known[role, voters] = _judge_stores(cluster, names) if is_store else [judge_member(cluster, n) for n in names]
+        if role is Role.STORE:
+            known[role, voters] = _judge_stores(cluster, names)
+        else:
+            known[role, voters] = [judge_component(cluster, name, role) for name in names]
     return list(known[role, voters])
 
 
 def _judge_stores(cluster: Cluster, names: list[str]) -> list[ComponentHealth]:
-    """Judge anew only the stores that have changed, or whose container has. `judge_store` looks at nothing else, except
-    at the load of the host for a silent one."""
+    """Judge anew only the stores that have changed, or whose container or probes have. `judge_store` looks at nothing
+    else, except at the load of the host for a silent one."""
     before, judged = _Judgements.by_store, {}
     for name in names:
         store, container, known = cluster.stores.get(name), cluster.containers.get(name), before.get(name)
-        is_silent = store is not None and Reach.SILENT in (store.status.reach, store.direct.reach)
-        if is_silent or known is None or known[0] is not store or known[1] is not container:
-            known = store, container, judge_store(cluster, name)
+        probes = cluster.get_probes(name)
+        is_silent = any(probe.reach is Reach.SILENT for probe in probes.values())
+        if is_silent or known is None or known[0] is not store or known[1] is not container or known[2] is not probes:
+            known = store, container, probes, judge_store(cluster, name)
         judged[name] = known
     _Judgements.by_store = judged
-    return [health for _, _, health in judged.values()]
+    return [health for *_, health in judged.values()]
 
 
 def list_serving_stores(cluster: Cluster) -> list[str]:
@@ -335,8 +359,8 @@ def list_serving_stores(cluster: Cluster) -> list[str]:
 
 
 def list_failing(cluster: Cluster) -> list[ComponentHealth]:
-    """List the stores and members that must not be relied on, whether they are part of an incident or not."""
-    return [h for role in (Role.PD, Role.STORE) for h in judge_components(cluster, role, voters=False) if h.failing]
+    """List the servers that must not be relied on, whether they are part of an incident or not."""
+    return [h for role in SERVER_ROLES for h in judge_components(cluster, role, voters=False) if h.failing]
 
 
 def is_load_running(cluster: Cluster) -> bool | None:

@@ -8,18 +8,11 @@ from enum import Enum, StrEnum
 from typing import Any
 
 from .cluster import EMPTY_MAPPING
+from .component import Role
 from .vocabulary import SAME_AS, FaultWord
 
 # Every word that a diagnosis may use for a fault (docs/flight-record.md).
 DIAGNOSIS_WORDS: tuple[FaultWord, ...] = tuple(w for w in FaultWord if w not in SAME_AS)
-
-
-class TargetKind(StrEnum):
-    """The kind of target that a fault can be injected into."""
-
-    STORE = "store"
-    PD = "pd"
-    LOAD = "load"
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +42,7 @@ class Fault:
     title: str
     signature: str
     help: str
-    targets: tuple[TargetKind, ...]
+    targets: tuple[Role, ...]
     params: tuple[Param, ...] = ()
     takes_away: bool = True  # during the fault its target counts as lost for the quorum
     failure_type: str = "crash"  # latency, error, crash, resource

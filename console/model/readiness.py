@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from .cluster import Cluster
-from .component import Role
+from .component import SERVER_ROLES
 from .component_health import is_load_running, judge_components
 from .finite_number import parse_whole
 
@@ -16,9 +16,9 @@ def describe_wait(cluster: Cluster) -> str:
     """Return the first thing that the lab still lacks, with its progress; empty if it is ready."""
     if not cluster.leader:
         return "PD is electing its leader"
-    for role, word in ((Role.PD, "PD members"), (Role.STORE, "stores")):
-        components = judge_components(cluster, role)
-        if (well := sum(h.well for h in components)) < max(1, len(components)):
+    for role in SERVER_ROLES:
+        components, word = judge_components(cluster, role), role.plural
+        if (well := sum(h.well for h in components)) < max(role.traits.votes, len(components)):
             return f"{well} of {len(components)} {word} are up" if components else f"no {word} are known yet"
     return _describe_client(cluster) or _describe_replicas(cluster)
 

@@ -1,4 +1,4 @@
-"""The last known addresses of PD members, stores and the load generator.
+"""The last known addresses of the servers and the load generator.
 
 A container that is disconnected from its network publishes no ports any more. Its old address is kept, because only a
 request to that address shows that the container cannot be reached.
@@ -9,9 +9,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable, Mapping
 
-from console.model.component import Role
+from console.model.component import PLAIN_ROLES, Role
 from console.observe.container_facts import ContainerFacts
-from console.tikv.subject import TIKV
 from console.tikv.tls import NO_TLS, TlsAccess
 
 
@@ -24,6 +23,7 @@ class ComponentAddresses:
         self.pd_urls: dict[str, str] = dict(pd or {})
         self.status_urls: dict[str, str] = {}
         self._by_role = {Role.STORE: self.status_urls, Role.PD: self.pd_urls}
+        self._by_role.update((role, {}) for role in PLAIN_ROLES)
         self.own_urls: dict[str, str] = {}  # URLs at the containers' own addresses; unreachable on a remote engine
         self.load: ContainerFacts | None = None
         self.containers: dict[str, ContainerFacts] = {}
@@ -39,10 +39,10 @@ class ComponentAddresses:
             self.containers[facts.service] = facts
             if facts.role is Role.LOAD:
                 self.load = facts
-            elif (health := TIKV.ports.get(facts.role)) and (url := facts.build_url(health.port, self._tls.scheme)):
+            elif (port := facts.role.health_port) and (url := facts.build_url(port, self._tls.scheme)):
                 self._by_role[facts.role][facts.service] = url
                 self._tls.add_names(url, facts.addresses)
-                self._update_own_url(facts, health.port, url)
+                self._update_own_url(facts, port, url)
         self.changed.set()
 
     def find_role(self, component: str) -> Role:

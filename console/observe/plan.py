@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Protocol
 
+from console.model.component import PLAIN_ROLES, Role
 from console.model.observation import CONSOLE, Observation
 from console.tikv.pd_client import PdClient
 from console.tikv.tls import NO_TLS, TlsAccess
@@ -23,7 +24,7 @@ from .pd import PdMemberProbe, StoreListTurn
 from .regions import RegionSource, choose_period_s
 from .store_round import MAX_SINGLY_PROBED, STORES_PER_BEAT, StoreRound
 from .supervised_source import Emit, HealthReporter, Tasks
-from .tikv import STATUS_PATH, StoreProbe
+from .tikv import ServerProbe
 from .ycsb import YcsbSource
 
 STATUS_DEADLINE_S = 1.0
@@ -159,7 +160,7 @@ class Sources:
             self._emit(Observation(now, CONSOLE, "tick", {"lag_ms": round(lag, 1)}))
 
     async def _start_probes(self) -> None:
-        """Start the probes of every member and store in the address book."""
+        """Start the probes of every server in the address book."""
         health = HealthReporter("probes", self._emit, self._clock, PERIODS[RepeatedQuestion.PUBLISHED_PORT].full)
         while True:
             await self.directory.changed.wait()
@@ -167,24 +168,28 @@ class Sources:
             for name in list(self.directory.pd_urls):
                 if f"pd/{name}" not in self._tasks:
                     self._tasks.start(f"pd/{name}", self._build_pd_probe(name).run())
+            for role in PLAIN_ROLES:
+                for name in self.directory.list_urls(role):
+                    if f"{role}/{name}" not in self._tasks:
+                        self._tasks.start(f"{role}/{name}", self._build_probe(role, health, name).run())
             if self.asks_in_round:
                 await self._start_round(health)
                 continue
             for name in list(self.directory.status_urls):
                 if f"store/{name}" not in self._tasks:
-                    self._tasks.start(f"store/{name}", self._build_store_probe(health, name).run())
+                    self._tasks.start(f"store/{name}", self._build_probe(Role.STORE, health, name).run())
             await asyncio.sleep(0)
 
     async def _start_round(self, health: HealthReporter) -> None:
         if "round" not in self._tasks:
-            urls, build = self.directory.status_urls, partial(self._build_store_probe, health)
+            urls, build = self.directory.status_urls, partial(self._build_probe, Role.STORE, health)
             self._tasks.start("round", StoreRound(urls, build, self._suspects, self._clock, self._pace).run())
             for name in list(urls):  # of a cluster that has grown
                 await self._tasks.stop(f"store/{name}")
 
-    def _build_store_probe(self, health: HealthReporter, name: str) -> StoreProbe:
-        found_at = (self._build_status_lookup(name), self._build_own_lookup(name))
-        return StoreProbe(name, *found_at, self._clock, self._emit, health, self._plan.tls, self._pace)
+    def _build_probe(self, role: Role, health: HealthReporter, name: str) -> ServerProbe:
+        found_at = (self._build_lookup(role, name), self._build_own_lookup(name))
+        return ServerProbe(name, *found_at, self._clock, self._emit, health, self._plan.tls, self._pace, role)
 
     async def _find_status_ports(self) -> None:
         """Without a platform, look for the stores' status ports at the addresses that PD lists. One that does not
@@ -194,24 +199,21 @@ class Sources:
                 url = f"{self._plan.tls.scheme}://{address}"
                 if name in self.directory.status_urls or not address:
                     continue
-                answer = await probe.get(url, STATUS_PATH, STATUS_DEADLINE_S, self._plan.tls)
+                answer = await probe.get(url, Role.STORE.traits.path, STATUS_DEADLINE_S, self._plan.tls)
                 if answer.get("status"):
                     self.directory.status_urls[name] = url
                     self.directory.changed.set()
             await self._clock.sleep(STATUS_SEARCH_PERIOD_S if self.directory.status_urls else 1.0)
 
     def _build_pd_probe(self, name: str) -> PdMemberProbe:
-        places = self._build_pd_lookup(name), self._build_own_lookup(name)
+        places = self._build_lookup(Role.PD, name), self._build_own_lookup(name)
         poll_s = self._plan.poll_s
         return PdMemberProbe(
             name, self.pd, *places, self._clock, self._emit, poll_s, self._leader, self._pace, self._store_list
         )
 
-    def _build_pd_lookup(self, name: str) -> Callable[[], str | None]:
-        return lambda: self.directory.pd_urls.get(name)
+    def _build_lookup(self, role: Role, name: str) -> Callable[[], str | None]:
+        return lambda: self.directory.list_urls(role).get(name)
 
     def _build_own_lookup(self, name: str) -> Callable[[], str | None]:
         return lambda: self.directory.own_urls.get(name)
-
-    def _build_status_lookup(self, name: str) -> Callable[[], str | None]:
-        return lambda: self.directory.status_urls.get(name)

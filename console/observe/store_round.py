@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Mapping
 from .clock import Clock
 from .pace import Pace, RepeatedQuestion, Tempo
 from .supervised_source import Tasks, repeat_every
-from .tikv import StoreProbe
+from .tikv import ServerProbe
 
 MAX_SINGLY_PROBED = 100  # stores; more of them are asked in a round
 STORES_PER_BEAT, SUSPECTS_PER_BEAT = 3, 6
@@ -23,14 +23,14 @@ class StoreRound:
     def __init__(
         self,
         urls: Mapping[str, str],
-        build_probe: Callable[[str], StoreProbe],
+        build_probe: Callable[[str], ServerProbe],
         list_suspects: Callable[[], Collection[str]],
         clock: Clock,
         pace: Pace,
     ) -> None:
         self._urls, self._build_probe, self._list_suspects = urls, build_probe, list_suspects
         self._clock, self._pace = clock, pace
-        self._probes: dict[str, StoreProbe] = {}
+        self._probes: dict[str, ServerProbe] = {}
         self._asked_at: dict[str, float] = {}
         self._waiting: list[str] = []  # the rest of this round, the next store last
         self._measured: set[str] = set()  # the suspects whose metrics are read
@@ -61,7 +61,7 @@ class StoreRound:
             self._tasks.start(f"{name} metrics", self._get_probe(name).follow_metrics())
         self._measured = names
 
-    def _get_probe(self, name: str) -> StoreProbe:
+    def _get_probe(self, name: str) -> ServerProbe:
         if name not in self._probes:
             self._probes[name] = self._build_probe(name)
         return self._probes[name]

@@ -1,4 +1,4 @@
-"""The TiKV status ports as sources: a short request every quarter second, and an idle connection that reveals a death.
+"""Status ports as sources: a short request every quarter second, and an idle connection that reveals a death.
 
 With many stores each one is asked less often (`pace.py`); one that does not answer well is asked at the full pace.
 """
@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 
+from console.model.component import Role
 from console.model.observation import Observation
 from console.tikv.tls import NO_TLS, TlsAccess
 
@@ -19,12 +20,11 @@ from .supervised_source import Emit, HealthReporter, supervise
 from .tikv_metrics import StoreMetricsSource
 from .tls_check import TlsCheck
 
-STATUS_PATH = "/status"
 DEADLINE_S = 0.5
 
 
-class StoreProbe:
-    """All probes of one store."""
+class ServerProbe:
+    """All probes of one server other than PD. Only a store is asked for its metrics."""
 
     def __init__(
         self,
@@ -36,22 +36,24 @@ class StoreProbe:
         health: HealthReporter,
         tls: TlsAccess = NO_TLS,
         pace: Pace = FIXED_PACE,
+        role: Role = Role.STORE,
     ) -> None:
-        self.name = name
+        self.name, self._role = name, role
         self._pace = pace
         self._url, self._clock, self._emit, self._health, self._tls = url, clock, emit, health, tls
-        self._reach = DirectProbe(name, STATUS_PATH, url, own, clock, emit, tls, pace)
+        self._reach = DirectProbe(name, role.traits.path, url, own, clock, emit, tls, pace)
         self._check = TlsCheck()
         self._metrics = StoreMetricsSource(name, url, clock, emit, tls, pace)
 
     async def run(self) -> None:
-        """Probe the store until cancelled."""
+        """Probe the server until cancelled."""
         status = self._repeat(self._get_status_period, self.ask_status)
         direct = self._repeat(self._reach.get_own_address_period, self._reach.ask_directly, DIRECT_OFFSET_S)
         async with asyncio.TaskGroup() as group:
             for work in (status, direct, self._watch_idle_connection):
                 group.create_task(supervise(self.name, self._health, work))
-            group.create_task(supervise(f"{self.name} metrics", self._metrics.health, self._metrics.run))
+            if self._role is Role.STORE:
+                group.create_task(supervise(f"{self.name} metrics", self._metrics.health, self._metrics.run))
 
     async def follow_metrics(self) -> None:
         """Read the store's metrics until cancelled. They report no health, which would look stale afterwards."""
@@ -80,9 +82,9 @@ class StoreProbe:
         url = self._url()
         if url is None:
             return
-        answer = await probe.get(url, STATUS_PATH, self._clock.to_real_seconds(DEADLINE_S), self._tls)
+        answer = await probe.get(url, self._role.traits.path, self._clock.to_real_seconds(DEADLINE_S), self._tls)
         self._health.period_s = self._get_status_period()  # the guard takes a source that misses some periods for blind
-        self._health.report_ok()  # the probe itself works, whether or not the store answers
+        self._health.report_ok()  # the probe itself works, whether or not the server answers
         self._pace.note_answer(self.name, answer)
         answer = await self._check.explain(url, answer)
         self._emit(Observation(self._clock.now(), self.name, "status", answer))

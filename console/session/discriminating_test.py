@@ -11,7 +11,6 @@ from console.model.text import clean_line
 from console.model.view import ComponentDetails
 from console.observe import probe
 from console.observe.addresses import ComponentAddresses
-from console.tikv.subject import TIKV
 
 DEADLINE_S = 1.0
 PORT_REQUESTS = 4
@@ -54,12 +53,12 @@ async def _read_log(name: str, details: DetailsReader) -> str:
 async def _probe_port(name: str, directory: ComponentAddresses) -> str:
     """Open fresh connections, one after the other; return how each ended and how long it took."""
     role = directory.find_role(name)
-    health, url = TIKV.ports.get(role), directory.list_urls(role).get(name)
-    if health is None or url is None:
+    url = directory.list_urls(role).get(name)
+    if url is None:
         return f"no address of {name} is known"
     answers = []
     for _ in range(PORT_REQUESTS):
-        answer = await probe.get(url, health.path, DEADLINE_S)
+        answer = await probe.get(url, role.traits.path, DEADLINE_S)
         outcome = f"HTTP {answer['status']}" if "status" in answer else str(answer["error"])
         answers.append(f"{outcome} in {answer['rtt_ms']:.1f} ms")
         await asyncio.sleep(0.1)
@@ -90,7 +89,7 @@ def _describe_metrics(name: str, cluster: Cluster) -> str:
 
 
 def _describe_pd(cluster: Cluster) -> str:
-    answering = [n for n, m in cluster.members.items() if (p := m.probes.get("ping")) is not None and _is_answering(p)]
+    answering = [name for name in cluster.members if _is_answering(cluster.get_port_probe(name))]
     schedulers = ", ".join(cluster.schedulers) or "none known"
     return f"PD leader {cluster.leader or 'none'}; answering {', '.join(sorted(answering))}; schedulers {schedulers}"
 

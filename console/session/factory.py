@@ -20,7 +20,7 @@ from console.faults.actor import Actor
 from console.faults.lab import Lab, build_tls
 from console.faults.lab_control import Policy
 from console.faults.watchdog import ensure_watchdog_running
-from console.model.component import Role
+from console.model.component import VOTING_ROLES, Role
 from console.model.exit_codes import ExitCode
 from console.model.fault import DETACHED_OWNER
 from console.model.platform import PlatformError
@@ -158,7 +158,7 @@ async def _open_kube(options: Options, address: str) -> Session:
         lab = KubeLab.create(pods, options.settings)
         found = await pods.list_containers()
         simulated = SIMULATED_API in str(read_mapping(await pods.api.ask("GET", "/version")).get("gitVersion"))
-        if not any(c.role in (Role.PD, Role.STORE) for c in found):
+        if not any(c.role in VOTING_ROLES for c in found):
             of = f" of the cluster {pods.cluster!r}" if pods.cluster else ""
             raise OpenError(
                 f"the namespace {pods.namespace!r} has no pod of PD or TiKV{of} (context {pods.api.access.context})"

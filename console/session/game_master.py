@@ -7,8 +7,14 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import replace
 
 from console.faults.fault_catalogue import FAULTS
-from console.model.fault import Fault, Injection, InjectionRequest, Refusal, Target, TargetKind
-from console.model.view import FaultEntry, View
+from console.model.fault import Fault
+from console.model.fault import Injection
+from console.model.fault import InjectionRequest
+from console.model.fault import Refusal
+from console.model.fault import Target
+from console.model.view import FaultEntry
+from console.model.view import View
+from console.model.component import Role
 from console.model.vocabulary import FaultWord, is_usually_invisible
 
 HIDDEN_SOURCES = ("detected", "diagnosis")  # sources of timeline events that reveal the fault
@@ -27,7 +33,7 @@ GAME_MASTER_SPEC = Fault(
     mechanism="one of the other faults, chosen at random and kept secret until it is reverted",
     signature="find out",
     help="For drills: the fault and its target are shown at the end. Start with --blind to get no hints.",
-    targets=(TargetKind.STORE, TargetKind.PD),
+    targets=(Role.STORE, Role.PD),
     default_duration_s=120,
 )
 
@@ -129,10 +135,4 @@ def _choose_selector(fault: Fault) -> str:
     """Return a random selector among the targets with a visible effect: clients do not notice a slow PD follower."""
     if fault.takes_away:
         return RANDOM_SELECTOR
-    return (
-        "n-1"
-        if TargetKind.STORE in fault.targets
-        else "pd-leader"
-        if TargetKind.PD in fault.targets
-        else RANDOM_SELECTOR
-    )
+    return "n-1" if Role.STORE in fault.targets else "pd-leader" if Role.PD in fault.targets else RANDOM_SELECTOR

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from console.cluster.workload import MIN_USUAL_INTERVALS, USUAL_INTERVALS
 from console.faults.client_progress import MAX_STUCK_SHARE, MIN_STUCK_S, limit_to_average
 from console.model.cluster import Cluster
-from console.model.component import Role
+from console.model.component import SERVER_ROLES
 from console.model.component_health import judge_components
 from console.model.session_events import FaultRemoved, Injected, Noted, SessionEvent
 from console.model.vocabulary import Complaint
@@ -80,7 +80,7 @@ def is_client_stuck(cluster: Cluster, began: float, ended: float) -> bool:
     after = [i.ops for i in intervals if i.t - i.seconds >= max(ended, cluster.t - JUDGED_S)]
     if len(before) < MIN_USUAL_INTERVALS or not after or median(before) <= 0:
         return False
-    if not all(h.well for role in (Role.STORE, Role.PD) for h in judge_components(cluster, role)):
+    if not all(h.well for role in SERVER_ROLES for h in judge_components(cluster, role)):
         return False
     counters = cluster.workload.counters
     return fmean(after) < MAX_STUCK_SHARE * limit_to_average(median(before), (counters.takes_s, counters.count or 0))

@@ -84,7 +84,7 @@ def _sum_up_minute(cluster: Cluster, lab: str, now: float) -> ClientMinute | Non
 
 def _find_slowest_pd_answer(cluster: Cluster) -> float | None:
     """Return the slowest of the members' latest answers in milliseconds; silence counts against uptime instead."""
-    probes = (probe for member in cluster.members.values() for probe in member.probes.values())
+    probes = (probe for name in cluster.members for probe in cluster.get_probes(name).values())
     return max((p.rtt_ms for p in probes if p.rtt_ms is not None and not p.misses), default=None)
 
 

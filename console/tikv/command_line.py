@@ -9,14 +9,13 @@ import re
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
 
-from console.model.component import Role
+from console.model.component import ROLE_BY_FAMILY, Role
 
 from .address import join_address, split_address
 from .ports import STORE_PORT
 
-_LOAD_CLIENTS = ("go-ycsb", "ycsb", "sysbench", "go-tpc")  # both programs and images
-_ROLE_BY_PROGRAM = {"pd-server": Role.PD, "tikv-server": Role.STORE, **dict.fromkeys(_LOAD_CLIENTS, Role.LOAD)}
-_ROLE_BY_IMAGE = {"pd": Role.PD, "tikv": Role.STORE, **dict.fromkeys(_LOAD_CLIENTS, Role.LOAD)}
+_ROLE_BY_PROGRAM = {program: role for role in Role for program in role.traits.programs}
+_ROLE_BY_IMAGE = {**ROLE_BY_FAMILY, **dict.fromkeys(Role.LOAD.traits.programs, Role.LOAD)}
 _IMAGE_PATTERN = re.compile(rf"(?:^|/)({'|'.join(_ROLE_BY_IMAGE)})(?:[:@]|$)")
 _ADVERTISING_FLAGS = ("--advertise-addr", "--advertise-client-urls", "--advertise-status-addr")
 _BINDING_FLAGS = ("--addr", "-A", "--client-urls", "--status-addr")

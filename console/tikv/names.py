@@ -5,10 +5,11 @@ from __future__ import annotations
 import re
 
 from console.model.cluster import Cluster
-from console.model.component import Role
+from console.model.component import ROLE_BY_FAMILY, Role
 
 _SEPARATOR = re.compile(r"[-_]")
-_NUMBERED_SERVICE = re.compile(r"^(pd|tikv)\d+$")
+_NUMBERED_SERVICE = re.compile(rf"^({'|'.join(ROLE_BY_FAMILY)})\d+$")
+_FAMILY_SERVICE = re.compile(rf"^({'|'.join(ROLE_BY_FAMILY)})[-_]?\d*$")
 _LOAD_SERVICE = re.compile(r"^(go)?ycsb\d*$")
 
 
@@ -25,7 +26,7 @@ def extract_service_name(container: str) -> str:
             return part
     # pd-0 and tikv_1: the name of a family followed by a number
     for family, ordinal in zip(reversed(parts[:-1]), reversed(parts[1:]), strict=True):
-        if family in ("pd", "tikv") and ordinal.isdecimal():
+        if family in ROLE_BY_FAMILY and ordinal.isdecimal():
             return family + ordinal
     return name
 
@@ -34,11 +35,8 @@ def guess_role(service: str) -> Role:
     """Return the role that a service name suggests."""
     if _LOAD_SERVICE.match(service) or service == "go-ycsb":
         return Role.LOAD
-    if re.match(r"^pd[-_]?\d*$", service):
-        return Role.PD
-    if re.match(r"^tikv[-_]?\d*$", service):
-        return Role.STORE
-    return Role.OTHER
+    named = _FAMILY_SERVICE.match(service)
+    return ROLE_BY_FAMILY[named[1]] if named else Role.OTHER
 
 
 def find_role(cluster: Cluster, component: str) -> Role:

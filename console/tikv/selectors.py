@@ -4,32 +4,32 @@ from __future__ import annotations
 
 import re
 
-from console.model.component import Role
-from console.model.fault import TargetKind
-
-ROLE_BY_TARGET_KIND = {TargetKind.STORE: Role.STORE, TargetKind.PD: Role.PD, TargetKind.LOAD: Role.LOAD}
+from console.model.component import SERVER_ROLES, Role
 
 HOTTEST_STORE = "hottest-store"
 WHOLE_PD = "pd"  # for faults that change PD as a whole, which are those that can target nothing else
+ROLES_BY_GROUP = {
+    "all": SERVER_ROLES,
+    "all-stores": (Role.STORE,),
+    **{f"all-{role}": (role,) for role in SERVER_ROLES if role is not Role.STORE},
+}
 # Selectors by property; the service is determined at the moment of injection.
-TARGET_KINDS_BY_SELECTOR: dict[str, tuple[TargetKind, ...]] = {
-    "pd-leader": (TargetKind.PD,),
-    "pd-follower": (TargetKind.PD,),
-    "store-with-most-leaders": (TargetKind.STORE,),
-    HOTTEST_STORE: (TargetKind.STORE,),
-    "random": tuple(TargetKind),
-    "n-1": (TargetKind.STORE, TargetKind.PD),
-    "n-2": (TargetKind.STORE, TargetKind.PD),
-    "all": (TargetKind.STORE, TargetKind.PD),
-    "all-stores": (TargetKind.STORE,),
-    "all-pd": (TargetKind.PD,),
-    "majority": (TargetKind.PD,),
-    "load": (TargetKind.LOAD,),
-    "random:store": (TargetKind.STORE,),
-    "random:pd": (TargetKind.PD,),
+ROLES_BY_SELECTOR: dict[str, tuple[Role, ...]] = {
+    "pd-leader": (Role.PD,),
+    "pd-follower": (Role.PD,),
+    "store-with-most-leaders": (Role.STORE,),
+    HOTTEST_STORE: (Role.STORE,),
+    "random": (*SERVER_ROLES, Role.LOAD),
+    "n-1": (Role.STORE, Role.PD),
+    "n-2": (Role.STORE, Role.PD),
+    **ROLES_BY_GROUP,
+    "majority": (Role.PD,),
+    "load": (Role.LOAD,),
+    "random:store": (Role.STORE,),
+    **{f"random:{role}": (role,) for role in SERVER_ROLES if role is not Role.STORE},
 }
 SEED_PATTERN = r"(?:@(?P<seed>\d+))?"
-RANDOM_PATTERN = re.compile(rf"random(?::(?P<role>store|pd))?(?::(?P<n>\d+))?{SEED_PATTERN}")
+RANDOM_PATTERN = re.compile(rf"random(?::(?P<role>{'|'.join(SERVER_ROLES)}))?(?::(?P<n>\d+))?{SEED_PATTERN}")
 ALL_BUT_PATTERN = re.compile(rf"[nN]-(?P<n>\d+){SEED_PATTERN}")
 SHARE_PATTERN = re.compile(rf"(?P<share>\d+(?:\.\d+)?)\s*%{SEED_PATTERN}")
 REGION_PATTERN = re.compile(r"(?P<which>stores?)-of-region:(?P<id>.*)")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from console.model.cluster import Container, Member, PdStore, Probe, Store
+from console.model.cluster import Cluster, Container, Member, PdStore, Probe
 from console.model.observation import Reach
 from console.model.view import View
 
@@ -51,12 +51,10 @@ def describe_probe(probe: Probe | None, now: float) -> Span:
     return (f"{probe.reach.value} {format_age(now - probe.since)}", tone)
 
 
-def find_member_probe(member: Member) -> Probe | None:
+def find_member_probe(cluster: Cluster, member: str) -> Probe | None:
     """Return the probe that represents a member: that of the simplest endpoint."""
-    for name in _MEMBER_PROBES:
-        if name in member.probes:
-            return member.probes[name]
-    return next((member.probes[name] for name in sorted(member.probes)), None)
+    probes = cluster.get_probes(member)
+    return next((probes[name] for name in (*_MEMBER_PROBES, *sorted(probes)) if name in probes), None)
 
 
 def measure_heartbeat_age_s(pd: PdStore, now: float) -> float | None:
@@ -101,27 +99,19 @@ def _find_worst_tone(*tones: str) -> str:
     return next((t for t in ("bad", "warn") if t in tones), "t")
 
 
-def choose_store_glyph(store: Store, container: Container | None, now: float) -> Span:
-    """Return the glyph for a store: healthy, impaired, down, paused or unknown."""
-    return _choose_glyph(
-        container, describe_probe(store.status, now)[1], describe_pd_state(store.pd)[1], store.status.reach
-    )
-
-
-def choose_member_glyph(member: Member, container: Container | None, now: float, others: Span) -> Span:
-    """Return the glyph for a PD member."""
-    probe = find_member_probe(member)
-    reach = probe.reach if probe is not None else Reach.UNKNOWN
-    return _choose_glyph(container, describe_probe(probe, now)[1], others[1], reach)
-
-
-def _choose_glyph(container: Container | None, probe_tone: str, reported_tone: str, reach: Reach) -> Span:
+def choose_glyph(cluster: Cluster, name: str, now: float) -> Span:
+    """Return the glyph for a server: healthy, impaired, down, paused or unknown."""
+    container, store = cluster.containers.get(name), cluster.stores.get(name)
+    if name in cluster.members:
+        probe, reported_tone = find_member_probe(cluster, name), count_healthy_votes(name, cluster.members)[1]
+    else:
+        probe, reported_tone = cluster.get_port_probe(name), describe_pd_state(store.pd if store else None)[1]
     if container is not None and container.state == "paused":
         return ("‖", "warn")
     docker = describe_container(container)[1] if container is not None else "t"
-    if container is None and reach is Reach.UNKNOWN and reported_tone == "dim":
+    if container is None and (probe is None or probe.reach is Reach.UNKNOWN) and reported_tone == "dim":
         return ("○", "dim")
-    tone = _find_worst_tone(docker, probe_tone, reported_tone)
+    tone = _find_worst_tone(docker, describe_probe(probe, now)[1], reported_tone)
     return {"bad": ("✖", "bad"), "warn": ("▲", "warn")}.get(tone, ("●", "ok"))
 
 

@@ -99,7 +99,7 @@ def test_store_is_joined_by_address() -> None:
     )
     assert cluster.stores["tikv1"].pd is not None
     assert cluster.stores["tikv1"].pd.id == 4
-    assert cluster.stores["tikv1"].status.reach is Reach.OK
+    assert cluster.get_port_probe("tikv1").reach is Reach.OK
 
 
 def test_a_heartbeat_from_just_before_a_jump_of_pd_s_clock_is_not_old() -> None:
@@ -158,9 +158,9 @@ def test_a_silence_began_when_the_question_was_put() -> None:
             observe(12.4, "tikv0", "status", {"error": "ReadTimeout", "msg": ""}),
         ]
     )
-    assert cluster.stores["tikv0"].status.down_since == pytest.approx(10.4)
+    assert cluster.get_port_probe("tikv0").down_since == pytest.approx(10.4)
     timed = fold_all([observe(12.4, "tikv0", "status", {"error": "ReadTimeout", "msg": "", "rtt_ms": 500})])
-    assert timed.stores["tikv0"].status.down_since == pytest.approx(11.9)
+    assert timed.get_port_probe("tikv0").down_since == pytest.approx(11.9)
 
 
 def test_an_election_does_not_erase_the_leader() -> None:

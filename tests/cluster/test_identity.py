@@ -80,7 +80,7 @@ def test_a_probe_s_store_and_pd_s_become_one() -> None:
         [observe_containers(0, ("tikv0", "store", ["172.18.0.4"])), probe, observe_stores(1, (7, "172.18.0.4:20160"))]
     )
     assert map_store_ids(cluster) == {"tikv0": 7}
-    assert cluster.stores["tikv0"].status.reach.value == "ok"
+    assert cluster.get_port_probe("tikv0").reach.value == "ok"
 
 
 def test_two_stores_of_one_host_network_are_told_by_their_ports() -> None:

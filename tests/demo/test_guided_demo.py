@@ -29,9 +29,10 @@ KILL_DIAGNOSIS = Diagnosis("kill", "tikv1", 0.9, "tikv1 was killed.", (), "start
 
 def build_cluster() -> Cluster:
     pd = PdStore(1, "tikv1:20160", "Up", None, 1, 1, None)
-    store = Store("tikv1", pd=pd, status=Probe(Reach.OK))
+    store = Store("tikv1", pd=pd)
+    probes = {"tikv1": {"status": Probe(Reach.OK)}}
     intervals = tuple(Interval(float(n), 1.0, 100, 100.0, 1000.0, 0, None) for n in range(10))
-    return Cluster(t=10.0, stores={"tikv1": store}, leader="pd0", workload=Workload(intervals=intervals))
+    return Cluster(t=10.0, stores={"tikv1": store}, probes=probes, leader="pd0", workload=Workload(intervals=intervals))
 
 
 @dataclass

@@ -264,7 +264,7 @@ def test_what_cannot_be_folded_is_said_and_the_next_is_folded(monkeypatch: pytes
         detection, [Observation(1.0, "tikv0", "metrics", {}), Observation(2.0, "tikv0", "status", {"status": 200})]
     )
     assert "ZeroDivisionError" in detection.cluster.sources["fold of metrics"].error
-    assert detection.cluster.stores["tikv0"].status.at == 2
+    assert detection.cluster.get_port_probe("tikv0").at == 2
 
 
 def test_a_pause_of_years_takes_no_years() -> None:

@@ -15,9 +15,9 @@ from .builders import run_detector
 def build_cluster(t: float, wanted: int | None, state: str = "Up", engine: str = "") -> Cluster:
     held = {f"tikv{n}": Store(f"tikv{n}", PdStore(n + 1, f"tikv{n}:20160", "Up", 0, 4, 12, 1)) for n in (1, 2)}
     held["tikv0"] = Store("tikv0", PdStore(1, "tikv0:20160", state, 0, 4, 12, 1, engine=engine))
-    pd = Member("pd0", {"stores": Probe(at=t, reach=Reach.OK)})
+    probes = {"pd0": {"stores": Probe(at=t, reach=Reach.OK)}}
     config = {} if wanted is None else {"rules": {"replicas": wanted}}
-    return Cluster(t=t, stores=held, members={"pd0": pd}, config=config)
+    return Cluster(t=t, stores=held, members={"pd0": Member("pd0")}, probes=probes, config=config)
 
 
 def is_conflict_reported(*seen: Cluster) -> bool:

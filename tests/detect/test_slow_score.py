@@ -26,13 +26,13 @@ def report_scores(t: float, *scores: int, appends: float | None = None) -> Clust
         f"tikv{n}": Store(
             f"tikv{n}",
             PdStore(n, f"tikv{n}", "Up", None, 4, 12, score, at=t),
-            Probe(Reach.OK, at=t + 1),
             metrics=metrics,
         )
         for n, score in enumerate(scores)
     }
     answer = Probe(reach=Reach.OK, at=t, last_ok=t)
-    return Cluster(t=t, stores=stores, members={"pd0": Member("pd0", probes={"stores": answer})})
+    probes = {name: {"status": Probe(Reach.OK, at=t + 1)} for name in stores} | {"pd0": {"stores": answer}}
+    return Cluster(t=t, stores=stores, members={"pd0": Member("pd0")}, probes=probes)
 
 
 def judge_scores(*clusters: Cluster) -> Finding | None:

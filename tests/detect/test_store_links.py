@@ -17,15 +17,14 @@ REFUSED_PROBE = Probe(reach=Reach.REFUSED, misses=5, at=1.0)
 
 def scrape_stores(t: float, cut: str, gone: bool = False) -> Cluster:
     """Return a scrape of every store that answers, in which all links of `cut` carry nothing."""
-    stores = {}
+    stores, probes = {}, {}
     for n, name in enumerate(STORE_NAMES):
         links = {f"net_n/{m}": 0.0 if cut in (name, STORE_NAMES[m]) else 20.0 for m in range(3) if m != n}
         down = gone and name == cut
         metrics = None if down else StoreMetrics(t, {}, links)
-        probe = REFUSED_PROBE if down else Probe(reach=Reach.OK, at=t)
-        stores[name] = Store(name, PdStore(n, name, "Up", None, 4, 12, None), probe)
-        stores[name] = replace(stores[name], metrics=metrics)
-    return Cluster(t=t, stores=stores)
+        probes[name] = {"status": REFUSED_PROBE if down else Probe(reach=Reach.OK, at=t)}
+        stores[name] = Store(name, PdStore(n, name, "Up", None, 4, 12, None), metrics)
+    return Cluster(t=t, stores=stores, probes=probes)
 
 
 def list_cut_off(*clusters: Cluster, symptom: Symptom = Symptom.PEERS_LOST) -> list[bool]:
@@ -57,9 +56,8 @@ def scrape_late_tests(t: float, rate: float, latency_ms: float) -> Cluster:
         for m in (m for m in range(3) if m != n):
             count = rate if "tikv1" in (name, STORE_NAMES[m]) else 0.0
             rates |= {f"net_n/{m}": count, f"net_s/{m}": count * latency_ms / 1000}
-        store = Store(name, PdStore(n, name, "Up", None, 4, 12, None), Probe(reach=Reach.OK, at=t))
-        stores[name] = replace(store, metrics=StoreMetrics(t, {}, rates))
-    return Cluster(t=t, stores=stores)
+        stores[name] = Store(name, PdStore(n, name, "Up", None, 4, 12, None), StoreMetrics(t, {}, rates))
+    return Cluster(t=t, stores=stores, probes={name: {"status": Probe(reach=Reach.OK, at=t)} for name in stores})
 
 
 QUIET_LINKS = [scrape_late_tests(5.0 * n, 0.0, 0.0) for n in range(6)]

@@ -15,7 +15,7 @@ INCIDENT = Incident("i1", 100.0, 103.0, (), ("tikv2",))
 
 
 def build_cluster(t: float, probe: Probe) -> Cluster:
-    return Cluster(t, stores={"tikv1": Store("tikv1"), "tikv2": Store("tikv2", status=probe)})
+    return Cluster(t, stores={"tikv1": Store("tikv1"), "tikv2": Store("tikv2")}, probes={"tikv2": {"status": probe}})
 
 
 def test_the_usual_time_is_from_before_the_incident() -> None:
@@ -31,7 +31,8 @@ def test_all_times_are_on_one_clock_and_no_figure_is_impossible() -> None:
     stats = ContainerStats(120, cpu_pct=10, throttled_pct=188)
     cluster = Cluster(
         120,
-        stores={"tikv2": Store("tikv2", status=Probe(Reach.SILENT, rtt_ms=1.4, down_since=101))},
+        stores={"tikv2": Store("tikv2")},
+        probes={"tikv2": {"status": Probe(Reach.SILENT, rtt_ms=1.4, down_since=101)}},
         containers={n: Container(n, n, Role.STORE, s, stats=stats) for n, s in (("a", "running"), ("b", "exited"))},
         sources={"docker": SourceHealth("docker", ok=False, last_ok=112)},
     )

@@ -26,8 +26,8 @@ def collect_evidence(*findings: Finding, cluster: Cluster | None = None, compone
 
 def build_store_cluster(**more: object) -> Cluster:
     pd = PdStore(1, "tikv1:20160", "Up", None, leaders=4, regions=12, slow_score=1)
-    known = Store("tikv1", pd=pd, status=Probe(Reach.OK, at=NOW))
-    return Cluster(t=NOW, stores={"tikv1": known}, **more)  # type: ignore[arg-type]
+    probes = {"tikv1": {"status": Probe(Reach.OK, at=NOW)}}
+    return Cluster(t=NOW, stores={"tikv1": Store("tikv1", pd)}, probes=probes, **more)  # type: ignore[arg-type]
 
 
 def build_running_cluster() -> Cluster:

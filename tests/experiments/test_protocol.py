@@ -74,13 +74,15 @@ class FakeWorld:
         ops = self.ops * (1 - self.loss) if self.hurt else self.ops
         steps = tuple(Interval(self.t - n, 1, int(ops), ops, 1500, 0, None) for n in (2, 1, 0))
         pd = PdStore(1, "a", "Up", None, 4, 12, None)
-        stores = {f"tikv{n}": Store(f"tikv{n}", pd, HEALTHY_PROBE) for n in range(3)}
+        stores = {f"tikv{n}": Store(f"tikv{n}", pd) for n in range(3)}
+        probes = {f"{family}{n}": {"status": HEALTHY_PROBE} for family in ("tikv", "pd") for n in range(3)}
         if self.hurt:
-            stores["tikv1"] = Store("tikv1", pd, Probe(reach=Reach.REFUSED, misses=5))
+            probes["tikv1"] = {"status": Probe(reach=Reach.REFUSED, misses=5)}
         return Cluster(
             t=self.t,
             stores=stores,
-            members={f"pd{n}": Member(f"pd{n}", {"ping": HEALTHY_PROBE}) for n in range(3)},
+            members={f"pd{n}": Member(f"pd{n}") for n in range(3)},
+            probes=probes,
             regions=Regions(total=12),
             workload=Workload(intervals=steps),
             sources={"docker": SourceHealth("docker", True, self.t, self.t, self.t)},

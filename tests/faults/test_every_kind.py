@@ -6,7 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from console.model.fault import InjectionState, Outcome, Refusal, TargetKind
+from console.model.component import Role
+from console.model.fault import InjectionState, Outcome, Refusal
 from console.platforms.docker.faults.kinds import KINDS
 
 from .bed import Bed
@@ -14,7 +15,7 @@ from .feeling import EFFECT_CHECKS, InjectedFault
 from .fixtures import Hand
 from .journal_file import list_steps, map_states
 
-TARGET_BY_KIND = {TargetKind.STORE: "tikv1", TargetKind.PD: "pd1", TargetKind.LOAD: "ycsb"}
+TARGET_BY_KIND = {Role.STORE: "tikv1", Role.PD: "pd1", Role.LOAD: "ycsb"}
 CASES = [
     (name, TARGET_BY_KIND[target])
     for name, kind in KINDS.items()

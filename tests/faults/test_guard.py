@@ -183,7 +183,7 @@ def test_monitoring_that_went_quiet_is_stale() -> None:
 @pytest.mark.parametrize(
     "unwell",
     [
-        {"stores": {"tikv0": Store("tikv0", status=Probe(Reach.REFUSED, at=1))}},
+        {"stores": {"tikv0": Store("tikv0")}, "probes": {"tikv0": {"status": Probe(Reach.REFUSED, at=1)}}},
         {"stores": {"tikv0": Store("tikv0", pd=PdStore(1, "tikv0:1", "Disconnected", None, None, None, None))}},
     ],
 )

@@ -11,12 +11,12 @@ from hypothesis import strategies as st
 
 from console.faults.target_selection import SelectorError, parse_region, select_targets
 from console.model.cluster import Cluster, PdStore, Store
-from console.model.fault import TargetKind
+from console.model.component import Role
 from console.observe.container_facts import ContainerFacts
 
 from .test_guard import SERVICE_NAMES, build_container
 
-STORE_KINDS = (TargetKind.STORE,)
+STORE_KINDS = (Role.STORE,)
 ALL_CONTAINERS = [build_container(n, labels={"zone": "a" if n in ("tikv0", "pd0") else "b"}) for n in SERVICE_NAMES]
 LEADER_COUNTS = (("tikv0", 3), ("tikv1", 9), ("tikv2", 9))
 LED_CLUSTER = Cluster(
@@ -25,9 +25,7 @@ LED_CLUSTER = Cluster(
 )
 
 
-def choose_targets(
-    selector: str, fits: tuple[TargetKind, ...] = STORE_KINDS, seed: int = 1, **more: object
-) -> list[str]:
+def choose_targets(selector: str, fits: tuple[Role, ...] = STORE_KINDS, seed: int = 1, **more: object) -> list[str]:
     boxes: list[ContainerFacts] = list(more.pop("boxes", ALL_CONTAINERS))  # type: ignore[call-overload]
     found = select_targets(selector, boxes, LED_CLUSTER, fits, random.Random(seed), **more)  # type: ignore[arg-type]
     return [c.service for c in found]
@@ -63,13 +61,13 @@ def test_a_name_in_a_list_that_nothing_has_is_named() -> None:
 
 
 def test_labels_choose_among_what_the_fault_fits() -> None:
-    assert choose_targets("zone=a", (TargetKind.STORE, TargetKind.PD)) == ["pd0", "tikv0"]
+    assert choose_targets("zone=a", (Role.STORE, Role.PD)) == ["pd0", "tikv0"]
 
 
 def test_pd_as_a_whole_is_a_target_of_faults_that_can_only_change_pd() -> None:
-    assert choose_targets("pd", (TargetKind.PD,)) == ["pd1"]
-    assert choose_targets("pd", (TargetKind.STORE, TargetKind.PD)) == []
-    assert choose_targets("pd", (TargetKind.PD,), boxes=[build_container("pd")]) == ["pd"]
+    assert choose_targets("pd", (Role.PD,)) == ["pd1"]
+    assert choose_targets("pd", (Role.STORE, Role.PD)) == []
+    assert choose_targets("pd", (Role.PD,), boxes=[build_container("pd")]) == ["pd"]
 
 
 def test_regions() -> None:
@@ -112,9 +110,9 @@ def test_how_many(selector: str, count: int) -> None:
 
 @pytest.mark.parametrize("seed", range(6))
 def test_n_minus_is_of_stores_where_the_fault_fits_stores(seed: int) -> None:
-    both = (TargetKind.PD, TargetKind.STORE)
+    both = (Role.PD, Role.STORE)
     assert all(n.startswith("tikv") for n in (*choose_targets("n-2", both, seed), *choose_targets("70%", both, seed)))
-    assert choose_targets("n-1", (TargetKind.PD,), seed)[0].startswith("pd")
+    assert choose_targets("n-1", (Role.PD,), seed)[0].startswith("pd")
 
 
 @pytest.mark.parametrize("selector", ["0%", "101%", "random:0", "n-0"])
@@ -142,7 +140,7 @@ def test_chance_repeats_by_its_seed_and_takes_only_what_runs(selector: str, seed
 
 def test_hosts() -> None:
     boxes = [replace(c, host="a" if c.service in ("pd0", "tikv0") else "b") for c in ALL_CONTAINERS]
-    assert choose_targets("host:a", tuple(TargetKind), boxes=boxes) == ["pd0", "tikv0"]
+    assert choose_targets("host:a", tuple(Role), boxes=boxes) == ["pd0", "tikv0"]
     assert choose_targets("host:b", boxes=boxes) == ["tikv1", "tikv2"]
     assert choose_targets("host:any", boxes=boxes) in (["tikv0"], ["tikv1", "tikv2"])
     with pytest.raises(SelectorError, match="there is no such host"):
@@ -153,7 +151,7 @@ def test_hosts() -> None:
 
 def test_zones() -> None:
     boxes = [replace(c, zone="a" if c.service in ("pd0", "tikv0") else "b") for c in ALL_CONTAINERS]
-    assert choose_targets("zone:a", tuple(TargetKind), boxes=boxes) == ["pd0", "tikv0"]
+    assert choose_targets("zone:a", tuple(Role), boxes=boxes) == ["pd0", "tikv0"]
     with pytest.raises(SelectorError, match="there is no such zone"):
         choose_targets("zone:c", boxes=boxes)
     with pytest.raises(SelectorError, match="are not known"):

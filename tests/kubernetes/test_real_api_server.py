@@ -61,7 +61,8 @@ async def session(real: RealApiServer, tmp_path: Path, monkeypatch: pytest.Monke
     await opened.start()
 
     def has_answers() -> bool:
-        return sum(bool(s.pd and s.status.last_ok) for s in opened.view().cluster.stores.values()) == 3
+        cluster = opened.view().cluster
+        return sum(bool(s.pd and cluster.get_port_probe(n).last_ok) for n, s in cluster.stores.items()) == 3
 
     assert await opened.wait_until(has_answers, PATIENCE_S)
     yield opened

@@ -74,12 +74,13 @@ def test_metrics() -> None:
     up, cut = Probe(reach=Reach.OK), Probe(reach=Reach.SILENT, misses=2)
     pd = PdStore(1, "a", "Up", None, 3, 9, None)
     stores = {
-        "a": Store("a", pd, up),
-        "b": Store("b", replace(pd, state="Disconnected"), up),
-        "c": Store("c", pd, cut),
+        "a": Store("a", pd),
+        "b": Store("b", replace(pd, state="Disconnected")),
+        "c": Store("c", pd),
     }
-    members = {"x": Member("x", {"ping": up}), "y": Member("y", {"ping": cut}), "z": Member("z")}
-    whole = Cluster(t=5, stores=stores, members=members, regions=Regions(total=12))
+    members = {name: Member(name) for name in "xyz"}
+    probes = {"a": {"status": up}, "b": {"status": up}, "c": {"status": cut}, "x": {"ping": up}, "y": {"ping": cut}}
+    whole = Cluster(t=5, stores=stores, members=members, probes=probes, regions=Regions(total=12))
     assert (
         measure_expression("stores < 9", whole),
         measure_expression("members < 9", whole),

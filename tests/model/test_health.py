@@ -32,8 +32,8 @@ def build_pd_store(state: str | None, number: int = 1) -> PdStore:
 
 def build_store_cluster(probe: Probe = HEALTHY_PROBE, state: str | None = "Up", container: str = "running") -> Cluster:
     box = Container("lab-tikv1-1", "tikv1", Role.STORE, container)
-    store = Store("tikv1", build_pd_store(state) if state else None, probe)
-    return Cluster(t=10, stores={"tikv1": store}, containers={"tikv1": box})
+    store = Store("tikv1", build_pd_store(state) if state else None)
+    return Cluster(t=10, stores={"tikv1": store}, containers={"tikv1": box}, probes={"tikv1": {"status": probe}})
 
 
 def build_heard_cluster(state: str, age_s: float) -> Cluster:
@@ -98,11 +98,8 @@ def test_a_silent_port_is_told_from_what_the_engine_or_a_refusal_proves(cluster:
 
 
 def build_members(views: dict[str, dict[str, bool]], lost: str = "") -> Cluster:
-    made = {
-        n: Member(n, {"ping": SILENT_PROBE if n == lost else HEALTHY_PROBE}, health=views.get(n, {}))
-        for n in ("pd0", "pd1", "pd2")
-    }
-    return Cluster(t=10, members=made)
+    made = {n: Member(n, health=views.get(n, {})) for n in ("pd0", "pd1", "pd2")}
+    return Cluster(t=10, members=made, probes={n: {"ping": SILENT_PROBE if n == lost else HEALTHY_PROBE} for n in made})
 
 
 @pytest.mark.parametrize(
@@ -127,15 +124,15 @@ def test_the_view_of_a_lost_member_does_not_count() -> None:
 
 
 def test_a_majority_is_counted_over_what_holds_replicas() -> None:
-    stores = {f"tikv{n}": Store(f"tikv{n}", build_pd_store("Up", n), HEALTHY_PROBE) for n in range(3)}
+    stores = {f"tikv{n}": Store(f"tikv{n}", build_pd_store("Up", n)) for n in range(3)}
     stores["tikv8"] = Store("tikv8", build_pd_store("Tombstone", 8))
     stores["tikv9"] = Store("tikv9", build_pd_store("Tombstone", 9))
     cluster = Cluster(t=10, stores=stores)
     assert list_components(cluster, Role.STORE) == ["tikv0", "tikv1", "tikv2"]
     assert find_lost_majority(cluster) is None
-    lost = {n: replace(s, status=SILENT_PROBE) for n, s in stores.items() if n in ("tikv0", "tikv1")}
-    assert find_lost_majority(replace(cluster, stores={**stores, **lost})) is Role.STORE
-    assert judge_level(replace(cluster, stores={**stores, **lost}), ()) is Level.RED
+    lost = {n: {"status": SILENT_PROBE} for n in ("tikv0", "tikv1")}
+    assert find_lost_majority(replace(cluster, probes=lost)) is Role.STORE
+    assert judge_level(replace(cluster, probes=lost), ()) is Level.RED
 
 
 @pytest.mark.parametrize("state", ["exited", "created", "running"])
@@ -191,19 +188,21 @@ def test_what_fails_is_never_green_whether_an_incident_was_made_of_it_or_not() -
 
 def test_nothing_heard_of_anybody_is_blind_and_not_well() -> None:
     tls = Probe(Reach.ERROR, at=9.0, detail="SpeaksTls it speaks TLS: give its CA")
-    cluster = Cluster(t=10, members={"pd0": Member("pd0", {"ping": tls})})
+    cluster = Cluster(t=10, members={"pd0": Member("pd0")}, probes={"pd0": {"ping": tls}})
     assert judge_level(cluster, ()) is Level.BLIND
     assert "it speaks TLS" in judge_member(cluster, "pd0").why
 
 
 def test_members_without_a_store_are_no_cluster_that_is_well() -> None:
     """A PD that was never bootstrapped answers its health checks, but a cluster that stores nothing is not GREEN."""
-    cluster = Cluster(t=10, members={"pd0": Member("pd0", {"ping": HEALTHY_PROBE})})
+    cluster = Cluster(t=10, members={"pd0": Member("pd0")}, probes={"pd0": {"ping": HEALTHY_PROBE}})
     assert judge_level(cluster, ()) is Level.BLIND
     assert judge_level(replace(cluster, t=2), ()) is Level.GREEN
 
 
 def test_a_port_that_never_answered_as_pd_does_is_no_member_that_is_well() -> None:
     wrong = Probe(Reach.UNKNOWN, at=9.0, misses=2)
-    cluster = Cluster(t=10, members={"pd0": Member("pd0", {"ping": HEALTHY_PROBE, "stores": wrong, "members": wrong})})
+    cluster = Cluster(
+        t=10, members={"pd0": Member("pd0")}, probes={"pd0": {"ping": HEALTHY_PROBE, "stores": wrong, "members": wrong}}
+    )
     assert judge_member(cluster, "pd0").condition is Condition.UNKNOWN

@@ -6,7 +6,7 @@ from console.model.observation import Observation
 from console.observe.clock import Clock
 from console.observe.pace import LEARNING_ANSWERS, PERIODS, Pace, RepeatedQuestion
 from console.observe.supervised_source import HealthReporter
-from console.observe.tikv import StoreProbe
+from console.observe.tikv import ServerProbe
 
 from .test_probe import answer_ok, run_server
 
@@ -17,7 +17,7 @@ async def test_a_relaxed_probe_says_how_often_it_is_to_be_heard() -> None:
     clock, pace = Clock(), Pace(lambda: 3)
     async with run_server(answer_ok) as url:
         health = HealthReporter("probes", told.append, clock, PERIODS[RepeatedQuestion.PUBLISHED_PORT].full)
-        probe = StoreProbe("tikv0", lambda: url, lambda: url, clock, told.append, health, pace=pace)
+        probe = ServerProbe("tikv0", lambda: url, lambda: url, clock, told.append, health, pace=pace)
         probe._reach.answers = True
         for _ in range(3 * LEARNING_ANSWERS):
             pace.note_answer("tikv0", {"status": 200, "rtt_ms": 1.0})

@@ -11,7 +11,7 @@ from console.observe.pace import Pace
 from console.observe.pd import StoreListTurn
 from console.observe.store_round import STORES_PER_BEAT, StoreRound
 from console.observe.supervised_source import run_meanwhile
-from console.observe.tikv import StoreProbe
+from console.observe.tikv import ServerProbe
 
 
 @dataclass
@@ -33,7 +33,7 @@ async def test_suspects_are_asked_at_each_beat_and_the_others_once_in_a_round() 
     urls = {f"tikv{n}": "" for n in range(beats * STORES_PER_BEAT)}
     pace.note_answer("tikv7", {"error": "ReadTimeout"})
     stores = StoreRound(
-        urls, lambda n: cast(StoreProbe, NotedProbe(n, queue)), lambda: ["tikv8", "pd0"], Clock(50), pace
+        urls, lambda n: cast(ServerProbe, NotedProbe(n, queue)), lambda: ["tikv8", "pd0"], Clock(50), pace
     )
     asked: list[str] = []
     async with run_meanwhile("round", stores.run()):

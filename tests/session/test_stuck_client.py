@@ -17,9 +17,9 @@ def build_cluster(ops_after: float, *, state: str = "Up") -> Cluster:
     """Return a cluster whose clients did 1,000 ops/s before a fault, nothing during it, and this much afterwards."""
     rates = [1000.0 if t < BEGAN else 0.0 if t <= ENDED else ops_after for t in range(1, 100)]
     intervals = tuple(Interval(float(t), 1.0, int(ops), ops, None, 0, None) for t, ops in enumerate(rates, 1))
-    probe = Probe(Reach.OK, at=99.0, last_ok=99.0)
-    store = Store("tikv0", PdStore(1, "tikv0:20160", state, None, 1, 1, 1), probe)
-    return Cluster(t=100.0, stores={"tikv0": store}, workload=Workload(intervals=intervals))
+    probes = {"tikv0": {"status": Probe(Reach.OK, at=99.0, last_ok=99.0)}}
+    store = Store("tikv0", PdStore(1, "tikv0:20160", state, None, 1, 1, 1))
+    return Cluster(t=100.0, stores={"tikv0": store}, probes=probes, workload=Workload(intervals=intervals))
 
 
 @pytest.mark.parametrize(

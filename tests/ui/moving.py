@@ -63,19 +63,25 @@ class MovingSession(FakeSession):
             n: replace(
                 s,
                 pd=replace(s.pd, beat_at=now - (now + 3 * i) % 10),
-                status=replace(s.status, at=now, rtt_ms=0.5 + 0.2 * abs(math.sin(int(now * 2) + i))),
             )
             if n != "tikv1" or since < 0
             else s
             for i, (n, s) in enumerate(base.stores.items())
             if s.pd is not None
         }
+        probes = dict(base.probes)
+        for i, n in enumerate(base.stores):
+            if n != "tikv1" or since < 0:
+                rtt_ms = 0.5 + 0.2 * abs(math.sin(int(now * 2) + i))
+                probes[n] = {**probes[n], "status": replace(probes[n]["status"], at=now, rtt_ms=rtt_ms)}
         boxes = {
             n: c if c.stats is None else replace(c, stats=replace(c.stats, cpu_pct=30 + 9 * math.sin(int(now) + i)))
             for i, (n, c) in enumerate(base.containers.items())
         }
         work = replace(base.workload, intervals=self._build_intervals(now), last_line=now, last_summary=float(int(now)))
-        cluster = replace(base, t=now, stores=stores, containers=boxes, workload=work, sources=parts.build_sources(now))
+        cluster = replace(
+            base, t=now, stores=stores, probes=probes, containers=boxes, workload=work, sources=parts.build_sources(now)
+        )
         view = fakes.build_view(
             seq=self.version,
             now=now,

@@ -20,7 +20,7 @@ from console.model.cluster import (
     Workload,
 )
 from console.model.component import Role
-from console.model.fault import Availability, Fault, Param, TargetKind
+from console.model.fault import Availability, Fault, Param
 from console.model.observation import Reach
 from console.model.view import FaultEntry
 
@@ -28,7 +28,7 @@ WALL = 1_763_640_000.0
 NOW = 300.0
 FAULT_AT = 288.0
 HOSTILE_TEXT = "\x1b[31mtikv[bold]9\x1b]0;pwned\x07[/] 🧨漢字\u202e"
-_STORE_AND_PD = (TargetKind.STORE, TargetKind.PD)
+_STORE_AND_PD = (Role.STORE, Role.PD)
 _NO_NETEM = "no sch_netem in this kernel"
 
 
@@ -37,7 +37,7 @@ def _build_entry(
     family: str,
     title: str,
     mechanism: str,
-    targets: tuple[TargetKind, ...] = _STORE_AND_PD,
+    targets: tuple[Role, ...] = _STORE_AND_PD,
     why: str = "",
     params: tuple[Param, ...] = (),
 ) -> FaultEntry:
@@ -69,7 +69,7 @@ CATALOGUE = (
         "network",
         "Isolate from PD",
         "DROP to and from PD in the target's network namespace",
-        (TargetKind.STORE,),
+        (Role.STORE,),
     ),
     _build_entry(
         "latency",
@@ -86,12 +86,10 @@ CATALOGUE = (
         "disk-slow", "resource", "Disk throttle", "block I/O limit", why="the data is on overlayfs: no block device"
     ),
     _build_entry(
-        "leader-transfer", "control plane", "PD leader transfer", "POST /pd/api/v1/leader/transfer", (TargetKind.PD,)
+        "leader-transfer", "control plane", "PD leader transfer", "POST /pd/api/v1/leader/transfer", (Role.PD,)
     ),
-    _build_entry(
-        "eviction", "control plane", "Leader eviction", "evict-leader-scheduler on the store", (TargetKind.STORE,)
-    ),
-    _build_entry("client-paused", "workload", "Client paused", "docker pause of go-ycsb", (TargetKind.LOAD,)),
+    _build_entry("eviction", "control plane", "Leader eviction", "evict-leader-scheduler on the store", (Role.STORE,)),
+    _build_entry("client-paused", "workload", "Client paused", "docker pause of go-ycsb", (Role.LOAD,)),
 )
 
 
@@ -124,35 +122,16 @@ def build_container(
     )
 
 
-def build_store(
-    name: str,
-    n: int,
-    state: str = "Up",
-    beat: float = 4.0,
-    reach: Reach = Reach.OK,
-    since: float = 2.0,
-    leaders: int = 12,
-) -> Store:
+def build_store(name: str, n: int, state: str = "Up", beat: float = 4.0, leaders: int = 12) -> Store:
     pd = PdStore(
         (1, 4, 5, 8)[n] if n < 4 else 10 + n, f"{name}:20160", state, None, leaders, 36, 1, NOW, NOW - beat - n
     )
-    return Store(name, pd, status=build_probe(reach, since), tcp=build_probe(reach, since))
+    return Store(name, pd)
 
 
-def build_member(
-    name: str,
-    names: tuple[str, ...],
-    leader: str = "pd0",
-    reach: Reach = Reach.OK,
-    since: float = 2.0,
-    sick: tuple[str, ...] = (),
-) -> Member:
-    probes = {
-        "ping": build_probe(reach, since),
-        "members": build_probe(reach, since),
-        "health": build_probe(reach, since),
-    }
-    return Member(name, probes, leader, leader, 7, 2.0, {n: n not in sick for n in names})
+def build_probes(name: str, reach: Reach = Reach.OK, since: float = 2.0) -> dict[str, Probe]:
+    endpoints = ("ping", "members", "health") if name.startswith("pd") else ("status", "tcp")
+    return dict.fromkeys(endpoints, build_probe(reach, since))
 
 
 def build_intervals(
@@ -196,7 +175,8 @@ def build_cluster(stores: int = 3) -> Cluster:
     return Cluster(
         t=NOW,
         stores={n: build_store(n, i) for i, n in enumerate(names)},
-        members={n: build_member(n, members) for n in members},
+        members={n: Member(n, "pd0", "pd0", 7, 2.0, dict.fromkeys(members, True)) for n in members},
+        probes={n: build_probes(n) for n in (*names, *members)},
         containers={n: build_container(n, n=i) for i, n in enumerate(services)},
         regions=Regions(
             36 * stores // 3,
@@ -217,8 +197,9 @@ def build_killed_cluster(state: str = "Up", beat: float = 12.0, at: float = NOW)
         base,
         stores={
             **base.stores,
-            "tikv1": build_store("tikv1", 1, state, beat, Reach.REFUSED, FAULT_AT + 0.5, 0 if state != "Up" else 12),
+            "tikv1": build_store("tikv1", 1, state, beat, 0 if state != "Up" else 12),
         },
+        probes={**base.probes, "tikv1": build_probes("tikv1", Reach.REFUSED, FAULT_AT + 0.5)},
         containers={**base.containers, "tikv1": build_container("tikv1", "exited", FAULT_AT + 0.3, 137)},
         regions=replace(base.regions, counts={**base.regions.counts, "down-peer": 0 if state == "Up" else 36}),
         workload=build_workload(until=at, dip_from=FAULT_AT, dip=6100.0),

@@ -10,7 +10,7 @@ from console.detect.baseline import Baseline, Tuning
 from console.detect.ledger import Detector, Ledger
 from console.detect.symptoms import Witness
 from console.model.cluster import Cluster, Interval, Workload
-from console.model.component import Role
+from console.model.component import SERVER_ROLES, Role
 from console.model.observation import name_engine_source
 from console.model.vocabulary import SYMPTOM_BY_COMPLAINT, Complaint, Symptom
 from console.tikv.names import find_role
@@ -132,7 +132,7 @@ class ClientLogDetector(Detector):
             ledger.clear(SYMPTOM_BY_COMPLAINT[kind], name, cluster.t if ended is None else ended.at)
         self._complaints = set(present)
         for (name, kind), c in present.items():
-            if find_role(cluster, name) in (Role.STORE, Role.PD):
+            if find_role(cluster, name) in SERVER_ROLES:
                 alone = c.at > (self._first_line or 0.0) + OLD_LINES_S and c.count >= _MIN_COUNT_BY_COMPLAINT.get(
                     kind, 1
                 )

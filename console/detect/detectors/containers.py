@@ -10,7 +10,7 @@ from console.detect.baseline import NEW_NORMAL_S
 from console.detect.ledger import WITHDRAWN, Detector, Ledger, Samples
 from console.detect.symptoms import EXIT_CODE_OF_KILL, EXIT_CODES_OF_STOP, MOMENT_S, format_figure
 from console.model.cluster import Cluster, Container, ContainerStats, EngineEvent
-from console.model.component import Role
+from console.model.component import SERVER_ROLES, Role
 from console.model.component_health import MAX_EVENT_DELAY_S, is_leftover, is_stranger
 from console.model.vocabulary import FaultWord, Symptom
 
@@ -19,7 +19,7 @@ MAX_STOPPING_S = 65.0  # from SIGTERM to the exit: a real store hands over its l
 PD_FIRST_ANSWER_S = 5.0  # after the start of the session; by then PD has listed its stores, or it does not answer
 _DOWN_STATES = ("exited", "dead", "removed", "created")
 _PLAIN_ENDS = ("exited", "was removed")  # the words for an end without a code or a reason
-_WATCHED_ROLES = (Role.PD, Role.STORE, Role.LOAD)
+_WATCHED_ROLES = (*SERVER_ROLES, Role.LOAD)
 _EXIT_CODES_OF_ENDED_LOAD = (None, *EXIT_CODES_OF_STOP, 2, 130)  # it was removed, or go-ycsb got SIGINT
 
 

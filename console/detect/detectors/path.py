@@ -12,10 +12,9 @@ from statistics import median
 
 from console.detect.baseline import Baseline, Tuning
 from console.detect.ledger import WITHDRAWN, Detector, Ledger, Samples
-from console.detect.noise import find_direct_probe
 from console.detect.symptoms import MOMENT_S
 from console.model.cluster import Cluster, Probe
-from console.model.component import Role
+from console.model.component import SERVER_ROLES
 from console.model.vocabulary import Symptom
 
 PATH_LENGTH = Tuning(ratio=5.0, least=1.5, run=3, warm_up=10, window=120)
@@ -46,7 +45,7 @@ class PathDetector(Detector):
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Judge the new answers on every path."""
         for name in (*cluster.stores, *cluster.members):
-            probe = find_direct_probe(cluster, name)
+            probe = cluster.get_probe(name, "direct")
             if probe.path_ms is not None and self._samples.take(name, probe.at):
                 _judge_losses(name, self._paths[name], probe, ledger)
                 if probe.reach.answered:
@@ -111,7 +110,7 @@ class EgressDetector(Detector):
         """Judge the samples that are new."""
         for name, c in cluster.containers.items():
             stats = c.stats
-            if c.role in (Role.PD, Role.STORE) and stats and stats.tx_rate and self._samples.take(name, stats.at):
+            if c.role in SERVER_ROLES and stats and stats.tx_rate and self._samples.take(name, stats.at):
                 key = name, cluster.leader == name
                 self._rates[key].append((stats.at, stats.tx_rate))
                 _judge_rates(name, list(self._rates[key]), self._ceilings[key], ledger)

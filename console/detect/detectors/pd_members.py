@@ -28,7 +28,7 @@ class PdMemberDetector(Detector):
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Judge each member."""
         for name, member in cluster.members.items():
-            asked = [p for k, p in member.probes.items() if k in _MEMBER_ENDPOINTS]
+            asked = [p for k, p in cluster.get_probes(name).items() if k in _MEMBER_ENDPOINTS]
             if refused := [_find_down_since(p) for p in asked if p.reach is Reach.REFUSED]:
                 ledger.report(Symptom.REFUSED, name, min(refused), witness=Witness.MEMBERS)
             elif answered := [p.at for p in asked if p.reach.answered]:
@@ -43,15 +43,15 @@ class PdMemberDetector(Detector):
 
 def _judge_silence(m: Member, cluster: Cluster, ledger: Ledger) -> None:
     """Judge the silence of a member while another one answers the same request: the leader is not the cause."""
-    probe = m.probes.get("stores", Probe())
-    since, ping = _find_down_since(probe), m.probes.get("ping", Probe())
+    probe = cluster.get_probe(m.name, "stores")
+    since, ping = _find_down_since(probe), cluster.get_port_probe(m.name)
     if probe.reach.answered:
         ledger.clear(Symptom.SILENT, m.name, probe.at, Witness.MEMBERS)
     # A member that answers its ping is alive: the leader, to which it forwards the request, is silent.
     if probe.reach not in (Reach.SILENT, Reach.UNREACHABLE) or (ping.reach.answered and ping.at > since):
         return
     # A sparse record holds a continuing silence once, and an old good answer in it may hide a pending one.
-    others = (o.probes["stores"] for o in cluster.members.values() if o is not m and "stores" in o.probes)
+    others = (cluster.get_probe(name, "stores") for name in cluster.members if name != m.name)
     fine = [o.since for o in others if o.reach is Reach.OK and (not cluster.sparse or o.at > since)]
     is_long = fine and (cluster.t if cluster.sparse else probe.at) - max(since, min(fine)) >= MOMENT_S
     if is_long and not ledger.noise.is_void(Witness.TIMEOUT):
@@ -131,7 +131,7 @@ class PdLeaderDetector(Detector):
 
 
 def _judge_leader_loss(cluster: Cluster, ledger: Ledger) -> None:
-    asked = [m.probes[k] for m in cluster.members.values() for k in _LEADER_ENDPOINTS if k in m.probes]
+    asked = [p for n in cluster.members for k in _LEADER_ENDPOINTS if (p := cluster.get_probes(n).get(k))]
     symptoms = Symptom.LEADER_LOST, Symptom.LEADER_GONE
     lost = [f.component for f in ledger.active.values() if f.symptom in symptoms]
     if served := [p.since for p in asked if p.reach is Reach.OK]:

@@ -6,7 +6,7 @@ from collections import defaultdict, deque
 from itertools import pairwise
 
 from console.detect.ledger import Detector, Ledger, Samples
-from console.detect.noise import find_direct_probe, list_published_probes
+from console.detect.noise import list_published_probes
 from console.detect.symptoms import MOMENT_S, Witness
 from console.model.cluster import MISSES_UNTIL_LOST, Cluster, Probe, runs_in_pods
 from console.model.component_health import answers_directly
@@ -23,14 +23,14 @@ _SYMPTOM_BY_DIRECT_REACH = {Reach.SILENT: Symptom.HANGS, Reach.UNREACHABLE: Symp
 
 
 class PortDetector(Detector):
-    """Detector over the console's requests to the stores' status ports and PD's ping."""
+    """Detector over the console's requests to the health ports of all servers."""
 
     raises = (*_PUBLISHED_SYMPTOMS, *_SYMPTOM_BY_DIRECT_REACH.values())
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Judge every probed process by its own consecutive misses."""
         for name, probe in list_published_probes(cluster):
-            direct, symptom = find_direct_probe(cluster, name), _find_symptom(name, probe, cluster)
+            direct, symptom = cluster.get_probe(name, "direct"), _find_symptom(name, probe, cluster)
             if symptom is not None and not _is_engine_down(direct, probe, cluster):
                 onset = probe.down_since if probe.down_since is not None else cluster.t
                 if symptom in (Symptom.REFUSED, Symptom.CLOSED):  # a silence before it may have had another cause
@@ -48,8 +48,8 @@ class PortDetector(Detector):
 def _find_symptom(name: str, probe: Probe, cluster: Cluster) -> Symptom | None:
     if probe.reach is Reach.REFUSED:
         return Symptom.REFUSED
-    idle = cluster.stores[name].tcp if name in cluster.stores else cluster.members[name].probes.get("tcp")
-    is_idle_closed = idle and idle.reach is Reach.RESET and (probe.last_ok is None or idle.at >= probe.last_ok)
+    idle = cluster.get_probe(name, "tcp")
+    is_idle_closed = idle.reach is Reach.RESET and (probe.last_ok is None or idle.at >= probe.last_ok)
     if is_idle_closed or (probe.reach is Reach.RESET and probe.misses >= MISSES_UNTIL_LOST):
         return Symptom.CLOSED
     if probe.reach not in (Reach.SILENT, Reach.UNREACHABLE) or probe.down_since is None:
@@ -93,7 +93,7 @@ class PatchyDetector(Detector):
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Judge the new outcomes of every process."""
         for name, published in list_published_probes(cluster):
-            for is_direct, probe in ((False, published), (True, find_direct_probe(cluster, name))):
+            for is_direct, probe in ((False, published), (True, cluster.get_probe(name, "direct"))):
                 if probe.at and self._samples.take((name, is_direct), probe.at):
                     self._judge_outcome(name, self._outcomes[name, is_direct], probe, ledger)
 

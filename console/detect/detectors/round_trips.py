@@ -11,7 +11,7 @@ from statistics import median
 
 from console.detect.baseline import Baseline, Tuning
 from console.detect.ledger import Detector, Ledger, Samples
-from console.detect.noise import MIN_PROBED, find_direct_probe, list_published_probes
+from console.detect.noise import MIN_PROBED, list_published_probes
 from console.detect.symptoms import Witness
 from console.model.cluster import MISSES_UNTIL_LOST, Cluster, Probe
 from console.model.observation import Reach
@@ -98,7 +98,7 @@ def _judge_delay(name: str, target: _Target, common_share: float, cluster: Clust
         ledger.clear(Symptom.DELAYED, name, target.recent[-1])
     elif series.level - min(series.values) < MAX_EVEN_SPREAD * series.level and common_share < 1 - MIN_LATE_SHARE:
         onset = max([series.since, *(t for t, ms in target.late if ms * ROUND_TRIP.ratio < series.level)])
-        alone = find_direct_probe(cluster, name).path_ms is None
+        alone = cluster.get_probe(name, "direct").path_ms is None
         ledger.report(Symptom.DELAYED, name, onset, value=series.level, usual=series.usual, alone=alone)
     if ledger.find(Symptom.DELAYED, name):  # these late answers are explained
         target.late.clear()

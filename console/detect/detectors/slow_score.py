@@ -79,7 +79,14 @@ class SlowScoreDetector(Detector):
             # A score that is high already rises with every hiccup. A store that is not probed is on another host.
             alone = not is_scraped or pd.at - self._healthy_at.get(name, -math.inf) <= RECENT_RISE_S
             onset = pd.at - HEARTBEAT_PERIOD_S
-            ledger.report(Symptom.SLOW_SCORE, name, onset, value=score, alone=alone, is_extreme=not store.status.at)
+            ledger.report(
+                Symptom.SLOW_SCORE,
+                name,
+                onset,
+                value=score,
+                alone=alone,
+                is_extreme=not cluster.get_port_probe(name).at,
+            )
         else:
             ledger.clear(Symptom.SLOW_SCORE, name, pd.at)
 

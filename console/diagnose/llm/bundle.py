@@ -16,6 +16,7 @@ from statistics import median
 from console.diagnose.commands import KnownComponent, find_component
 from console.model.cluster import Cluster, Probe
 from console.model.component import natural_sort_key
+from console.model.component_health import list_plain_servers
 from console.model.incident import Incident
 from console.model.observation import Reach
 from console.model.text import clean_line
@@ -211,10 +212,10 @@ def _format_usual(value: float | None) -> str:
 
 
 def _list_probes(cluster: Cluster) -> Iterator[tuple[str, Probe]]:
-    for name in sorted(cluster.stores, key=natural_sort_key):
-        yield f"{name} status port", cluster.stores[name].status
+    for name in sorted({*cluster.stores, *list_plain_servers(cluster)}, key=natural_sort_key):
+        yield f"{name} status port", cluster.get_port_probe(name)
     for name in sorted(cluster.members, key=natural_sort_key):
-        yield from ((f"{name} {k}", p) for k, p in cluster.members[name].probes.items() if k in ("ping", "stores"))
+        yield from ((f"{name} {k}", p) for k, p in cluster.get_probes(name).items() if k in ("ping", "stores"))
 
 
 def _add_probes(lines: _Lines, cluster: Cluster, zero: float, usual: Mapping[str, float]) -> None:

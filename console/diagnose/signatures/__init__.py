@@ -17,7 +17,7 @@ from typing import Any, Literal
 
 import msgspec
 
-from console.model.component import Role
+from console.model.component import PLAIN_ROLES, Role
 from console.model.vocabulary import FaultWord, Symptom
 
 
@@ -80,6 +80,10 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     settle_s: float = 15.0
     pd_sees: bool = True
     when: Mapping[str, Mapping[str, Any]] = {}
+
+    def holds_for(self, role: Role) -> bool:
+        """Return whether the fault can be that of a role. One of both stores and PD can be that of any server."""
+        return role in self.roles or (role in PLAIN_ROLES and Role.STORE in self.roles and Role.PD in self.roles)
 
     def adapt_to(self, clues: Container[str], *, is_pod: bool = False) -> Signature:
         """Return the signature with the texts that fit these clues and this platform."""

@@ -15,7 +15,7 @@ from console.boundary import caps, file_bytes, json_text
 from console.faults.lab import Lab
 from console.faults.platforms import get_platform
 from console.model.cluster import Cluster
-from console.model.component import Role
+from console.model.component import SERVER_ROLES, Role
 from console.model.component_health import ComponentHealth, Condition, judge_components
 from console.model.platform import PlatformError
 from console.model.text import clean_line
@@ -105,8 +105,8 @@ def _check_consistency(run: StoredRun) -> CheckResult:
 
 
 def check_cluster(cluster: Cluster) -> list[CheckResult]:
-    """Check every PD member, every store, and the regions."""
-    lines = [_check_component(h) for role in (Role.PD, Role.STORE) for h in judge_components(cluster, role)]
+    """Check every server, and the regions."""
+    lines = [_check_component(h) for role in SERVER_ROLES for h in judge_components(cluster, role)]
     if cluster.regions.total is None:
         return [*lines, CheckResult("regions", None, "PD has not reported them")]
     sick = {k: n for k, n in cluster.regions.counts.items() if k in UNHEALTHY_PEERS and n}
@@ -115,8 +115,7 @@ def check_cluster(cluster: Cluster) -> list[CheckResult]:
 
 
 def _check_component(h: ComponentHealth) -> CheckResult:
-    word = "store" if h.role is Role.STORE else "PD member"
-    return CheckResult(h.name, None if h.condition is Condition.UNKNOWN else h.well, f"{word}, {h.why}")
+    return CheckResult(h.name, None if h.condition is Condition.UNKNOWN else h.well, f"{h.role.traits.title}, {h.why}")
 
 
 # -- traces and logs --------------------------------------------------------------------------------------------------
@@ -144,7 +143,7 @@ async def check_logs(lab: Lab, began_wall: float, ended_wall: float, now_wall: f
             return [
                 CheckResult("logs", None, f"the clock of {machine.name} {off}, so the age of a log line is unknown")
             ]
-    containers = [c for c in await lab.list_containers() if c.role in (Role.PD, Role.STORE, Role.LOAD)]
+    containers = [c for c in await lab.list_containers() if c.role is not Role.OTHER]
     return list(await asyncio.gather(*(_check_log(lab, box, began_wall, ended_wall) for box in containers)))
 
 

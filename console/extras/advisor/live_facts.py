@@ -6,7 +6,7 @@ import re
 
 from console.faults.guard import MAX_DURATION_S
 from console.model.advice import Proposal
-from console.model.cluster import Store
+from console.model.cluster import Probe, Store
 from console.model.cluster_level import count_well, list_reasons
 from console.model.component import Role, natural_sort_key
 from console.model.component_health import (
@@ -190,7 +190,7 @@ def _describe_component(name: str, view: View) -> Fact:
         health = judge_member(cluster, name)
         said += [health.why, "it leads PD" if cluster.leader == name else "it follows"]
     elif name in cluster.stores:
-        said += _describe_store(cluster.stores[name])
+        said += _describe_store(cluster.stores[name], cluster.get_port_probe(name))
     if container is not None and container.stats is not None and container.stats.cpu_pct is not None:
         said.append(f"CPU {container.stats.cpu_pct:.0f} % of a core, memory {container.stats.mem >> 20} MiB")
     return Fact(
@@ -206,8 +206,8 @@ def _format_cpu(name: str, request: AdviceRequest) -> str:
     return "" if used is None else f", CPU {used:.0f} %"
 
 
-def _describe_store(store: Store) -> list[str]:
-    probe, pd = store.status, store.pd
+def _describe_store(store: Store, probe: Probe) -> list[str]:
+    pd = store.pd
     said = [f"its status port is {probe.reach.value}"]
     if probe.rtt_ms is not None:
         usual = "" if probe.rtt_usual_ms is None else f", usually {probe.rtt_usual_ms:.1f}"

@@ -8,13 +8,14 @@ from console.diagnose.signatures import TYPICAL_CLUES, load_signatures
 from console.faults.fault_catalogue import FAULTS
 from console.faults.platforms import DEFAULT_PLATFORM
 from console.model.advice import Proposal
-from console.model.fault import Fault, TargetKind
+from console.model.component import Role
+from console.model.fault import Fault
 from console.model.vocabulary import find_answer_word, is_usually_invisible
 from console.sim.scenarios import Scenario, load_scenarios
 
 from .fact import AdviceRequest, Fact
 
-_DEFAULT_TARGETS = {TargetKind.STORE: "random", TargetKind.PD: "pd-leader", TargetKind.LOAD: "load"}
+_DEFAULT_TARGETS = {Role.STORE: "random", Role.PD: "pd-leader", Role.LOAD: "load"}
 PROPOSED_DURATION_S = 60
 _PD_AS_TARGET = r"\bpd(?:'s)?[ -](?:leader|follower|member|node)"
 _BETWEEN_PEERS = (
@@ -84,7 +85,7 @@ def propose_injection(spec: Fault, request: AdviceRequest) -> tuple[Proposal, ..
     if request.picture is None or request.picture.read_only or request.sources.in_drill:
         return ()
     fitting = [c for c in request.question.components if _can_inject(spec, c, request)]
-    if TargetKind.PD in spec.targets and TargetKind.STORE in spec.targets and request.question.has_match(_PD_AS_TARGET):
+    if Role.PD in spec.targets and Role.STORE in spec.targets and request.question.has_match(_PD_AS_TARGET):
         fitting.append("pd-follower" if request.question.has_match(r"\bfollower") else "pd-leader")
     target = fitting[0] if fitting else next((_DEFAULT_TARGETS[t] for t in spec.targets), "random")
     asked = _DURATION_PATTERN.search(request.question.text)
@@ -95,7 +96,7 @@ def propose_injection(spec: Fault, request: AdviceRequest) -> tuple[Proposal, ..
 def _can_inject(spec: Fault, name: str, request: AdviceRequest) -> bool:
     cluster = request.view.cluster
     is_pd, is_store = name in cluster.members, name in cluster.stores
-    return (is_pd and TargetKind.PD in spec.targets) or (is_store and TargetKind.STORE in spec.targets)
+    return (is_pd and Role.PD in spec.targets) or (is_store and Role.STORE in spec.targets)
 
 
 def _compare_faults(one: str, other: str) -> list[Fact]:

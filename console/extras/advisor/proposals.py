@@ -9,7 +9,7 @@ from console.faults.fault_catalogue import FAULTS
 from console.model.advice import Proposal
 from console.model.text import clean_line
 from console.model.view import View
-from console.tikv.selectors import TARGET_KINDS_BY_SELECTOR, is_open_selector
+from console.tikv.selectors import ROLES_BY_SELECTOR, is_open_selector
 
 # The commands of the command line that show or repair something, with their arguments.
 PROPOSABLE_COMMANDS = {
@@ -52,7 +52,7 @@ def is_possible(line: str, view: View | None) -> bool:
         return (
             len(rest) > 1
             and rest[0] in FAULTS
-            and (target in names or target in TARGET_KINDS_BY_SELECTOR or is_open_selector(target))
+            and (target in names or target in ROLES_BY_SELECTOR or is_open_selector(target))
         )
     if verb == "details":
         return len(rest) == 1 and rest[0] in names

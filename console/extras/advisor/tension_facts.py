@@ -163,8 +163,8 @@ def _list_answer_times(request: AdviceRequest) -> list[tuple[float, str]]:
     view = request.picture
     if view is None:
         return []
-    probes = [(name, store.status.rtt_ms) for name, store in view.cluster.stores.items()]
-    probes += [(name, p.rtt_ms) for name, m in view.cluster.members.items() for p in m.probes.values()]
+    probes = [(name, view.cluster.get_port_probe(name).rtt_ms) for name in view.cluster.stores]
+    probes += [(name, p.rtt_ms) for name in view.cluster.members for p in view.cluster.get_probes(name).values()]
     return [(rtt, name) for name, rtt in probes if rtt is not None]
 
 

@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from console.faults.fault_catalogue import FAULTS
 from console.model.component import Role
 from console.tikv import names
-from console.tikv.selectors import ROLE_BY_TARGET_KIND
 
 from .foreign_fields import BY_ROLE, ForeignFields
 
@@ -124,7 +123,7 @@ def choose_selector(fields: ForeignFields, kind: str, choice: TargetChoice) -> s
 
     An experiment begins with one target, because more need a confirmed run with fewer.
     """
-    roles = [ROLE_BY_TARGET_KIND[k] for k in FAULTS[kind].targets]
+    roles = FAULTS[kind].targets
     role, pods = choice.role, choice.pods
     field = next((name for name in ("mode", "PODS_AFFECTED_PERC") if fields.has_value(name)), "")
     if role is not None and role not in roles:

@@ -4,16 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from console.model.component import Role
+from console.model.component import ROLE_BY_CLIENT_PORT
 from console.model.vocabulary import FaultWord
 from console.tikv.address import split_address
-from console.tikv.ports import PD_PORT, STORE_PORT
 
 from .conversion import LIST_OF_FAULTS, Conversion, ForeignFault
 from .foreign_fields import IN_TURN, ForeignFields
 from .target_choice import TargetChoice, guess_role
-
-_ROLE_BY_PORT = {STORE_PORT: Role.STORE, int(PD_PORT.partition("/")[0]): Role.PD}
 
 
 def convert_proxies(conversion: Conversion, proxies: Sequence[ForeignFields]) -> None:
@@ -25,7 +22,7 @@ def convert_proxies(conversion: Conversion, proxies: Sequence[ForeignFields]) ->
 def _add_proxy(conversion: Conversion, proxy: ForeignFields) -> None:
     upstream = proxy.get_text("upstream")
     host, port = split_address(upstream)
-    role = _ROLE_BY_PORT.get(port or 0) or guess_role(host) or guess_role(proxy.get_text("name"))
+    role = ROLE_BY_CLIENT_PORT.get(port or 0) or guess_role(host) or guess_role(proxy.get_text("name"))
     proxy.ignore("name", "listen")
     anybody = f"any {role or 'store or PD member'} may be the target instead of {upstream}"
     proxy.report("upstream", f"{anybody}; write `target: {host}` if it has this name here")

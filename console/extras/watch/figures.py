@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-from console.model.component import Role
+from console.model.component import SERVER_ROLES
 from console.model.component_health import judge_components
 from console.model.diagnosis import SEVERITIES
 from console.model.session_events import (
@@ -115,7 +115,7 @@ class MetricsCollector:
 def _collect_cluster(view: View) -> Iterator[Metric]:
     yield _build_gauge("level", "0 green, 1 yellow, 2 orange, 3 red, -1 blind", _LEVELS[view.level])
     yield _build_gauge("injections", "faults that are injected in this lab", len(view.active))
-    well = [(h.name, float(h.well)) for role in (Role.STORE, Role.PD) for h in judge_components(view.cluster, role)]
+    well = [(h.name, float(h.well)) for role in SERVER_ROLES for h in judge_components(view.cluster, role)]
     yield _build_gauges("component_well", "1 if all vantage points agree that it is healthy", "name", well)
     open_severities = [
         view.verdicts[i.id].severity for i in view.incidents if i.ended is None and i.id in view.verdicts
@@ -132,8 +132,7 @@ def _collect_observation(view: View) -> Iterator[Metric]:
     cluster = view.cluster
     sources = [(name, float(source.ok)) for name, source in cluster.sources.items()]
     yield _build_gauges("source_up", "1 where a source of observations works", "name", sources)
-    polls = [(n, s.status.rtt_ms) for n, s in cluster.stores.items()]
-    polls += [(n, m.probes["ping"].rtt_ms) for n, m in cluster.members.items() if "ping" in m.probes]
+    polls = [(name, cluster.get_port_probe(name).rtt_ms) for name in cluster.probes]
     answered = [(name, ms / 1000) for name, ms in polls if ms is not None]
     yield _build_gauges("poll_seconds", "how long a component took to answer its last probe", "name", answered)
     timer = view.timer

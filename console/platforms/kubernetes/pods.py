@@ -7,20 +7,17 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from console.boundary.shapes import read_list, read_mapping
-from console.model.component import Role
+from console.model.component import ROLE_BY_CLIENT_PORT, ROLE_BY_FAMILY, Role
 from console.model.finite_number import parse_whole
 from console.model.text import clean_line
 from console.observe.container_facts import ContainerFacts
 from console.observe.own_labels import ALLOW_LABEL, ENVIRONMENT_LABEL
 from console.tikv.command_line import find_program_role, list_advertised_addresses
-from console.tikv.ports import HEALTH_PORTS, STORE_PORT
 
 CLUSTER_LABEL, COMPONENT_LABEL = "app.kubernetes.io/instance", "app.kubernetes.io/component"  # of both operators
 ZONE_LABEL = "topology.kubernetes.io/zone"  # of nodes; newer API servers copy it to their pods
 # Chaos Mesh's pod-failure puts this image in a container's place. It runs if the container has no command of its own.
 _PAUSE_IMAGE = re.compile(r"(^|/)pause([:@]|$)")
-_ROLE_BY_COMPONENT = {"pd": Role.PD, "tikv": Role.STORE}
-_ROLE_BY_PORT = {2379: Role.PD, STORE_PORT: Role.STORE}
 # PD shares its port with etcd and with its own microservices.
 _OTHER_SERVER = re.compile(r"(etcd|tso|scheduling|resource-manager|router)([:@].*)?")
 MAX_REASON_LENGTH = 300
@@ -125,15 +122,15 @@ def _find_main_container(labels: Mapping[str, Any], containers: Sequence[Any]) -
     """Return the pod's role and the container that gives it: by the operator's label, a port, or the program."""
     found = [read_mapping(c) for c in containers]
     component = str(labels.get(COMPONENT_LABEL, ""))
-    if component in _ROLE_BY_COMPONENT:
-        return _ROLE_BY_COMPONENT[component], next((c for c in found if c.get("name") == component), {})
+    if component in ROLE_BY_FAMILY:
+        return ROLE_BY_FAMILY[component], next((c for c in found if c.get("name") == component), {})
     for container in found:
         ports = [read_mapping(p).get("containerPort") for p in read_list(container.get("ports"))]
         command = [str(w) for key in ("command", "args") for w in read_list(container.get(key))]
         names = (component, str(container.get("name")), str(container.get("image")), *command[:3])
         if any(_OTHER_SERVER.fullmatch(name.rpartition("/")[2]) for name in names):
             continue
-        if role := next((_ROLE_BY_PORT[p] for p in ports if p in _ROLE_BY_PORT), None):
+        if role := next((ROLE_BY_CLIENT_PORT[p] for p in ports if p in ROLE_BY_CLIENT_PORT), None):
             return role, container
         if (role := find_program_role(str(container.get("image", "")), command)) is not Role.OTHER:
             return role, container
@@ -173,4 +170,4 @@ def _list_addresses(
 
 def list_ports(role: Role) -> list[str]:
     """Return the ports of a role that the console asks, as `2379/tcp`."""
-    return [HEALTH_PORTS[role].port] if role in HEALTH_PORTS else []
+    return [role.health_port] if role.health_port else []

@@ -132,7 +132,7 @@ class LargestZ(_FirstAlarm):
 
 
 def _collect_series(cluster: Cluster) -> dict[str, float]:
-    out = {f"{n}/rtt": s.status.rtt_ms for n, s in cluster.stores.items() if s.status.rtt_ms is not None}
+    out = {f"{n}/rtt": ms for n in cluster.stores if (ms := cluster.get_port_probe(n).rtt_ms) is not None}
     out |= {f"{n}/leaders": float(s.pd.leaders) for n, s in cluster.stores.items() if s.pd and s.pd.leaders is not None}
     if cluster.workload.intervals:
         out["cluster/ops"] = cluster.workload.intervals[-1].ops

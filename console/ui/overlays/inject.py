@@ -7,11 +7,14 @@ from itertools import groupby
 
 from textual import events
 
-from console.model.component import Role, natural_sort_key
-from console.model.fault import Fault, TargetKind
+from console.model.component import (
+    Role,
+    natural_sort_key,
+)
+from console.model.fault import Fault
 from console.model.view import View
 from console.tikv.names import find_role
-from console.tikv.selectors import ROLE_BY_TARGET_KIND, TARGET_KINDS_BY_SELECTOR, WHOLE_PD
+from console.tikv.selectors import ROLES_BY_SELECTOR, WHOLE_PD
 from console.ui.messages import Notice
 from console.ui.panes.faults import build_entry_line
 from console.ui.styled_text import EMPTY_LINE, Line, fit_words, line
@@ -24,26 +27,25 @@ PICKER_KEYS = line(
     *(("enter", "key"), (" preview", "dim"), (" · ", "faint"), ("esc", "key"), (" back", "dim")),
 )
 NAME_CHARACTERS = string.ascii_lowercase + string.digits + "-_."
-_TARGET_KIND_BY_ROLE = {role: kind for kind, role in ROLE_BY_TARGET_KIND.items()}
 
 
-def find_target_kinds(view: View, target: str) -> tuple[TargetKind, ...]:
-    """Return the kinds of target that a name stands for: those of a role, or that of a component by its function."""
-    kind = _TARGET_KIND_BY_ROLE.get(find_role(view.cluster, target))
-    return TARGET_KINDS_BY_SELECTOR.get(target) or ((kind,) if kind is not None else ())
+def find_target_roles(view: View, target: str) -> tuple[Role, ...]:
+    """Return the roles that a target stands for: those of a selector, or that of a component."""
+    role = find_role(view.cluster, target)
+    return ROLES_BY_SELECTOR.get(target) or (() if role is Role.OTHER else (role,))
 
 
 def can_inject(view: View, fault: Fault, target: str) -> bool:
     """Return whether a kind of fault can be injected on a target."""
-    return any(kind in fault.targets for kind in find_target_kinds(view, target))
+    return any(role in fault.targets for role in find_target_roles(view, target))
 
 
 def list_targets(view: View, fault: Fault | None = None) -> list[str]:
     """Return the services and roles on which a kind can be injected, or all of them."""
     services = {*view.cluster.stores, *view.cluster.members}
     services |= {n for n, c in view.cluster.containers.items() if c.role is not Role.OTHER}
-    names = [*sorted(services, key=natural_sort_key), *TARGET_KINDS_BY_SELECTOR]
-    changes_pd = fault is not None and fault.targets == (TargetKind.PD,)
+    names = [*sorted(services, key=natural_sort_key), *ROLES_BY_SELECTOR]
+    changes_pd = fault is not None and fault.targets == (Role.PD,)
     whole_pd = [WHOLE_PD] if changes_pd and WHOLE_PD not in services else []
     return [*whole_pd, *(n for n in names if fault is None or can_inject(view, fault, n))]
 
@@ -145,7 +147,7 @@ class TargetPicker(Picker):
         rows = []
         names = list_targets(self.view, self.fault)
         for name in (n for n in names if self.typed in n):
-            note = "chosen at the time of injection" if name in TARGET_KINDS_BY_SELECTOR else ""
+            note = "chosen at the time of injection" if name in ROLES_BY_SELECTOR else ""
             rows.append(Row(line((f"{name:<26}", "t"), *fit_words(note, max(0, columns - 26), "dim")), name))
         why_none = f"no target has {self.typed!r} in its name" if names else "there is no target for this kind"
         return rows or [Row(EMPTY_LINE), Row(line((why_none, "dim")))]

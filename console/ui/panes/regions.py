@@ -27,7 +27,7 @@ from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.styled_text import EMPTY_LINE, Line, Span, count_cells, draw_bar, join_parts, line, pad, wrap
 from console.ui.table import Cell, Column, fit_column, fit_grid
-from console.ui.vantage_words import choose_store_glyph, describe_pd_state
+from console.ui.vantage_words import choose_glyph, describe_pd_state
 from console.ui.widgets.listing import Listing, Row, is_match
 
 FRESH_CHANGE_S = 8.0  # a change is highlighted for so long
@@ -176,10 +176,8 @@ def _list_stores(cluster: Cluster) -> list[str]:
 
 
 def _build_store_name(view: View, name: str) -> Line:
-    store, container = view.cluster.stores.get(name), view.cluster.containers.get(name)
-    return line(
-        ("○", "dim") if store is None else choose_store_glyph(store, container, view.now), " ", (name, "strong")
-    )
+    glyph = choose_glyph(view.cluster, name, view.now) if name in view.cluster.stores else ("○", "dim")
+    return line(glyph, " ", (name, "strong"))
 
 
 def _build_store_rows(view: View, columns: int) -> list[Row]:

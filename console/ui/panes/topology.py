@@ -1,4 +1,4 @@
-"""The Topology pane: PD members, stores and region health, as each vantage point reports them."""
+"""The Topology pane: the servers and the health of regions, as each vantage point reports them."""
 
 from __future__ import annotations
 
@@ -7,7 +7,11 @@ from functools import lru_cache, partial
 
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Container, Member, Probe, Store, name_vantage, runs_in_pods
-from console.model.component import Role, natural_sort_key
+from console.model.component import (
+    PLAIN_ROLES,
+    Role,
+    natural_sort_key,
+)
 from console.model.observation import DOCKER, KUBE, Reach
 from console.model.standing_trouble import find_troubles
 from console.model.view import View
@@ -27,8 +31,7 @@ from console.ui.status_words import find_stalest_source, is_source_stale
 from console.ui.styled_text import EMPTY_LINE, Line, Span, clean_text, join_parts, line, measure_width
 from console.ui.table import Cell, Column, Grid, fit_column, fit_grid
 from console.ui.vantage_words import (
-    choose_member_glyph,
-    choose_store_glyph,
+    choose_glyph,
     count_healthy_votes,
     describe_container,
     describe_heartbeat,
@@ -155,13 +158,15 @@ class Topology(Pane):
         all_stores = _list_names(cluster, Role.STORE, cluster.stores)
         members = list(filter(self._is_shown, all_members))
         stores = list(filter(self._is_shown, all_stores))
-        loads = [n for n, c in cluster.containers.items() if c.role is Role.LOAD]
-        clients = list(filter(self._is_shown, _sort_names(tuple(loads))))
+        all_plain = [
+            n for r in (*PLAIN_ROLES, Role.LOAD) for n in _list_names(cluster, r, {}) if n not in cluster.stores
+        ]
+        plain = list(filter(self._is_shown, all_plain))
         if not all_stores and not all_members:
             return build_empty_state(
                 columns, "PD members and stores appear here with the first answers.", _describe_wait(self.view)
             )
-        first = _build_name_column((*all_stores, *all_members, *loads))
+        first = _build_name_column((*all_stores, *all_members, *all_plain))
         hosts = sorted({c.host for c in cluster.containers.values() if c.host}, key=natural_sort_key)
         place = (fit_column(_HOST_COLUMN, [clean_text(h) for h in hosts], MAX_HOST_WIDTH),) if hosts else ()
         rows: list[Row] = []
@@ -172,7 +177,7 @@ class Topology(Pane):
                 Row(key=n, draw=partial(self._build_member_row, table, cluster.members.get(n) or Member(n)))
                 for n in members
             ]
-        if stores or clients:
+        if stores or plain:
             table = fit_grid((first, *place, *self._name_columns(self._choose_columns())), columns)
             rows += ([Row(EMPTY_LINE)] if rows else []) + [Row(table.build_header())]
             if self._store_rows[0] != (table, stores):
@@ -181,7 +186,7 @@ class Topology(Pane):
                     [Row(key=n, draw=partial(self._build_store_row, table, n)) for n in stores],
                 )
             rows += self._store_rows[1]
-            rows += [Row(key=n, draw=partial(self._build_client_row, table, cluster.containers[n])) for n in clients]
+            rows += [Row(key=n, draw=partial(self._build_plain_row, table, cluster.containers[n])) for n in plain]
         if not rows:
             rows.append(Row(line(("no row matches the filter", "dim"))))
         rows += [Row(EMPTY_LINE), Row(self._build_region_line(columns))]
@@ -219,9 +224,9 @@ class Topology(Pane):
         store, member = cluster.stores.get(name), cluster.members.get(name)
         words = [name, describe_container(cluster.containers.get(name))[0]]
         if store is not None:
-            words += [describe_pd_state(store.pd)[0], store.status.reach.value]
+            words += [describe_pd_state(store.pd)[0], cluster.get_port_probe(name).reach.value]
         if member is not None:
-            probe = find_member_probe(member)
+            probe = find_member_probe(cluster, name)
             words += ["leader" if name == cluster.leader else "follower", probe.reach.value if probe else ""]
         return is_match(self.filter_text, " ".join(words))
 
@@ -236,15 +241,11 @@ class Topology(Pane):
         leader = view.cluster.leader
         follows_other = member.leader is not None and leader is not None and member.leader != leader
         values: dict[str, Cell] = {
-            "name": _build_name(
-                self._build_glyph(choose_member_glyph(member, container, view.now, others)),
-                member.name,
-                list_injected_kinds(view),
-            ),
+            "name": _build_name(self._build_glyph(member.name), member.name, list_injected_kinds(view)),
             "role": self._build_role(member),
             **_build_host(container),
             "docker": self._build_docker_state(container),
-            "probe": self._build_probe(member.name, find_member_probe(member)),
+            "probe": self._build_probe(member.name, find_member_probe(view.cluster, member.name)),
             "others": others,
             "names": (member.leader or "—", "warn" if follows_other else "dim"),
             "term": (format_optional(member.term), "dim" if member.term is None else "t"),
@@ -256,7 +257,9 @@ class Topology(Pane):
         """Return the member's role, or a dash if the member has never answered and no leader is known."""
         if member.name == self.view.cluster.leader:
             return ("leader", "accent")
-        heard = any(p.reach.answered or p.last_ok is not None for p in member.probes.values())
+        heard = any(
+            p.reach.answered or p.last_ok is not None for p in self.view.cluster.get_probes(member.name).values()
+        )
         return ("follower" if heard or self.view.cluster.leader else "—", "dim")
 
     def _build_store_row(self, table: Grid, name: str) -> Line:
@@ -266,15 +269,13 @@ class Topology(Pane):
         pd = store.pd
         slow = pd.slow_score if pd is not None else None
         values: dict[str, Cell] = {
-            "name": _build_name(
-                self._build_glyph(choose_store_glyph(store, container, view.now)), store.name, list_injected_kinds(view)
-            ),
+            "name": _build_name(self._build_glyph(name), store.name, list_injected_kinds(view)),
             "id": (format_optional(pd.id if pd else None), "dim"),
             "pd": self._fade_if_stale(describe_pd_state(pd), "pd"),
             "beat": self._fade_if_stale(describe_heartbeat(pd, view.now), "pd"),
             **_build_host(container),
             "docker": self._build_docker_state(container),
-            "probe": self._fade_if_stale(self._build_probe(store.name, store.status), "probes"),
+            "probe": self._fade_if_stale(self._build_probe(name, view.cluster.get_port_probe(name)), "probes"),
             "lead": _build_count(pd.leaders if pd else None, zero="dim" if pd is not None and pd.engine else "warn"),
             "balance": (draw_share_bar(pd.leaders or 0, self._most_leaders) if pd else "", "area"),
             "regions": _build_count(pd.regions if pd else None),
@@ -287,17 +288,20 @@ class Topology(Pane):
         }
         return table.build_row(values)
 
-    def _build_client_row(self, table: Grid, container: Container) -> Line:
-        running = container.state == "running"
+    def _build_plain_row(self, table: Grid, container: Container) -> Line:
+        """Return the row of a load client or of a plain server, which has its title in place of PD's state."""
+        name, view = container.service, self.view
         values: dict[str, Cell] = {
-            "name": _build_name(("●" if running else "○", "info" if running else "dim"), container.service,
-                          list_injected_kinds(self.view)),
-            "pd": ("load client", "dim"),
+            "pd": (container.role.traits.title, "dim"),
             **_build_host(container),
             "docker": self._build_docker_state(container),
             **self._build_usage(container),
-        }  # fmt: skip
-        return table.build_row(values)
+        }
+        glyph = ("●", "info") if container.state == "running" else ("○", "dim")
+        if container.role is not Role.LOAD:
+            glyph = self._build_glyph(name)
+            values["probe"] = self._fade_if_stale(self._build_probe(name, view.cluster.get_port_probe(name)), "probes")
+        return table.build_row({"name": _build_name(glyph, name, list_injected_kinds(view)), **values})
 
     def _build_probe(self, name: str, probe: Probe | None) -> Span:
         """Return the state of the probe; the round trip changes only when the difference means something."""
@@ -325,10 +329,10 @@ class Topology(Pane):
             "flow": (flow, "dim"),
         }
 
-    def _build_glyph(self, glyph: Span) -> Span:
-        """Return the glyph, or that for an unknown state if all sources are stale."""
+    def _build_glyph(self, name: str) -> Span:
+        """Return the glyph of a server, or that for an unknown state if all sources are stale."""
         blind = all(is_source_stale(self.view, source) for source in (self._engine, "pd", "probes"))
-        return ("○", "dim") if blind else glyph
+        return ("○", "dim") if blind else choose_glyph(self.view.cluster, name, self.view.now)
 
     def _build_docker_state(self, container: Container | None) -> Span:
         return self._fade_if_stale(
@@ -402,9 +406,7 @@ class Topology(Pane):
         cluster = view.cluster
         if not cluster.stores:
             return [line((_describe_wait(view) or "no store has answered yet", "dim"))]
-        up = sum(
-            choose_store_glyph(s, cluster.containers.get(n), view.now)[0] == "●" for n, s in cluster.stores.items()
-        )
+        up = sum(choose_glyph(cluster, name, view.now)[0] == "●" for name in cluster.stores)
         total = len(cluster.stores)
         hurt = sum(cluster.regions.counts.get(kind, 0) for kind in REGION_KINDS)
         stale = self.build_status()

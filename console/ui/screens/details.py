@@ -10,6 +10,7 @@ from textual.reactive import reactive
 from textual.timer import Timer
 
 from console.model.cluster import Container, Probe, name_vantage
+from console.model.component import PLAIN_ROLES
 from console.model.view import ComponentDetails, UsageSeries, View
 from console.ui.formatting import format_age, format_bytes, format_milliseconds, format_optional
 from console.ui.host import BLANK_VIEW
@@ -67,10 +68,10 @@ def list_vantage_reports(view: View, component: str) -> list[VantageReport]:
             )
         )
     store = cluster.stores.get(component)
-    if store is not None:
-        out += [_report_probe("status port", store.status, now), _report_probe("idle connection", store.tcp, now)]
-        if store.pd is not None:
-            pd = store.pd
+    if store is not None or (container is not None and container.role in PLAIN_ROLES):
+        out.append(_report_probe("status port", cluster.get_port_probe(component), now))
+        out.append(_report_probe("idle connection", cluster.get_probe(component, "tcp"), now))
+        if store is not None and (pd := store.pd) is not None:
             details = (
                 f"heartbeat {describe_heartbeat(pd, now)[0]} ago · {format_optional(pd.leaders)} "
                 f"leaders · {format_optional(pd.regions)} regions · "
@@ -79,7 +80,9 @@ def list_vantage_reports(view: View, component: str) -> list[VantageReport]:
             out.append(VantageReport("pd", describe_pd_state(pd), now - pd.state_since, details))
     member = cluster.members.get(component)
     if member is not None:
-        out += [_report_probe(f"pd {name}", member.probes[name], now) for name in sorted(member.probes)]
+        out += [
+            _report_probe(f"pd {name}", probe, now) for name, probe in sorted(cluster.get_probes(component).items())
+        ]
         details = f"leader {member.leader or '—'} · term {format_optional(member.term)}"
         out.append(VantageReport("other members", count_healthy_votes(component, cluster.members), None, details))
     kind = list_injected_kinds(view).get(component)

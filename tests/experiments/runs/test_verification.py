@@ -102,11 +102,13 @@ async def test_what_was_not_the_runs_is_not_counted(tmp_path: Path) -> None:
 
 HEALTHY_PROBE, LOST_PROBE = Probe(Reach.OK, at=1.0), Probe(Reach.REFUSED, at=1.0, misses=5)
 UP_STORE = PdStore(1, "a", "Up", None, 4, 12, None)
+HEALTHY_PROBES = {"tikv0": {"status": HEALTHY_PROBE}, "pd0": {"ping": HEALTHY_PROBE}}
 HEALTHY_CLUSTER = Cluster(
     t=1.0,
     leader="pd0",
-    stores={"tikv0": Store("tikv0", UP_STORE, HEALTHY_PROBE)},
-    members={"pd0": Member("pd0", {"ping": HEALTHY_PROBE})},
+    stores={"tikv0": Store("tikv0", UP_STORE)},
+    members={"pd0": Member("pd0")},
+    probes=HEALTHY_PROBES,
     regions=Regions(total=12, counts={"miss-peer": 0, "pending-peer": 3}),
 )
 
@@ -117,14 +119,14 @@ HEALTHY_CLUSTER = Cluster(
         (HEALTHY_CLUSTER, set(), set()),
         (replace(HEALTHY_CLUSTER, regions=Regions(total=12, counts={"miss-peer": 2})), {"regions"}, set()),
         (replace(HEALTHY_CLUSTER, regions=Regions()), set(), {"regions"}),
-        (replace(HEALTHY_CLUSTER, stores={"tikv0": Store("tikv0", UP_STORE, LOST_PROBE)}), {"tikv0"}, set()),
+        (replace(HEALTHY_CLUSTER, probes=HEALTHY_PROBES | {"tikv0": {"status": LOST_PROBE}}), {"tikv0"}, set()),
         (
-            replace(HEALTHY_CLUSTER, stores={"tikv0": Store("tikv0", replace(UP_STORE, state="Down"), HEALTHY_PROBE)}),
+            replace(HEALTHY_CLUSTER, stores={"tikv0": Store("tikv0", replace(UP_STORE, state="Down"))}),
             {"tikv0"},
             set(),
         ),
-        (replace(HEALTHY_CLUSTER, stores={"tikv0": Store("tikv0", None, HEALTHY_PROBE)}), set(), {"tikv0"}),
-        (replace(HEALTHY_CLUSTER, members={"pd0": Member("pd0", {"ping": LOST_PROBE})}), {"pd0"}, set()),
+        (replace(HEALTHY_CLUSTER, stores={"tikv0": Store("tikv0", None)}), set(), {"tikv0"}),
+        (replace(HEALTHY_CLUSTER, probes=HEALTHY_PROBES | {"pd0": {"ping": LOST_PROBE}}), {"pd0"}, set()),
     ],
 )
 def test_the_cluster_now(cluster: Cluster, failing: set[str], unknown: set[str]) -> None:

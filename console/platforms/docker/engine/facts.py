@@ -9,7 +9,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from console.boundary.shapes import read_list, read_mapping
-from console.model.component import Role
+from console.model.component import SERVER_ROLES, Role
 from console.model.finite_number import parse_whole
 from console.observe.container_facts import ContainerFacts
 from console.tikv.address import join_address
@@ -21,7 +21,6 @@ from console.tikv.command_line import (
     split_command,
 )
 from console.tikv.names import extract_service_name, guess_role
-from console.tikv.ports import PD_PORT, STATUS_PORT
 
 from .endpoint import EngineEndpoint
 from .labels import PROJECT_LABEL, SERVICE_LABEL
@@ -158,9 +157,6 @@ def _list_published_ports(ports: Mapping[str, Any], where: EngineEndpoint) -> di
     return reachable
 
 
-_BIND_FLAGS = {PD_PORT: "--client-urls", STATUS_PORT: "--status-addr"}
-
-
 def _list_host_ports(
     host: Mapping[str, Any], where: EngineEndpoint, command: Sequence[str]
 ) -> dict[str, tuple[str, int]]:
@@ -168,10 +164,12 @@ def _list_host_ports(
     the numbers on the command line, else the default ones."""
     if str(host.get("NetworkMode", "")) != "host":
         return {}
-    usual = {port: int(port.partition("/")[0]) for port in _BIND_FLAGS}
     return {
-        port: (_find_engine_host(where), find_bound_port(command, flag) or usual[port])
-        for port, flag in _BIND_FLAGS.items()
+        role.health_port: (
+            _find_engine_host(where),
+            find_bound_port(command, role.traits.port_flag) or role.traits.port,
+        )
+        for role in SERVER_ROLES
     }
 
 

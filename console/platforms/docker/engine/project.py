@@ -15,7 +15,11 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from console.boundary.shapes import read_list, read_mapping
-from console.model.component import Role, natural_sort_key
+from console.model.component import (
+    VOTING_ROLES,
+    Role,
+    natural_sort_key,
+)
 from console.observe.container_facts import ContainerFacts
 from console.observe.own_labels import ALLOW_LABEL, HELPER_LABEL
 from console.tikv.command_line import find_program_role, read_flags, split_command
@@ -180,11 +184,7 @@ async def find_projects(engine: Engine, mapping: ComponentMap = NO_MAP) -> dict[
     allowed: dict[str, bool] = {}
     for row in await engine.list_containers():
         labels = _read_labels(row)
-        if (
-            HELPER_LABEL in labels
-            or row.get("State") == "removing"
-            or _find_role(row, mapping) not in (Role.PD, Role.STORE)
-        ):
+        if HELPER_LABEL in labels or row.get("State") == "removing" or _find_role(row, mapping) not in VOTING_ROLES:
             continue
         name = str(labels.get(PROJECT_LABEL) or NO_COMPOSE_PROJECT)
         allowed[name] = allowed.get(name, False) or str(labels.get(ALLOW_LABEL, "")).lower() == "true"

@@ -22,7 +22,6 @@ from console.model.vocabulary import FaultWord
 from console.observe.container_facts import ContainerFacts
 from console.platforms.kubernetes.pods import get_container_name
 from console.tikv.http_connections import HttpConnections, HttpError
-from console.tikv.ports import HEALTH_PORTS
 from console.tikv.tls import NO_TLS
 
 from ..lab import KubeLab
@@ -94,7 +93,8 @@ async def _read_lead(lab: KubeLab, undo: Undo) -> float | None:
 
 
 async def _read_pod_date(lab: KubeLab, undo: Undo) -> float:
-    port, path = HEALTH_PORTS[Role(undo["role"])]
+    role = Role(undo["role"])
+    port, path = role.health_port, role.traits.path
     pod, connections = await lab.pods.find_pod(undo["name"]), HttpConnections(NO_TLS)
     async with _explain_failure(undo["name"]):
         if pod is None or (url := pod.build_url(port)) is None:
