@@ -1,0 +1,39 @@
+"""Test the table of roles, and that the row in docs/extending.md is all that a new server needs."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from console.model.component import SERVER_ROLES, Role
+from console.tikv.command_line import find_program_role
+from console.tikv.names import extract_service_name, guess_role
+
+ROOT = Path(__file__).parents[2]
+
+
+@pytest.mark.parametrize("role", SERVER_ROLES)
+def test_a_server_is_known_by_name_image_and_program(role: Role) -> None:
+    family = role.traits.family
+    assert guess_role(extract_service_name(f"lab-{family}-1")) is role
+    assert find_program_role(f"pingcap/{family}:v8", ()) is role
+    assert {find_program_role("", (f"/bin/{program}",)) for program in role.traits.programs} == {role}
+
+
+def test_the_row_of_the_manual_is_shown_probed_killed_diagnosed_and_reverted(tmp_path: Path) -> None:
+    """An enum cannot grow at run time, so the row goes into a copy of the source, on which `invented_role.py` runs."""
+    row = re.search(r"^CACHE = .*$", (ROOT / "docs/extending.md").read_text(encoding="utf-8"), re.MULTILINE)
+    assert row is not None
+    shutil.copytree(ROOT / "console", tmp_path / "console")
+    for name in ("tests", "styles", "docs", "pyproject.toml"):
+        (tmp_path / name).symlink_to(ROOT / name)
+    table = tmp_path / "console/model/component.py"
+    table.write_text(table.read_text().replace("    LOAD = ", f"    {row[0]}\n    LOAD = "))
+    command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "tests/model/invented_role.py"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
