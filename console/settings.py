@@ -247,11 +247,11 @@ def get_state_dir() -> Path:
 
 def load_settings(path: Path | None = None) -> Settings:
     """Return the settings in the file, or the defaults if there is none. Raises SettingsError."""
-    from console.boundary import caps, file_bytes, toml_text
+    from console.boundary import caps, text_file, toml_text
 
     path = path or get_config_path()
     try:
-        raw = file_bytes.read_file(path, caps.SETTINGS_FILE)
+        raw = text_file.read_file(path, caps.SETTINGS_FILE)
     except FileNotFoundError:
         return Settings()
     except OSError as error:

@@ -28,7 +28,7 @@ from console.session.factory import open_session
 from console.session.flight_recorder import Recording
 from console.session.live import Session
 from console.session.options import Options
-from console.sim.physics.kernel.spec import ClusterSpec
+from console.sim.physics.kernel.kernel import ClusterSpec
 
 SAMPLE_COUNT = 24
 FAULT_EVERY_S, FAULT_S = 300.0, 40.0

@@ -1,4 +1,4 @@
-"""The text of files as people save them: with a byte-order mark, in UTF-16, compressed, or with Windows line ends.
+"""Reading of files that a user names, up to a size limit: as bytes, or as text the way people save it.
 
 What cannot be told for certain, such as which old code page a file is in, is refused with the reason and the remedy.
 """
@@ -9,8 +9,24 @@ import codecs
 import zlib
 from pathlib import Path
 
-from . import file_bytes
 from .caps import Cap
+
+
+def read_file(path: Path, cap: Cap) -> bytes:
+    """Return the file's bytes. Raises OSError, and Excess for a file beyond its limit."""
+    with path.open("rb") as file:
+        raw = file.read(cap.most_bytes + 1)
+    cap.check_size(len(raw))
+    return raw
+
+
+def has_file(path: Path) -> bool:
+    """Return whether a file exists; False for a name that no file can have."""
+    try:
+        return path.exists()
+    except OSError:
+        return False
+
 
 _ENCODING_MARKS = (  # UTF-32 first: its mark begins with the one of UTF-16
     (codecs.BOM_UTF32_LE, "utf-32"),
@@ -25,7 +41,7 @@ _LOOKED_AT = 400  # bytes, for UTF-16 without a mark
 
 def read_text_file(path: Path, cap: Cap) -> str:
     """Return the text of a file, with `\\n` as its line ends. Raises OSError, and ValueError as `decode_text` does."""
-    return decode_text(file_bytes.read_file(path, cap), cap)
+    return decode_text(read_file(path, cap), cap)
 
 
 def decode_text(raw: bytes, cap: Cap) -> str:

@@ -3,13 +3,55 @@
 from __future__ import annotations
 
 import tomllib
+from collections.abc import Collection
+from enum import StrEnum
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, Literal, TypeVar, get_args, get_origin
 
-from . import file_bytes
+import msgspec
+
+from console.model.text import describe_not_found
+
+from . import text_file
 from .caps import MAX_DEPTH, Cap, Excess
 from .json_text import check_value
 from .text_file import decode_text
+
+
+def find_unknown_word(value: Any, kind: Any, place: str = "") -> str:
+    """Return one line about the first unknown field or choice, with its place; empty if all are known."""
+    if isinstance(value, dict) and isinstance(kind, type) and issubclass(kind, msgspec.Struct):
+        return _check_table(value, kind, place)
+    if isinstance(value, list):
+        (item_kind, *_) = get_args(kind) or (None,)
+        return next(filter(None, (find_unknown_word(item, item_kind, place) for item in value)), "")
+    choices = _list_choices(kind)
+    return (
+        f"{place}: {describe_not_found('choice', value, choices)}"
+        if choices and _is_unknown_choice(value, choices)
+        else ""
+    )
+
+
+def _check_table(table: dict[str, Any], kind: type[msgspec.Struct], place: str) -> str:
+    fields = {f.encode_name: f.type for f in msgspec.structs.fields(kind)}
+    for name, value in table.items():
+        if name not in fields:
+            return f"{place}{': ' if place else ''}{describe_not_found('field', name, fields)}"
+        if said := find_unknown_word(value, fields[name], f"{place}.{name}" if place else name):
+            return said
+    return ""
+
+
+def _list_choices(kind: Any) -> Collection[str]:
+    if get_origin(kind) is Literal:
+        return [str(choice) for choice in get_args(kind)]
+    return list(kind) if isinstance(kind, type) and issubclass(kind, StrEnum) else ()
+
+
+def _is_unknown_choice(value: Any, choices: Collection[str]) -> bool:
+    return isinstance(value, str) and value not in choices
+
 
 T = TypeVar("T")
 
@@ -34,8 +76,6 @@ def convert_tables(tables: dict[str, Any], kind: type[T]) -> T:
     try:
         return msgspec.convert(tables, kind)
     except msgspec.ValidationError as error:
-        from .unknown_word import find_unknown_word
-
         what, _, place = str(error).replace("Object missing required field", "it has no").partition(" - at `$.")
         said = f"{place.rstrip('`')}: {what}" if place else what
         raise ValueError(find_unknown_word(tables, kind) or said) from error
@@ -43,4 +83,4 @@ def convert_tables(tables: dict[str, Any], kind: type[T]) -> T:
 
 def read_as(path: Path, cap: Cap, kind: type[T]) -> T:
     """Read a file as a msgspec struct. Raises OSError, and ValueError as `convert_tables` does."""
-    return convert_tables(decode_toml(file_bytes.read_file(path, cap), cap), kind)
+    return convert_tables(decode_toml(text_file.read_file(path, cap), cap), kind)

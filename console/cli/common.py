@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from console.model.exit_codes import ExitCode
-from console.model.module_loading import pause_garbage_collection
+from console.model.own_process import pause_garbage_collection
 from console.model.quantity import parse_quantity
 from console.model.text import clean_line, clean_structure, describe_not_found
 

@@ -9,14 +9,14 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from console.model.exit_codes import ExitCode
-from console.model.module_loading import pause_garbage_collection
+from console.model.own_process import pause_garbage_collection
 from console.model.text import describe_not_found
 from console.model.theme_names import THEME_NAMES
 
 from .common import Failure
 
 if TYPE_CHECKING:
-    from console.model.drill_sheet import DrillEntry
+    from console.model.view import DrillEntry
     from console.settings import ScreenSettings
     from console.ui.app import ConsoleApp
 
@@ -139,11 +139,11 @@ def _spawn_revert() -> None:
 
 def read_theme() -> str | None:
     """Return the theme chosen last time, if any."""
-    from console.boundary import caps, file_bytes
+    from console.boundary import caps, text_file
     from console.settings import get_state_dir
 
     try:
-        return file_bytes.read_file(get_state_dir() / "theme", caps.SETTINGS_FILE).decode().strip() or None
+        return text_file.read_file(get_state_dir() / "theme", caps.SETTINGS_FILE).decode().strip() or None
     except (OSError, ValueError):
         return None
 

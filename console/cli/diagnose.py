@@ -9,9 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from console.model.advice import RULES_AUTHOR
 from console.model.cluster_level import list_open, list_reasons
-from console.model.diagnosis import Diagnosis, DiagnosisRun
+from console.model.diagnosis import RULES_AUTHOR, Diagnosis, DiagnosisRun
 from console.model.exit_codes import ExitCode
 from console.model.standing_trouble import list_notes
 from console.model.view import Level

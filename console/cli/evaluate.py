@@ -66,7 +66,7 @@ def evaluate(
     out: Path | None,
 ) -> int:
     """Simulate scenarios and controls, judge them without the truth, and compare the answers with it."""
-    from console.sim.evaluate import eval_report, harness, thresholds
+    from console.sim.evaluate import eval_report, harness
     from console.sim.evaluate.flight import DETECTION_MODES
 
     if records:
@@ -96,7 +96,7 @@ def evaluate(
         emit_json(result)
     else:
         click.echo(page)
-    missed_floors = thresholds.list_violations(result) if quick and not ids and not style else []
+    missed_floors = eval_report.list_violations(result) if quick and not ids and not style else []
     for line in missed_floors:
         click.echo(f"below the floor: {line}", err=True)
     return ExitCode.CHECK_FAILED if missed_floors else ExitCode.OK

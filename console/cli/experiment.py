@@ -292,7 +292,7 @@ async def _find_run(run_id: str) -> Any:
 @click.option("--previous", metavar="RUN", help="Attach the outcome of an earlier run.")
 def print_brief(name: str, previous: str | None) -> int:
     """Print an experiment as a brief for another engineer."""
-    from console.boundary.file_bytes import has_file
+    from console.boundary.text_file import has_file
     from console.experiments.brief import KnownState, UnknownRun, build_brief, load_known_state
     from console.settings import get_state_dir
     from console.storage.database import DATABASE_FILE

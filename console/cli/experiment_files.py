@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 import click
 
-from console.boundary.file_bytes import has_file
+from console.boundary.text_file import has_file
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment
 from console.model.text import clean_line

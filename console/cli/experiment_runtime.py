@@ -98,10 +98,10 @@ def _redact_variable(variable: str) -> str:
 
 
 def _check_variable_file(file: Path) -> None:
-    from console.boundary import caps, file_bytes, json_text, yaml_text
+    from console.boundary import caps, json_text, text_file, yaml_text
 
     try:
-        text = file_bytes.read_file(file, caps.EXPERIMENT_FILE).decode()
+        text = text_file.read_file(file, caps.EXPERIMENT_FILE).decode()
         if file.suffix not in (".yaml", ".yml", ".json"):
             wrong = [n for n, line in enumerate(text.splitlines(), 1) if _is_not_assignment(line.strip())]
             if wrong:

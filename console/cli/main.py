@@ -14,7 +14,7 @@ from click.shell_completion import CompletionItem
 from console import __version__
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
-from console.model.module_loading import pause_garbage_collection
+from console.model.own_process import pause_garbage_collection
 from console.model.text import clean_line, find_nearest, register_environment_secrets
 
 from .standard_streams import SIGPIPE_CODE, ExitDecision, OutputLost, open_standard_streams

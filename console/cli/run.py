@@ -10,7 +10,7 @@ import click
 
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
-from console.model.module_loading import pause_garbage_collection
+from console.model.own_process import pause_garbage_collection
 from console.model.theme_names import THEME_NAMES
 
 from .common import Failure, Number, build_options, cluster_options, run_async

@@ -53,7 +53,7 @@ def list_kinds() -> list[str]:
 
 def list_targets() -> list[str]:
     """List the selectors by role; only the engine knows the names of services."""
-    from console.tikv.selectors import ROLES_BY_SELECTOR
+    from console.tikv.names import ROLES_BY_SELECTOR
 
     return list(ROLES_BY_SELECTOR)
 

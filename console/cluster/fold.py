@@ -6,17 +6,15 @@ from collections.abc import Callable, Iterable, Mapping
 
 from msgspec.structs import replace
 
-from console.model.cluster import BUSY_MEMORY_S, BUSY_PRESSURE, Cluster, SourceHealth, Store
+from console.model.cluster import BUSY_MEMORY_S, BUSY_PRESSURE, REGION_LIST_KIND, Cluster, SourceHealth, Store
 from console.model.component import PLAIN_ROLES, Role
 from console.model.component_health import is_stranger
 from console.model.finite_number import read_finite
 from console.model.observation import CONSOLE, DOCKER, KUBE, LAB, YCSB, HttpAnswer, Observation
-from console.model.region_list import REGION_LIST_KIND
 from console.tikv.names import find_role
 
-from . import engine, metrics, pd, regions, workload
-from .probes import add_answer
-from .store_rows import add_store
+from . import engine, pd, servers, workload
+from .servers import add_answer, add_store
 
 SICK_LAG_MS = 200.0  # docs/facts/diagnosis.md 3.1: a longer lag means that the console itself is stalled
 SICK_FOR_S = 3.0
@@ -78,13 +76,13 @@ _FOLDERS_BY_KIND: dict[str, _Folder] = {
     "health": pd.fold_health,
     "ping": pd.fold_ping,
     "regions": pd.fold_region_stats,
-    REGION_LIST_KIND: regions.fold_region_list,
+    REGION_LIST_KIND: pd.fold_region_list,
     "operators": pd.fold_operators,
     "schedulers": pd.fold_schedulers,
     "status": _fold_probe,
     "tcp": _fold_probe,
     "direct": _fold_probe,
-    "metrics": metrics.fold_metrics,
+    "metrics": servers.fold_metrics,
 }
 _FOLDERS_OF_PLATFORMS: dict[str, _Folder] = {
     "event": engine.fold_event,

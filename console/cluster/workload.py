@@ -13,8 +13,15 @@ from console.model.observation import Observation
 from console.model.redaction import REDACTED_TEXT
 from console.model.vocabulary import Complaint
 from console.tikv.address import resolve_component
-from console.tikv.interval_output import IntervalRow, is_last_word, parse_interval
-from console.tikv.ycsb_output import SummaryRow, is_decoration, parse_rows, strip_line
+from console.tikv.ycsb_output import (
+    IntervalRow,
+    SummaryRow,
+    is_decoration,
+    is_last_word,
+    parse_interval,
+    parse_rows,
+    strip_line,
+)
 
 from .summary_reader import SummaryReader
 

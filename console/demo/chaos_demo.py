@@ -19,10 +19,9 @@ from console.storage import StorageError
 from console.storage.database import open_database
 
 from .demo_run import DemoRun, store_demo_run
-from .guided_demo import GuidedDemo
+from .guided_demo import GuidedDemo, start_stopped_lab
 from .script import Script, find_script
 from .stage import DETECTION_TIMEOUT_S, PlayOptions
-from .stopped_lab import start_stopped_lab
 from .tape.staged_session import PlayedDemo, play_demo
 
 ReportUnsaved = Callable[[Exception], None]

@@ -18,7 +18,7 @@ from console.experiments.runs.experiment import create_run_id, write_run_files
 from console.faults.revert_procedure import find_worst_outcome
 from console.model.experiment import CriterionVerdict, Experiment, Run, RunMark, Sample, Status
 from console.model.fault import Revert
-from console.model.report import DEMO_TITLE_PREFIX
+from console.model.listed_rows import DEMO_TITLE_PREFIX
 from console.model.view import Timer, View
 from console.session.live import Session
 from console.storage import Database, runs

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from console.boundary import caps, file_bytes, json_text
+from console.boundary import caps, json_text, text_file
 from console.model.text import clean_line
 from console.model.view import Chapter
 
@@ -102,7 +102,7 @@ def format_chapter(data: dict[str, object]) -> list[str]:
 def _read_file(path: Path) -> tuple[str, dict[str, Any]]:
     """Return the file's text and data; both are empty if the file is missing or of another kind."""
     try:
-        raw = file_bytes.read_file(path, caps.SETTINGS_FILE)
+        raw = text_file.read_file(path, caps.SETTINGS_FILE)
         data = json_text.decode_json(raw, caps.SETTINGS_FILE)
         return (
             (raw.decode(), data)

@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from console.boundary import caps, file_bytes, toml_text
+from console.boundary import caps, text_file, toml_text
 from console.faults import guard
 from console.faults.fault_catalogue import FAULTS
 from console.model.incident import Vantage
@@ -109,7 +109,7 @@ def read_script(path: Path, name: str = "") -> Script:
     """Read the script of a file; `name` replaces the file's own name. Raises BadScript."""
     try:
         tables = clean_structure(
-            toml_text.decode_toml(file_bytes.read_file(path, caps.SETTINGS_FILE), caps.SETTINGS_FILE)
+            toml_text.decode_toml(text_file.read_file(path, caps.SETTINGS_FILE), caps.SETTINGS_FILE)
         )
         return msgspec.structs.replace(_build_script(tables), name=name or path.stem)
     except OSError as error:

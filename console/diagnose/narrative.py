@@ -14,12 +14,8 @@ from console.detect.detectors.clients import MAX_STALLED_SHARE, THROUGHPUT_TUNIN
 from console.detect.symptoms import SYMPTOMS, Standing, describe_finding, format_figure
 from console.model.cluster import Cluster, runs_in_pods
 from console.model.cluster_level import CLIENT_SYMPTOMS, find_lost_majority, is_host_busy
-from console.model.component import Role
-from console.model.component import natural_sort_key
-from console.model.diagnosis import Contest
-from console.model.diagnosis import Diagnosis
-from console.model.diagnosis import Hypothesis
-from console.model.component import SERVER_ROLES
+from console.model.component import SERVER_ROLES, Role, natural_sort_key
+from console.model.diagnosis import Contest, Diagnosis, Hypothesis
 from console.model.incident import Finding, Incident
 from console.model.text import join_words, pluralize
 from console.model.vocabulary import LOAD_FAULTS, FaultWord, Symptom

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from console.boundary import caps, file_bytes
+from console.boundary import caps, text_file
 from console.model.campaign import STOP_ON, Budget, Campaign, CampaignItem, Slo
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, SteadyStateLimits
@@ -132,7 +132,7 @@ class _Checker:
         """Find an experiment by its name in the library, or by its path relative to the campaign's folder."""
         beside = Path(self.document.source).parent / name
         file = library.find_experiment(name) or (None if library_only else beside)
-        if file is None or not file_bytes.has_file(file):
+        if file is None or not text_file.has_file(file):
             near = find_nearest(name, (p.stem for p in library.list_files()))
             hint = f"; did you mean {near}?" if near else ""
             self.add_problem(path, f"no experiment {name!r} in the library, and no file {beside}{hint}")
@@ -235,7 +235,7 @@ def load_campaign(path: Path) -> Campaign | list[FileProblem]:
 
     document = read_document(path, "a campaign")
     try:
-        digest = hashlib.sha256(file_bytes.read_file(path, caps.EXPERIMENT_FILE)).hexdigest()
+        digest = hashlib.sha256(text_file.read_file(path, caps.EXPERIMENT_FILE)).hexdigest()
     except (OSError, caps.Excess) as error:  # the file changed since `read_document`
         raise ReadingError(f"{path}: {error}") from error
     return check_campaign(document, digest)

@@ -7,9 +7,8 @@ import statistics
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from console.model.experiment import CriterionVerdict, MeasuredLoad, Sample
-from console.model.placement_moves import MoveSeries
-from console.model.run_effects import RunEffects
+from console.model.experiment import CriterionVerdict, MeasuredLoad, RunEffects, Sample
+from console.model.region_health import MoveSeries
 
 _CRITERION_PATTERN = re.compile(
     r"(?P<metric>[a-z_]+)\s*(?P<op><=|>=|<|>|=)\s*(?P<value>[A-Za-z0-9.]+)\s*(?P<unit>%|ms|s)?"

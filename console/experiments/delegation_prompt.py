@@ -13,7 +13,7 @@ from console.faults.fault_catalogue import FAULTS
 from console.model import abort_conditions
 from console.model.experiment import ENVIRONMENTS, EXPERIMENT_TYPES
 from console.model.text import clean_line, strip_unprintable
-from console.tikv.selectors import ROLES_BY_SELECTOR
+from console.tikv.names import ROLES_BY_SELECTOR
 
 from . import criteria
 from .brief import DEFAULT_ABORT, NOBODY_ON_CALL, NOTHING_KNOWN

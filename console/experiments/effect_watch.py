@@ -7,9 +7,9 @@ from collections import defaultdict
 from console.model.cluster import ClientComplaint, Cluster, Store
 from console.model.component import Role
 from console.model.component_health import Condition, judge_components
+from console.model.experiment import ConnectionErrors, RunEffects, StoreEffect, StoreUse
 from console.model.measures import measure_store_cpu
-from console.model.run_effects import ConnectionErrors, RunEffects, StoreEffect, StoreUse
-from console.model.sizes import parse_size
+from console.model.quantity import parse_size
 from console.model.standing_trouble import find_troubles, is_leaving
 from console.model.vocabulary import Complaint
 

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from console.model.experiment import CriterionVerdict, Sample
-from console.model.run_effects import ERROR_CLASSES, TIMED_OUT
+from console.model.experiment import ERROR_CLASSES, TIMED_OUT, CriterionVerdict, Sample
 
 from .outage import MIN_OUTAGE_S, RunOutage, find_outage
 from .run_state import RunState

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from console.boundary import caps, file_bytes, json_text, text_file, yaml_text
+from console.boundary import caps, json_text, text_file, yaml_text
 from console.boundary.shapes import read_list, read_mapping
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment
@@ -125,7 +125,7 @@ def select_experiment(documents: Sequence[FileDocument], what: str = "an experim
 def read_documents(path: Path, what: str = "an experiment") -> list[FileDocument]:
     """Read every document of a file; at least one. Raises ReadingError."""
     try:
-        raw = file_bytes.read_file(path, caps.EXPERIMENT_FILE)
+        raw = text_file.read_file(path, caps.EXPERIMENT_FILE)
     except OSError as error:
         raise ReadingError(f"{path}: {error.strerror}") from error
     except caps.Excess as error:

@@ -11,8 +11,8 @@ from collections.abc import Callable
 from console.model import abort_conditions
 from console.model.experiment import Experiment, PlayedActivity, RunMark, Step
 from console.model.fault import InjectionRequest, Outcome, Refusal
+from console.model.measures import describe_load
 from console.model.text import pluralize
-from console.model.weight import describe_load
 from console.observe.supervised_source import run_meanwhile
 
 from . import steady_state

@@ -8,10 +8,18 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from console.model.cluster import Cluster
-from console.model.experiment import Experiment, HypothesisState, MeasuredLoad, PlayedActivity, RunMark, Sample, Step
+from console.model.experiment import (
+    Experiment,
+    HypothesisState,
+    MeasuredLoad,
+    PlayedActivity,
+    RunEffects,
+    RunMark,
+    Sample,
+    Step,
+)
 from console.model.fault import DURATION_OVER, Injection, InjectionRequest, Outcome, Refusal, Revert
 from console.model.incident import Incident
-from console.model.run_effects import RunEffects
 
 from .effect_watch import EffectWatch
 

@@ -8,7 +8,7 @@ from console.model import measures
 from console.model.cluster import Cluster
 from console.model.experiment import Sample, SteadyStateLimits
 from console.model.incident import Incident
-from console.model.placement_moves import hash_placement
+from console.model.region_health import hash_placement
 
 
 def take_sample(cluster: Cluster, t: float, phase: str, incidents: Sequence[Incident], level: str) -> Sample:

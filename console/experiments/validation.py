@@ -10,7 +10,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from console.boundary import file_bytes
+from console.boundary import text_file
 from console.boundary.shapes import read_mapping
 from console.faults.fault_catalogue import FAULTS
 from console.model import abort_conditions
@@ -238,7 +238,7 @@ class _Checker:
         self._check_abort_conditions()
         self._check_limits()
         for n, file in enumerate(self._read_texts("files")):
-            if not file_bytes.has_file(Path(self.document.source).parent / file):
+            if not text_file.has_file(Path(self.document.source).parent / file):
                 self.add_problem("files", f"entry {n + 1}: {file} does not exist")
 
     def _check_known(self, at: str, block: Mapping[Any, Any], known: Collection[str]) -> None:

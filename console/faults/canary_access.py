@@ -7,10 +7,9 @@ from collections.abc import Sequence
 from console.model.component import Role
 from console.model.platform import PlatformError
 from console.observe.container_facts import ContainerFacts
-from console.tikv.address import join_address
+from console.tikv.address import PD_PORT, join_address
 from console.tikv.canary import CanaryError, LoadClient
 from console.tikv.command_line import list_advertised_addresses
-from console.tikv.ports import PD_PORT
 
 from .lab import Lab
 

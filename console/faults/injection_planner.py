@@ -11,13 +11,13 @@ from typing import Any
 from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.fault import Effect, Injection, InjectionRequest, Preview, Refusal, Target
+from console.model.measures import describe_load
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
-from console.model.weight import describe_load
 from console.observe.container_facts import ContainerFacts
 from console.storage import StorageError
 from console.storage.leases import read_boot_clock, read_boot_id
-from console.tikv.selectors import HOTTEST_STORE
+from console.tikv.names import HOTTEST_STORE
 
 from . import guard, revert_procedure
 from .expected_effect import predict_effect, read_use

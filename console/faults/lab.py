@@ -18,10 +18,9 @@ from console.model.platform import PlatformError
 from console.observe.container_facts import ContainerFacts
 from console.observe.own_labels import MISSING_PERMISSION
 from console.settings import Settings
-from console.tikv.address import AddressBook, find_component_at
+from console.tikv.address import PD_PORT, AddressBook, find_component_at
 from console.tikv.pd_answers import BadAnswer, reduce_flow, reduce_labels, reduce_stores
 from console.tikv.pd_client import PdClient
-from console.tikv.ports import PD_PORT
 from console.tikv.tls import NO_TLS, TlsAccess, load_tls
 
 from .replica_shortage import ReplicaShortage, find_short_regions

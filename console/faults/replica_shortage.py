@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from console.tikv.address import PD_API
 from console.tikv.pd_answers import BadAnswer, map_healthy_voters, reduce_count
 from console.tikv.pd_client import PdClient
-from console.tikv.ports import PD_API
 
 REGION_CHECKS = ("miss-peer", "down-peer", "pending-peer")  # PD's lists of regions that lack a replica
 MAX_REGIONS_READ = (

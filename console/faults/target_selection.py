@@ -32,7 +32,7 @@ from console.model.component import (
     natural_sort_key,
 )
 from console.observe.container_facts import ContainerFacts
-from console.tikv.selectors import (
+from console.tikv.names import (
     ALL_BUT_PATTERN,
     ANY_PLACE,
     HOTTEST_STORE,

@@ -24,7 +24,7 @@ from dataclasses import dataclass, field, replace
 
 from .cluster import Cluster
 from .measures import measure_baseline_ops, measure_cluster
-from .placement_moves import MoveSeries, hash_placement
+from .region_health import MoveSeries, hash_placement
 
 _UNITS_BY_METRIC = {
     "errors": ("%",), "throughput": ("%", "/s"), "latency": ("ms", "s"), "stores": ("",), "members": ("",),

@@ -1,17 +1,83 @@
-"""Level of the cluster as one word, and whether the console itself can tell."""
+"""The cluster as a whole: its level, whether the console can tell, its readiness, and a list of its parts."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
 from .cluster import Cluster, Store, runs_in_pods
-from .component import VOTING_ROLES, Role
+from .component import SERVER_ROLES, VOTING_ROLES, Role, natural_sort_key
 from .component_health import Condition, is_load_running, judge_components, list_failing
+from .finite_number import parse_whole
 from .incident import Incident
 from .observation import KUBE
 from .standing_trouble import Trouble, find_troubles
-from .view import Level
+from .view import Level, View
 from .vocabulary import Symptom
+
+DEFAULT_REPLICAS = 3
+LOADING_WORDS = "the client is loading"
+WORKING_INTERVALS = 2  # in a row; the first one after the loading may still hold its last records
+
+
+def describe_wait(cluster: Cluster) -> str:
+    """Return the first thing that the lab still lacks, with its progress; empty if it is ready."""
+    if not cluster.leader:
+        return "PD is electing its leader"
+    for role in SERVER_ROLES:
+        components, word = judge_components(cluster, role), role.plural
+        if (well := sum(h.well for h in components)) < max(role.traits.votes, len(components)):
+            return f"{well} of {len(components)} {word} are up" if components else f"no {word} are known yet"
+    return _describe_client(cluster) or _describe_replicas(cluster)
+
+
+def _describe_client(cluster: Cluster) -> str:
+    load, is_running = cluster.workload, is_load_running(cluster)
+    if not is_running:
+        return "" if is_running is None else "the client does not run"
+    if load.counters.count is None:
+        return "the client has not reported an operation yet"
+    if load.finished or load.counters.is_loading:
+        total = load.properties.get("recordcount", "")
+        of = f" of {whole:,}" if (whole := parse_whole(total)) else ""
+        return f"{LOADING_WORDS}: {load.counters.count:,}{of} records"
+    latest = load.intervals[-WORKING_INTERVALS:]
+    is_working = len(latest) == WORKING_INTERVALS and all(i.count and not i.errors for i in latest)
+    return "" if is_working else "the client has loaded, and is beginning to work"
+
+
+def _describe_replicas(cluster: Cluster) -> str:
+    """Count the replicas themselves: PD's checks notice a region that lacks one only with its next report."""
+    regions, stores = cluster.regions, [s.pd for s in cluster.stores.values() if s.pd is not None and not s.pd.engine]
+    if not regions.total:
+        return "PD has not counted the regions yet"
+    replicas = cluster.config.get("replicate", {}).get("max-replicas")
+    wanted = regions.total * min(replicas if isinstance(replicas, int) else DEFAULT_REPLICAS, len(stores))
+    present = sum(store.regions or 0 for store in stores) - regions.counts.get("pending-peer", 0)
+    if present < wanted:
+        return f"the regions have {present:,} of {wanted:,} replicas"
+    is_promoting = any("promote" in operator for operator in cluster.operators)
+    return "new replicas are becoming voters" if is_promoting or regions.leaderless else ""
+
+
+def describe_parts(view: View) -> str:
+    """Return the system's members, stores and regions, and the faults that work here, as a list."""
+    cluster = view.cluster
+    followers = [n for n in sorted(cluster.members, key=natural_sort_key) if n != cluster.leader]
+    lines = [f"PD members: {', '.join([f'{cluster.leader} (leads)'] * bool(cluster.leader) + followers) or 'none'}"]
+    for name in sorted(cluster.stores, key=natural_sort_key):
+        pd = cluster.stores[name].pd
+        lines.append(f"{name}, store {pd.id} at {pd.address}, {pd.version or 'version unknown'}" if pd else name)
+    lines.append(f"Regions: {'unknown' if cluster.regions.total is None else cluster.regions.total}")
+    kinds = ", ".join(sorted(e.fault.kind for e in view.faults if e.availability.ok))
+    lines.append(f"{build_faults_title(view)}: {kinds or 'none is known'}")
+    return "\n".join([f"{view.project} ({view.mode.value})", "", *(f"- {line}" for line in lines)])
+
+
+def build_faults_title(view: View) -> str:
+    """Return the title of the list of faults. A read-only session does not check which of them work."""
+    is_checked = all(e.availability.known for e in view.faults)
+    return "Faults that work here" if is_checked else "Faults (`chaos-console faults` checks which work here)"
+
 
 STALLED_INTERVALS, MAX_INTERVAL_DELAY_S = 3, 4.0  # intervals in a row without an operation; how late the next may be
 MIN_HEARD_S = 5.0  # before that, a session may not have heard of every component

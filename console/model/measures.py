@@ -5,8 +5,9 @@ Abort conditions, steady state, gauges, reports and `status --json` read this ta
 
 from __future__ import annotations
 
+import math
 import statistics
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from .cluster import Cluster, Interval, Store, is_container_source
@@ -14,6 +15,76 @@ from .cluster_level import count_well
 from .component import Role
 from .component_health import has_votes, is_unable_to_lead, list_failing
 from .experiment import Sample, SteadyStateLimits
+
+
+def describe_load(cluster: Cluster, names: Iterable[str]) -> str:
+    """Return a clause for each component with known load: the regions it leads and its CPU; empty if there is none."""
+    return "; ".join(text for name in names if (text := _describe_component(cluster, name)))
+
+
+def _describe_component(cluster: Cluster, name: str) -> str:
+    if name == cluster.leader:
+        return f"{name} leads PD: every order to the cluster goes through it"
+    store, parts = cluster.stores.get(name), list[str]()
+    leaders_by_store = {
+        n: s.pd.leaders for n, s in cluster.stores.items() if s.pd is not None and s.pd.leaders is not None
+    }
+    total = sum(leaders_by_store.values())
+    if store is not None and name in leaders_by_store and total:
+        first = (
+            " (no store leads more)"
+            if leaders_by_store[name] == max(leaders_by_store.values()) and len(leaders_by_store) > 1
+            else ""
+        )
+        parts.append(
+            f"leads {leaders_by_store[name]:,} of {total:,} regions, "
+            f"{100 * leaders_by_store[name] / total:.0f} %{first}"
+        )
+    container = cluster.containers.get(name)
+    if container is not None and container.stats is not None and container.stats.cpu_pct is not None:
+        parts.append(f"uses {container.stats.cpu_pct:.0f} % of a core")
+    return f"{name} {' and '.join(parts)}" if parts else ""
+
+
+METRICS_FRESH_S = 15.0  # stores are scraped every five seconds
+_BUCKET_PREFIX = "grpc_le/"
+
+
+def measure_stores_p99_ms(cluster: Cluster) -> float | None:
+    """Return the 99th percentile of the stores' latencies between their last two scrapes, in milliseconds; None if no
+    store serves such a histogram or got no requests. Latencies are assumed to be evenly spread within a bucket."""
+    rates: dict[float, float] = {}
+    for store in cluster.stores.values():
+        metrics = store.metrics
+        if metrics is None or cluster.t - metrics.at > METRICS_FRESH_S:
+            continue
+        for name, rate in metrics.rates.items():
+            if name.startswith(_BUCKET_PREFIX) and (bound := _parse_bucket_bound(name)) is not None:
+                rates[bound] = rates.get(bound, 0.0) + max(0.0, rate)
+    return _estimate_quantile_ms(sorted(rates.items()), 0.99)
+
+
+def _parse_bucket_bound(name: str) -> float | None:
+    try:
+        return float(name.removeprefix(_BUCKET_PREFIX))
+    except ValueError:
+        return None
+
+
+def _estimate_quantile_ms(buckets: Sequence[tuple[float, float]], share: float) -> float | None:
+    """Return a quantile in milliseconds from cumulative buckets (upper bound in seconds, answers/s up to it)."""
+    total = buckets[-1][1] if buckets else 0.0
+    if total <= 0:
+        return None
+    rank, low, below = share * total, 0.0, 0.0
+    for bound, count in buckets:
+        if count >= rank and count > below:
+            if math.isinf(bound):
+                return low * 1000  # the last finite bound
+            return (low + (bound - low) * (rank - below) / (count - below)) * 1000
+        low, below = (low if math.isinf(bound) else bound), count
+    return low * 1000
+
 
 BASELINE_S = 60.0  # how far back the throughput before an injection is looked for
 ClusterReader = Callable[[Cluster], float | None]

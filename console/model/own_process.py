@@ -1,10 +1,62 @@
-"""Command line and environment for starting a part of this package in another process."""
+"""The console's own process: loading of modules, open files, common beats, and the start of a part in another one.
+
+For a process at rest, waking up costs more than most of the work it wakes up for. Questions to the cluster begin on the
+halves of a second; all other periodic work has its beats between them, where it delays no answer.
+"""
 
 from __future__ import annotations
 
+import contextlib
+import gc
 import os
+import resource
 import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
+
+BEAT_S = 0.25
+QUESTION_PERIOD_S = 2 * BEAT_S  # between two moments at which questions begin
+
+
+def calculate_beat_delay(seconds: float) -> float:
+    """Return the seconds to sleep until work with this period is due; always more than 0.
+
+    Work with a period below `QUESTION_PERIOD_S` runs on every beat, all other work between two questions."""
+    step, now = max(BEAT_S, seconds), time.monotonic() - BEAT_S
+    return max(1, round((now + step) / step) - now // step) * step - now % step
+
+
+FILES_PER_STORE = 4
+
+
+def allow_files_for(stores: int) -> None:
+    """Raise the limit to what so many stores need, as far as the system allows."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    needed = FILES_PER_STORE * stores
+    if 0 <= soft < needed:
+        with contextlib.suppress(OSError, ValueError):
+            resource.setrlimit(resource.RLIMIT_NOFILE, (min(needed, hard) if hard >= 0 else needed, hard))
+
+
+@contextmanager
+def pause_garbage_collection() -> Iterator[None]:
+    """Keep the garbage collector away from the imports in this block, now and later.
+
+    Classes and functions live as long as the process. The collector would walk through all of them several times during
+    the start, once more at the exit, and now and then in between, which delays the answers of probes.
+    """
+    was_enabled, modules_before = gc.isenabled(), len(sys.modules)
+    gc.disable()
+    try:
+        yield
+    finally:
+        if len(sys.modules) > modules_before:  # without new modules only garbage would be kept
+            gc.freeze()
+        if was_enabled:
+            gc.enable()
+
 
 PACKAGE_ROOT = str(Path(__file__).resolve().parents[2])
 

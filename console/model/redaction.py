@@ -9,8 +9,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from .secret_names import is_secret_name
-from .token_shapes import hide_tokens
+from .secret_names import hide_tokens, is_secret_name
 
 REDACTED_TEXT = "[redacted]"
 _QUOTE_PATTERN = r"(?:%22|%27|[\\\"'`])"

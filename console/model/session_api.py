@@ -9,10 +9,9 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator
 from typing import Protocol
 
-from .advice import Advice, AttachedFile
+from .diagnosis import Advice, AttachedFile
 from .fault import Injection, InjectionRequest, Preview, Refusal, Revert
-from .listed_rows import AuditEntry, Kpi, SearchResult, ServiceStatus, TrialEntry
-from .report import Comparison, ReportEntry
+from .listed_rows import AuditEntry, Comparison, Kpi, ReportEntry, SearchResult, ServiceStatus, TrialEntry
 from .ticket import Ticket, TicketAct, TicketEntry
 from .view import ComponentDetails, ExperimentEntry, View
 

@@ -15,6 +15,30 @@ from .experiment import Run
 from .fault import Injection, Refusal, Revert
 from .incident import Incident
 
+REPOSITORY_SOURCE = "github"  # the source of these events on the timeline and in alert routes
+
+
+@dataclass(frozen=True, slots=True)
+class RepositoryEvent:
+    """`at_wall`: Unix seconds; `kind`: pull_request, push, release or workflow_run; `text`: one untrusted line."""
+
+    at_wall: float
+    repository: str
+    kind: str
+    text: str
+    who: str
+    url: str = ""
+
+    @property
+    def failed(self) -> bool:
+        """Whether the event is a failure."""
+        return self.kind == "workflow_run"
+
+    @property
+    def summary(self) -> str:
+        """The event as one line of text."""
+        return f"{self.repository}: {self.text}" + (f" ({self.who})" if self.who else "")
+
 
 class IncidentChange(StrEnum):
     """The kind of change of an incident."""

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from .cluster import Cluster, Container, PdStore
 from .component import Role, natural_sort_key
-from .sizes import format_size, parse_size
+from .quantity import format_size, parse_size
 from .store_return import SERVING_STATES
 
 # TiKV keeps 5 % of a disk or 5 GiB in reserve, whichever is more, and refuses writes below (docs/facts/tikv.md 3.4).

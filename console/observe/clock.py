@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 
-from console.model.common_beat import QUESTION_PERIOD_S
+from console.model.own_process import QUESTION_PERIOD_S
 
 
 class Clock:

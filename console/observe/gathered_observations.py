@@ -8,8 +8,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
-from console.model.common_beat import calculate_beat_delay
 from console.model.observation import Observation, is_urgent
+from console.model.own_process import calculate_beat_delay
 
 from .supervised_source import Emit
 

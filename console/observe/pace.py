@@ -17,7 +17,7 @@ from contextlib import contextmanager
 from enum import Enum, auto
 from typing import Any, NamedTuple
 
-from console.model.common_beat import BEAT_S
+from console.model.own_process import BEAT_S
 
 from .clock import Clock
 from .questions_in_turn import QuestionQueue

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from console.model.observation import Observation
+from console.tikv.address import PD_API, PD_PING
 from console.tikv.pd_answers import (
     build_temporary_limits_query,
     reduce_config,
@@ -28,7 +29,6 @@ from console.tikv.pd_answers import (
     reduce_temporary_limits,
 )
 from console.tikv.pd_client import BAD_ANSWER, DEADLINE_S, LOCAL_HEADERS, PdAnswer, PdClient
-from console.tikv.ports import PD_API, PD_PING
 
 from . import probe
 from .clock import Clock

@@ -6,8 +6,8 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from console.boundary import caps
+from console.model.cluster import REGION_LIST_KIND
 from console.model.observation import Observation
-from console.model.region_list import REGION_LIST_KIND
 from console.tikv.pd_answers import BadAnswer, reduce_count
 from console.tikv.pd_client import BAD_ANSWER, PdAnswer
 from console.tikv.region_answers import list_hot_regions, map_operators, reduce_region, reduce_region_rows

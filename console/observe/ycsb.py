@@ -10,8 +10,7 @@ from console.boundary import caps
 from console.model.observation import YCSB, Observation
 from console.model.platform import PlatformError
 from console.observe.container_facts import ContainerFacts
-from console.tikv.interval_output import parse_interval
-from console.tikv.ycsb_output import is_decoration, parse_rows, strip_line
+from console.tikv.ycsb_output import is_decoration, parse_interval, parse_rows, strip_line
 
 from .clock import Clock
 from .supervised_source import HEALTH_REPEAT_S, Emit, HealthReporter, supervise

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from console.model.experiment import Run
-from console.model.run_effects import ERROR_CLASSES, StoreEffect
+from console.model.experiment import ERROR_CLASSES, Run, StoreEffect
 from console.model.text import escape_markdown_cell, pluralize
 
 MAX_ROWS = 20

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from console.model.experiment import shorten_status
-from console.model.report import Comparison, ComparisonRow, ReportEntry
+from console.model.listed_rows import Comparison, ComparisonRow, ReportEntry
 from console.model.run_behaviour import format_number
 from console.model.text import clean_line, escape_markdown_cell, format_utc
 from console.storage.runs import StoredRun

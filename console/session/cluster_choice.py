@@ -13,9 +13,8 @@ from console.model.component import Role
 from console.model.exit_codes import ExitCode
 from console.model.text import clean_line, join_words
 from console.observe.container_facts import ContainerFacts
-from console.tikv.address import AddressBook
+from console.tikv.address import PD_API, PD_PORT, AddressBook
 from console.tikv.pd_client import read_cluster_id
-from console.tikv.ports import PD_API, PD_PORT
 
 from .cluster_search import OpenError
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from console.boundary import caps, file_bytes, json_text
+from console.boundary import caps, json_text, text_file
 from console.diagnose.llm.bundle import Bundle
 from console.diagnose.llm.message import Chunk, DiagnosisAnswer, DiagnosisFailed, ModelLook, NarrativeText, TokenUsage
 from console.diagnose.llm.model_client import estimate_cost
@@ -226,6 +226,6 @@ def read_last_prompt(home: Path) -> object:
         raise ValueError(f"no request to a model is saved in {home / PROMPTS_FOLDER}; the rules send none")
     path = max(saved, key=lambda p: p.stat().st_mtime)
     try:
-        return json_text.decode_json(file_bytes.read_file(path, caps.EXPERIMENT_FILE), caps.EXPERIMENT_FILE)
+        return json_text.decode_json(text_file.read_file(path, caps.EXPERIMENT_FILE), caps.EXPERIMENT_FILE)
     except ValueError as error:
         raise ValueError(f"{path}: {error}") from error

@@ -7,14 +7,9 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import replace
 
 from console.faults.fault_catalogue import FAULTS
-from console.model.fault import Fault
-from console.model.fault import Injection
-from console.model.fault import InjectionRequest
-from console.model.fault import Refusal
-from console.model.fault import Target
-from console.model.view import FaultEntry
-from console.model.view import View
 from console.model.component import Role
+from console.model.fault import Fault, Injection, InjectionRequest, Refusal, Target
+from console.model.view import FaultEntry, View
 from console.model.vocabulary import FaultWord, is_usually_invisible
 
 HIDDEN_SOURCES = ("detected", "diagnosis")  # sources of timeline events that reveal the fault

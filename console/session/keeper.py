@@ -10,8 +10,8 @@ from typing import Any, Protocol
 from console.faults.actor import Actor
 from console.faults.orphan import Sweep, describe_sweep
 from console.faults.platforms import get_platform
-from console.model.common_beat import calculate_beat_delay
 from console.model.fault import DETACHED_OWNER
+from console.model.own_process import calculate_beat_delay
 from console.model.platform import PlatformError
 from console.model.session_events import Noted, Reverted, SessionEvent
 from console.model.text import pluralize

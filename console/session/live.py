@@ -11,14 +11,13 @@ from typing import TYPE_CHECKING, Any, cast
 from console.boundary import caps
 from console.diagnose.pipeline import JudgedIncident
 from console.extras import load_extra
-from console.model.cluster import Cluster
+from console.model.cluster import REGION_LIST_KIND, Cluster
 from console.model.cluster_level import judge_level
 from console.model.component_health import is_load_running
 from console.model.fault import Injection, Revert
 from console.model.incident import Incident
 from console.model.observation import Observation
 from console.model.platform import PlatformError
-from console.model.region_list import REGION_LIST_KIND
 from console.model.session_api import Demo
 from console.model.session_events import Noted, SessionEvent
 from console.model.text import clean_line, clean_structure

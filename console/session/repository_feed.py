@@ -8,9 +8,8 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from console.diagnose.pipeline import JudgedIncident
-from console.model.common_beat import calculate_beat_delay
-from console.model.repository_event import REPOSITORY_SOURCE
-from console.model.session_events import Noted, SessionEvent
+from console.model.own_process import calculate_beat_delay
+from console.model.session_events import REPOSITORY_SOURCE, Noted, SessionEvent
 from console.storage import StorageError, repository_events
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ import asyncio
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from console.model.report import Comparison, ReportEntry
+from console.model.listed_rows import Comparison, ReportEntry
 from console.model.text import clean_line
 from console.storage import Database, StorageError
 

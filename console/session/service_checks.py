@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from console.boundary import caps, file_bytes, json_text
+from console.boundary import caps, json_text, text_file
 from console.boundary.secret_reference import NoSecret, resolve_secret
 from console.boundary.shapes import read_mapping
 from console.boundary.web_api import ApiError, call_api
@@ -106,7 +106,7 @@ class ServiceChecks:
         path, now = self._home / STATE_FILE, time.time()
         try:
             before = read_mapping(
-                json_text.decode_json(file_bytes.read_file(path, caps.SETTINGS_FILE), caps.SETTINGS_FILE)
+                json_text.decode_json(text_file.read_file(path, caps.SETTINGS_FILE), caps.SETTINGS_FILE)
             )
         except (OSError, ValueError):
             before = {}

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from console.model.common_beat import calculate_beat_delay
+from console.model.own_process import calculate_beat_delay
 from console.model.session_events import Noted, SessionEvent
 from console.storage.unsent_alerts import UnsentAlert, read_unsent_alerts
 

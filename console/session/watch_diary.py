@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from console.model.cluster import Cluster
 from console.model.cluster_level import is_unobservable
 from console.model.component import natural_sort_key
-from console.model.sizes import parse_size
+from console.model.quantity import parse_size
 from console.storage import StorageError, diary
 from console.storage.diary import (
     MINUTE_S,

@@ -29,16 +29,17 @@ from typing import Any, Literal, Self, TypeVar
 
 from aiohttp import web
 
-from console.sim.physics.kernel.spec import ClusterSpec
-from console.sim.physics.store.ports import STATUS_PORT
 from console.sim.physics.world import World
 from console.sim.wire.anthropic.server import ModelBehaviour, ModelEndpoint
 from console.sim.wire.clock import SimClock
 from console.sim.wire.docker.app import DockerApi
 from console.sim.wire.docker.profile import ENGINE_PROFILES
-from console.sim.wire.kubernetes.kube_server import KubeServer, format_kubeconfig
 from console.sim.wire.listener import PortListener, PortState
 from console.sim.wire.ports import Ports, find_free_subnet
+
+from .physics.kernel.kernel import ClusterSpec
+from .physics.store.numbers import STATUS_PORT
+from .wire.kubernetes.server import KubeServer, format_kubeconfig
 
 T = TypeVar("T")
 Handler = Callable[[web.BaseRequest], Coroutine[Any, Any, web.StreamResponse]]

@@ -15,7 +15,6 @@ from aiohttp import web
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.network.fabric import NetworkPath, draw_wire_delay, get_steady_delay
 from console.sim.physics.pd.member import CLIENT_PORT, PdMember
-from console.sim.physics.store.ports import STATUS_PORT
 from console.sim.physics.store.service import BYTES_OUT
 from console.sim.physics.store.store import StoreNode
 from console.sim.physics.world import World
@@ -25,6 +24,8 @@ from console.sim.wire.listener import PortState
 from console.sim.wire.pd.server import PdPort
 from console.sim.wire.reachability import find_port_state
 from console.sim.wire.tikv.server import StatusPort
+
+from .physics.store.numbers import STATUS_PORT
 
 POLL_PERIOD_S = 0.05
 ROUND_TRIP_S = 0.0008  # a round trip through the published port, connect and answer (docs/facts/diagnosis.md 3.2)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from dataclasses import dataclass
 
-from console.model.advice import Advice
+from console.model.diagnosis import Advice
 from console.model.text import redact_known_secrets
 
 from .database import Database

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from sqlite3 import Connection
 
-from console.model.repository_event import RepositoryEvent
+from console.model.session_events import RepositoryEvent
 
 from .database import Database
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import msgspec
 
-from console.boundary import caps, file_bytes
+from console.boundary import caps, text_file
 from console.model.data_folder import refuse_link
 from console.model.text import clean_line
 
@@ -33,7 +33,7 @@ class UnsentAlert(msgspec.Struct, frozen=True):
 def read_unsent_alerts(home: Path, lab: str) -> tuple[UnsentAlert, ...]:
     """Return the alerts of a lab that reached nobody, the oldest first. It blocks."""
     try:
-        content = file_bytes.read_file(_get_path(home, lab), caps.SETTINGS_FILE)
+        content = text_file.read_file(_get_path(home, lab), caps.SETTINGS_FILE)
         stored = msgspec.json.decode(content, type=list[UnsentAlert])
     except (OSError, ValueError):
         return ()

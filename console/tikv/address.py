@@ -1,4 +1,4 @@
-"""The component behind an address: this joins what PD and the Docker engine know about a store.
+"""Default ports, and the component behind an address: this joins what PD and the platform know about a store.
 
 PD knows a store by the address it advertises; the engine knows containers by name, network aliases, own addresses,
 published ports and their command line. `Reachable.addresses` holds all of these: an entry with a port stands for that
@@ -10,7 +10,15 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Protocol
 
+from console.model.component import Role
+
 from .names import extract_service_name
+
+PD_PORT = Role.PD.health_port
+STORE_PORT = Role.STORE.traits.client_port
+PD_API = "/pd/api/v1"
+PD_PING = Role.PD.traits.path
+
 
 _LOCAL_HOSTS = ("127.0.0.1", "localhost", "0.0.0.0", "::1", "::")  # noqa: S104 - names, not binds
 

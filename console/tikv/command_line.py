@@ -11,8 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from console.model.component import ROLE_BY_FAMILY, Role
 
-from .address import join_address, split_address
-from .ports import STORE_PORT
+from .address import STORE_PORT, join_address, split_address
 
 _ROLE_BY_PROGRAM = {program: role for role in Role for program in role.traits.programs}
 _ROLE_BY_IMAGE = {**ROLE_BY_FAMILY, **dict.fromkeys(Role.LOAD.traits.programs, Role.LOAD)}

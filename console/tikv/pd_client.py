@@ -19,8 +19,8 @@ from console.boundary import caps, http_body, json_text
 from console.boundary.shapes import read_mapping
 from console.model.text import register_credentials
 
+from .address import PD_API, PD_PING
 from .http_connections import HttpConnections, HttpError
-from .ports import PD_API, PD_PING
 from .tls import NO_TLS, PLAIN_TO_TLS, SPEAKS_TLS, TLS_ADVICE, TlsAccess
 
 DEADLINE_S = 2.0

@@ -18,11 +18,10 @@ from textual import on
 from textual.timer import Timer
 
 from console.extras import load_extra
-from console.model.common_beat import calculate_beat_delay
-from console.model.drill_sheet import DrillEntry
+from console.model.own_process import calculate_beat_delay
 from console.model.session_api import Demo, Live, SessionApi, Transport
 from console.model.text import clean_block, clean_line, pluralize
-from console.model.view import TimelineEvent, View
+from console.model.view import DrillEntry, TimelineEvent, View
 from console.ui.screens.base import ConsoleScreen
 from console.ui.screens.dashboard import Dashboard
 from console.ui.styled_text import STYLE_NAMES, TEXT_STYLE

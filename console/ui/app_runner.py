@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping
 from types import FrameType
 from typing import TYPE_CHECKING, Any, TextIO, cast
 
-from console.model.common_beat import calculate_beat_delay
+from console.model.own_process import calculate_beat_delay
 
 from .shutdown import CRASH_EXIT_CODE, is_terminal_gone, list_terminals
 

@@ -13,7 +13,7 @@ from console.model.quantity import parse_quantity
 from console.model.text import find_nearest
 from console.model.theme_names import THEME_NAMES
 from console.model.view import View
-from console.tikv.selectors import is_open_selector
+from console.tikv.names import is_open_selector
 from console.ui.overlays.inject import list_targets
 
 from .keys import Key, list_command_keys

@@ -8,9 +8,8 @@ from pathlib import Path
 from typing import Protocol
 
 from console.model.cluster import Cluster
-from console.model.drill_sheet import DrillEntry
 from console.model.session_api import Capabilities, SessionApi
-from console.model.view import Mode, View
+from console.model.view import DrillEntry, Mode, View
 
 from .keys import Key, Where
 

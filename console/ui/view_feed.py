@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import NamedTuple
 
-from console.model.common_beat import BEAT_S
+from console.model.own_process import BEAT_S
 from console.model.session_api import SessionApi
 from console.model.view import View
 

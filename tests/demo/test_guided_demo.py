@@ -11,7 +11,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from console.demo.guess import ANSWER_FORM
+from console.demo.captions import ANSWER_FORM
 from console.demo.guided_demo import MAX_DEMO_S, GuidedDemo
 from console.demo.script import load_scripts
 from console.demo.stage import PlayOptions

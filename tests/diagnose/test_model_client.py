@@ -16,8 +16,7 @@ from console.diagnose.llm.model_client import ModelClient, ModelSettings, estima
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.extras.advisor.conversation import calculate_price
 from console.faults.fault_catalogue import FAULTS
-from console.model.advice import Advice
-from console.model.diagnosis import DiagnosisStatus
+from console.model.diagnosis import Advice, DiagnosisStatus
 from console.model.observation import Observation
 from console.session.diagnoser import Diagnoser, save_prompt
 from console.sim.wire.anthropic.server import ModelBehaviour, ModelEndpoint

@@ -18,7 +18,7 @@ from console.model.diagnosis import Diagnosis
 from console.sim.evaluate.flight import WARMUP_S
 from console.sim.evaluate.simulated_observer import SimObserver
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
-from console.sim.physics.kernel.spec import ClusterSpec
+from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
 
 SNAPSHOT = Path(__file__).with_name("narratives.txt")

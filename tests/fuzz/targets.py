@@ -40,7 +40,7 @@ from console.session.container_details import build_rows as container_rows
 from console.session.container_details import format_inspection as container_text
 from console.session.replay.judge import build_report
 from console.settings import SettingsError, load_settings
-from console.sim.physics.kernel.spec import ClusterSpec
+from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
 from console.sim.wire.docker.stats import build_stats
 from console.sim.wire.docker.views import build_inspection

@@ -12,7 +12,7 @@ from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import Options
 from console.sim.server import SimServer
-from console.sim.wire.kubernetes.kube_server import KubeServer
+from console.sim.wire.kubernetes.server import KubeServer
 
 from ..faults.journal_file import kill_watchdog
 from ..observe.conftest import pki  # noqa: F401  (a fixture)

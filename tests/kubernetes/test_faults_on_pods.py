@@ -15,7 +15,7 @@ from console.observe.record import read_record
 from console.observe.record_truth import list_injections
 from console.session.live import Session
 from console.sim.server import SimServer
-from console.sim.wire.kubernetes.kube_server import KubeServer
+from console.sim.wire.kubernetes.server import KubeServer
 
 from .conftest import PATIENCE_S
 

@@ -11,7 +11,7 @@ from console.platforms.kubernetes.faults import chaos_objects
 from console.platforms.kubernetes.faults.preconditions import REVIEWS_PATH
 from console.platforms.kubernetes.namespace import KubePods
 from console.sim.server import SimServer
-from console.sim.wire.kubernetes.kube_server import KubeServer
+from console.sim.wire.kubernetes.server import KubeServer
 
 from .conftest import ADDRESS
 

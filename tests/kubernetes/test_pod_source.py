@@ -11,7 +11,7 @@ from console.platforms.kubernetes.namespace import KubePods
 from console.platforms.kubernetes.pods import parse_pod
 from console.session.live import Session
 from console.sim.server import SimServer
-from console.sim.wire.kubernetes.kube_server import KubeServer
+from console.sim.wire.kubernetes.server import KubeServer
 
 from .conftest import ADDRESS, PATIENCE_S
 

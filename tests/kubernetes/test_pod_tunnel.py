@@ -28,8 +28,8 @@ from console.session.factory import open_session
 from console.session.options import Options
 from console.settings import Settings, TlsSettings
 from console.sim.server import SimServer
-from console.sim.wire.kubernetes import pod_ports
-from console.sim.wire.kubernetes.kube_server import KubeServer
+from console.sim.wire.kubernetes import server as api_server
+from console.sim.wire.kubernetes.server import KubeServer
 from console.tikv.tls import SPEAKS_TLS
 from tests.pki import build_server_context
 
@@ -51,7 +51,7 @@ def server(pki: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[SimServer]:
 @pytest.fixture
 def forwards(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
     """The numbers of port-forwards that were `opened` and have `ended`, as the API server sees them."""
-    counted, carry = Counter[str](), pod_ports.carry_bytes
+    counted, carry = Counter[str](), api_server.carry_bytes
 
     async def count(*given: Any) -> Any:
         counted["opened"] += 1
@@ -60,7 +60,7 @@ def forwards(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
         finally:
             counted["ended"] += 1
 
-    monkeypatch.setattr(pod_ports, "carry_bytes", count)
+    monkeypatch.setattr(api_server, "carry_bytes", count)
     return counted
 
 

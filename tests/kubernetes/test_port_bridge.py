@@ -15,7 +15,7 @@ from console.platforms.kubernetes.api import port_bridge
 from console.platforms.kubernetes.namespace import KubePods
 from console.session.live import Session
 from console.sim.server import SimServer
-from console.sim.wire.kubernetes.kube_server import KubeServer
+from console.sim.wire.kubernetes.server import KubeServer
 
 from .conftest import ADDRESS, PATIENCE_S
 

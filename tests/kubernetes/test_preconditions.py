@@ -18,7 +18,7 @@ from console.platforms.kubernetes.namespace import KubePods
 from console.platforms.kubernetes.platform import KubePlatform
 from console.settings import Settings
 from console.sim.server import SimServer
-from console.sim.wire.kubernetes.kube_server import KubeServer
+from console.sim.wire.kubernetes.server import KubeServer
 
 from .conftest import ADDRESS
 

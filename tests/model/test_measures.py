@@ -6,8 +6,14 @@ import pytest
 
 from console.model.cluster import Cluster, Interval, PdStore, Regions, Store, StoreMetrics, Workload
 from console.model.experiment import Sample, SteadyStateLimits
-from console.model.measures import MEASURES_BY_NAME, SAMPLED_MEASURES, Bound, measure_baseline_ops, measure_cluster
-from console.model.store_latency import measure_stores_p99_ms
+from console.model.measures import (
+    MEASURES_BY_NAME,
+    SAMPLED_MEASURES,
+    Bound,
+    measure_baseline_ops,
+    measure_cluster,
+    measure_stores_p99_ms,
+)
 
 
 def build_interval(t: float, ops: float, errors: int = 0, mean_us: float | None = 2000.0) -> Interval:

@@ -38,5 +38,5 @@ def test_nobody_asks_isdigit_of_a_text() -> None:
         for line in path.read_text().splitlines()
         if re.search(r"\.is(digit|numeric)\(\)", line)
     ]
-    known = ("observe/probe.py", "model/token_shapes.py")  # the first asks bytes, the second makes no number of it
+    known = ("observe/probe.py", "model/secret_names.py")  # the first asks bytes, the second makes no number of it
     assert [line for line in asked if not line.startswith(known)] == []

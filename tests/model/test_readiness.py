@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from console.cluster.fold import fold_all
 from console.model.cluster import Cluster
+from console.model.cluster_level import describe_wait
 from console.model.observation import Observation
-from console.model.readiness import describe_wait
 
 from ..detect.builders import Stream
 

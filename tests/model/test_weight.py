@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, PdStore, Store
-from console.model.weight import describe_load
+from console.model.measures import describe_load
 
 
 def build_store(number: int, leaders: int | None) -> Store:

@@ -94,7 +94,7 @@ def test_a_pd_member_that_hangs_is_told_from_one_that_is_cut_off() -> None:
             detection.feed(obs)
         found = {f.symptom for i in detection.incidents for f in i.findings if f.component == "pd1"}
         assert symptom in found, found
-        assert fold_all(stream).members["pd1"].probes["direct"].misses == 8
+        assert fold_all(stream).get_probe("pd1", "direct").misses == 8
 
 
 async def keeps(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, asked: list[int]) -> None:

@@ -11,11 +11,10 @@ from console.boundary import caps
 from console.cluster.fold import fold, fold_all
 from console.demo.tape.staged_session import open_staged_session
 from console.demo.tape.virtual_time import run_in_virtual_time
-from console.model.cluster import Cluster
+from console.model.cluster import REGION_LIST_KIND, Cluster, RegionChange
 from console.model.fault import InjectionRequest
 from console.model.observation import Observation
 from console.model.region_health import RegionState, judge_regions
-from console.model.region_list import REGION_LIST_KIND, RegionChange
 from console.observe.clock import Clock
 from console.observe.regions import RegionSource
 from console.tikv.pd_client import PdAnswer

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from console.observe.tikv_metrics import reduce_metrics
-from console.sim.physics.kernel.spec import ClusterSpec
+from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
 from console.sim.wire.tikv.metrics import render_tikv_metrics
 

@@ -11,8 +11,7 @@ import pytest
 
 from console.diagnose.llm.bundle import build_bundle
 from console.model.cluster import Cluster
-from console.model.repository_event import RepositoryEvent
-from console.model.session_events import Noted, SessionEvent
+from console.model.session_events import Noted, RepositoryEvent, SessionEvent
 from console.session.components import Components
 from console.session.repository_feed import RepositoryFeed
 from console.storage import Database, repository_events

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from console.sim.physics.kernel.event_queue import Operation
-from console.sim.physics.kernel.spec import ClusterSpec
+from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
 from console.sim.wire.listener import PortState
 from console.sim.wire.reachability import find_port_state

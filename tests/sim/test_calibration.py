@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from console.sim.physics.kernel.spec import ClusterSpec
+from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
 
 from .flights import Signals, SimFlight, read_signals, sort_signals

@@ -7,8 +7,7 @@ from functools import partial
 from hypothesis import given
 from hypothesis import strategies as st
 
-from console.sim.physics.kernel.event_queue import Operation, SimTimeline
-from console.sim.physics.kernel.meter import Meter
+from console.sim.physics.kernel.event_queue import Meter, Operation, SimTimeline
 
 
 @given(st.lists(st.floats(0, 100), max_size=40))

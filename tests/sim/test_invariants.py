@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from console.sim.physics.engine.engine import EngineRefusal
-from console.sim.physics.kernel.spec import ClusterSpec
+from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.network.netns import Rule
 from console.sim.physics.world import World
 

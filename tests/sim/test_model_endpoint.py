@@ -14,8 +14,7 @@ import httpx2
 import pytest
 
 from console.sim.server import SimServer
-from console.sim.wire.anthropic.answer import fill_schema
-from console.sim.wire.anthropic.server import SCENARIO_NAMES, ModelBehaviour, ModelEndpoint
+from console.sim.wire.anthropic.server import SCENARIO_NAMES, ModelBehaviour, ModelEndpoint, fill_schema
 
 from .wires import create_client, wait_until
 

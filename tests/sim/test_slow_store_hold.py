@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
-from console.sim.physics.pd.slow_store_hold import SlowStoreHold
+from console.sim.physics.pd.stores import SlowStoreHold
 
 
 def follow(hold: SlowStoreHold, now: float, *scores: int) -> int | None:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from console.sim.physics.engine.events import SimEngineEvent
+from console.sim.physics.engine.engine import SimEngineEvent
 from console.sim.physics.kernel.event_queue import Operation
-from console.sim.physics.kernel.spec import ClusterSpec
+from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
 
 _SUMMARY = re.compile(

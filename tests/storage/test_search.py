@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from console.model.advice import Advice
+from console.model.diagnosis import Advice
 from console.model.listed_rows import FoundIn
-from console.model.repository_event import RepositoryEvent
+from console.model.session_events import RepositoryEvent
 from console.model.ticket import TicketAct
 from console.session.search_desk import SearchDesk
 from console.storage import Database, StorageError, audit, repository_events, tickets

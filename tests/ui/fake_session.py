@@ -7,11 +7,9 @@ from collections.abc import AsyncGenerator
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from console.model.advice import Advice, AttachedFile
-from console.model.diagnosis import DiagnosisStatus
+from console.model.diagnosis import Advice, AttachedFile, DiagnosisStatus
 from console.model.fault import Injection, InjectionRequest, Preview, Refusal, Revert, Target
-from console.model.listed_rows import AuditEntry, Kpi, SearchResult, ServiceStatus, TrialEntry
-from console.model.report import Comparison, ReportEntry
+from console.model.listed_rows import AuditEntry, Comparison, Kpi, ReportEntry, SearchResult, ServiceStatus, TrialEntry
 from console.model.session_api import Demo, Live, Transport
 from console.model.ticket import Ticket, TicketAct, TicketEntry
 from console.model.view import ComponentDetails, ExperimentEntry, View

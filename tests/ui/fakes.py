@@ -4,28 +4,28 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from console.model.advice import Advice, Proposal
 from console.model.changed_copy import replace
-from console.model.cluster import Cluster
-from console.model.diagnosis import DiagnosisStatus
-from console.model.drill_sheet import DrillSheet
+from console.model.cluster import Cluster, PdRegion, RegionChange, RegionList
+from console.model.diagnosis import Advice, DiagnosisStatus, Proposal
 from console.model.fault import InjectionState
 from console.model.listed_rows import (
     AuditEntry,
+    Comparison,
+    ComparisonRow,
     FoundIn,
     Kpi,
     KpiResult,
+    ReportEntry,
     SearchResult,
     ServiceState,
     ServiceStatus,
     TrialEntry,
     TrialOutcome,
 )
-from console.model.region_list import PdRegion, RegionChange, RegionList
-from console.model.report import Comparison, ComparisonRow, ReportEntry
 from console.model.ticket import Ticket, TicketEntry, TicketState
 from console.model.view import (
     Chapter,
+    DrillSheet,
     ExperimentEntry,
     ExperimentRun,
     Gauge,

@@ -5,9 +5,8 @@ from __future__ import annotations
 import pytest
 
 from console.model.changed_copy import replace
-from console.model.drill_sheet import DrillSheet
 from console.model.fault import InjectionState
-from console.model.view import Level, Mode
+from console.model.view import DrillSheet, Level, Mode
 from console.ui.status_words import (
     choose_state_word,
     find_stalest_source,

@@ -7,7 +7,7 @@ from itertools import pairwise
 
 import pytest
 
-from console.model.common_beat import BEAT_S
+from console.model.own_process import BEAT_S
 from console.ui.view_feed import ViewFeed
 
 from . import fakes

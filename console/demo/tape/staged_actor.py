@@ -30,8 +30,7 @@ from console.model.vocabulary import FaultWord
 from console.observe.clock import Clock
 from console.observe.container_facts import ContainerFacts
 from console.sim.evaluate.engine_view import read_container_facts
-from console.sim.evaluate.staged_act import Undo, Unstageable
-from console.sim.evaluate.staged_changes import throttle_disk
+from console.sim.evaluate.staged_changes import Undo, Unstageable, throttle_disk
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from console.sim.physics.world import World
 

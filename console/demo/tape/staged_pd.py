@@ -8,8 +8,8 @@ from urllib.parse import parse_qs
 from console.sim.physics.world import World
 from console.sim.virtual_client import Outcome, VirtualClient
 from console.sim.wire.http import WireRequest
+from console.tikv.address import PD_API
 from console.tikv.pd_client import DEADLINE_S, NO_MEMBER, PdAnswer, decode_answer
-from console.tikv.ports import PD_API
 
 
 class StagedPd:

@@ -22,7 +22,7 @@ from console.session.live import Session
 from console.session.wiring import build_session
 from console.settings import Settings
 from console.sim.evaluate.simulated_observer import SimObserver
-from console.sim.physics.kernel.spec import ClusterSpec
+from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
 
 from .staged_actor import StagedActor

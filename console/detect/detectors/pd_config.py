@@ -11,7 +11,7 @@ from console.model.cluster import Cluster
 from console.model.finite_number import parse_whole, read_finite
 from console.model.standing_trouble import may_be_held
 from console.model.vocabulary import FaultWord, Symptom
-from console.tikv.selectors import WHOLE_PD
+from console.tikv.names import WHOLE_PD
 
 SCHEDULE_LIMITS = ("leader-schedule-limit", "region-schedule-limit", "replica-schedule-limit")
 # PD's default is 15 peers a minute. Operators raise the rate for a while and set it back, which is no fault.

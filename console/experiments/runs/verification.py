@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from console.boundary import caps, file_bytes, json_text
+from console.boundary import caps, json_text, text_file
 from console.faults.lab import Lab
 from console.faults.platforms import get_platform
 from console.model.cluster import Cluster
@@ -85,9 +85,9 @@ def _check_files(run: StoredRun) -> CheckResult:
 def _check_consistency(run: StoredRun) -> CheckResult:
     """Check that `report.json`, `report.md` and the database row agree."""
     try:
-        written = file_bytes.read_file(Path(run.folder) / "report.json", caps.OWN_FILE)
+        written = text_file.read_file(Path(run.folder) / "report.json", caps.OWN_FILE)
         data = json_text.decode_json(written, caps.OWN_FILE)
-        text = file_bytes.read_file(Path(run.folder) / "report.md", caps.OWN_FILE).decode()
+        text = text_file.read_file(Path(run.folder) / "report.md", caps.OWN_FILE).decode()
     except (OSError, ValueError) as error:
         return CheckResult("report", False, f"cannot be read: {clean_line(error, 200)}")
     # Both are converted to JSON, because a value that JSON lacks (a date in a file) became text in only one of them.

@@ -7,10 +7,9 @@ from contextlib import aclosing
 from dataclasses import replace
 from pathlib import Path
 
-from console.boundary.file_bytes import has_file
+from console.boundary.text_file import has_file
 from console.diagnose.llm.prompt import Looker
-from console.model.advice import Advice, AttachedFile
-from console.model.diagnosis import DiagnosisStatus
+from console.model.diagnosis import Advice, AttachedFile, DiagnosisStatus
 from console.model.text import clean_line, find_nearest
 from console.settings import Settings
 from console.storage.advice import Turn

@@ -7,7 +7,7 @@ from typing import BinaryIO
 
 from console.boundary import caps, text_file
 from console.boundary.log_stream import LogStream
-from console.model.advice import AttachedFile
+from console.model.diagnosis import AttachedFile
 from console.model.text import strip_unprintable
 
 from .checks.log_text import LogSummary

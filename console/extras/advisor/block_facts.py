@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from console.model.advice import Proposal
+from console.model.diagnosis import Proposal
 from console.model.text import pluralize
 from console.model.view import Level, View
 

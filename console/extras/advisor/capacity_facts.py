@@ -7,12 +7,12 @@ from collections import defaultdict
 from collections.abc import Sequence
 from statistics import linear_regression
 
-from console.model.advice import Proposal
 from console.model.cluster_level import count_well
 from console.model.component import Role, natural_sort_key
 from console.model.component_health import Condition, judge_components, list_components
+from console.model.diagnosis import Proposal
 from console.model.measures import measure_baseline_ops
-from console.model.sizes import format_size, parse_size
+from console.model.quantity import format_size, parse_size
 from console.model.text import join_words, pluralize
 from console.storage import StorageError, diary, runs
 from console.storage.diary import StoreSpace

@@ -28,7 +28,7 @@ from console.model.diagnosis import DiagnosisStatus
 from console.model.exit_codes import ExitCode
 
 if TYPE_CHECKING:
-    from console.model.advice import Advice, AttachedFile
+    from console.model.diagnosis import Advice, AttachedFile
     from console.model.session_api import AdvisorApi
     from console.model.view import View
     from console.session.options import Options
@@ -159,7 +159,7 @@ async def _open_advisor(options: Options, question: str, mode: str) -> AsyncIter
     from console.diagnose.llm.model_client import build_model_settings
     from console.extras.advisor.advisor import is_cluster_needed
     from console.extras.advisor.live_facts import PERCENTILE_WORDS
-    from console.model.store_latency import measure_stores_p99_ms
+    from console.model.measures import measure_stores_p99_ms
     from console.settings import get_state_dir
     from console.storage import StorageError
     from console.storage.database import open_database as database

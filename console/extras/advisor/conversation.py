@@ -7,7 +7,7 @@ import time
 
 from console.diagnose.llm.message import TokenUsage
 from console.diagnose.llm.model_client import HIGHEST_PRICE, estimate_cost
-from console.model.advice import Advice
+from console.model.diagnosis import Advice
 from console.storage import Database, StorageError
 from console.storage.advice import Turn, add_advice, list_turns, read_cost_today
 

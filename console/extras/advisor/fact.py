@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from console.model.advice import AttachedFile, Proposal
+from console.model.diagnosis import AttachedFile, Proposal
 from console.model.session_api import ReportsApi, SearchApi, TicketsApi
 from console.model.text import clean_line
 from console.model.view import ComponentDetails, View

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from console.diagnose.signatures import TYPICAL_CLUES, load_signatures
 from console.faults.fault_catalogue import FAULTS
-from console.model.advice import Proposal
-from console.model.diagnosis import Diagnosis
+from console.model.diagnosis import Diagnosis, Proposal
 from console.model.incident import Incident
 from console.model.text import format_utc
 

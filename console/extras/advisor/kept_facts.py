@@ -12,11 +12,10 @@ from datetime import datetime, timedelta
 from console.experiments import library
 from console.experiments.parser import read_document
 from console.experiments.validation import check_experiment
-from console.model.advice import Proposal
+from console.model.diagnosis import Proposal
 from console.model.experiment import Experiment, Status
 from console.model.finite_number import parse_whole
-from console.model.listed_rows import FoundIn
-from console.model.report import ReportEntry
+from console.model.listed_rows import FoundIn, ReportEntry
 from console.model.text import format_utc, pluralize
 from console.model.ticket import Ticket
 from console.model.view import Mode, View

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 
 from console.faults.guard import MAX_DURATION_S
-from console.model.advice import Proposal
 from console.model.cluster import Probe, Store
 from console.model.cluster_level import count_well, list_reasons
 from console.model.component import Role, natural_sort_key
@@ -16,11 +15,10 @@ from console.model.component_health import (
     judge_member,
     list_components,
 )
-from console.model.diagnosis import format_confidence
+from console.model.diagnosis import Proposal, format_confidence
 from console.model.fault import Injection
 from console.model.incident import Incident
-from console.model.measures import MEASURES_BY_NAME, find_last_interval, measure_baseline_ops
-from console.model.store_latency import measure_stores_p99_ms
+from console.model.measures import MEASURES_BY_NAME, find_last_interval, measure_baseline_ops, measure_stores_p99_ms
 from console.model.text import pluralize
 from console.model.view import Level, View
 

@@ -7,8 +7,8 @@ import re
 from console.diagnose.signatures import TYPICAL_CLUES, load_signatures
 from console.faults.fault_catalogue import FAULTS
 from console.faults.platforms import DEFAULT_PLATFORM
-from console.model.advice import Proposal
 from console.model.component import Role
+from console.model.diagnosis import Proposal
 from console.model.fault import Fault
 from console.model.vocabulary import find_answer_word, is_usually_invisible
 from console.sim.scenarios import Scenario, load_scenarios

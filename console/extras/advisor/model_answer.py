@@ -10,8 +10,7 @@ from console.diagnose.llm.bundle import CHARS_PER_TOKEN, measure_size
 from console.diagnose.llm.message import Chunk, DiagnosisFailed, Message, ModelLook, NarrativeText, Thinking, TokenUsage
 from console.diagnose.llm.model_client import ModelClient, build_model_settings, estimate_cost
 from console.diagnose.llm.prompt import Looker
-from console.model.advice import Advice
-from console.model.diagnosis import DiagnosisStatus
+from console.model.diagnosis import Advice, DiagnosisStatus
 from console.model.text import clean_line
 from console.settings import DiagnoseSettings
 from console.storage.advice import Turn

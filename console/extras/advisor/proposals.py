@@ -6,10 +6,10 @@ import re
 from collections.abc import Iterable
 
 from console.faults.fault_catalogue import FAULTS
-from console.model.advice import Proposal
+from console.model.diagnosis import Proposal
 from console.model.text import clean_line
 from console.model.view import View
-from console.tikv.selectors import ROLES_BY_SELECTOR, is_open_selector
+from console.tikv.names import ROLES_BY_SELECTOR, is_open_selector
 
 # The commands of the command line that show or repair something, with their arguments.
 PROPOSABLE_COMMANDS = {

@@ -10,9 +10,8 @@ from pathlib import Path
 
 import msgspec
 
-from console.boundary import caps, file_bytes
-from console.model.advice import RULES_AUTHOR, Advice
-from console.model.diagnosis import DiagnosisStatus
+from console.boundary import caps, text_file
+from console.model.diagnosis import RULES_AUTHOR, Advice, DiagnosisStatus
 from console.model.text import find_nearest, format_utc
 
 WORD_PERIOD_S = 0.02  # a word
@@ -44,7 +43,7 @@ def add_recording(path: Path, advice: Advice, now: float) -> None:
 def find_recording(path: Path, question: str, mode: str) -> RecordedAnswer | None:
     """Return the newest answer to this question, or to one with almost the same words. Raises NoRecording."""
     try:
-        lines = file_bytes.read_file(path, caps.OWN_FILE).splitlines()
+        lines = text_file.read_file(path, caps.OWN_FILE).splitlines()
         kept = [r for line in lines if (r := msgspec.json.decode(line, type=RecordedAnswer)).mode == mode]
     except (OSError, ValueError) as error:
         raise NoRecording(f"{path}: {getattr(error, 'strerror', None) or error}") from error

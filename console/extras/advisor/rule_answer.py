@@ -5,8 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable, Sequence
 
-from console.model.advice import RULES_AUTHOR, Advice
-from console.model.diagnosis import DiagnosisStatus
+from console.model.diagnosis import RULES_AUTHOR, Advice, DiagnosisStatus
 from console.model.text import clean_block, clean_line
 
 from .example_index import OUTSIDE_TOPIC

@@ -9,8 +9,7 @@ from textual import on
 from textual.app import ComposeResult
 from textual.worker import Worker
 
-from console.model.advice import Advice
-from console.model.diagnosis import DiagnosisStatus
+from console.model.diagnosis import Advice, DiagnosisStatus
 from console.model.text import pluralize
 from console.ui.keys import Where, build_bindings
 from console.ui.markdown import render_markdown

@@ -8,10 +8,10 @@ from pathlib import Path
 from console.experiments import library
 from console.experiments.parser import read_document
 from console.experiments.validation import check_experiment
+from console.model.cluster_level import build_faults_title
 from console.model.component import natural_sort_key
 from console.model.data_folder import refuse_link
 from console.model.experiment import Experiment
-from console.model.system_parts import build_faults_title
 from console.model.text import escape_markdown_cell, format_utc, redact_known_secrets
 from console.model.view import View
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from console.model.system_parts import describe_parts
+from console.model.cluster_level import describe_parts
 from console.settings import NO_APPLICATION
 
 from .fact import AdviceRequest, Fact, format_live_source

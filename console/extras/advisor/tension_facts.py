@@ -13,7 +13,7 @@ from pathlib import Path
 
 import msgspec
 
-from console.boundary import caps, file_bytes, toml_text
+from console.boundary import caps, text_file, toml_text
 from console.faults.fault_catalogue import FAULTS
 from console.model.text import pluralize
 from console.settings import get_state_dir, load_settings
@@ -43,7 +43,7 @@ class Tension(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 @cache
 def load_tensions() -> dict[str, Tension]:
     """Return all tensions by name."""
-    tables = toml_text.decode_toml(file_bytes.read_file(TENSION_FILE, caps.SETTINGS_FILE), caps.SETTINGS_FILE)
+    tables = toml_text.decode_toml(text_file.read_file(TENSION_FILE, caps.SETTINGS_FILE), caps.SETTINGS_FILE)
     return msgspec.convert(tables, dict[str, Tension])
 
 

@@ -16,7 +16,7 @@ from console.extras.advisor.fact import AdviceRequest, FactSources
 from console.extras.advisor.model_question import number_facts
 from console.extras.advisor.prompts import DEFAULT_MODE, load_modes
 from console.extras.advisor.wording import parse_question
-from console.model.advice import RULES_AUTHOR, AttachedFile
+from console.model.diagnosis import RULES_AUTHOR, AttachedFile
 from console.settings import Settings
 from console.storage.database import open_database
 

@@ -7,8 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from console.extras.advisor.grounding import find_invented
-from console.model.advice import Advice
-from console.model.diagnosis import DiagnosisStatus
+from console.model.diagnosis import Advice, DiagnosisStatus
 from console.ui.commands import Problem, parse_command
 from console.ui.host import BLANK_VIEW
 

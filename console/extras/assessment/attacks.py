@@ -23,7 +23,7 @@ from console.model.own_process import build_own_command, build_own_environment
 from . import foreign_user
 
 if TYPE_CHECKING:
-    from console.model.repository_event import RepositoryEvent
+    from console.model.session_events import RepositoryEvent
 
 HOOK_PATH = "/github"
 OLD_S = 30 * 86400.0

@@ -23,9 +23,9 @@ from console.cli.common import (
     start_session,
 )
 from console.cli.value_completion import DRILL, DRILL_OR_ALL
-from console.model.drill_sheet import DrillEntry
 from console.model.exit_codes import ExitCode
 from console.model.text import format_utc
+from console.model.view import DrillEntry
 
 if TYPE_CHECKING:
     from console.extras.drills.drill import Drill

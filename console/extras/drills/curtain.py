@@ -10,7 +10,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any
 
 from console.model.text import describe_not_found
-from console.sim.evaluate.staged_act import Undo
+from console.sim.evaluate.staged_changes import Undo
 from console.sim.evaluate.staged_faults import ACT_BY_NAME, choose_targets
 from console.sim.physics.world import World
 

@@ -9,10 +9,9 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from console.model.cluster_level import is_console_delayed
-from console.model.drill_sheet import ANSWER_FIELDS, DrillSheet
 from console.model.fault import InjectionRequest
 from console.model.platform import PlatformError
-from console.model.view import Chapter, Level
+from console.model.view import ANSWER_FIELDS, Chapter, DrillSheet, Level
 
 from . import drill_score
 from .curtain import HiddenEvents, NoRepair, parse_repair, repair_component

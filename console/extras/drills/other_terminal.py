@@ -11,9 +11,9 @@ from typing import Protocol
 
 import msgspec
 
-from console.boundary import caps, file_bytes
+from console.boundary import caps, text_file
 from console.model.data_folder import make_private_folder
-from console.model.drill_sheet import DrillSheet
+from console.model.view import DrillSheet
 
 EXCHANGE_FOLDER, SHEET_FILE = "drill", "sheet.json"
 CHECK_PERIOD_S = 0.2
@@ -70,7 +70,7 @@ async def serve_drill(home: Path, drill: RunningDrill) -> None:
 
 def _answer_request(folder: Path, path: Path, drill: RunningDrill) -> None:
     try:
-        request = msgspec.json.decode(file_bytes.read_file(path, caps.EVENT_LINE), type=DrillRequest)
+        request = msgspec.json.decode(text_file.read_file(path, caps.EVENT_LINE), type=DrillRequest)
     except (OSError, ValueError):
         path.unlink(missing_ok=True)
         return
@@ -101,7 +101,7 @@ def read_sheet(home: Path) -> DrillSheet:
     try:
         if time.time() - path.stat().st_mtime > MAX_SHEET_AGE_S:
             raise NoDrill("the drill that ran here has crashed")
-        return msgspec.json.decode(file_bytes.read_file(path, caps.OWN_FILE), type=DrillSheet)
+        return msgspec.json.decode(text_file.read_file(path, caps.OWN_FILE), type=DrillSheet)
     except (OSError, ValueError) as error:
         raise NoDrill("no drill is running; `chaos-console drill run` opens one") from error
 
@@ -114,7 +114,7 @@ def send_request(home: Path, request: DrillRequest) -> DrillReply:
     reply_path, deadline = folder / f"told-{name}.json", time.monotonic() + REPLY_TIMEOUT_S
     while time.monotonic() < deadline:
         if reply_path.exists():
-            told = msgspec.json.decode(file_bytes.read_file(reply_path, caps.OWN_FILE), type=DrillReply)
+            told = msgspec.json.decode(text_file.read_file(reply_path, caps.OWN_FILE), type=DrillReply)
             reply_path.unlink(missing_ok=True)
             return told
         time.sleep(CHECK_PERIOD_S / 2)

@@ -11,9 +11,8 @@ from textual.message import Message
 from textual.reactive import reactive
 
 from console.model.component import natural_sort_key
-from console.model.drill_sheet import DrillEntry
 from console.model.text import pluralize
-from console.model.view import View
+from console.model.view import DrillEntry, View
 from console.model.vocabulary import FaultWord
 from console.ui.formatting import format_clock
 from console.ui.host import BLANK_VIEW

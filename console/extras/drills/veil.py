@@ -16,8 +16,8 @@ from console.session.tickets import Tickets
 from console.session.timeline import WORDING_BY_ACTION
 
 if TYPE_CHECKING:
-    from console.model.drill_sheet import DrillSheet
     from console.model.session_api import AdvisorApi, DesksApi, SessionApi
+    from console.model.view import DrillSheet
     from console.session.desks import Desks
     from console.session.live import Session
 

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import msgspec
 
-from console.boundary import caps, file_bytes, text_file, yaml_text
+from console.boundary import caps, text_file, yaml_text
 from console.model.data_folder import make_private_folder, refuse_link
 from console.model.text import clean_line, escape_markdown_cell, format_utc, redact_secrets
 from console.storage import Database
@@ -128,7 +128,7 @@ def write_contradictions(
 
 def read_contradictions(files: SessionFiles) -> list[Contradiction]:
     """Read the contradictions that the earlier step wrote. Raises OSError, ValueError."""
-    data = msgspec.json.decode(file_bytes.read_file(files.contradictions, caps.EXPERIMENT_FILE))
+    data = msgspec.json.decode(text_file.read_file(files.contradictions, caps.EXPERIMENT_FILE))
     return msgspec.convert(data.get("contradictions") if isinstance(data, dict) else None, list[Contradiction])
 
 

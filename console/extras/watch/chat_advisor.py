@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from console.extras.advisor.prompts import DEFAULT_MODE, RESOLVE_PREFIX, TENSION_MODE, load_modes, translate_question
 from console.extras.advisor.tension_facts import load_tensions
-from console.model.advice import Advice
+from console.model.diagnosis import Advice
 from console.model.view import View
 from console.session.live import Session
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from console.boundary.secret_reference import NoSecret, resolve_secret
 from console.boundary.web_api import ApiError
-from console.model.repository_event import REPOSITORY_SOURCE, RepositoryEvent
+from console.model.session_events import REPOSITORY_SOURCE, RepositoryEvent
 from console.model.text import clean_line
 from console.session.factory import describe_operator
 from console.settings import GitHubSettings

@@ -12,7 +12,7 @@ from console.model.fault import Availability, Fault
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.container_facts import ContainerFacts
-from console.tikv.ports import PD_PORT
+from console.tikv.address import PD_PORT
 
 from . import pd_admin
 

@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING
 import click
 
 from console.cli.common import Failure, Seconds, T, build_options, run_async, start_session
+from console.model.cluster_level import LOADING_WORDS, describe_wait
 from console.model.component import Role
 from console.model.exit_codes import ExitCode
 from console.model.platform import PlatformError
-from console.model.readiness import LOADING_WORDS, describe_wait
 from console.model.text import clean_line
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from urllib.parse import quote, unquote
 
 from console.boundary.shapes import read_list, read_mapping
 from console.model.component import Role, natural_sort_key
-from console.model.open_files import allow_files_for
+from console.model.own_process import allow_files_for
 from console.model.platform import PlatformError
 from console.observe.container_facts import ContainerFacts
 from console.observe.own_labels import ALLOW_LABEL, ENVIRONMENT_LABEL

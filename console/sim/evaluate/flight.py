@@ -17,7 +17,7 @@ from .baselines import BASELINE_BY_NAME, BaselineGuess, SimpleMethod
 from .engine_view import find_load_service
 from .eval_case import SEVERITY_BY_NAME, EvalCase
 from .simulated_observer import SimObserver
-from .staged_act import Undo
+from .staged_changes import Undo
 from .staged_faults import ACT_BY_NAME, choose_targets
 
 WARMUP_S = 40.0

@@ -18,7 +18,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from console.boundary import caps, file_bytes, toml_text
+from console.boundary import caps, text_file, toml_text
 from console.model.vocabulary import FaultWord, is_correct_diagnosis, is_usually_invisible
 from console.observe.record_truth import RecordedInjection
 
@@ -122,7 +122,7 @@ def read_expectations(folder: Path) -> dict[str, RecordExpectation]:
     if not path.is_file():
         return {}
     try:
-        tables = toml_text.decode_toml(file_bytes.read_file(path, caps.SETTINGS_FILE), caps.SETTINGS_FILE)
+        tables = toml_text.decode_toml(text_file.read_file(path, caps.SETTINGS_FILE), caps.SETTINGS_FILE)
     except (OSError, ValueError) as error:
         raise BadExpectation(f"{path}: {error}") from error
     return {name: _parse_expectation(path, name, table) for name, table in tables.items()}

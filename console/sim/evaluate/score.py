@@ -1,4 +1,8 @@
-"""Scores flights by their truth: one row per flight and mode, and the figures of all rows together."""
+"""Scores flights by their truth: one row per flight and mode, and the figures of all rows together.
+
+Calibration is Platt's line through the log odds, `p' = s(slope * logit(p) + intercept)`: a slope below 1 means that
+the confidence is too high. It is fitted with Platt's smoothed targets, so that a run without a mistake has a fit.
+"""
 
 from __future__ import annotations
 
@@ -9,11 +13,65 @@ from dataclasses import dataclass
 from statistics import median
 from typing import Any
 
+from console.diagnose.rules import Platt, calculate_log_odds
 from console.model.incident import Vantage
 from console.model.vocabulary import is_correct_diagnosis, is_usually_invisible
 
-from . import calibration
 from .flight import FlightIncident, FlightResult
+
+MAX_STEPS = 50
+FOLD_COUNT = 5
+MIN_STEP = 1e-9
+MIN_ANSWERS = 20  # fewer answers have no statistical value
+
+JudgedAnswer = tuple[float, bool]  # confidence, right
+
+
+def fit_line(answers: Sequence[JudgedAnswer]) -> Platt:
+    """Fit the line that makes the answers most likely (Newton's method; a step is halved until it helps)."""
+    right = sum(ok for _, ok in answers)
+    targets = {True: (right + 1) / (right + 2), False: 1 / (len(answers) - right + 2)}
+    points = [(calculate_log_odds(p), targets[ok]) for p, ok in answers]
+    a, b = 1.0, 0.0
+    for _ in range(MAX_STEPS):
+        ga = gb = haa = hab = hbb = 1e-9
+        for x, y in points:
+            p = (1 + math.tanh((a * x + b) / 2)) / 2
+            w = p * (1 - p)
+            ga, gb = ga + (p - y) * x, gb + (p - y)
+            haa, hab, hbb = haa + w * x * x, hab + w * x, hbb + w
+        det = haa * hbb - hab * hab
+        if abs(det) < 1e-12:
+            break
+        da, db = (hbb * ga - hab * gb) / det, (haa * gb - hab * ga) / det
+        before = _calculate_loss(points, a, b)
+        while abs(da) + abs(db) >= MIN_STEP and _calculate_loss(points, a - da, b - db) > before:
+            da, db = da / 2, db / 2
+        if abs(da) + abs(db) < MIN_STEP:
+            break
+        a, b = a - da, b - db
+    return Platt(a, b)
+
+
+def _calculate_loss(points: Sequence[tuple[float, float]], a: float, b: float) -> float:
+    """Return minus the logarithm of the answers' likelihood under this line."""
+    lines = ((a * x + b, y) for x, y in points)
+    return sum(max(z, 0.0) + math.log1p(math.exp(-abs(z))) - y * z for z, y in lines)
+
+
+def calculate_brier(answers: Sequence[JudgedAnswer]) -> float:
+    """Return the mean squared difference between confidence and truth."""
+    return sum((p - ok) ** 2 for p, ok in answers) / len(answers)
+
+
+def cross_validate(answers: Sequence[JudgedAnswer]) -> float:
+    """Return the Brier score of answers that are corrected by a line fitted without them, for every fifth in turn."""
+    corrected: list[JudgedAnswer] = []
+    for fold in range(FOLD_COUNT):
+        line = fit_line([a for i, a in enumerate(answers) if i % FOLD_COUNT != fold])
+        corrected += [(line(p), ok) for i, (p, ok) in enumerate(answers) if i % FOLD_COUNT == fold]
+    return calculate_brier(corrected)
+
 
 MAX_EARLY_S = 0.5  # an onset may be estimated a little before the act, but an alarm before it is false
 AFTERMATH_S = 10.0  # an alarm may still belong to the act for so long after its end
@@ -187,22 +245,22 @@ def _summarize_values(values: Sequence[float]) -> dict[str, Any]:
     }
 
 
-def _list_answers(rows: Sequence[FlightScore]) -> list[calibration.JudgedAnswer]:
+def _list_answers(rows: Sequence[FlightScore]) -> list[JudgedAnswer]:
     return [(r.confidence, r.right) for r in rows if r.detected is not None]
 
 
 def _calculate_brier(rows: Sequence[FlightScore]) -> float | None:
     answers = _list_answers(rows)
-    return round(calibration.calculate_brier(answers), 4) if answers else None
+    return round(calculate_brier(answers), 4) if answers else None
 
 
 def _fit_calibration(rows: Sequence[FlightScore]) -> dict[str, float] | None:
     """Return Platt's line through the log odds, and the cross-validated Brier score of the corrected answers."""
     answers = _list_answers(rows)
-    if len(answers) < calibration.MIN_ANSWERS:
+    if len(answers) < MIN_ANSWERS:
         return None
-    line = calibration.fit_line(answers)
-    better = calibration.cross_validate(answers)
+    line = fit_line(answers)
+    better = cross_validate(answers)
     return {"slope": round(line.slope, 2), "intercept": round(line.intercept, 2), "brier": round(better, 4)}
 
 

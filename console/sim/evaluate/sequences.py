@@ -18,9 +18,9 @@ from console.diagnose.rules import SURE_CONFIDENCE
 from console.model.cluster import Interval
 from console.model.observation import Observation
 from console.model.vocabulary import LOAD_FAULTS, FaultWord, is_correct_diagnosis
-from console.sim.physics.kernel.spec import ClusterSpec
+from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
-from console.tikv.selectors import WHOLE_PD
+from console.tikv.names import WHOLE_PD
 
 from .flight import AFTER_REVERT_S, BEFORE_FAULT_S, WARMUP_S
 from .simulated_observer import SimObserver

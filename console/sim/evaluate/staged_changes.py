@@ -2,16 +2,45 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 
 from console.sim.physics.client.other_clients import ForeignLoad
 from console.sim.physics.engine.containers import SimContainer
-from console.sim.physics.kernel.spec import GIB
+from console.sim.physics.kernel.kernel import GIB
 from console.sim.physics.store.store import StoreNode
 from console.sim.physics.world import World
 
-from .staged_act import Act, Undo, Unstageable, build_start, combine_undos, leave_as_it_is
+Undo = Callable[[], None]
+Act = Callable[[World, Sequence[SimContainer], float], Undo]
+
+
+class Unstageable(Exception):
+    """The act is not possible in this world; the message says why."""
+
+
+def leave_as_it_is() -> None:
+    """Undo nothing: what was done passes by itself."""
+
+
+def combine_undos(undos: Sequence[Undo]) -> Undo:
+    """Return a function that undoes all of these, in their order."""
+
+    def undo() -> None:
+        for undo_one in undos:
+            undo_one()
+
+    return undo
+
+
+def build_start(world: World, target: SimContainer) -> Undo:
+    """Return a function that starts a container, if it does not run."""
+    return lambda: None if target.alive else discard_result(world.calls.start(target))
+
+
+def discard_result(_op: object) -> None:
+    """Make a function without a result of a call that has one."""
+
 
 # -- resources -------------------------------------------------------------------------------------------------------
 

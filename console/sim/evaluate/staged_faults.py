@@ -19,14 +19,20 @@ from console.sim.physics.pd.member import PdMember
 from console.sim.physics.programs.chx import run_chx
 from console.sim.physics.world import World
 
-from .staged_act import Act, Undo, Unstageable, build_start, combine_undos, discard_result, leave_as_it_is
 from .staged_changes import (
+    Act,
+    Undo,
+    Unstageable,
     add_moderate_load,
     add_placement_conflict,
     build_disk_act,
     build_load_act,
+    build_start,
+    combine_undos,
+    discard_result,
     evict_leaders,
     fill_disk,
+    leave_as_it_is,
     limit_cpu,
     limit_memory,
     limit_memory_tightly,

@@ -1,17 +1,274 @@
-"""The simulated world with a running and balanced cluster in it, as Compose would have left it."""
+"""The simulated world: its parts, its time, and a running and balanced cluster in it, as Compose would leave it."""
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping
+
+from console.sim.physics.client.pd_client import PdConnection
+from console.sim.physics.client.routes import Routes
+from console.sim.physics.client.workload import SimWorkload
+from console.sim.physics.client.ycsb_process import LoadProcess
+from console.sim.physics.engine.calls import EngineCalls
 from console.sim.physics.engine.containers import ContainerLimits, Image, Network, NetworkEndpoint, SimContainer
-from console.sim.physics.engine.networks import build_mac_address, list_addresses
-from console.sim.physics.kernel.spec import ClusterSpec
+from console.sim.physics.engine.engine import SimEngine
+from console.sim.physics.engine.execs import ExecRegistry
+from console.sim.physics.engine.networks import NetworkCalls, build_mac_address, list_addresses
+from console.sim.physics.engine.usage import ContainerUsage
+from console.sim.physics.kernel.kernel import SimKernel
+from console.sim.physics.network.fabric import Fabric
+from console.sim.physics.network.netns import Netns
+from console.sim.physics.pd.cluster import PdCluster
 from console.sim.physics.pd.member import PdMember
-from console.sim.physics.store.keys import find_split_keys
-from console.sim.physics.store.ports import STATUS_PORT
+from console.sim.physics.programs.chx import run_chx
+from console.sim.physics.programs.chx_rules import parse_throttle
+from console.sim.physics.programs.commands import build_standard_programs
+from console.sim.physics.programs.helper import HelperProcess
+from console.sim.physics.programs.program import Program
+from console.sim.physics.store.raft import Raft
 from console.sim.physics.store.region import Region
+from console.sim.physics.store.service import ServiceModel
+from console.sim.physics.store.statistics import Inspections
 from console.sim.physics.store.store import HEARTBEAT_PERIOD_S, StoreNode
 
-from .empty_world import EmptyWorld
+from .kernel.kernel import ClusterSpec
+from .store.numbers import STATUS_PORT
+from .store.region import find_split_keys
+
+MAX_PROMPT_STORES = 100  # with more, the figures of the load are updated once a second
+
+
+class World:
+    """A whole cluster. The same spec and the same commands at the same times give the same world, event for event.
+
+    `advance(to)` moves time; everything else is a command, or a question about the present.
+    """
+
+    def __init__(self, spec: ClusterSpec | None = None) -> None:
+        self.spec = spec or ClusterSpec()
+        self.kernel = SimKernel(self.spec)
+        self.engine = SimEngine(self.kernel)
+        self.calls = EngineCalls(self.engine)
+        self.network_calls = NetworkCalls(self.engine)
+        self.fabric = Fabric(self.engine)
+        self.stores: dict[int, StoreNode] = {}
+        self.raft = Raft(self.kernel, self.fabric, self.stores)
+        self.pd = PdCluster(self.kernel, self.engine, self.fabric, self.raft)
+        self.usages: dict[str, ContainerUsage] = {}
+        self.programs: dict[str, Program] = {**build_standard_programs(), "chx": run_chx}
+        self.files: dict[str, dict[str, int]] = {}  # volume or container id -> path -> bytes
+        self.records: dict[str, dict[str, str]] = {}  # records written by hand through the store protocol
+        self.control_files: dict[str, str] = {}  # the last text written to each control group file
+        self.calls.is_disk_held = lambda: any(self.control_files.values())
+        self.execs = ExecRegistry(self)
+        self.load = LoadProcess(self.kernel, self.engine)
+        self.routes = Routes(self.kernel, self.raft, self.fabric, lambda: self.load.container, self.load.write_log)
+        self.workload = SimWorkload(
+            self.kernel,
+            self.raft,
+            self.routes,
+            ServiceModel(self.spec, self.fabric, self.raft),
+            PdConnection(self.kernel, self.pd, lambda: self.load.container, self.load.write_log),
+            self.usages,
+            lambda: self.load.container,
+            self.load.write_log,
+        )
+        self.load.workload, self.load.pd = self.workload, self.pd
+        self.inspections = Inspections()
+        self.pd.stores.list_link_scores = lambda store: self.inspections.list_scores(store, self.now)
+        self.kernel.counter_updaters.append(self.workload.catch_up)
+        self.kernel.refreshers += [
+            self.fabric.refresh,
+            self._update_containers,
+            self.pd.elections.refresh,
+            self.pd.stores.update_absences,
+            self.raft.refresh,
+            self.workload.refresh,
+            self._schedule_oom_kills,
+            lambda: self.inspections.refresh(self.raft, self.now),
+        ]
+        _build_cluster(self)
+
+    # -- time ------------------------------------------------------------------------------------------------------
+
+    @property
+    def now(self) -> float:
+        """Seconds since the world began."""
+        return self.kernel.now
+
+    def advance(self, to: float) -> None:
+        """Run the world until `to` (seconds since it began); a time in the past changes nothing."""
+        self.kernel.timeline.advance(to)
+
+    def get_next_time(self) -> float | None:
+        """Return the time of the next event."""
+        return self.kernel.timeline.get_next_time()
+
+    def update_counters(self) -> None:
+        """Update the counters of the load to the present time, before they are read. In a large cluster this would take
+        most of the time, and they are up to a second old."""
+        if len(self.stores) <= MAX_PROMPT_STORES:
+            self.workload.catch_up()
+
+    # -- finding things ----------------------------------------------------------------------------------------------
+
+    def find_container(self, ref: str) -> SimContainer:
+        """Find a container by id, prefix, name or Compose service. Raises EngineRefusal 404."""
+        for container in self.engine.containers.values():
+            if container.service == ref and "com.docker.compose.service" in container.labels:
+                return container
+        return self.engine.find_container(ref)
+
+    def find_store(self, container: SimContainer) -> StoreNode | None:
+        """Return the store that runs in a container, or whose volumes a helper container shares, or None."""
+        owner = self.engine.containers.get(container.volumes_from or container.shares_netns_of, container)
+        if isinstance(owner.process, StoreNode):
+            return owner.process
+        shared = set(container.volumes.values())
+        return next((n for n in self.stores.values() if shared & set(n.container.volumes.values())), None)
+
+    # -- making containers -------------------------------------------------------------------------------------------
+
+    def create_container(
+        self, name: str, image: Image, labels: Mapping[str, str], limits: ContainerLimits, kind: str = "other"
+    ) -> SimContainer:
+        """Create a container that runs one of the known programs. It is not started, and the caller sets the other
+        fields."""
+        helper = HelperProcess(self)
+        container = self.register_container(name, image, dict(labels), limits, helper, kind)
+        helper.container = container
+        self.engine.emit(container, "create")
+        return container
+
+    def register_container(
+        self, name: str, image: Image, labels: dict[str, str], limits: ContainerLimits,
+        process: StoreNode | PdMember | LoadProcess | HelperProcess, kind: str,
+    ) -> SimContainer:  # fmt: skip
+        """Add a container to the engine."""
+        container = SimContainer(
+            id=self.engine.new_id(),
+            name=name,
+            image=image,
+            created=self.now,
+            labels=labels,
+            process=process,
+            netns=Netns(self.kernel.note_change),
+            limits=limits,
+        )
+        container.hostname = container.id[:12]
+        self.engine.containers[container.id] = container
+        self.usages[container.id] = ContainerUsage(self.kernel, container, kind)
+        return container
+
+    def find_network(self, name: str) -> Network:
+        """Find a network by name or id. Raises EngineRefusal 404."""
+        return self.engine.find_network(name)
+
+    # -- files -----------------------------------------------------------------------------------------------------
+
+    def _locate_file(self, container: SimContainer, path: str) -> tuple[str, str]:
+        """Return the volume that holds a path of a container, and the path on it; without a volume, the container's own
+        layer."""
+        owner = self.engine.containers.get(container.volumes_from, container)
+        for place, volume in owner.volumes.items():
+            if path.startswith(f"{place}/"):
+                return volume, path.removeprefix(place)
+        return owner.id, path
+
+    def write_file(self, container: SimContainer, path: str, size: int) -> None:
+        """Create a file of `size` bytes on the container's disk."""
+        disk, path = self._locate_file(container, path)
+        files, node = self.files.setdefault(disk, {}), self.find_store(container)
+        if node is not None:
+            node.set_disk(filler=node.disk.filler + size - files.get(path, 0))
+        files[path] = size
+
+    def has_file(self, container: SimContainer, path: str) -> bool:
+        """Return whether the file exists."""
+        disk, path = self._locate_file(container, path)
+        return path in self.files.get(disk, {})
+
+    def list_files(self, container: SimContainer, folder: str) -> list[str]:
+        """List the names of the files that were created in a folder, sorted."""
+        disk, inner = self._locate_file(container, f"{folder.rstrip('/')}/")
+        return sorted(p.removeprefix(inner) for p in self.files.get(disk, {}) if p.startswith(inner))
+
+    def remove_file(self, container: SimContainer, path: str) -> bool:
+        """Remove the file; return False if it does not exist."""
+        disk, path = self._locate_file(container, path)
+        files, node = self.files.get(disk, {}), self.find_store(container)
+        size = files.pop(path, None)
+        if size is not None and node is not None:
+            node.set_disk(filler=max(0, node.disk.filler - size))
+        return size is not None
+
+    # -- processor and control groups ------------------------------------------------------------------------------
+
+    def burn_cpu(self, container: SimContainer, workers: int) -> Callable[[], None]:
+        """Run busy loops in the control group of the container's target. Returns a function that ends them."""
+        parent = next((c for c in self.engine.containers.values() if c.id in container.cgroup_parent), container)
+        usage = self.usages.get(parent.id)
+        if usage is None:
+            return lambda: None
+        with self.kernel.change():
+            usage.burners += workers
+
+        def stop_burning() -> None:
+            nonlocal workers
+            with self.kernel.change():
+                usage.burners = max(0, usage.burners - workers)
+            workers = 0
+
+        return stop_burning
+
+    def write_control_file(self, file: str, text: str) -> None:
+        """Write to a file of a control group. Only the disk throttle of a store has an effect."""
+        throttle = parse_throttle(file, text)
+        none = throttle is not None and throttle[1] == float("inf")
+        self.control_files[file] = "" if none else text
+        node = next((n for n in self.stores.values() if throttle and n.container.id.startswith(throttle[0])), None)
+        if throttle is not None and node is not None:
+            node.set_disk(write_rate=throttle[1])
+
+    # -- faults that have no engine call -----------------------------------------------------------------------------
+
+    def crash(self, container: SimContainer, code: int = 137, oom: bool = False) -> None:
+        """End the process by itself, or by a kill from the host: no `kill` event is sent, and the restart policy
+        applies."""
+        self.engine.end_process(container, code, oom)
+
+    # -- updates -----------------------------------------------------------------------------------------------------
+
+    def _update_containers(self) -> None:
+        for id_ in [i for i in self.usages if i not in self.engine.containers]:
+            del self.usages[id_]
+            self.files.pop(id_, None)
+        for file in list(self.control_files):  # the control group disappears with its process
+            owner = next((c for c in self.engine.containers.values() if c.id in file), None)
+            if owner is None or not owner.alive:
+                del self.control_files[file]
+                if owner is not None and isinstance(owner.process, StoreNode):
+                    owner.process.set_disk(write_rate=float("inf"))
+        for usage in self.usages.values():
+            usage.refresh()
+
+    def _schedule_oom_kills(self) -> None:
+        for usage in self.usages.values():
+            if usage.container.limits.memory > 0:
+                usage.schedule_oom_kill(self._build_oom_killer(usage.container))
+
+    def _build_oom_killer(self, container: SimContainer) -> Callable[[], None]:
+        def kill_if_out_of_memory() -> None:
+            usage = self.usages.get(container.id)
+            wait = usage.estimate_oom_delay() if usage else None
+            if wait is None:
+                return
+            if wait > 0.1 or not container.running:
+                self.kernel.call_later(max(0.5, wait), kill_if_out_of_memory)
+            else:
+                self.engine.end_process(container, 137, oom=True)
+
+        return kill_if_out_of_memory
+
 
 PD_PORT = 2379
 # These published ports are only entries of the engine; the wire layer replaces them with real ones.
@@ -25,7 +282,7 @@ IMAGE_SPECS = (
 FIRST_REGION_ID = 1000  # as in tests/records/pd-api-samples
 
 
-def build_cluster(world: EmptyWorld) -> None:
+def _build_cluster(world: World) -> None:
     """Add images, network, PD, stores, regions and load, and then update every part of the world."""
     _add_images(world)
     network = _add_networks(world)
@@ -39,13 +296,13 @@ def build_cluster(world: EmptyWorld) -> None:
         world.load.start_running()
 
 
-def _add_images(world: EmptyWorld) -> None:
+def _add_images(world: World) -> None:
     for tag, size, entry in IMAGE_SPECS:
         id_ = "sha256:" + world.engine.new_id()
         world.engine.images[id_] = Image(id_, tag, world.now - 86_400, size, entrypoint=entry)
 
 
-def _add_networks(world: EmptyWorld) -> Network:
+def _add_networks(world: World) -> Network:
     spec = world.spec
     for name, driver in (("bridge", "bridge"), ("host", "host"), ("none", "null")):
         subnet, gateway = ("172.17.0", "172.17.0.1") if name == "bridge" else ("", "")
@@ -63,7 +320,7 @@ def _add_networks(world: EmptyWorld) -> Network:
     return network
 
 
-def _build_labels(world: EmptyWorld, service: str) -> dict[str, str]:
+def _build_labels(world: World, service: str) -> dict[str, str]:
     return {
         "chaos-console.allow": "true",
         "com.docker.compose.config-hash": f"{world.kernel.chance('ids').getrandbits(256):064x}",
@@ -75,7 +332,7 @@ def _build_labels(world: EmptyWorld, service: str) -> dict[str, str]:
     }
 
 
-def _mark_running(world: EmptyWorld, network: Network, container: SimContainer, service: str, address: str) -> None:
+def _mark_running(world: World, network: Network, container: SimContainer, service: str, address: str) -> None:
     """Attach the container to the network, and mark it as running since the world began."""
     endpoint = NetworkEndpoint(
         network.name, (container.name, service), world.engine.new_id(), address, address, build_mac_address(address)
@@ -87,12 +344,11 @@ def _mark_running(world: EmptyWorld, network: Network, container: SimContainer, 
     container.pid = 2000 + 97 * len(world.engine.containers)
 
 
-def _find_image(world: EmptyWorld, tag_part: str) -> Image:
+def _find_image(world: World, tag_part: str) -> Image:
     return next(i for i in world.engine.images.values() if tag_part in i.tag)
 
 
-def _add_members(world: EmptyWorld, network: Network, next_address: object) -> None:
-    assert callable(next_address)
+def _add_members(world: World, network: Network, next_address: Callable[[], str]) -> None:
     ids = world.kernel.chance("pd-id")
     names = [f"pd{i}" for i in range(world.spec.members)]
     cluster = ",".join(f"{n}=http://{n}:2380" for n in names)
@@ -120,8 +376,7 @@ def _add_members(world: EmptyWorld, network: Network, next_address: object) -> N
         _mark_running(world, network, container, name, next_address())
 
 
-def _add_stores(world: EmptyWorld, network: Network, next_address: object) -> None:
-    assert callable(next_address)
+def _add_stores(world: World, network: Network, next_address: Callable[[], str]) -> None:
     spec = world.spec
     endpoints = ",".join(f"pd{i}:2379" for i in range(spec.members))
     phases = world.kernel.chance("phases")
@@ -158,7 +413,7 @@ def _add_stores(world: EmptyWorld, network: Network, next_address: object) -> No
         world.pd.stores.update_disk(meta, node)
 
 
-def _add_regions(world: EmptyWorld) -> None:
+def _add_regions(world: World) -> None:
     spec, ids = world.spec, sorted(world.stores)
     cuts = find_split_keys(spec.records, spec.regions)
     peers_each = min(spec.replicas, len(ids))
@@ -177,8 +432,7 @@ def _add_regions(world: EmptyWorld) -> None:
         world.pd.stores.add_region(region)
 
 
-def _add_load(world: EmptyWorld, network: Network, next_address: object) -> None:
-    assert callable(next_address)
+def _add_load(world: World, network: Network, next_address: Callable[[], str]) -> None:
     process = world.load
     name = "ycsb"
     container = world.register_container(
@@ -198,27 +452,19 @@ def _add_load(world: EmptyWorld, network: Network, next_address: object) -> None
     _mark_running(world, network, container, name, next_address())
 
 
-def _mount_volume(world: EmptyWorld, container: SimContainer, service: str) -> None:
+def _mount_volume(world: World, container: SimContainer, service: str) -> None:
     """Mount a volume of its own for the data of the container, as Compose does."""
     name = f"{world.spec.project}_{service}"
     container.volumes["/data"], container.binds = name, (f"{name}:/data:rw",)
 
 
-def _build_container_name(world: EmptyWorld, service: str) -> str:
+def _build_container_name(world: World, service: str) -> str:
     return world.spec.separator.join((world.spec.project, service, "1"))
 
 
-def _elect_pd_leader(world: EmptyWorld) -> None:
+def _elect_pd_leader(world: World) -> None:
     """Give PD a leader from the beginning."""
     for member in world.pd.members.values():
         member.start_serving()
     first = world.kernel.chance("pd").choice(sorted(world.pd.members))
     world.pd.elections.install_leader(world.pd.members[first])
-
-
-class World(EmptyWorld):
-    """A whole cluster. The same spec and the same commands at the same times give the same world, event for event."""
-
-    def __init__(self, spec: ClusterSpec | None = None) -> None:
-        super().__init__(spec)
-        build_cluster(self)

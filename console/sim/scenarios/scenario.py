@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from console.boundary import caps, file_bytes, toml_text
+from console.boundary import caps, text_file, toml_text
 from console.model.incident import Vantage
 from console.model.vocabulary import FaultWord
 
@@ -107,7 +107,7 @@ def load_scenarios(folder: Path = SCENARIO_FOLDER) -> dict[str, Scenario]:
 def read_scenario(path: Path) -> Scenario:
     """Return the scenario in one file. Raises BadScenario."""
     try:
-        data = toml_text.decode_toml(file_bytes.read_file(path, caps.SETTINGS_FILE), caps.SETTINGS_FILE)
+        data = toml_text.decode_toml(text_file.read_file(path, caps.SETTINGS_FILE), caps.SETTINGS_FILE)
     except (OSError, ValueError) as error:
         raise BadScenario(f"{path.name}: {error}") from error
     return _build_scenario(_Table(path.name, data))

@@ -15,7 +15,7 @@ import sys
 from collections.abc import Callable
 from enum import StrEnum
 
-from console.boundary.peer_owner import is_foreign_user
+from console.boundary.signed_request import is_foreign_user
 
 MAX_BACKLOG = 1024
 MAX_CONNECTIONS = 512

@@ -11,10 +11,10 @@ from random import SystemRandom
 
 from aiohttp import web
 
-from console.model.open_files import allow_files_for
+from console.model.own_process import allow_files_for
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.pd.member import CLIENT_PORT, PdMember
-from console.sim.physics.store.ports import STATUS_PORT, STORE_PORT
+from console.sim.physics.store.numbers import STATUS_PORT, STORE_PORT
 from console.sim.physics.store.store import StoreNode
 from console.sim.physics.world import World
 from console.sim.wire.pd.server import PdPort

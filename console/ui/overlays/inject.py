@@ -13,8 +13,7 @@ from console.model.component import (
 )
 from console.model.fault import Fault
 from console.model.view import View
-from console.tikv.names import find_role
-from console.tikv.selectors import ROLES_BY_SELECTOR, WHOLE_PD
+from console.tikv.names import ROLES_BY_SELECTOR, WHOLE_PD, find_role
 from console.ui.messages import Notice
 from console.ui.panes.faults import build_entry_line
 from console.ui.styled_text import EMPTY_LINE, Line, fit_words, line

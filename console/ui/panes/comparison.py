@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import pairwise
 
-from console.model.report import Comparison, ComparisonRow
+from console.model.listed_rows import Comparison, ComparisonRow
 from console.ui.formatting import format_count
 from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, pad, wrap
 from console.ui.table import Column, Grid, fit_column, fit_grid

@@ -5,8 +5,14 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, cast
 
-from console.model.advice import RULES_AUTHOR
-from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus, Hypothesis, format_confidence
+from console.model.diagnosis import (
+    RULES_AUTHOR,
+    Diagnosis,
+    DiagnosisRun,
+    DiagnosisStatus,
+    Hypothesis,
+    format_confidence,
+)
 from console.model.fault import Injection
 from console.model.text import clean_block
 from console.model.view import View

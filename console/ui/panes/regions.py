@@ -6,7 +6,7 @@ from collections import Counter
 
 from textual.reactive import reactive
 
-from console.model.cluster import Cluster
+from console.model.cluster import Cluster, PdRegion
 from console.model.component import natural_sort_key
 from console.model.component_health import is_unable_to_lead
 from console.model.region_health import (
@@ -17,7 +17,6 @@ from console.model.region_health import (
     judge_regions,
     name_store,
 )
-from console.model.region_list import PdRegion
 from console.model.standing_trouble import is_tombstone
 from console.model.text import pluralize
 from console.model.view import View

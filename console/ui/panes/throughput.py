@@ -6,8 +6,8 @@ from collections import Counter, deque
 
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Interval
-from console.model.run_effects import ERROR_CLASSES
-from console.model.store_latency import measure_stores_p99_ms
+from console.model.experiment import ERROR_CLASSES
+from console.model.measures import measure_stores_p99_ms
 from console.ui.formatting import (
     LATENCY_NOISE,
     OPS_NOISE,

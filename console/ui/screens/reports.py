@@ -6,7 +6,7 @@ from textual import on
 from textual.app import ComposeResult
 
 from console.model.experiment import shorten_status
-from console.model.report import Comparison, ReportEntry
+from console.model.listed_rows import Comparison, ReportEntry
 from console.model.text import format_utc, pluralize
 from console.ui.keys import Where, build_bindings
 from console.ui.markdown import render_markdown

@@ -6,8 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from console.demo.tape.cast_file import format_tape
-from console.demo.tape.output_file import NotWritable, check_path, write_tape
+from console.demo.tape.output_file import NotWritable, check_path, format_tape, write_tape
 
 
 @pytest.mark.parametrize("version", [2, 3])

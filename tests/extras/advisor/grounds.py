@@ -8,7 +8,7 @@ from dataclasses import replace
 from console.extras.advisor.advisor import Advisor
 from console.extras.advisor.conversation import Conversations
 from console.extras.advisor.fact import FactSources
-from console.model.advice import Advice, AttachedFile
+from console.model.diagnosis import Advice, AttachedFile
 from console.model.view import View
 from console.session.run_reports import Reports
 from console.session.search_desk import SearchDesk

@@ -11,8 +11,7 @@ from typing import Any
 import pytest
 
 from console.extras.advisor.recorded import add_recording
-from console.model.advice import RULES_AUTHOR, Advice
-from console.model.diagnosis import DiagnosisStatus
+from console.model.diagnosis import RULES_AUTHOR, Advice, DiagnosisStatus
 from console.settings import AdvisorSettings as Budget
 from console.settings import DiagnoseSettings, Settings
 from console.sim.wire.anthropic.server import ModelBehaviour, ModelEndpoint

@@ -15,8 +15,7 @@ from console.extras.advisor.fact import FactSources
 from console.extras.advisor.manual_index import read_whole_sections
 from console.extras.advisor.prompts import BadMode, find_flaws, load_modes, read_mode
 from console.extras.advisor.topics import SECTION_TOPICS
-from console.model.advice import RULES_AUTHOR
-from console.model.diagnosis import DiagnosisStatus
+from console.model.diagnosis import RULES_AUTHOR, DiagnosisStatus
 from console.session.run_reports import Reports
 from console.session.search_desk import SearchDesk
 from console.session.tickets import Tickets

@@ -16,8 +16,7 @@ from console.extras.advisor.proposals import PROPOSABLE_COMMANDS
 from console.faults.fault_catalogue import FAULTS
 from console.model.diagnosis import DiagnosisStatus
 from console.model.fault import InjectionState
-from console.model.listed_rows import FoundIn, SearchResult
-from console.model.report import ReportEntry
+from console.model.listed_rows import FoundIn, ReportEntry, SearchResult
 from console.model.ticket import Ticket
 from console.model.view import Level, View
 from console.session.search_desk import SearchDesk

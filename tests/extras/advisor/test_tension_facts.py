@@ -11,8 +11,7 @@ import pytest
 from console.extras.advisor.fact import AdviceRequest, FactSources
 from console.extras.advisor.tension_facts import FIGURE_READERS, NOT_MEASURED, describe_tension, load_tensions
 from console.extras.advisor.wording import Question
-from console.model.advice import Advice
-from console.model.diagnosis import DiagnosisStatus
+from console.model.diagnosis import Advice, DiagnosisStatus
 from console.model.fault import Injection
 from console.storage import audit
 from console.storage.advice import add_advice

@@ -16,7 +16,7 @@ from console.extras.drills.other_terminal import (
     send_request,
     serve_drill,
 )
-from console.model.drill_sheet import DrillSheet
+from console.model.view import DrillSheet
 
 
 class Drill:

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from console.model.drill_sheet import DrillEntry
+from console.model.view import DrillEntry
 from tests.ui import fakes
 from tests.ui.driving import open_app
 

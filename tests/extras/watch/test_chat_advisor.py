@@ -8,8 +8,7 @@ from typing import Any, cast
 
 from console.extras.watch.chat.slash_commands import build_commands
 from console.extras.watch.chat_advisor import ChatAdvisor
-from console.model.advice import Advice, Proposal
-from console.model.diagnosis import DiagnosisStatus
+from console.model.diagnosis import Advice, DiagnosisStatus, Proposal
 from console.session.live import Session
 from tests.ui import fakes
 

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from console.cli.main import run
-from console.sim.evaluate import eval_report, harness, thresholds
+from console.sim.evaluate import eval_report, harness
 from console.sim.evaluate.eval_case import EvalCase, build_case, build_control, build_suite
 from console.sim.evaluate.flight import FlightIncident, FlightResult, ModeResult, run_flight
 from console.sim.evaluate.score import (
@@ -127,9 +127,9 @@ def test_result_page_and_floors() -> None:
     page = eval_report.render_markdown(result)
     assert "## data-plane" in page
     assert "chance" in page
-    assert thresholds.list_violations(result) == []
+    assert eval_report.list_violations(result) == []
     result["modes"]["data-plane"]["both_top1"] = 0.1
-    assert thresholds.list_violations(result) == ["data-plane: both_top1 is 0.10, below 0.80"]
+    assert eval_report.list_violations(result) == ["data-plane: both_top1 is 0.10, below 0.80"]
 
 
 def test_the_command_writes_both_forms(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

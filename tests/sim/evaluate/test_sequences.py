@@ -7,10 +7,9 @@ from itertools import pairwise
 
 import pytest
 
-from console.sim.evaluate.eval_report import render_markdown
+from console.sim.evaluate.eval_report import list_violations, render_markdown
 from console.sim.evaluate.harness import build_result
 from console.sim.evaluate.sequences import SequenceResult, plan_sequence, run_sequence, summarize_sequences
-from console.sim.evaluate.thresholds import list_violations
 
 STORES, MEMBERS = ("tikv0", "tikv1", "tikv2"), ("pd0", "pd1", "pd2")
 

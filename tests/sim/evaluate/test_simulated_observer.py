@@ -10,7 +10,7 @@ from console.cluster import fold_all
 from console.detect import reduce_to_data_plane
 from console.model.observation import HttpAnswer, Observation, Reach
 from console.sim.evaluate.simulated_observer import SimObserver, Style
-from console.sim.physics.kernel.spec import ClusterSpec
+from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
 
 

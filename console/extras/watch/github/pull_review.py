@@ -19,7 +19,7 @@ from console.boundary.text_file import decode_text
 from console.boundary.web_api import ApiError
 from console.extras.advisor.checks import diff_file, format_weaknesses
 from console.extras.advisor.file_facts import check_material
-from console.model.advice import AttachedFile
+from console.model.diagnosis import AttachedFile
 from console.model.finite_number import parse_whole
 from console.model.text import clean_line, escape_markdown
 from console.settings import GitHubSettings

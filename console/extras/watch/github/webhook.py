@@ -15,7 +15,7 @@ from typing import Any
 from console.boundary import caps, json_text
 from console.boundary.shapes import read_list, read_mapping
 from console.boundary.signed_request import Forbidden, Reply, check_hmac, lower_header_names
-from console.model.repository_event import RepositoryEvent
+from console.model.session_events import RepositoryEvent
 from console.model.text import clean_line
 
 from .pull_review import PullRequest, find_pull_request

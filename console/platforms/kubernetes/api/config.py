@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 import msgspec
 from msgspec import Struct, field
 
-from console.boundary import caps, file_bytes, json_text, text_file, yaml_text
+from console.boundary import caps, json_text, text_file, yaml_text
 from console.boundary.shapes import read_mapping
 from console.model.platform import PlatformError
 from console.model.text import clean_line
@@ -130,7 +130,7 @@ def load_access(context: str = "", namespace: str = "", files: Sequence[Path] = 
 def list_files() -> list[Path]:
     """Return the files that kubectl reads."""
     named = [Path(p) for p in os.environ.get("KUBECONFIG", "").split(os.pathsep) if p]
-    return [p.absolute() for p in (named or [Path.home() / ".kube" / "config"]) if file_bytes.has_file(p)]
+    return [p.absolute() for p in (named or [Path.home() / ".kube" / "config"]) if text_file.has_file(p)]
 
 
 class _MergedFiles:
@@ -255,7 +255,7 @@ def _find_flaw(user: UserEntry) -> str:
 
 def _load_service_account(namespace: str) -> KubeAccess | None:
     host, port = os.environ.get("KUBERNETES_SERVICE_HOST", ""), os.environ.get("KUBERNETES_SERVICE_PORT", "443")
-    if not host or not file_bytes.has_file(SERVICE_ACCOUNT / "token"):
+    if not host or not text_file.has_file(SERVICE_ACCOUNT / "token"):
         return None
     try:
         server = _parse_server(f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}")
@@ -270,7 +270,7 @@ def _load_service_account(namespace: str) -> KubeAccess | None:
 def read_file(path: Path, named_by: str = "") -> bytes:
     """Return a kubeconfig, or the file of its field `named_by`. Raises PlatformError."""
     try:
-        return file_bytes.read_file(path, caps.KUBECONFIG)
+        return text_file.read_file(path, caps.KUBECONFIG)
     except (OSError, ValueError) as error:
         origin = f"the kubeconfig's {named_by} " if named_by else ""
         raise PlatformError(clean_line(f"{origin}{path}: {getattr(error, 'strerror', error)}")) from error

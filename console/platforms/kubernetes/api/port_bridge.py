@@ -18,7 +18,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from console.boundary import caps
-from console.boundary.peer_owner import is_foreign_user
+from console.boundary.signed_request import is_foreign_user
 from console.model.observation import PROXY_AWAY, PROXY_FORBIDS
 from console.model.platform import PlatformError
 from console.tikv.tls import NO_TLS, PLAIN_TO_TLS

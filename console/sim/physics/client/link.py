@@ -13,7 +13,7 @@ from console.sim.physics.network.fabric import ConnectionState
 from . import log_lines as text
 
 if TYPE_CHECKING:
-    from console.sim.physics.store.peer import Peer
+    from console.sim.physics.store.raft import Peer
 
 
 class ConnectionLoss(StrEnum):

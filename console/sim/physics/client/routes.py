@@ -10,9 +10,8 @@ from dataclasses import dataclass
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.kernel.kernel import SimKernel
 from console.sim.physics.network.fabric import Fabric
-from console.sim.physics.store.peer import Peer
-from console.sim.physics.store.ports import STORE_PORT
-from console.sim.physics.store.raft import Raft
+from console.sim.physics.store.numbers import STORE_PORT
+from console.sim.physics.store.raft import Peer, Raft
 from console.sim.physics.store.region import Region
 
 from .link import StoreLink

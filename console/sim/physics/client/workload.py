@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.engine.usage import ContainerUsage
-from console.sim.physics.kernel.kernel import SimKernel
+from console.sim.physics.kernel.kernel import ClusterSpec, SimKernel
 from console.sim.physics.kernel.noise import Capacity, DelayNoise
 from console.sim.physics.store.raft import Raft
 from console.sim.physics.store.service import (
+    BYTES_IN,
+    BYTES_OUT,
+    CPU_PER_COPY,
+    CPU_PER_OP,
+    DISK_BYTES_PER_UPDATE,
+    IDLE_FACTOR,
     MACHINE_OPS,
     READ_SIGMA,
     READ_US,
@@ -24,14 +30,91 @@ from console.sim.physics.store.service import (
     StoreService,
 )
 
-from .closed_loop import calculate_speed
+from .histogram import YcsbRun
 from .log_lines import format_exhausted_backoff
 from .other_clients import ForeignLoads
 from .pd_client import PdConnection
 from .routes import Routes
 from .threads import NO_TIMESTAMP_REGION, LoadThread, LoadThreads
-from .traffic import CLIENT_CPU_PER_OP, UsageBooking
-from .ycsb_run import YcsbRun
+
+CLIENT_CPU_PER_OP = 60e-6  # of go-ycsb itself [between the two machines of tests/records/]
+COPY_BYTES = 120  # one update on its way to a follower [inference]
+MAX_BOOKED_FOLLOWERS = 12  # with more stores the part of each follower is too small to matter
+
+
+class UsageBooking:
+    """Adds operations to the usage counters of containers."""
+
+    def __init__(self, spec: ClusterSpec, raft: Raft, usages: dict[str, ContainerUsage]) -> None:
+        self.spec = spec
+        self.raft = raft
+        self.usages = usages
+
+    def book_store(self, store: int, ops: float, writes: float) -> None:
+        """Add `ops` operations that a leader served, `writes` of them updates, which its followers copied."""
+        stores = self.raft.stores
+        copies = max(0, min(self.spec.replicas, len(stores)) - 1)
+        usage = self.usages[stores[store].container.id].meters
+        usage["cpu"].add(ops * CPU_PER_OP)
+        usage["rx"].add(ops * BYTES_IN)
+        usage["tx"].add(ops * BYTES_OUT + writes * copies * COPY_BYTES)
+        usage["write"].add(writes * DISK_BYTES_PER_UPDATE)
+        if len(stores) > MAX_BOOKED_FOLLOWERS or len(stores) < 2:
+            return
+        share = writes * copies / (len(stores) - 1)
+        for peer, node in stores.items():
+            if peer != store and node.serving:
+                follower = self.usages[node.container.id].meters
+                follower["cpu"].add(share * CPU_PER_COPY)
+                follower["rx"].add(share * COPY_BYTES)
+                follower["write"].add(share * DISK_BYTES_PER_UPDATE)
+                node.counters.append.add(share, node.disk.sync_s)
+
+    def book_client(self, client: SimContainer, ops: float) -> None:
+        """Add the work of the load generator itself."""
+        usage = self.usages[client.id].meters
+        usage["cpu"].add(ops * CLIENT_CPU_PER_OP)
+        usage["rx"].add(ops * BYTES_OUT)
+        usage["tx"].add(ops * BYTES_IN)
+
+
+READ_MEAN_FACTOR, UPDATE_MEAN_FACTOR = 1.31, 1.23  # mean over median of the two log-normals with their tails
+TXN_FACTOR = 2.2  # tests/records/go-ycsb/txnpdkill: 50th 1,600 us where raw has 700
+
+
+def calculate_speed(
+    spec: ClusterSpec,
+    stores: Collection[tuple[float, StoreService]],
+    factor: float,
+    active: int,
+    client_cap: float,
+    others: float = 0.0,
+    delay_factor: float = 1.0,
+) -> tuple[float, float]:
+    """Return the operations/s of `active` threads, and the factor on the base latencies.
+
+    `stores`: (share of all operations, service) of the usable stores; `factor`: the present speed of the world, 1 being
+    the usual one; `client_cap`: operations/s that the client's own CPU allows; `others`: operations/s that other
+    clients would do; `delay_factor`: the added delays relative to their mean. By Little's law threads = rate x mean
+    latency, up to these limits.
+    """
+    usable = sum(share for share, _ in stores)
+    r = spec.read_share
+    txn = TXN_FACTOR if spec.mode == "txn" else 1.0
+    base = (r * READ_US * READ_MEAN_FACTOR + (1 - r) * UPDATE_US * UPDATE_MEAN_FACTOR) * 1e-6 * txn / factor
+    extra = delay_factor * sum(share / usable * s.get_mean_delay(r) for share, s in stores)
+    free = active / (base + extra)
+    cap = min((s.max_ops * usable / share for share, s in stores if share > 0), default=float("inf"))
+    machine = MACHINE_OPS * factor
+    if others > 0 and free + others > machine:
+        machine *= free / (free + others)  # each client gets a share in proportion to its demand
+    speed = min(free, cap, machine, client_cap)
+    if speed <= 0:
+        return 0.0, 1.0
+    wanted = min(speed, spec.target) if spec.target else speed
+    stretch = max(1.0, (active / speed - extra) / base)
+    scale = (IDLE_FACTOR + (1 - IDLE_FACTOR) * min(1.0, wanted / free)) * stretch * txn / max(0.3, factor)
+    return speed, scale
 
 
 class SimWorkload:

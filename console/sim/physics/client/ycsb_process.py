@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from console.sim.physics.engine.containers import SimContainer
+from console.sim.physics.engine.containers import SimContainer, format_log_line
 from console.sim.physics.engine.engine import SimEngine
-from console.sim.physics.engine.log import format_log_line
 from console.sim.physics.kernel.kernel import SimKernel
 
 from . import log_lines

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from console.sim.physics.kernel.spec import ClusterSpec
+from console.sim.physics.kernel.kernel import ClusterSpec
 
 from .histogram import Histogram, round_up_to_hdr
 

@@ -2,13 +2,47 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 
 from console.sim.physics.kernel.event_queue import Operation
 from console.sim.physics.kernel.kernel import SimKernel
 
 from .containers import Image, Network, SimContainer
-from .events import EventBus, SimEngineEvent
+
+MAX_PAST_EVENTS = 2_000  # the real engine keeps the last 256 for `since`; more of them help late readers
+
+
+@dataclass(frozen=True, slots=True)
+class SimEngineEvent:
+    """An event. `kind`: container or network; `attributes` as in Actor.Attributes; `at_ns`: Unix nanoseconds."""
+
+    kind: str
+    action: str
+    actor: str
+    attributes: Mapping[str, str]
+    at_ns: int
+    host: str = ""  # of the container
+
+
+class EventBus:
+    """Passes every event to its listeners, and keeps the last ones."""
+
+    def __init__(self) -> None:
+        self.listeners: list[Callable[[SimEngineEvent], None]] = []
+        self._past: deque[SimEngineEvent] = deque(maxlen=MAX_PAST_EVENTS)
+
+    def publish(self, event: SimEngineEvent) -> None:
+        """Keep an event and pass it to all listeners."""
+        self._past.append(event)
+        for listener in list(self.listeners):
+            listener(event)
+
+    def list_past_events(self) -> tuple[SimEngineEvent, ...]:
+        """Return the events that are kept, oldest first."""
+        return tuple(self._past)
+
 
 SIGKILL_NUMBER = 9
 SIGTERM_NUMBER = 15

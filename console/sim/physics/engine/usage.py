@@ -5,9 +5,8 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
-from console.sim.physics.kernel.event_queue import SimTimer
+from console.sim.physics.kernel.event_queue import Meters, SimTimer
 from console.sim.physics.kernel.kernel import SimKernel
-from console.sim.physics.kernel.meter import Meters
 
 from .containers import SimContainer
 

@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from enum import StrEnum
 
-from console.sim.physics.engine.containers import SimContainer
+from console.sim.physics.engine.containers import SimContainer, format_log_line
 from console.sim.physics.engine.engine import SimEngine
-from console.sim.physics.engine.log import format_log_line
 from console.sim.physics.kernel.kernel import SimKernel
 
 CLIENT_PORT = 2379

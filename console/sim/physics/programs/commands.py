@@ -1,15 +1,82 @@
-"""The programs that containers and `exec` can run. It is a table, to which fault tools add their own."""
+"""The programs that containers and `exec` can run. It is a table, to which fault tools add their own.
+
+PD refuses a second store at an address that is in use. One with an address of its own would join the cluster; that
+is not modelled.
+"""
 
 from __future__ import annotations
 
 import shlex
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from console.sim.physics.engine.containers import SimContainer
 
 from .program import Machine, NoSuchProgram, Program, Result, run_program
-from .second_store import run_second_store
-from .ycsb_shell import run_ycsb_shell
+
+if TYPE_CHECKING:
+    from console.sim.physics.engine.containers import SimContainer
+
+TABLE_NAME = "usertable"
+REQUEST_TIMEOUT_S = 5.0  # a request without a leader fails after its back-offs
+
+
+def run_ycsb_shell(machine: Machine, container: SimContainer, lines: Sequence[str]) -> Result:
+    """Run `insert KEY FIELD=VALUE`, `read KEY` and `delete KEY`: one line of answer each, in go-ycsb's words."""
+    out, duration_s = "", 0.05
+    for words in (line.split() for line in lines if line.strip()):
+        command, key = words[0], words[1] if len(words) > 1 else ""
+        if command not in ("insert", "update", "read", "delete") or not key:
+            out += f'Error: unknown command "{command}" for "shell"\n'
+            continue
+        name = command.capitalize()
+        if not _is_key_served(machine, container, key):
+            out += f"{name} {key} failed context deadline exceeded\n"
+            duration_s += REQUEST_TIMEOUT_S
+            continue
+        out += _run_command(machine, name, key, words[2:])
+        duration_s += 0.002
+    return Result(out=out, duration_s=duration_s)
+
+
+def _run_command(machine: Machine, name: str, key: str, fields: Sequence[str]) -> str:
+    if name in ("Insert", "Update"):
+        machine.records[key] = dict(f.partition("=")[::2] for f in fields)
+        return f"{name} {key} ok\n"
+    if name == "Delete":
+        machine.records.pop(key, None)
+        return f"Delete {key} ok\n"
+    if key not in machine.records:
+        return f"Read empty for {key}\n"
+    return f"Read {key} ok\n" + "".join(f"{f}={v}\n" for f, v in machine.records[key].items())
+
+
+def _is_key_served(machine: Machine, container: SimContainer, key: str) -> bool:
+    """Return whether the key's region has a leader that can commit, and the client's container can reach it."""
+    full = f"{TABLE_NAME}:{key}".encode()
+    for region in machine.raft.regions.values():
+        if region.start <= full and (not region.end or full < region.end):
+            node = machine.raft.stores.get(region.leader)
+            reached = node is not None and node.serving and container.status == "running"
+            return reached and region.healthy
+    return False
+
+
+PD_CONTACT_S = 0.9  # creating folders, finding PD, getting an id
+
+
+def run_second_store(machine: Machine, container: SimContainer, argv: Sequence[str]) -> Result:
+    """Run `tikv-server --advertise-addr=HOST:PORT ...`."""
+    del container
+    address = next((a.partition("=")[2] for a in argv if a.startswith("--advertise-addr=")), "")
+    first = next((node for node in machine.raft.stores.values() if node.address == address), None)
+    if first is None:
+        return Result(duration_s=None)
+    message = f'duplicated store address: address:\\"{address}\\", already registered by id:{first.id}'
+    return Result(
+        1, err=f'[FATAL] [server.rs:1080] ["failed to start node: Grpc(\\"{message}\\")"]\n', duration_s=PD_CONTACT_S
+    )
+
 
 BYTES_BY_UNIT = {"": 1, "K": 1 << 10, "M": 1 << 20, "G": 1 << 30, "T": 1 << 40}
 

@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from console.sim.physics.kernel.kernel import SimKernel
-from console.sim.physics.kernel.spec import GIB
+from console.sim.physics.kernel.kernel import GIB, SimKernel
 
 # docs/facts/tikv.md 3.4: state checked every 60 s against reserve = max(5 GiB, 5 % of capacity); a full disk refuses
 # ordinary writes, reads go on.

@@ -5,6 +5,10 @@ from __future__ import annotations
 import math
 from functools import lru_cache
 
+STORE_PORT = 20160
+STATUS_PORT = 20180
+
+
 # tikv_grpc_msg_duration_seconds runs from 50 us to 104 s in steps of two; every third bound is kept here.
 GRPC_BOUNDS = (0.00005, 0.0004, 0.0008, 0.0016, 0.0032, 0.0128, 0.1024, 0.8192, 6.5536, 104.8576)
 LOG_BOUNDS = (0.0005, 0.001, 0.002, 0.004, 0.016, 0.064, 0.128, 0.512, 2.048, 16.384)

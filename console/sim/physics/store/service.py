@@ -5,12 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from console.sim.physics.engine.containers import SimContainer
-from console.sim.physics.kernel.spec import ClusterSpec
+from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.network.fabric import Fabric, estimate_retransmits, get_mean_wire_delay, get_steady_delay
 
-from .peer import Peer
-from .ports import STORE_PORT
-from .raft import Raft
+from .numbers import STORE_PORT
+from .raft import Peer, Raft
 
 # tests/records/ (8 threads, full speed): READ 50th 474, 90th 1177; UPDATE 50th 1033, 90th 2217; the tail beyond p99.9.
 READ_US, READ_SIGMA = 474.0, 0.72

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import math
 
-from console.sim.physics.kernel.meter import Meter
-from console.sim.physics.kernel.spec import ClusterSpec
+from console.sim.physics.kernel.event_queue import Meter
+from console.sim.physics.kernel.kernel import ClusterSpec
 
 from .disk import Disk
-from .peer import Peer
-from .raft import Raft
+from .raft import Peer, Raft
 
 RTT_BOUNDS_S = (0.0005, 0.001, 0.002, 0.004, 0.016, 0.064, 0.256, 1.0, 4.0)
 GAUGE_PERIOD_S = 10.0  # docs/facts/tikv.md 3.2: region_count and leader_missing every 10 s

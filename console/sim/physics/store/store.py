@@ -5,14 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol
 
-from console.sim.physics.engine.containers import SimContainer
-from console.sim.physics.engine.log import format_log_line
+from console.sim.physics.engine.containers import SimContainer, format_log_line
+from console.sim.physics.kernel.event_queue import Meters
 from console.sim.physics.kernel.kernel import SimKernel
-from console.sim.physics.kernel.meter import Meters
 
 from .disk import CHECK_PERIOD_S, Disk, SlowScore
-from .numbers import StoreCounters
-from .ports import STATUS_PORT, STORE_PORT
+from .numbers import STATUS_PORT, STORE_PORT, StoreCounters
 from .statistics import GAUGE_PERIOD_S, write_gauges
 
 if TYPE_CHECKING:

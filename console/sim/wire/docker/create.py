@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import re
 
-from console.sim.physics.engine.calls import parse_signal
+from console.sim.physics.engine.calls import check_limits, parse_signal
 from console.sim.physics.engine.containers import ContainerLimits, NetworkEndpoint, SimContainer
 from console.sim.physics.engine.engine import EngineRefusal
-from console.sim.physics.engine.limits import check_limits
 from console.sim.physics.engine.networks import build_mac_address, list_addresses
 from console.sim.physics.programs.helper import HelperProcess
 from console.sim.physics.world import World

@@ -9,8 +9,7 @@ from typing import Any
 
 from aiohttp import web
 
-from console.sim.physics.engine.engine import EngineRefusal
-from console.sim.physics.engine.events import SimEngineEvent
+from console.sim.physics.engine.engine import EngineRefusal, SimEngineEvent
 from console.sim.physics.world import World
 from console.sim.wire.clock import SimClock
 

@@ -7,8 +7,7 @@ import re
 from collections.abc import Iterable, Mapping
 
 from console.sim.physics.engine.containers import SimContainer
-from console.sim.physics.engine.engine import EngineRefusal
-from console.sim.physics.engine.events import SimEngineEvent
+from console.sim.physics.engine.engine import EngineRefusal, SimEngineEvent
 from console.sim.physics.world import World
 
 Filters = dict[str, list[str]]

@@ -6,9 +6,8 @@ from dataclasses import dataclass
 
 from aiohttp import web
 
-from console.sim.physics.engine.containers import SimContainer
+from console.sim.physics.engine.containers import LogLine, SimContainer
 from console.sim.physics.engine.engine import EngineRefusal
-from console.sim.physics.engine.log import LogLine
 from console.sim.physics.kernel.event_queue import Operation
 from console.sim.physics.kernel.kernel import format_rfc3339_ns
 from console.sim.physics.world import World

@@ -8,7 +8,7 @@ from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.kernel.kernel import format_rfc3339
 from console.sim.physics.world import World
 
-from .text import ZERO_TIME
+from .views import ZERO_TIME
 
 Json = dict[str, Any]
 PAGE_CACHE_BYTES = 24 << 20

@@ -6,11 +6,128 @@ import hashlib
 from typing import Any
 
 from console.sim.physics.engine.containers import Image, Network, NetworkEndpoint, SimContainer
-from console.sim.physics.kernel.kernel import format_rfc3339
+from console.sim.physics.kernel.kernel import SimKernel, format_rfc3339
 from console.sim.physics.world import World
 
-from .hostconfig import build_host_config
-from .text import format_command, format_moment, format_status
+ZERO_TIME = "0001-01-01T00:00:00Z"
+
+
+def format_duration(seconds: float) -> str:
+    """Format a duration as `docker ps` does."""
+    whole = int(seconds)
+    if whole < 1:
+        return "Less than a second"
+    if whole == 1:
+        return "1 second"
+    if whole < 60:
+        return f"{whole} seconds"
+    minutes = whole // 60
+    if minutes == 1:
+        return "About a minute"
+    if minutes < 60:
+        return f"{minutes} minutes"
+    hours = round(seconds / 3600)
+    if hours == 1:
+        return "About an hour"
+    for limit, unit, name in ((48, 1, "hours"), (336, 24, "days"), (1440, 168, "weeks"), (17520, 720, "months")):
+        if hours < limit:
+            return f"{hours // unit} {name}"
+    return f"{hours // 8760} years"
+
+
+def format_moment(kernel: SimKernel, at: float | None) -> str:
+    """Format a time of the world as the engine does."""
+    return ZERO_TIME if at is None else format_rfc3339(kernel.get_wall_time(at))
+
+
+def format_status(kernel: SimKernel, c: SimContainer) -> str:
+    """Format `Up 3 minutes (Paused)`, `Exited (137) 2 seconds ago` and so on."""
+    if c.alive:
+        up = f"Up {format_duration(kernel.now - (c.started_at or 0.0))}"
+        return f"{up} (Paused)" if c.status == "paused" else up
+    if c.status == "created":
+        return "Created"
+    ago = format_duration(kernel.now - (c.finished_at or 0.0))
+    word = "Restarting" if c.status == "restarting" else "Exited"
+    return f"{word} ({c.exit_code}) {ago} ago"
+
+
+def format_command(c: SimContainer) -> str:
+    """Format entry point and arguments as one line; an argument with blanks is quoted."""
+    words = [*(c.entrypoint or c.image.entrypoint), *(c.command or c.image.command)]
+    return " ".join(f"'{w}'" if " " in w else w for w in words)
+
+
+def build_host_config(c: SimContainer) -> dict[str, Any]:
+    """Build the object as a real 20.10.24 engine shows it."""
+    limits = c.limits
+    bindings = {f"{inner}/tcp": [{"HostIp": "127.0.0.1", "HostPort": str(outer)}] for inner, outer in c.ports.items()}
+    return {
+        "Binds": list(c.binds) or None,
+        "ContainerIDFile": "",
+        "LogConfig": {"Type": "json-file", "Config": {}},
+        "NetworkMode": c.network_mode,
+        "PortBindings": bindings,
+        "RestartPolicy": {"Name": limits.restart_policy, "MaximumRetryCount": limits.restart_max},
+        "AutoRemove": c.auto_remove,
+        "VolumeDriver": "",
+        "VolumesFrom": [c.volumes_from] if c.volumes_from else None,
+        "CapAdd": list(c.cap_add) or None,
+        "CapDrop": None,
+        "CgroupnsMode": "host",
+        "Dns": [],
+        "DnsOptions": [],
+        "DnsSearch": [],
+        "ExtraHosts": None,
+        "GroupAdd": None,
+        "IpcMode": "private",
+        "Cgroup": "",
+        "Links": None,
+        "OomScoreAdj": 0,
+        "PidMode": "",
+        "Privileged": False,
+        "PublishAllPorts": False,
+        "ReadonlyRootfs": False,
+        "SecurityOpt": None,
+        "UTSMode": "",
+        "UsernsMode": "",
+        "ShmSize": 67108864,
+        "Runtime": "runc",
+        "ConsoleSize": [0, 0],
+        "Isolation": "",
+        "CpuShares": limits.cpu_shares,
+        "Memory": limits.memory,
+        "NanoCpus": limits.nano_cpus,
+        "CgroupParent": c.cgroup_parent,
+        "BlkioWeight": limits.blkio_weight,
+        "BlkioWeightDevice": [],
+        "BlkioDeviceReadBps": [],
+        "BlkioDeviceWriteBps": [],
+        "BlkioDeviceReadIOps": [],
+        "BlkioDeviceWriteIOps": [],
+        "CpuPeriod": limits.cpu_period,
+        "CpuQuota": limits.cpu_quota,
+        "CpuRealtimePeriod": 0,
+        "CpuRealtimeRuntime": 0,
+        "CpusetCpus": limits.cpuset_cpus,
+        "CpusetMems": "",
+        "Devices": [],
+        "DeviceCgroupRules": None,
+        "DeviceRequests": None,
+        "KernelMemory": 0,
+        "KernelMemoryTCP": 0,
+        "MemoryReservation": limits.memory_reservation,
+        "MemorySwap": limits.memory_swap,
+        "MemorySwappiness": None,
+        "OomKillDisable": False,
+        "PidsLimit": limits.pids or None,
+        "Ulimits": [],
+        "CpuCount": 0,
+        "CpuPercent": 0,
+        "IOMaximumIOps": 0,
+        "IOMaximumBandwidth": 0,
+    }
+
 
 Json = dict[str, Any]
 

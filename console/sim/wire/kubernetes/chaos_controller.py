@@ -12,8 +12,8 @@ from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.kernel.kernel import format_rfc3339
 from console.sim.physics.programs.chx import run_chx
 
-from .kube_state import KubeState
 from .pod_objects import NAMESPACE
+from .state import KubeState
 
 KIND_BY_RESOURCE = {
     "podchaos": "PodChaos", "networkchaos": "NetworkChaos", "stresschaos": "StressChaos", "iochaos": "IOChaos",

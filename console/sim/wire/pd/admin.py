@@ -7,8 +7,7 @@ from typing import Any
 
 from console.sim.physics.pd.config import ConfigError
 from console.sim.physics.pd.schedule import KNOWN_SCHEDULERS
-from console.sim.physics.pd.slow_store_hold import SLOW_STORE_SCHEDULER, SlowStoreHold
-from console.sim.physics.pd.stores import NodeState, StoreState
+from console.sim.physics.pd.stores import SLOW_STORE_SCHEDULER, NodeState, SlowStoreHold, StoreState
 from console.sim.physics.store.region import Region
 from console.sim.physics.world import World
 from console.sim.wire.http import WireAnswer, WireRequest, answer_pretty

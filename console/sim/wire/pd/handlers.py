@@ -6,12 +6,11 @@ from typing import Any
 
 from console.sim.physics.kernel.kernel import format_rfc3339_ns
 from console.sim.physics.pd.schedule import CHECKER_NAMES
-from console.sim.physics.pd.slow_store_hold import SLOW_STORE_SCHEDULER
-from console.sim.physics.pd.stores import StoreMeta, StoreState
+from console.sim.physics.pd.stores import SLOW_STORE_SCHEDULER, StoreMeta, StoreState
 from console.sim.wire.http import WireAnswer, answer_not_found, answer_pretty, normalize_number
 
 from . import admin, views
-from .question import PdCall, PdRoute
+from .views import PdCall, PdRoute
 
 
 def find_store(q: PdCall) -> StoreMeta | WireAnswer:

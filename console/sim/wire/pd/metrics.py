@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from console.sim.physics.pd.member import PdMember
 from console.sim.physics.pd.stores import UNHEALTHY_S, NodeState, StoreMeta, StoreState
 from console.sim.physics.world import World
-from console.sim.wire.prometheus import MetricsPage
+from console.sim.wire.http import MetricsPage
 
 Row = tuple[Mapping[str, str], float]
 REGION_CHECKS = {

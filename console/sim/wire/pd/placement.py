@@ -9,7 +9,7 @@ from console.sim.wire.http import WireAnswer, answer_pretty
 
 from .admin import parse_body
 from .handlers import find_store
-from .question import PdCall
+from .views import PdCall
 
 PEER_ROLES = ("voter", "leader", "follower", "learner")
 BAD_RULE_PREFIX = "[PD:placement:ErrRuleContent]invalid rule content, "

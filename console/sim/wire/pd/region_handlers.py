@@ -5,7 +5,7 @@ from __future__ import annotations
 from console.sim.wire.http import WireAnswer, WireRequest, answer_compact, answer_not_found, answer_pretty
 
 from . import regions
-from .question import PdCall
+from .views import PdCall
 
 
 def answer_region(q: PdCall) -> WireAnswer:

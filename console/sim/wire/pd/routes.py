@@ -12,7 +12,7 @@ from console.sim.wire.http import WireAnswer, WireRequest, answer_not_found, ans
 from . import admin, placement, regions, views
 from . import handlers as at
 from . import region_handlers as at_regions
-from .question import PdCall, PdRoute
+from .views import PdCall, PdRoute
 
 _ROUTE_TABLE: tuple[tuple[str, str, PdRoute], ...] = (
     ("GET", r"/stores", at.answer_stores),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable
 from random import Random
 from typing import Any
 
@@ -11,7 +12,24 @@ from console.sim.physics.pd.config import format_go_duration
 from console.sim.physics.pd.member import PdMember
 from console.sim.physics.pd.stores import StoreMeta, StoreState
 from console.sim.physics.world import World
-from console.sim.wire.http import normalize_number
+from console.sim.wire.http import WireAnswer, WireRequest, normalize_number
+
+
+class PdCall:
+    """A request to the leader: the world, the asked member, the request, and the parts of its path."""
+
+    def __init__(
+        self, world: World, member: PdMember, asked: WireRequest, part: tuple[str, ...], chance: Random
+    ) -> None:
+        self.world = world
+        self.member = member
+        self.wire_request = asked
+        self.path_parts = part
+        self.chance = chance
+
+
+PdRoute = Callable[[PdCall], WireAnswer]
+
 
 PD_VERSION = "8.5.5"
 GIT_HASH = "3f1b5e0c7a9d42e6b8f0a1c2d3e4f5a6b7c8d9e0"

@@ -8,7 +8,7 @@ from typing import Any
 from aiohttp import web
 
 from console.sim.physics.network.fabric import draw_wire_delay
-from console.sim.physics.store.ports import STATUS_PORT
+from console.sim.physics.store.numbers import STATUS_PORT
 from console.sim.physics.store.region import Region
 from console.sim.physics.store.store import StoreNode
 from console.sim.physics.world import World

@@ -13,7 +13,7 @@ import pytest
 from console.boundary.signed_request import Forbidden
 from console.extras.watch.github.pull_review import PullRequest
 from console.extras.watch.github.webhook import Webhook, parse_event
-from console.model.repository_event import RepositoryEvent
+from console.model.session_events import RepositoryEvent
 
 WEBHOOK_SECRET = "github-signs-with-this"
 NOW = 1_800_000_000.0

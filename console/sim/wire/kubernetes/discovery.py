@@ -1,7 +1,8 @@
-"""The description that the simulated API server gives of itself: `kubectl` reads it before it sends anything."""
+"""What `kubectl` asks the simulated API server first: its resources, and the rights of the user."""
 
 from __future__ import annotations
 
+import io
 from typing import Any
 
 from .chaos_controller import KIND_BY_RESOURCE
@@ -67,3 +68,39 @@ def _describe_group(group: str, group_version: str) -> dict[str, Any]:
 def _describe_resource(name: str, kind: str, verbs: tuple[str, ...], short: tuple[str, ...] = ()) -> dict[str, Any]:
     return {"name": name, "singularName": kind.lower(), "namespaced": True, "kind": kind, "verbs": list(verbs),
             "shortNames": list(short)}  # fmt: skip
+
+
+PROTOBUF_PREFIX = b"k8s\0"
+_ATTRIBUTES_PATH = (2, 2, 1)  # field numbers: the envelope's object, its spec, and the resourceAttributes there
+_FIELD_BY_ATTRIBUTE = {"verb": 2, "resource": 5, "subresource": 6}
+_WITH_LENGTH = 2  # wire type
+
+
+def decode_review(body: bytes) -> dict[str, Any]:
+    """Return a SelfSubjectAccessReview as JSON would have it. A damaged one asks for nothing."""
+    message = body.removeprefix(PROTOBUF_PREFIX)
+    for number in _ATTRIBUTES_PATH:
+        message = _read_field(message, number)
+    asked = {name: _read_field(message, n).decode(errors="replace") for name, n in _FIELD_BY_ATTRIBUTE.items()}
+    kind = {"apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview"}
+    return {**kind, "spec": {"resourceAttributes": asked}}
+
+
+def _read_field(message: bytes, number: int) -> bytes:
+    stream = io.BytesIO(message)
+    while tag := _read_varint(stream):
+        size = min(_read_varint(stream), len(message))
+        value = stream.read(size) if tag & 7 == _WITH_LENGTH else b""
+        if tag >> 3 == number:
+            return value
+    return b""
+
+
+def _read_varint(stream: io.BytesIO) -> int:
+    value = 0
+    for shift in range(0, 64, 7):
+        byte = int.from_bytes(stream.read(1))
+        value |= (byte & 0x7F) << shift
+        if byte < 0x80:
+            break
+    return value

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from console.sim.physics.engine.containers import SimContainer
-from console.sim.physics.engine.events import SimEngineEvent
+from console.sim.physics.engine.engine import SimEngineEvent
 from console.sim.physics.world import World
 
 from .pod_objects import build_pod, list_pod_containers

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import json
 import re
 from collections.abc import Awaitable, Callable
@@ -11,21 +13,67 @@ from typing import Any
 import aiohttp
 from aiohttp import web
 
-from console.sim.physics.engine.log import LogLine
+from console.sim.physics.engine.containers import LogLine
 from console.sim.physics.kernel.kernel import format_rfc3339
 from console.sim.physics.world import World
 from console.sim.wire.clock import SimClock
 from console.sim.wire.docker.stream import Pipe, write_pipe
 from console.sim.wire.http import BodyTooLong, WireRequest, read_request
 
-from . import kube_discovery, pod_ports
-from .access_review import PROTOBUF_PREFIX, decode_review
+from . import discovery
 from .chaos_controller import KIND_BY_RESOURCE, RECORDS_FINALIZER, ChaosController, ChaosRefusal
-from .kube_answers import KubeRefusal, answer_value, build_status
-from .kube_discovery import CHAOS_GROUP, CHAOS_VERSION, RIGHTS_KINDS, RIGHTS_VERSION
-from .kube_lists import TABLE_TYPE, KubeLists
-from .kube_state import KubeState
+from .discovery import CHAOS_GROUP, CHAOS_VERSION, PROTOBUF_PREFIX, RIGHTS_KINDS, RIGHTS_VERSION, decode_review
+from .lists import TABLE_TYPE, KubeLists, KubeRefusal, answer_value, build_status
 from .pod_objects import NAMESPACE, build_nodes, build_table
+from .state import KubeState
+
+PROXY_TIMEOUT_S = 30.0
+TUNNEL_PROTOCOL = "v4.channel.k8s.io"
+DATA_CHANNEL, ERROR_CHANNEL = b"\0", b"\1"
+PIECE_SIZE = 64 * 1024
+
+
+async def pass_request(asked: WireRequest, url: str) -> web.StreamResponse:
+    """Answer as the pod does. Raises aiohttp.ClientError, OSError and TimeoutError for a pod that does not answer."""
+    passed = {name: value for name, value in asked.headers.items() if name.lower().startswith("pd-")}
+    async with (
+        aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=PROXY_TIMEOUT_S)) as session,
+        session.request(asked.method, url, data=asked.body or None, headers=passed) as answer,
+    ):
+        headers = {"Content-Type": answer.content_type, "Date": answer.headers.get("Date", "")}
+        return web.Response(status=answer.status, body=await answer.read(), headers=headers)
+
+
+async def carry_bytes(request: web.BaseRequest, port: int, local_port: int) -> web.StreamResponse:
+    """Connect a WebSocket with a port. A closed port opens all the same, and an error follows."""
+    tunnel = web.WebSocketResponse(protocols=(TUNNEL_PROTOCOL,))
+    await tunnel.prepare(request)
+    for channel in (DATA_CHANNEL, ERROR_CHANNEL):
+        await tunnel.send_bytes(channel + port.to_bytes(2, "little"))
+    try:
+        reader, writer = await asyncio.open_connection("127.0.0.1", local_port)
+    except OSError as error:
+        await tunnel.send_bytes(ERROR_CHANNEL + f"error forwarding port {port}: {error}".encode())
+        await tunnel.close()
+        return tunnel
+
+    async def answer() -> None:
+        with contextlib.suppress(ConnectionError):
+            while piece := await reader.read(PIECE_SIZE):
+                await tunnel.send_bytes(DATA_CHANNEL + piece)
+            await tunnel.close()
+
+    answering = asyncio.create_task(answer())
+    try:
+        async for message in tunnel:
+            if isinstance(message.data, bytes) and message.data.startswith(DATA_CHANNEL):
+                writer.write(message.data[1:])
+                await writer.drain()
+    finally:
+        answering.cancel()
+        writer.close()
+    return tunnel
+
 
 _NAMED = rf"/api/v1/namespaces/{NAMESPACE}/pods"
 _CHAOS = rf"/apis/{CHAOS_VERSION}/namespaces/{NAMESPACE}/(\w+)"
@@ -110,10 +158,10 @@ class KubeServer:
         return answer_value({"major": "1", "minor": "34", "gitVersion": "v1.34.0-simulated", "platform": "linux/amd64"})
 
     async def _answer_discovery(self, _request: object, asked: WireRequest, *_: object) -> web.StreamResponse:
-        return answer_value(kube_discovery.describe_api(asked.path))
+        return answer_value(discovery.describe_api(asked.path))
 
     async def _answer_schema(self, _request: object, asked: WireRequest, *_: object) -> web.StreamResponse:
-        return answer_value(kube_discovery.describe_schema(asked.path))
+        return answer_value(discovery.describe_schema(asked.path))
 
     # -- what a person prepares: the label of the namespace, and the console's rights -------------------------------
 
@@ -220,7 +268,7 @@ class KubeServer:
         """Ask the pod's own port, which the simulated cluster serves on the loopback."""
         url = f"http://127.0.0.1:{self._find_port(parts[0], parts[1])}{parts[2] or '/'}?{request.query_string}"
         try:
-            return await pod_ports.pass_request(asked, url)
+            return await pass_request(asked, url)
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             why = "i/o timeout" if isinstance(error, TimeoutError) else "connect: connection refused"
             message = f"error trying to reach service: dial tcp {parts[0]}:{parts[1]}: {why}"
@@ -230,7 +278,7 @@ class KubeServer:
         self, request: web.BaseRequest, asked: WireRequest, parts: tuple[str, ...]
     ) -> web.StreamResponse:
         port = asked.get_parameter("ports")
-        return await pod_ports.carry_bytes(request, int(port or 0), self._find_port(parts[0], port))
+        return await carry_bytes(request, int(port or 0), self._find_port(parts[0], port))
 
     def _find_port(self, pod: str, port: str) -> int:
         """Return the local port that serves a pod's port, 0 for a closed one."""

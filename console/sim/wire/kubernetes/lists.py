@@ -1,4 +1,4 @@
-"""Lists of the simulated API server, and the watches that go on from them."""
+"""Answers of the simulated API server: single values, refusals, lists and watches."""
 
 from __future__ import annotations
 
@@ -11,10 +11,9 @@ from aiohttp import web
 from console.sim.wire.docker.stream import Pipe, write_pipe
 from console.sim.wire.http import WireRequest
 
-from .kube_answers import answer_value, build_status
-from .kube_discovery import CHAOS_VERSION
-from .kube_state import Change, KubeState
+from .discovery import CHAOS_VERSION
 from .pod_objects import build_table
+from .state import Change, KubeState
 
 TABLE_TYPE = "as=Table"
 
@@ -99,3 +98,20 @@ def _is_selected(value: dict[str, Any], asked: WireRequest) -> bool:
 
 def _format_line(kind: str, value: dict[str, Any]) -> bytes:
     return json.dumps({"type": kind, "object": value}, separators=(",", ":")).encode() + b"\n"
+
+
+class KubeRefusal(Exception):
+    """A refusal with its HTTP status and reason, which becomes a `Status` object."""
+
+    def __init__(self, code: int, reason: str, message: str) -> None:
+        super().__init__(message)
+        self.code, self.reason = code, reason
+
+
+def build_status(code: int, reason: str, message: str) -> dict[str, Any]:
+    return {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure", "message": message,
+            "reason": reason, "code": code}  # fmt: skip
+
+
+def answer_value(value: Any, status: int = 200) -> web.Response:
+    return web.Response(status=status, body=json.dumps(value).encode(), content_type="application/json")
