@@ -22,15 +22,15 @@ from pathlib import Path
 from typing import Any
 
 from console.faults import revert_procedure
+from console.model.platform import OpenError
 from console.platforms.docker.engine import EngineError, find_endpoint
-from console.platforms.docker.faults.kinds import KINDS
-from console.session.cluster_search import OpenError
 from console.session.factory import open_session
 from console.session.offline_revert import revert_labs
 from console.session.options import Options
 from console.storage import StorageError
 from tests.faults.bed import Bed, SimBed
 from tests.faults.crashing import CRASH_STEPS, MOMENTARY_STEPS
+from tests.faults.fixtures import KINDS
 from tests.faults.journal_file import kill_watchdog
 from tests.faults.shell import Shell
 from tests.faults.test_crash import Case, crash_console, snapshot_cluster, wait_until_reverted
@@ -57,9 +57,7 @@ async def run_crash(bed: Bed, home: Path, case: Case, way: str, was: tuple[Any, 
     try:
         await crash_console(bed, shell, case, watched=way == "watchdog")
         if way == "console":
-            console = await open_session(
-                Options(project=bed.project, docker_host=bed.docker_host, home=home, record=False)
-            )
+            console = await open_session(Options(project=bed.project, address=bed.docker_host, home=home, record=False))
             await console.start()
             await wait_until_reverted(bed, shell)
             await console.close("seen")

@@ -12,13 +12,12 @@ import click
 from console.cli.common import cluster_options
 from console.cli.main import COMMANDS_BY_SECTION, cli
 from console.faults.apply import MAX_LANDING_S
-from console.faults.platforms import PLATFORMS
 from console.faults.revert_procedure import END_PERIOD_S
 from console.faults.watchdog import CHECK_INTERVAL_S
 from console.model.fault import Fault, InjectionEvent
-from console.platforms.docker.faults.kinds import KINDS
 from console.session.game_master import GAME_MASTER_SPEC
 from console.ui.keys import KEY_TABLE, Key, list_keys
+from tests.faults.fixtures import KINDS, PLATFORMS
 
 DOCS_FOLDER = Path(__file__).resolve().parents[1] / "docs"
 

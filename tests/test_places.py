@@ -23,7 +23,6 @@ from console.detect.symptoms import SYMPTOMS, Standing
 from console.diagnose.signatures import Clue, load_signatures
 from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import FaultKind
-from console.faults.platforms import PLATFORMS
 from console.model.fault import DIAGNOSIS_WORDS
 from console.model.observation import LAB, Observation
 from console.model.vocabulary import (
@@ -37,12 +36,12 @@ from console.model.vocabulary import (
     is_correct_diagnosis,
 )
 from console.observe.record import FlightRecord
-from console.platforms.docker.faults.kinds import KINDS
 from console.session.replay.judge import build_report
 from console.sim.evaluate.eval_case import EvalCase
 from console.sim.evaluate.flight import FlightIncident, FlightResult, ModeResult
 from console.sim.evaluate.score import FlightScore, score_flight
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
+from tests.faults.fixtures import KINDS, PLATFORMS
 
 ROOT = Path(__file__).parent.parent
 CONTRACT = ROOT / "docs/flight-record.md"

@@ -16,6 +16,7 @@ import click
 
 from console.model.exit_codes import ExitCode
 from console.model.own_process import pause_garbage_collection
+from console.model.platform import OpenError, format_kube_address
 from console.model.quantity import parse_quantity
 from console.model.text import clean_line, clean_structure, describe_not_found
 
@@ -115,13 +116,18 @@ class ClusterCommand(click.Command):
         return super().parse_args(ctx, args)
 
 
+address_option = click.option(
+    "--docker-host", "--address", "docker_host", metavar="URL", help="Another engine, or another platform."
+)
+
+
 def cluster_options(command: F) -> F:
     """Add the options that choose the cluster and how it is observed."""
     for option in reversed(
         (
             click.option("--project", metavar="NAME", help="Compose project to work on."),
             click.option("--pd", "pd", metavar="URL[,URL]", help="PD addresses, for observing only."),
-            click.option("--docker-host", metavar="URL", help="Engine to use instead of the docker CLI's."),
+            address_option,
             click.option("--engine", "engines", metavar="HOST=CONTEXT", multiple=True, help="One engine of several."),
             click.option(
                 "--kube",
@@ -192,7 +198,7 @@ def build_options(
         project=project,
         cluster=cluster if project and cluster else "",
         pd=urls,
-        docker_host=docker_host,
+        address=docker_host or "",
         seed=seed,
         speed=speed,
         blind=blind,
@@ -206,8 +212,6 @@ def build_kube_address(context: str | None, namespace: str | None, cluster: str 
     """Return the address of a cluster on Kubernetes; without a context it is the current one. Raises Failure."""
     if any("/" in name for name in (namespace or "", cluster or "")):
         raise Failure("--namespace and --cluster take plain names", ExitCode.USAGE)
-    from console.platforms.kubernetes.namespace import format_kube_address
-
     return format_kube_address(context or "", namespace or "", cluster or "")
 
 
@@ -245,7 +249,6 @@ async def _run_until_signal(work: Coroutine[Any, Any, T]) -> T:
 async def start_session(options: Options) -> Session:
     """Open and start a session. Raises Failure."""
     with pause_garbage_collection():
-        from console.session.cluster_search import OpenError
         from console.session.factory import open_session
 
     try:

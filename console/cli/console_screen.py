@@ -88,7 +88,7 @@ def show_console(
     """Run the screen and return the exit code. `open_drill` opens the drill that was chosen on the screen, if any, once
     the console has closed."""
     with pause_garbage_collection():
-        from console.platforms.kubernetes.api.login_prompts import show_prompts_by
+        from console.boundary.login_prompts import show_prompts_by
         from console.settings import get_state_dir
         from console.ui.app import ConsoleApp
         from console.ui.app_runner import run_app

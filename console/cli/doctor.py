@@ -5,36 +5,25 @@ from __future__ import annotations
 import os
 import shlex
 import sys
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
 if TYPE_CHECKING:
-    from console.platforms.docker.engine import EngineEndpoint
-    from console.platforms.docker.lab import DockerLab
     from console.storage import Database
 
+from console.faults.platform import DoctorCheck, find_platform
 from console.model.exit_codes import ExitCode
+from console.model.platform import OpenError, PlatformError
 from console.model.text import clean_line
+from console.settings import Settings, SettingsError, get_config_path, get_state_dir, load_settings
+from console.tikv.tls import TlsError
 
-from .common import build_kube_address, emit_json, run_async
-
-MAX_CLOCK_LEAD_S = 2.0
-
-
-@dataclass(frozen=True, slots=True)
-class DoctorCheck:
-    """The result of one check. `ok` is None where it is only information; `remedy` says what would help."""
-
-    name: str
-    ok: bool | None
-    message: str
-    remedy: str = ""
+from .common import address_option, build_kube_address, emit_json, run_async
 
 
 @click.command()
-@click.option("--docker-host", metavar="URL", help="Engine to look at.")
+@address_option
 @click.option(
     "--kube", metavar="[CONTEXT]", is_flag=False, flag_value="", help="Check a cluster on Kubernetes instead."
 )
@@ -43,10 +32,8 @@ class DoctorCheck:
 @click.option("--json", "as_json", is_flag=True, help="A JSON list.")
 def doctor(docker_host: str | None, kube: str | None, namespace: str | None, cluster: str | None, as_json: bool) -> int:
     """Check what the console needs. Exit 0: all is there, 1: something is missing."""
-    if kube is not None or namespace or cluster:
-        platform = run_async(_check_kubernetes(build_kube_address(kube, namespace, cluster)))
-    else:
-        platform = run_async(_check_engines(docker_host))
+    address = build_kube_address(kube, namespace, cluster) if kube is not None or namespace or cluster else docker_host
+    platform = run_async(_check_platform(address or ""))
     lines = [*_check_machine(), *platform, *run_async(_check_storage()), _check_model()]
     if as_json:
         emit_json([{"check": x.name, "ok": x.ok, "said": x.message, "remedy": x.remedy or None} for x in lines])
@@ -76,107 +63,21 @@ def _check_machine() -> list[DoctorCheck]:
     return lines
 
 
-async def _check_kubernetes(address: str) -> list[DoctorCheck]:
-    """Check the rights, the namespace and every kind of fault."""
-    from console.model.platform import PlatformError
-    from console.platforms.kubernetes.faults.preconditions import check_all
-    from console.platforms.kubernetes.lab import KubeLab
-    from console.platforms.kubernetes.namespace import KubePods
-    from console.settings import SettingsError, load_settings
-    from console.tikv.tls import TlsError
-
+async def _check_platform(address: str) -> list[DoctorCheck]:
     try:
-        lab = KubeLab.create(KubePods.find(address), load_settings())
-    except (PlatformError, SettingsError) as error:
-        return [DoctorCheck("kubernetes", False, str(error))]
+        settings = load_settings()
+    except SettingsError:
+        settings = Settings()  # reported by the check of the settings
+    try:
+        return await find_platform(address).check_setup(address, settings)
+    except (OpenError, PlatformError) as error:
+        return [DoctorCheck("platform", False, str(error))]
     except TlsError as error:
         return [DoctorCheck("tls", False, str(error), "correct [tls] in the settings")]
-    try:
-        return [DoctorCheck(p.name, p.met, p.message, p.remedy) for p in await check_all(lab)]
-    except PlatformError as error:
-        return [DoctorCheck("kubernetes", False, str(error))]
-    finally:
-        await lab.disconnect()
-
-
-async def _check_engines(address: str | None) -> list[DoctorCheck]:
-    """Check the engine, or each of several, and Compose."""
-    from console.model.platform import PlatformError
-    from console.platforms.docker.engine import find_endpoints
-    from console.platforms.docker.engine.compose import ComposeError, find_compose_command
-    from console.settings import SettingsError, load_settings
-
-    lines = []
-    try:
-        named = "" if address else " ".join(f"{host}={place}" for host, place in load_settings().engines.items())
-    except SettingsError:
-        named = ""  # reported by the check of the settings
-    try:
-        for endpoint in find_endpoints(address or named or None):
-            lines += await _check_engine(endpoint)
-    except PlatformError as error:
-        lines.append(DoctorCheck("docker engine", False, str(error)))
-    try:
-        lines.append(DoctorCheck("compose", True, " ".join(await find_compose_command())))
-    except ComposeError as error:
-        lines.append(DoctorCheck("compose", False, str(error), "needed for `up` and `down` only"))
-    return lines
-
-
-async def _check_engine(endpoint: EngineEndpoint) -> list[DoctorCheck]:
-    from console.model.platform import PlatformError
-    from console.platforms.docker.engine import Engine
-    from console.platforms.docker.engine.project import ComposeProject
-    from console.platforms.docker.lab import DockerLab
-
-    name = f"engine {endpoint.host}" if endpoint.host else "docker engine"
-    engine = Engine(endpoint)
-    lab = DockerLab("doctor", ComposeProject("", [engine]))
-    try:
-        version: dict[str, Any] = await engine.read_version()
-        info = await engine.read_info()
-        lead = await lab.read_clock_lead(endpoint.host)
-        helper = await _check_helper(lab)
-    except PlatformError as error:
-        return [DoctorCheck(name, False, str(error), "without it the console runs on a simulated cluster")]
-    finally:
-        await lab.disconnect()
-    text = f"{version.get('Version')} (API {version.get('ApiVersion')}) at {endpoint.url}, by {endpoint.source}"
-    lines = [
-        DoctorCheck(name, True, text),
-        DoctorCheck("containers", None, f"{info.get('ContainersRunning')} running of {info.get('Containers')}"),
-        *helper,
-    ]
-    if abs(lead) > MAX_CLOCK_LEAD_S:
-        lines.append(DoctorCheck("clock", None, f"the engine's clock is {lead:+.0f} s off this machine's"))
-    if endpoint.remote:
-        lines.append(DoctorCheck("remote engine", None, "ports published on its loopback cannot be reached from here"))
-    return lines
-
-
-async def _check_helper(lab: DockerLab) -> list[DoctorCheck]:
-    """Check the image that network, disk and stress faults need, and what the engine's kernel supports in it."""
-    from console.model.fault import Availability
-    from console.model.platform import PlatformError
-    from console.platforms.docker.faults import helper
-
-    try:
-        abilities = await helper.read_kernel_abilities(lab)
-    except PlatformError as error:
-        return [DoctorCheck("fault helper", False, str(error))]
-    if isinstance(abilities, Availability):
-        why = f"{abilities.reason}: no network, disk or stress faults"
-        return [DoctorCheck("fault helper", None, why, abilities.remedy)]
-    usable = ", ".join(name for name, why in abilities.items() if not why)
-    lines = [DoctorCheck("fault helper", True, f"{helper.HELPER_IMAGE} can use {usable or 'nothing'}")]
-    return lines + [
-        DoctorCheck(name, None, f"not in the engine's kernel: {why}") for name, why in abilities.items() if why
-    ]
 
 
 async def _check_storage() -> list[DoctorCheck]:
     from console.model.data_folder import can_others_write
-    from console.settings import SettingsError, get_config_path, get_state_dir, load_settings
     from console.storage import StorageError
     from console.storage.database import open_database
 
@@ -227,7 +128,6 @@ async def _check_journal(db: Database) -> list[DoctorCheck]:
 
 def _check_model() -> DoctorCheck:
     from console.diagnose.llm.model_client import NO_MODEL_REASON, build_model_settings
-    from console.settings import SettingsError, load_settings
 
     try:
         model = build_model_settings(load_settings().diagnose)

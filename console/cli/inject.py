@@ -248,13 +248,12 @@ async def _inject_and_leave(
 async def _wait_for_rates(session: Session, kind: str) -> None:
     """Wait until the engine has told what the components use, if the preview of this kind compares with that."""
     from console.faults.expected_effect import needs_rates
-    from console.model.cluster import runs_in_pods
 
     def has_rates() -> bool:
         running = (c for c in session.view().cluster.containers.values() if c.state == "running")
         return all(c.stats is not None and c.stats.cpu_pct is not None for c in running)
 
-    if needs_rates(kind) and not runs_in_pods(session.view().cluster):
+    if needs_rates(kind) and session.view().cluster.traits.shows_usage:
         await session.wait_until(has_rates, RATES_TIMEOUT_S)
 
 

@@ -75,7 +75,7 @@ COMMANDS_BY_SECTION = {
     },
 }
 # The older spelling of commands in the group `dev`, which goes on working.
-UNLISTED_COMMANDS = {"eval": ("cli.evaluate:evaluate", ""), "nettools": ("cli.dev:nettools", "")}
+UNLISTED_COMMANDS = {"eval": ("cli.evaluate:evaluate", ""), "nettools": ("platforms.docker.commands:nettools", "")}
 COMMANDS = {name: row for rows in (*COMMANDS_BY_SECTION.values(), UNLISTED_COMMANDS) for name, row in rows.items()}
 
 

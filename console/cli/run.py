@@ -19,7 +19,6 @@ from .result_output import send_run_report
 
 if TYPE_CHECKING:
     from console.model.session_api import SessionApi
-    from console.session.options import Options
 
 
 @click.command()
@@ -45,8 +44,8 @@ def run(read_only: bool, theme: str | None, no_mouse: bool, fps: float, web: boo
         return _serve_browser(port)
     require_terminal()
     options = build_options(**given, read_only=read_only, simulate=True)
-    if (options.docker_host or "").startswith("kube:") or options.settings.kube.namespace:
-        _log_in_before_screen(options)
+    if options.wanted_address and sys.stdin.isatty() and not options.sim and not options.pd:
+        _log_in_before_screen(options.wanted_address)
 
     async def connect() -> SessionApi:
         await asyncio.to_thread(_import_session)
@@ -70,18 +69,19 @@ def run(read_only: bool, theme: str | None, no_mouse: bool, fps: float, web: boo
     )
 
 
-def _log_in_before_screen(options: Options) -> None:
-    """Let a kubeconfig's plugin ask its questions while the terminal is free. Raises Failure."""
+def _log_in_before_screen(address: str) -> None:
+    """Let the platform ask its questions while the terminal is free. Raises Failure."""
+    from console.faults.platform import find_platform
     from console.model.platform import PlatformError
-    from console.platforms.kubernetes.api.login import log_in_ahead
-    from console.platforms.kubernetes.namespace import parse_kube_address
-    from console.session.cluster_search import find_kube_address
 
-    if sys.stdin.isatty() and not options.sim and not options.pd and (address := find_kube_address(options)):
-        try:
-            run_async(log_in_ahead(parse_kube_address(address)[0]))
-        except PlatformError as error:
-            raise Failure(f"Kubernetes: {error}", ExitCode.UNREACHABLE) from error
+    try:
+        platform = find_platform(address)
+    except PlatformError as error:
+        raise Failure(str(error), ExitCode.USAGE) from error
+    try:
+        run_async(platform.log_in(address))
+    except PlatformError as error:
+        raise Failure(str(error), ExitCode.UNREACHABLE) from error
 
 
 def _import_session() -> None:

@@ -10,7 +10,8 @@ from console.model.cluster import BUSY_MEMORY_S, BUSY_PRESSURE, REGION_LIST_KIND
 from console.model.component import PLAIN_ROLES, Role
 from console.model.component_health import is_stranger
 from console.model.finite_number import read_finite
-from console.model.observation import CONSOLE, DOCKER, KUBE, LAB, YCSB, HttpAnswer, Observation
+from console.model.observation import CONSOLE, LAB, PLATFORM_SOURCES, YCSB, HttpAnswer, Observation
+from console.model.platform import PLATFORM_BY_SOURCE
 from console.tikv.names import find_role
 
 from . import engine, pd, servers, workload
@@ -65,7 +66,12 @@ def _fold_source(cluster: Cluster, obs: Observation) -> Cluster:
         error="" if ok else str(data.get("error", "")),
         period_s=float(period) if isinstance(period, (int, float)) else before.period_s,
     )
-    return replace(cluster, sources={**cluster.sources, name: health})
+    platform = PLATFORM_BY_SOURCE.get(name, cluster.platform)
+    return replace(cluster, sources={**cluster.sources, name: health}, platform=platform)
+
+
+def _fold_platform(cluster: Cluster, obs: Observation) -> Cluster:
+    return replace(cluster, platform=obs.data) if isinstance(obs.data, str) else cluster
 
 
 _FOLDERS_BY_KIND: dict[str, _Folder] = {
@@ -90,10 +96,9 @@ _FOLDERS_OF_PLATFORMS: dict[str, _Folder] = {
     "stats/": engine.fold_stats,
 }
 _FOLDERS_BY_SOURCE: dict[str, dict[str, _Folder]] = {
-    DOCKER: _FOLDERS_OF_PLATFORMS,
-    KUBE: _FOLDERS_OF_PLATFORMS,
+    **dict.fromkeys(PLATFORM_SOURCES, _FOLDERS_OF_PLATFORMS),
     YCSB: {"line": workload.fold_line, "suppressed": workload.fold_suppressed},
-    CONSOLE: {"tick": _fold_tick, "host": _fold_host, "source/": _fold_source},
+    CONSOLE: {"tick": _fold_tick, "host": _fold_host, "source/": _fold_source, "platform": _fold_platform},
 }
 _FOLDERS_OF_MEMBERS: dict[str, _Folder] = {**_FOLDERS_BY_KIND, "check/": pd.fold_check, "config/": pd.fold_config}
 

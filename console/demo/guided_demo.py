@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from console.model.cluster import name_vantage, runs_in_pods
+from console.model.cluster import name_vantage
 from console.model.cluster_level import count_well
 from console.model.component import SERVER_ROLES, Role
 from console.model.component_health import judge_components
@@ -18,7 +18,7 @@ from console.model.incident import Vantage
 from console.model.platform import PlatformError
 from console.model.view import Level
 from console.model.vocabulary import FaultWord
-from console.observe.own_labels import ALLOW_LABEL
+from console.observe.container_facts import ALLOW_LABEL
 from console.observe.supervised_source import run_meanwhile
 
 from . import captions
@@ -66,7 +66,7 @@ async def start_containers(session: Session, stopped: list[ContainerFacts]) -> N
     session.note(f"{', '.join(c.service for c in stopped)} did not run; the demo starts what it needs")
     try:
         for container in sorted(stopped, key=lambda c: CLUSTER_ROLES.index(c.role)):
-            await actor.lab.start_container(container.id)
+            await actor.lab.find_control(container.id).start(container.id)
     except PlatformError as error:
         session.note(f"the lab could not be started: {error}")
 
@@ -276,8 +276,8 @@ class GuidedDemo:
 
     async def _show_detection(self, part: ScriptChapter) -> None:
         deadline, view = self._options.detect_s, self._session.view()
-        if runs_in_pods(view.cluster) and any(i.kind == FaultWord.PARTITION for i in view.active):
-            part = replace(part, lanes=tuple(n for n in part.lanes if n != Vantage.DOCKER))  # no pod shows a cut
+        if not view.cluster.traits.shows_networks and any(i.kind == FaultWord.PARTITION for i in view.active):
+            part = replace(part, lanes=tuple(n for n in part.lanes if n != Vantage.DOCKER))
         if await self._stage.wait_until(lambda: bool(self._list_detected_lanes()), deadline):
             self._stage.show_caption(self._build_detection_caption(part))
             if not await self._stage.wait_until(lambda: self._list_detected_lanes() >= set(part.lanes), deadline):

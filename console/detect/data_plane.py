@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from console.model.observation import DOCKER, KUBE, LAB, Observation
+from console.model.observation import LAB, PLATFORM_SOURCES, Observation
 from console.tikv.address import get_host, is_ip_address
 
 _KEPT_ACTIONS = ("die", "start")
@@ -22,7 +22,7 @@ def reduce_to_data_plane(obs: Observation) -> Observation | None:
     """
     if obs.src == LAB:
         return None
-    if obs.src not in (DOCKER, KUBE):
+    if obs.src not in PLATFORM_SOURCES:
         return obs
     if obs.kind == "event":
         return _reduce_event(obs)

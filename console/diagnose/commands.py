@@ -4,21 +4,15 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from console.model.cluster import Cluster, runs_in_pods
+from console.model.cluster import Cluster
+from console.model.platform import DEFAULT_PLATFORM, load_traits
 
 from .signatures import Signature
 
 _NAME_ON_HOST = re.compile(r"([\w.-]+)/([\w.-]+)", re.ASCII)
-# The beginning of a command for Docker -> the command with the same purpose on Kubernetes, where pods have their
-# container's name. Other commands for Docker have none.
-_KUBECTL_BY_DOCKER = {
-    "docker logs": "kubectl logs",
-    "docker start": "kubectl describe pod",  # a pod starts by itself, unless something keeps it from that
-    "docker stats --no-stream": "kubectl top pod",
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +21,7 @@ class KnownComponent:
 
     name: str
     container: str
-    is_pod: bool = False
+    platform: str = DEFAULT_PLATFORM
     store_id: str = ""
     network: str = ""
     namespace: str = ""
@@ -42,26 +36,25 @@ def find_component(name: str, cluster: Cluster) -> KnownComponent:
         next((c.networks[0] for c in peers if c.networks), ""),
     )
     namespace = next((c.namespace for c in cluster.containers.values()), "")
-    return KnownComponent(name, own.name if own else name, runs_in_pods(cluster), store_id, network, namespace)
+    return KnownComponent(name, own.name if own else name, cluster.platform, store_id, network, namespace)
 
 
 def fill_commands(signature: Signature, known: KnownComponent) -> Iterator[str]:
-    """Yield the commands of a signature for one component, without those that have a blank which is not known.
+    """Yield the commands of an adapted signature for one component, without those that have a blank which is not known.
 
     Names are quoted, since they may contain any character.
     """
     qualified = _NAME_ON_HOST.fullmatch(known.container)
     host, container = qualified.groups() if qualified else ("", known.container)
     blanks = {"c": known.name, "container": container, "store_id": known.store_id, "network": known.network}
+    places = {"host": host, "namespace": known.namespace}
+    place = _fill_blanks(load_traits(known.platform).place, places) or ""
     for command in signature.commands:
-        line = _translate_for_pod(command) if known.is_pod else command
-        if line and all(value or f"{{{blank}}}" not in line for blank, value in blanks.items()):
-            where = f"  # on {host}" if host and "{container}" in line and not known.is_pod else ""
-            if known.namespace and line.startswith("kubectl "):
-                where = f" -n {shlex.quote(known.namespace)}"
-            yield line.format(**{blank: shlex.quote(value) for blank, value in blanks.items()}) + where
+        if line := _fill_blanks(command.replace("{place}", ""), blanks):
+            yield line + (place if "{place}" in command else "")
 
 
-def _translate_for_pod(command: str) -> str:
-    known = (kubectl + command.removeprefix(d) for d, kubectl in _KUBECTL_BY_DOCKER.items() if command.startswith(d))
-    return next(known, "" if command.startswith("docker") else command)
+def _fill_blanks(text: str, blanks: Mapping[str, str]) -> str | None:
+    if any(not value and f"{{{blank}}}" in text for blank, value in blanks.items()):
+        return None
+    return text.format(**{blank: shlex.quote(value) for blank, value in blanks.items()})

@@ -10,7 +10,7 @@ from console.cluster.workload import MIN_USUAL_INTERVALS, compare_throughput
 from console.detect.cause import SHORT_S
 from console.detect.detectors.containers import RESTART_S
 from console.detect.symptoms import MOMENT_S, SYMPTOMS, Standing, Witness, is_own_exit
-from console.model.cluster import Cluster, Store, name_vantage, runs_in_pods
+from console.model.cluster import Cluster, Store, name_vantage
 from console.model.cluster_level import CLIENT_SYMPTOMS
 from console.model.component import Role
 from console.model.component_health import is_waiting_for_scrape
@@ -144,7 +144,7 @@ def _add_witnesses(evidence: Evidence, cluster: Cluster, blind: bool) -> None:
         ((Witness.CLIENT,), len(cluster.workload.intervals) >= MIN_USUAL_INTERVALS),
     ):
         evidence.witnesses.update(witnesses if is_present else ())
-    if runs_in_pods(cluster):  # a pod that is cut off keeps its address
+    if not cluster.traits.shows_networks:
         evidence.impossible.add(Symptom.NO_NETWORK)
 
 

@@ -12,7 +12,7 @@ from statistics import fmean, median
 from console.cluster.workload import MIN_USUAL_INTERVALS, RECENT_INTERVALS
 from console.detect.detectors.clients import MAX_STALLED_SHARE, THROUGHPUT_TUNING
 from console.detect.symptoms import SYMPTOMS, Standing, describe_finding, format_figure
-from console.model.cluster import Cluster, runs_in_pods
+from console.model.cluster import Cluster
 from console.model.cluster_level import CLIENT_SYMPTOMS, find_lost_majority, is_host_busy
 from console.model.component import SERVER_ROLES, Role, natural_sort_key
 from console.model.diagnosis import Contest, Diagnosis, Hypothesis
@@ -94,7 +94,7 @@ def diagnose(
     names = sorted(incident.components, key=natural_sort_key) or [best.component]
     clues = read_findings(incident, cluster, names[0]).clues
     fault = FaultWord.UNKNOWN if best.component == UNKNOWN_COMPONENT else best.fault
-    signature = load_signatures()[fault].adapt_to(clues, is_pod=runs_in_pods(cluster))
+    signature = load_signatures()[fault].adapt_to(clues, cluster.traits)
     words = _build_words(names, incident, cluster, known_start)
     is_over = incident.cause_ended is not None
     headline = (signature.after if is_over else signature.during).format(**words)
@@ -107,7 +107,9 @@ def diagnose(
         *_tell_response(best, names, incident, cluster),
         _tell_rivals(best, rivals if fault == best.fault else hypotheses),
     )
-    repair = load_signatures()[rivals[0].fault] if fault == FaultWord.QUORUM_LOSS else signature
+    repair = (
+        load_signatures()[rivals[0].fault].adapt_to((), cluster.traits) if fault == FaultWord.QUORUM_LOSS else signature
+    )
     return Diagnosis(
         fault=best.fault,
         component=best.component,

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 
 from console.detect.detectors.containers import RESTART_S
 from console.detect.symptoms import SYMPTOMS, Standing
-from console.model.cluster import Cluster, runs_in_pods
+from console.model.cluster import Cluster
 from console.model.component import natural_sort_key
 from console.model.component_health import list_components
 from console.model.diagnosis import Hypothesis
@@ -134,7 +134,7 @@ def _explain_components(
             calibrate_confidence(weight / sum(weights), incident, is_settled=not is_open_to_change),
             s.supporting,
             s.against,
-            s.signature.adapt_to(s.evidence.clues, is_pod=runs_in_pods(cluster)).confirm,
+            s.signature.adapt_to(s.evidence.clues, cluster.traits).confirm,
         )
         for s, weight in zip(ranked[:MAX_HYPOTHESES], weights, strict=False)
     ]

@@ -25,7 +25,7 @@ from .apply import Applier
 from .injection_planner import InjectionPlanner
 from .lab import Lab
 from .lab_control import LabControl, Policy
-from .platforms import get_platform
+from .platform import get_platform
 from .revert_procedure import Progress, RevertPace, find_worst_outcome
 from .revert_scheduler import RevertScheduler, UndoneListener
 

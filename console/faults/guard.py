@@ -14,8 +14,7 @@ from console.model.component import VOTING_ROLES, Role
 from console.model.component_health import Condition, is_stranger, judge_component
 from console.model.fault import Availability, Fault, Injection, Refusal
 from console.model.text import pluralize
-from console.observe.container_facts import ContainerFacts
-from console.observe.own_labels import ALLOW_LABEL, ENVIRONMENT_LABEL, MISSING_PERMISSION
+from console.observe.container_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, MISSING_PERMISSION, ContainerFacts
 
 from .replica_shortage import ReplicaShortage
 

@@ -26,7 +26,7 @@ from .guard import Situation
 from .kind import FaultKind, Order, Undo
 from .lab_control import LabControl
 from .pd.slow_store_eviction import WARNING, plan_release
-from .platforms import get_platform
+from .platform import get_platform
 from .replica_shortage import ReplicaShortage
 from .target_selection import RegionHolders, SelectorError, parse_region, select_targets
 
@@ -116,7 +116,7 @@ class InjectionPlanner:
 
     def _refuse_unknown_kind(self, kind: str) -> Refusal:
         if kind in FAULTS:
-            reason = self._platform.missing.get(kind, "the platform of this cluster has no way to cause it")
+            reason = self._platform.missing[kind]
             return Refusal("UNAVAILABLE", f"{kind} cannot be had here: {reason}")
         return Refusal("UNKNOWN_KIND", f"there is no fault kind {kind!r}; there are: {', '.join(sorted(self._kinds))}")
 

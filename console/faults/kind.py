@@ -66,7 +66,7 @@ class FaultKind(ABC, Generic[LabT]):
     runs.
     """
 
-    spec: ClassVar[Fault]
+    spec: Fault
     interruptible: ClassVar[bool] = False  # applying takes long and may be cancelled between its steps
     slows_store: ClassVar[bool] = False  # PD may find a store slow; see `slow_store_eviction.py`
     outlives_container: ClassVar[bool] = False  # the fault outlives its container, because PD stores it

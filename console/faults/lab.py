@@ -6,17 +6,17 @@ import asyncio
 import math
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Coroutine
-from dataclasses import dataclass
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
+from dataclasses import asdict, dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar, Protocol, TypeVar
 
 from console.model.component import Role
 from console.model.observation import PROXY_FORBIDS
 from console.model.platform import PlatformError
-from console.observe.container_facts import ContainerFacts
-from console.observe.own_labels import MISSING_PERMISSION
+from console.observe.container_facts import MISSING_PERMISSION, ContainerFacts
+from console.observe.container_source import SourceOutlet, poll_containers
 from console.settings import Settings
 from console.tikv.address import PD_PORT, AddressBook, find_component_at
 from console.tikv.pd_answers import BadAnswer, reduce_flow, reduce_labels, reduce_stores
@@ -26,6 +26,7 @@ from console.tikv.tls import NO_TLS, TlsAccess, load_tls
 from .replica_shortage import ReplicaShortage, find_short_regions
 
 ASK_TIMEOUT_S = 2.0
+GRACE_S = 10  # until a container that is restarted by hand is killed
 CLEANUP_TIMEOUT_S = 8.0  # time for a cancelled query to remove its helper container
 SHARED_ANSWER_S = 0.5  # callers within this time share one answer of PD
 VERIFIED_STORES_PER_S = 500  # a long list of stores is shared for longer
@@ -47,6 +48,29 @@ class Machine:
     clock: float | None
 
 
+class ProcessControl(Protocol):
+    """Signals for the process of a container: all that kill, stop, restart and pause need of a platform. Each call
+    returns when it has taken effect, or raises PlatformError."""
+
+    async def kill(self, container: str) -> None:
+        """End it with SIGKILL."""
+
+    async def stop(self, container: str, grace_s: int) -> None:
+        """Ask it to end, and kill it after `grace_s` seconds."""
+
+    async def start(self, container: str) -> None:
+        """Start it; starting a running one does nothing."""
+
+    async def restart(self, container: str, grace_s: int) -> None:
+        """Stop it, then start it."""
+
+    async def pause(self, container: str) -> None:
+        """Freeze all its threads."""
+
+    async def unpause(self, container: str) -> None:
+        """Let it go on."""
+
+
 class Lab(ABC):
     """One cluster as the fault engine sees it.
 
@@ -54,10 +78,11 @@ class Lab(ABC):
     and `address` says where its platform is, so that a revert in another process finds it.
     """
 
-    platform: ClassVar[str]
-
+    platform: str  # the name of its module in `console/platforms`
     missing_permission: ClassVar[str] = MISSING_PERMISSION
-    can_execute: ClassVar[bool] = True  # whether commands can be run in its containers
+    can_execute: ClassVar[bool] = False  # whether commands can be run in its containers
+    is_simulated = False
+    is_embedded = False  # it ends with this process, and needs no watchdog
 
     def __init__(self, lab_id: str, address: str, project: str, tls: TlsAccess = NO_TLS) -> None:
         self.id, self.address, self.project = lab_id, address, project
@@ -96,42 +121,63 @@ class Lab(ABC):
     async def list_containers(self) -> list[ContainerFacts]:
         """Return every container of the lab, sorted by component. Raises PlatformError, as all these calls do."""
 
-    @abstractmethod
     async def inspect_container(self, container: str) -> ContainerFacts | None:
         """Return the present state of one container, or None if it does not exist."""
+        return next((c for c in await self.list_containers() if c.id == container), None)
 
-    @abstractmethod
-    async def start_container(self, container: str) -> None:
-        """Start a container; starting a running one does nothing."""
+    def find_control(self, container: str) -> ProcessControl:
+        """Return the control over the process of a container."""
+        raise PlatformError(f"{container[:12]} cannot be started or stopped from here")
 
-    @abstractmethod
-    async def stop_container(self, container: str, grace_s: int) -> None:
-        """Ask a container to end, and kill it after `grace_s` seconds."""
+    async def observe(self, outlet: SourceOutlet) -> None:
+        """Emit the states and events of the containers and write down their addresses, until cancelled."""
+        await poll_containers(self.list_reachable, outlet)
+
+    async def describe_container(self, container: str) -> tuple[ContainerFacts, Mapping[str, Any]]:
+        """Return the facts of a container, and the platform's whole description of it."""
+        facts = await self.inspect_container(container)
+        if facts is None:
+            raise PlatformError(f"there is no container {container[:12]}", 404)
+        return facts, asdict(facts)
 
     async def repair_container(self, repair: str, container: ContainerFacts) -> str:
-        """Unpause, start, restart or connect a container by hand; return one line of result. It belongs to no
-        injection, and nothing reverts it."""
-        raise PlatformError(f"{repair} {container.service}: not possible here")
+        """Unpause, start or restart a container by hand; return one line of result. It belongs to no injection, and
+        nothing reverts it."""
+        control = self.find_control(container.id)
+        calls: Mapping[str, Callable[[str], Awaitable[None]]] = {
+            "start": control.start,
+            "unpause": control.unpause,
+            "restart": partial(control.restart, grace_s=GRACE_S),
+        }
+        if repair not in calls:
+            raise PlatformError(f"{repair} {container.service}: not possible here")
+        await calls[repair](container.id)
+        return f"{repair} {container.service}: done"
 
-    @abstractmethod
     async def read_log_tail(self, container: str, lines: int) -> str:
         """Return the last lines of a container's output."""
+        return ""
 
-    @abstractmethod
+    def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:
+        """Yield the lines of a container's output as they are written; only the load generator's are followed."""
+        raise PlatformError("logs cannot be followed on this platform")
+
     async def execute(self, container: str, command: list[str]) -> tuple[int, str]:
-        """Run a command in a running container. Returns its exit code and output."""
+        """Run a command in a running container, if `can_execute`. Returns its exit code and output."""
+        raise PlatformError("the console runs no commands in containers on this platform")
 
-    @abstractmethod
     async def list_machines(self) -> list[Machine]:
         """Return the machines that the containers run on."""
+        return [Machine(host, time.time()) for host in sorted({c.host for c in await self.list_containers()} - {""})]
 
-    @abstractmethod
     async def take_snapshot(self) -> dict[str, Any]:
         """Return the state of every container and every helper, reduced to what a revert may change."""
+        containers = await self.list_containers()
+        return {c.service: {"container": c.id, "state": (c.state, c.started_at), "image": c.image} for c in containers}
 
-    @abstractmethod
     async def disconnect(self) -> None:
         """Close the lab and its connections to the platform."""
+        await self.close()
 
     # -- shared questions -------------------------------------------------------------------------------------------
 

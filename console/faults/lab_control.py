@@ -18,7 +18,7 @@ from console.storage.labs import EMBEDDED_PREFIX, read_arming, set_disarmed
 from .fault_catalogue import FAULTS
 from .lab import Lab
 from .load_generator import set_load
-from .platforms import get_platform
+from .platform import get_platform
 from .preflight import Preflights
 from .registry import ElsewhereListener, Registry
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from console.model.component import Role
 from console.model.fault import Injection
-from console.observe.own_labels import ALLOW_LABEL
+from console.observe.container_facts import ALLOW_LABEL
 
 from .lab import Lab
 
@@ -25,7 +25,7 @@ async def set_load(lab: Lab, on: bool, live: Sequence[Injection]) -> tuple[bool,
     if any(generator.id == t.container_id for i in live for t in i.targets):
         return False, f"{generator.service} has an injection; revert it first"
     if on and not generator.running:
-        await lab.start_container(generator.id)
+        await lab.find_control(generator.id).start(generator.id)
     elif not on and generator.running:
-        await lab.stop_container(generator.id, STOP_GRACE_S)
+        await lab.find_control(generator.id).stop(generator.id, STOP_GRACE_S)
     return True, f"load {'on' if on else 'off'}: {generator.service}"

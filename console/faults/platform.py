@@ -1,51 +1,165 @@
-"""A platform: what runs a cluster, and how each fault is caused there.
+"""A platform: it runs a cluster, finds it, causes faults there, and knows what a dead console may have left behind.
 
-Everything above asks the platform of its lab, and names none. `platforms.py` lists them.
+Everything else asks for a platform by its name or by an address, and imports none.
 """
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Collection, Mapping
-from typing import ClassVar, Generic
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field
+from functools import cache
+from typing import Any, Generic
 
+from console.model.exit_codes import ExitCode
+from console.model.platform import DEFAULT_PLATFORM, OpenError, PlatformError, import_platform, list_platform_names
+from console.model.text import clean_line
 from console.settings import Settings
 
+from .fault_catalogue import FAULTS
 from .kind import FaultKind, LabT
-from .orphan import Sweep
+from .lab import Lab
+
+NOT_OFFERED = "the platform of this cluster has no way to cause it"
+
+
+@dataclass(frozen=True, slots=True)
+class WantedLab:
+    """The cluster that an operator asks for; each part may be empty. `must_be_live`: no simulation will replace it."""
+
+    address: str = ""
+    project: str = ""
+    cluster: str = ""
+    must_be_live: bool = False
+    settings: Settings = field(default_factory=Settings)
+
+
+@dataclass(frozen=True, slots=True)
+class DoctorCheck:
+    """The result of one check. `ok` is None where it is only information; `remedy` says what would help."""
+
+    name: str
+    ok: bool | None
+    message: str
+    remedy: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Orphan:
+    """A leftover without an owner, or a container that could not be scanned.
+
+    `name`: the container's name in messages. `unchecked_reason`: why it could not be scanned.
+    """
+
+    what: str  # helper, rules, qdisc, file, object, unseen
+    container_id: str
+    name: str
+    injection: str = ""
+    unchecked_reason: str = ""
+
+    def __str__(self) -> str:
+        description = {
+            "helper": f"helper container {self.name}",
+            "rules": f"rules of this console in the network namespace of {self.name}",
+            "qdisc": f"a queueing discipline of this console on {self.name}",
+            "file": f"a fill file of this console on the volume of {self.name}",
+            "object": f"the Chaos Mesh object {self.name}",
+            "unseen": self.name,
+        }[self.what]
+        return f"{description} (injection {self.injection})" if self.injection else description
+
+
+Sweep = list[tuple[Orphan, str]]  # each leftover with the error if it could not be removed
+
+
+def describe_sweep(swept: Iterable[tuple[Orphan, str]]) -> list[tuple[str, bool]]:
+    """Return one message per leftover, and whether it reports a problem. Containers that could not be scanned for the
+    same reason share one message."""
+    found, unseen = [], defaultdict[str, list[str]](list)
+    for orphan, failed in swept:
+        if orphan.unchecked_reason:
+            unseen[orphan.unchecked_reason].append(orphan.name)
+        else:
+            end = f"not removed: {failed}" if failed else "removed"
+            found.append((f"found {orphan}, which no live injection needs; {end}", bool(failed)))
+    places = ((f"{', '.join(names)}, which could not be checked: {why}") for why, names in unseen.items())
+    return [*found, *((f"rules or files of this console may be left in {place}", True) for place in places)]
 
 
 class Platform(ABC, Generic[LabT]):
     """One platform. `missing`: why each fault of the catalogue that is not in `kinds` cannot be had there."""
 
-    name: ClassVar[str]
-    kinds: Mapping[str, FaultKind[LabT]]
-    missing: ClassVar[Mapping[str, str]] = {}
+    def __init__(self, kinds: Iterable[FaultKind[Any]], reasons: Mapping[str, str] | None = None) -> None:
+        """Offer these kinds, in the order of the catalogue. Of two with one word the later counts. `reasons`: why
+        others cannot be had."""
+        by_word = {kind.spec.kind: kind for kind in kinds}
+        self.kinds: Mapping[str, FaultKind[LabT]] = {word: by_word[word] for word in FAULTS if word in by_word}
+        self.missing = {word: (reasons or {}).get(word, NOT_OFFERED) for word in FAULTS if word not in by_word}
 
     @abstractmethod
     def owns(self, address: str) -> bool:
-        """Return whether an address, as the journal has it, is one of this platform."""
+        """Return whether an address is one of this platform."""
 
     @abstractmethod
     def open_lab(self, lab_id: str, address: str, project: str, settings: Settings) -> LabT:
-        """Return a lab that another process worked on, for a revert. Raises PlatformError, TlsError."""
+        """Return a lab without asking anything, as a revert in another process needs it. Raises PlatformError,
+        TlsError."""
 
-    @abstractmethod
-    async def sweep(self, lab: LabT, live: Collection[str], containers: Collection[str]) -> Sweep:
-        """Remove everything with this console's mark that belongs to none of the `live` injections.
+    async def find_lab(self, wanted: WantedLab) -> LabT:
+        """Return the lab for a session. Raises OpenError, NoCluster, PlatformError, TlsError."""
+        return self.open_lab(wanted.address, wanted.address, wanted.project or "lab", wanted.settings)
 
-        Returns what was found, each with the error if it could not be removed. `containers`: ids of the containers that
-        carry live injections.
-        """
+    def open_simulated(self, lab_id: str, address: str, project: str) -> LabT:
+        """Return the lab that the simulator serves at an address. Raises OpenError."""
+        raise OpenError("the simulator does not serve this platform", ExitCode.USAGE)
 
-    @abstractmethod
-    async def sweep_helpers(self, lab: LabT, live: Collection[str]) -> Sweep:
-        """Remove leftover helpers only, at the cost of one query. Raises PlatformError."""
+    async def log_in(self, address: str) -> None:
+        """Ask the operator for credentials while the terminal is still free. Raises PlatformError."""
 
-    @abstractmethod
+    async def check_setup(self, address: str, settings: Settings) -> list[DoctorCheck]:
+        """Check what the console needs here, for `doctor`. Raises OpenError, PlatformError, TlsError."""
+        lab = await self.find_lab(WantedLab(address, settings=settings))
+        try:
+            return [DoctorCheck(lab.platform, True, f"{len(await lab.list_containers())} components at {address}")]
+        finally:
+            await lab.disconnect()
+
     async def find_orphans(self, lab: LabT, live: Collection[str], containers: Collection[str]) -> Sweep:
-        """Return what `sweep` would remove, without removing it. Raises PlatformError."""
+        """Return everything with this console's mark that belongs to none of the `live` injections. `containers`: ids
+        of the containers that carry live injections. Raises PlatformError."""
+        return []
 
-    @abstractmethod
+    async def sweep(self, lab: LabT, live: Collection[str], containers: Collection[str]) -> Sweep:
+        """Remove the orphans. Returns what was found, each with the error if it could not be removed."""
+        return await self.sweep_helpers(lab, live)
+
+    async def sweep_helpers(self, lab: LabT, live: Collection[str]) -> Sweep:
+        """Remove the orphans that one query finds. Raises PlatformError."""
+        return []
+
     async def find_drift(self, lab: LabT) -> list[str]:
         """Return a message for each deviation from the normal state that carries no mark. Raises PlatformError."""
+        return [f"{c.service} is {c.state_text}" for c in await lab.list_containers() if c.paused or not c.running]
+
+
+@cache
+def load_platform(name: str = DEFAULT_PLATFORM) -> Platform[Any]:
+    """Return a platform by its name."""
+    platform: Platform[Any] = import_platform(name).build_platform()
+    return platform
+
+
+def get_platform(lab: Lab) -> Platform[Any]:
+    """Return the platform of a lab."""
+    return load_platform(lab.platform)
+
+
+def find_platform(address: str) -> Platform[Any]:
+    """Return the platform of an address; the default one has the empty address. Raises PlatformError."""
+    names = list_platform_names()
+    for platform in map(load_platform, names):
+        if platform.owns(address):
+            return platform
+    scheme = clean_line(address.partition("://")[0], 40)
+    raise PlatformError(f"no platform has addresses that begin with {scheme}://; there are: {', '.join(names)}")

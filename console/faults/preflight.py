@@ -12,7 +12,7 @@ from console.model.platform import PlatformError
 
 from .kind import FaultKind
 from .lab import Lab
-from .platforms import get_platform
+from .platform import get_platform
 
 PREFLIGHT_TIMEOUT_S = 20.0
 _FAILURE_PREFIX = "preflight failed"

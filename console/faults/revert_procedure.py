@@ -21,7 +21,7 @@ from console.storage.leases import read_boot_clock, read_boot_id
 from .kind import Check, FaultKind, NotConfirmed, TargetGone, Undo
 from .lab import Lab
 from .pd.slow_store_eviction import describe_eviction, release_store
-from .platforms import get_platform
+from .platform import get_platform
 
 MAX_ATTEMPTS = 3  # for a revert that the engine answers with an error
 MAX_PAUSE_S = 2.0

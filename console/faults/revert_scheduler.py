@@ -20,7 +20,7 @@ from console.storage.leases import read_boot_clock, read_boot_id
 from . import revert_procedure
 from .apply import has_answered
 from .lab import Lab
-from .platforms import get_platform
+from .platform import get_platform
 from .registry import Registry
 
 APPLY_GRACE_S = 6.0  # how long the kill switch waits for an injection that is still being applied

@@ -35,7 +35,7 @@ from console.storage.leases import (
 
 from . import revert_procedure
 from .lab import Lab
-from .platforms import find_platform
+from .platform import find_platform
 from .revert_scheduler import describe_expiry, is_expired
 from .watchdog_process import LOG_NAME, open_log, read_arguments, spawn_watchdog
 

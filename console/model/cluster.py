@@ -12,7 +12,8 @@ from typing import Any
 from msgspec import Struct
 
 from .component import Role
-from .observation import DOCKER, KUBE, Reach
+from .observation import DOCKER, PLATFORM_SOURCES, Reach
+from .platform import DEFAULT_PLATFORM, Traits, load_traits
 from .vocabulary import Complaint
 
 REGION_LIST_KIND = "region-list"  # of the observation
@@ -300,19 +301,14 @@ class SourceHealth(Struct, frozen=True):
     period_s: float | None = None
 
 
-def runs_in_pods(cluster: Cluster) -> bool:
-    """Return whether the cluster runs on Kubernetes."""
-    return KUBE in cluster.sources
-
-
 def name_vantage(vantage: str, cluster: Cluster) -> str:
-    """Return the name of a vantage point on a screen: on Kubernetes, pods take the place of Docker."""
-    return "pods" if vantage == DOCKER and runs_in_pods(cluster) else vantage
+    """Return the name of a vantage point on a screen: that of the platform is stored as `docker` everywhere."""
+    return cluster.traits.title if vantage == DOCKER else vantage
 
 
 def is_container_source(name: str) -> bool:
-    """Return whether a source lists containers: `docker`, `docker@HOST` for each of several hosts, or `kube`."""
-    return name.partition("@")[0] in (DOCKER, KUBE) and " " not in name
+    """Return whether a source lists containers: that of the platform, or `docker@HOST` for each of several hosts."""
+    return name.partition("@")[0] in PLATFORM_SOURCES and " " not in name
 
 
 class Observer(Struct, frozen=True):
@@ -351,6 +347,7 @@ class Cluster(Struct, frozen=True):
     events: tuple[EngineEvent, ...] = ()
     sources: Mapping[str, SourceHealth] = EMPTY_MAPPING
     observer: Observer = Observer()
+    platform: str = DEFAULT_PLATFORM
     leader: str | None = None  # PD leader according to the most recent good answer
     member_names: Mapping[str, str] = EMPTY_MAPPING  # PD's name of a member -> component
     member_count: int = 0  # in PD's list; a member that has never started has no name there
@@ -377,3 +374,8 @@ class Cluster(Struct, frozen=True):
         """Return the probe of a server's published health port."""
         probes = self.get_probes(name)
         return probes.get("status") or probes.get("ping", NEVER_PROBED)
+
+    @property
+    def traits(self) -> Traits:
+        """The traits of its platform."""
+        return load_traits(self.platform)

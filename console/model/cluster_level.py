@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from .cluster import Cluster, Store, runs_in_pods
+from .cluster import Cluster, Store
 from .component import SERVER_ROLES, VOTING_ROLES, Role, natural_sort_key
 from .component_health import Condition, is_load_running, judge_components, list_failing
 from .finite_number import parse_whole
 from .incident import Incident
-from .observation import KUBE
 from .standing_trouble import Trouble, find_troubles
 from .view import Level, View
 from .vocabulary import Symptom
@@ -169,8 +168,9 @@ def is_unobservable(cluster: Cluster) -> bool:
         len(sources) >= 2 and not any(s.ok for s in sources)
     ):
         return True
-    if runs_in_pods(cluster) and not any(s.ok for s in sources if s.name == KUBE or s.name in cluster.members):
-        return True  # every answer comes through the API server
+    traits = cluster.traits
+    if traits.is_proxied and not any(s.ok for s in sources if s.name == traits.source or s.name in cluster.members):
+        return True  # every answer comes through one server
     stores, members = judge_components(cluster, Role.STORE), judge_components(cluster, Role.PD)
     if cluster.t <= MIN_HEARD_S or not (stores or members):
         return False

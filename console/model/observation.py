@@ -24,6 +24,8 @@ class Observation:
 # and dropped before fold, detection and diagnosis.
 DOCKER = "docker"
 KUBE = "kube"
+PLATFORM = "platform"  # every other platform
+PLATFORM_SOURCES = (DOCKER, KUBE, PLATFORM)
 # HTTP statuses of a request that never left for its component: a proxy on the way forbade it, or was busy or away.
 PROXY_FORBIDS, PROXY_AWAY = 407, 599
 NOT_ASKED = (PROXY_FORBIDS, PROXY_AWAY)
@@ -36,7 +38,7 @@ def is_urgent(obs: Observation) -> bool:
     """Return whether it needs a look at once: a client summary or complaint, an engine event, or a failed request."""
     if obs.src == YCSB:
         return isinstance(obs.data, str) and ("TOTAL" in obs.data or "error" in obs.data)
-    if obs.src in (DOCKER, KUBE):
+    if obs.src in PLATFORM_SOURCES:
         return obs.kind in ("event", "containers")
     answered = obs.src != CONSOLE and obs.kind != "metrics" and isinstance(obs.data, dict)
     return answered and obs.data.get("status") != 200
@@ -121,6 +123,12 @@ class HttpAnswer:
 def name_engine_source(host: str) -> str:
     """Return the name under which the engine of a host reports its health; the only host of a lab has no name."""
     return f"{DOCKER}@{host}" if host else DOCKER
+
+
+def build_container_event(action: str, container_id: str, name: str, exit_code: int | None = None) -> dict[str, Any]:
+    """Build the data of an `event` (`start`, `die`, `pause`, `unpause`) in its stored form, which is Docker's."""
+    attributes = {"name": name} | ({} if exit_code is None else {"exitCode": str(exit_code)})
+    return {"Type": "container", "Action": action, "Actor": {"ID": container_id, "Attributes": attributes}}
 
 
 def read_network_event(event: Mapping[str, Any]) -> tuple[str, str]:

@@ -1,6 +1,93 @@
-"""The error of a platform: whatever runs the cluster's containers."""
+"""Platforms, which run a cluster, as every package may know them: their names, traits and errors.
+
+Each is a module or folder in `console/platforms`, found by its name, so that no other package imports one.
+"""
 
 from __future__ import annotations
+
+import importlib
+import pkgutil
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+from functools import cache
+from types import ModuleType
+from urllib.parse import quote
+
+from .exit_codes import ExitCode
+from .observation import DOCKER, KUBE, PLATFORM
+
+PLATFORM_PACKAGE = "console.platforms"
+DEFAULT_PLATFORM = "docker"
+KUBE_SCHEME = "kube://"
+MEMBERS_MARK = ":"  # no name of a project has it
+# Records of version 0.2.0 do not name their platform; the name of its source tells it.
+PLATFORM_BY_SOURCE = {DOCKER: DEFAULT_PLATFORM, KUBE: "kubernetes"}
+
+
+class Action(StrEnum):
+    """An action that advice names. Each platform has a command for it, or none."""
+
+    START = "start"
+    UNPAUSE = "unpause"
+    CONNECT = "connect"
+    SHOW_LOG = "show-log"
+    SHOW_LONG_LOG = "show-long-log"
+    SHOW_USAGE = "show-usage"
+    LIFT_CPU_LIMIT = "lift-cpu-limit"
+    RAISE_MEMORY_LIMIT = "raise-memory-limit"
+
+
+@dataclass(frozen=True, slots=True)
+class Traits:
+    """The facts about a platform that detection, diagnosis and screens need.
+
+    Commands may have the blanks `{c}`, `{container}`, `{network}` and `{place}`. `place` fills the last one; it has
+    the blank `{host}` or `{namespace}`, and is left out where that is not known.
+    """
+
+    title: str  # of its vantage point on a screen
+    source: str = PLATFORM  # the name of its source in a flight record
+    is_proxied: bool = False  # every request to a component passes one server
+    shows_networks: bool = False  # a component that is cut off loses its network there
+    shows_usage: bool = False  # it reports the CPU, memory and traffic of each component
+    commands: Mapping[Action, str] = field(default_factory=dict)
+    place: str = ""
+    wording: Mapping[str, Mapping[str, str]] = field(default_factory=dict)  # `action`, `confirm` by a signature's topic
+
+
+def list_platform_names() -> list[str]:
+    """Return the names of all platforms, the default one first."""
+    names = (module.name for module in pkgutil.iter_modules(importlib.import_module(PLATFORM_PACKAGE).__path__))
+    return sorted(names, key=lambda name: (name != DEFAULT_PLATFORM, name))
+
+
+def import_platform(name: str) -> ModuleType:
+    """Return the module of a platform. It has `TRAITS` and `build_platform()`, and imports little before that call."""
+    return importlib.import_module(f"{PLATFORM_PACKAGE}.{name}")
+
+
+@cache
+def load_traits(name: str = DEFAULT_PLATFORM) -> Traits:
+    """Return the traits of a platform. One that is not installed has no commands: a record never supplies any."""
+    return import_platform(name).TRAITS if name in list_platform_names() else Traits(PLATFORM)
+
+
+def format_kube_address(context: str, namespace: str, cluster: str) -> str:
+    """Return the address that `--kube`, `--namespace` and `--cluster` stand for. A context may hold slashes."""
+    return f"{KUBE_SCHEME}{quote(context, safe='')}/{namespace}/{cluster}"
+
+
+class OpenError(Exception):
+    """A cluster cannot be opened. The message is one line; `code` is the exit code of the command."""
+
+    def __init__(self, message: str, code: ExitCode = ExitCode.UNREACHABLE) -> None:
+        super().__init__(message)
+        self.code = code
+
+
+class NoCluster(OpenError):
+    """No cluster was named, and none runs here."""
 
 
 class PlatformError(Exception):

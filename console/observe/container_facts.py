@@ -10,6 +10,12 @@ from typing import Any
 from console.model.component import Role
 from console.tikv.address import join_address
 
+ALLOW_LABEL = "chaos-console.allow"  # "true": faults may be injected here
+MISSING_PERMISSION = f"the container has no label {ALLOW_LABEL}=true"  # why nothing may be injected there
+ENVIRONMENT_LABEL = "chaos-console.environment"  # "production": faults are never injected here
+HELPER_LABEL = "chaos-console.injection"  # on every helper container: the injection that it belongs to
+CONFIG_FILES_LABEL = "com.docker.compose.project.config_files"  # paths on the machine that started the project
+
 
 @dataclass(frozen=True, slots=True)
 class ContainerFacts:
@@ -21,19 +27,19 @@ class ContainerFacts:
     service: str
     role: Role
     project: str
-    image: str
-    state: str
-    running: bool
-    paused: bool
-    exit_code: int
-    oom: bool
-    started_at: str
-    restart_count: int
-    restart_policy: str
-    pid: int
+    image: str = ""
+    state: str = "running"  # or paused, exited, restarting, created
+    running: bool = True
+    paused: bool = False
+    exit_code: int = 0
+    oom: bool = False
+    started_at: str = ""
+    restart_count: int = 0
+    restart_policy: str = ""
+    pid: int = 0
     network_mode: str = ""  # "host" and "container:ID" mean that the network is shared
     labels: Mapping[str, str] = field(default_factory=dict)
-    networks: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
+    networks: Mapping[str, Mapping[str, Any]] = field(default_factory=lambda: {"host": {}})  # none: it is cut off
     limits: Mapping[str, int] = field(default_factory=dict)
     published: Mapping[str, tuple[str, int]] = field(default_factory=dict)  # "20180/tcp" -> reachable host and port
     own_addresses: tuple[str, ...] = ()  # the container's own addresses, if this machine can reach them

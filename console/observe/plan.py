@@ -3,20 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Protocol
 
 from console.model.component import PLAIN_ROLES, Role
 from console.model.observation import CONSOLE, Observation
+from console.model.platform import load_traits
 from console.tikv.pd_client import PdClient
 from console.tikv.tls import NO_TLS, TlsAccess
 
 from . import probe
 from .addresses import ComponentAddresses
 from .clock import Clock
-from .container_facts import ContainerFacts
+from .container_source import ContainerReader, SourceOutlet
 from .gathered_observations import ObservationBuffer
 from .host_pressure import HostSource
 from .pace import PERIODS, Pace, RepeatedQuestion, Tempo
@@ -31,57 +31,17 @@ STATUS_DEADLINE_S = 1.0
 STATUS_SEARCH_PERIOD_S = 10.0
 
 
-class ContainerReader(Protocol):
-    """The containers of the cluster, as a session reads them. `address`: where their platform is."""
-
-    @property
-    def address(self) -> str:
-        """Return the address by which another process finds them."""
-        ...
-
-    async def inspect(self, container: str) -> Mapping[str, Any]:
-        """Return the platform's whole description of a container. Raises PlatformError, as the next two do."""
-        ...
-
-    def parse_description(self, inspected: Mapping[str, Any]) -> ContainerFacts:
-        """Return the facts in such a description."""
-        ...
-
-    async def read_log_tail(self, container: str, lines: int) -> str:
-        """Return the last lines of a container's output."""
-        ...
-
-    def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:
-        """Yield the lines of a container's output as they are written."""
-        ...
-
-
-class ContainerSource(Protocol):
-    """The source of all that a platform shows of the containers: it emits their states, events and statistics, and
-    writes down their addresses."""
-
-    async def run(self) -> None:
-        """Observe until cancelled."""
-        ...
-
-
-BuildSource = Callable[[ComponentAddresses, Clock, Emit, Pace], ContainerSource]
-
-
 @dataclass(frozen=True, slots=True)
 class Plan:
     """The plan of what to observe. Without `containers` only PD is asked, at the URLs in `pd`.
 
-    `build_source`: builds the source of the platform. `poll_s`: seconds between two reads of answers served by PD's
-    leader. `is_proxied`: every request goes through one server.
+    `poll_s`: seconds between two reads of answers served by PD's leader.
     """
 
     containers: ContainerReader | None = None
-    build_source: BuildSource | None = None
     pd: dict[str, str] = field(default_factory=dict)
     poll_s: float = 2.0
     tls: TlsAccess = NO_TLS
-    is_proxied: bool = False
 
 
 class Sources:
@@ -109,22 +69,24 @@ class Sources:
         self._status_addresses, self._suspects = status_addresses, suspects
         self._store_list = StoreListTurn(lambda: len(self.directory.status_urls))
         self._tasks = Tasks()
+        self._is_proxied = plan.containers is not None and load_traits(plan.containers.platform).is_proxied
         self.regions = RegionSource(lambda path, count: self.pd.ask_any("GET", path, count_only=count), clock, emit)
         self._region_watchers = 0
 
     @property
     def asks_in_round(self) -> bool:
         """Whether the stores are so many that minutes may pass until one is asked."""
-        return self._plan.is_proxied and len(self.directory.status_urls) > MAX_SINGLY_PROBED
+        return self._is_proxied and len(self.directory.status_urls) > MAX_SINGLY_PROBED
 
     def start(self) -> None:
         """Begin to observe."""
         self._tasks.start("tick", self._emit_ticks())
         self._tasks.start("host", HostSource(self._clock, self._emit).run())
         self._tasks.start("join", self._start_probes())
-        if self._plan.build_source is not None and self._plan.containers is not None:
-            source = self._plan.build_source(self.directory, self._clock, self._emit, self._pace)
-            self._tasks.start("containers", source.run())
+        if self._plan.containers is not None:
+            self._emit(Observation(self._clock.now(), CONSOLE, "platform", self._plan.containers.platform))
+            outlet = SourceOutlet(self.directory, self._clock, self._emit, self._pace)
+            self._tasks.start("containers", self._plan.containers.observe(outlet))
             load = YcsbSource(self._plan.containers, lambda: self.directory.load, self._clock, self._emit)
             self._tasks.start("ycsb", load.run())
         else:

@@ -16,7 +16,7 @@ from console.model.platform import PlatformError
 from console.model.text import clean_block, clean_line, clean_lines, clean_structure
 from console.model.view import ComponentDetails, UsageSeries
 from console.observe.container_facts import ContainerFacts
-from console.observe.plan import ContainerReader
+from console.observe.container_source import ContainerReader
 
 MAX_SAMPLES = 60  # samples per container: two minutes
 USAGE_MEASURES: tuple[tuple[str, str, Callable[[ContainerStats], float | None]], ...] = (
@@ -121,8 +121,9 @@ class ComponentInspector:
         if self._containers is None or container is None or not container.id:
             return ComponentDetails(component, "", (), error="no container of that name is known here")
         try:
-            inspected, log = await asyncio.gather(
-                self._containers.inspect(container.id), self._containers.read_log_tail(container.id, LOG_LINES)
+            (facts, inspected), log = await asyncio.gather(
+                self._containers.describe_container(container.id),
+                self._containers.read_log_tail(container.id, LOG_LINES),
             )
         except PlatformError as error:
             return ComponentDetails(component, "", (), error=clean_line(error))
@@ -130,6 +131,6 @@ class ComponentInspector:
             component,
             clean_block(format_inspection(inspected), 60_000),
             clean_lines(log.splitlines()[-LOG_LINES:], 500),
-            inspected=build_rows(self._containers.parse_description(inspected)),
+            inspected=build_rows(facts),
             usage=self._usage.list_series(container.name),
         )

@@ -8,8 +8,7 @@ from collections.abc import Coroutine
 from typing import Any, Protocol
 
 from console.faults.actor import Actor
-from console.faults.orphan import Sweep, describe_sweep
-from console.faults.platforms import get_platform
+from console.faults.platform import Sweep, describe_sweep, get_platform
 from console.model.fault import DETACHED_OWNER
 from console.model.own_process import calculate_beat_delay
 from console.model.platform import PlatformError

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import cache
 
-from console.faults.platforms import DEFAULT_PLATFORM
+from console.faults.platform import load_platform
 from console.model.listed_rows import FoundIn, SearchResult
 from console.sim.scenarios import BadScenario, load_scenarios
 from console.storage.search import split_words
@@ -20,7 +20,7 @@ def load_texts() -> dict[tuple[FoundIn, str], tuple[str, str]]:
 
 
 def _iterate_texts() -> Iterator[tuple[tuple[FoundIn, str], tuple[str, str]]]:
-    for name, kind in DEFAULT_PLATFORM.kinds.items():
+    for name, kind in load_platform().kinds.items():
         spec = kind.spec
         parts = (spec.help, f"How: {spec.mechanism}", f"Looks like: {spec.signature}")
         yield (FoundIn.FAULT, str(name)), (spec.title, "\n".join(parts))

@@ -10,15 +10,13 @@ from dataclasses import dataclass, field
 
 from console.faults import revert_procedure
 from console.faults.lab import Lab
-from console.faults.orphan import describe_sweep
-from console.faults.platforms import find_platform, get_platform
+from console.faults.platform import describe_sweep, find_platform, get_platform
 from console.faults.watchdog import ensure_watchdog_running
 from console.model.correlation import correlate_call
 from console.model.fault import Injection, InjectionState, Refusal, Revert
 from console.model.own_process import build_own_command, build_own_environment
-from console.model.platform import PlatformError
+from console.model.platform import MEMBERS_MARK, PlatformError
 from console.model.text import clean_line
-from console.platforms.docker.engine.project import MEMBERS_MARK
 from console.settings import Settings, SettingsError, get_state_dir, load_settings
 from console.storage import Database, StorageError
 from console.storage.audit import AuditTrail

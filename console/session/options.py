@@ -6,6 +6,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from console.model.platform import format_kube_address
 from console.settings import Settings, get_state_dir
 
 
@@ -17,7 +18,7 @@ class Options:
     project: str | None = None
     cluster: str = ""  # a component of the wanted cluster, where the project has several
     pd: tuple[str, ...] = ()
-    docker_host: str | None = None
+    address: str = ""  # of the cluster on its platform; empty for the default one
     seed: int | None = None
     speed: float = 1.0
     blind: bool = False
@@ -30,3 +31,11 @@ class Options:
     simulate: bool = True  # whether a simulated cluster may be used if there is no other
     settings: Settings = field(default_factory=Settings)
     home: Path = field(default_factory=get_state_dir)
+
+    @property
+    def wanted_address(self) -> str:
+        """The given address; else the namespace of the settings, unless an option names another cluster."""
+        kube = self.settings.kube
+        if self.address or self.project or self.sim or not kube.namespace:
+            return self.address
+        return format_kube_address(kube.context, kube.namespace, kube.cluster)

@@ -7,7 +7,7 @@ from collections import deque
 from console.model.cluster import Cluster, name_vantage
 from console.model.fault import Outcome
 from console.model.incident import Incident
-from console.model.observation import CONSOLE, DOCKER, KUBE, Observation
+from console.model.observation import CONSOLE, PLATFORM_SOURCES, Observation
 from console.model.session_events import (
     FaultRemoved,
     IncidentChanged,
@@ -73,7 +73,7 @@ class Timeline:
     def observe(self, obs: Observation, cluster: Cluster) -> None:
         """Add the lines that follow from an observation itself."""
         self._cluster = cluster
-        if obs.src in (DOCKER, KUBE) and obs.kind == "event":
+        if obs.src in PLATFORM_SOURCES and obs.kind == "event":
             self._add_engine_event(obs.src, cluster)
         elif obs.src == CONSOLE and obs.kind.startswith("source/"):
             self._add_source_changes(obs.t, cluster)

@@ -8,8 +8,8 @@ import pytest
 
 from console.demo.script import BadScript, ChapterAct, load_scripts, read_script
 from console.demo.tape.staged_session import play_demo
-from console.platforms.docker.faults.kinds import KINDS
 from console.session.game_master import GAME_MASTER as GAME_MASTER
+from tests.faults.fixtures import KINDS
 
 # A line that each demo must print, beside ending without a deviation.
 EXPECTED_LINES = {

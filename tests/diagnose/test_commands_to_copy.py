@@ -6,25 +6,32 @@ import pytest
 
 from console.diagnose.commands import KnownComponent, fill_commands
 from console.diagnose.signatures import Signature, load_signatures
+from console.model.platform import Action, load_traits
 from console.model.vocabulary import FaultWord
 
-COMMANDS = ("docker logs --tail 50 {container}", "docker stats --no-stream", "docker unpause {container}")
+COMMANDS = (Action.SHOW_LOG, Action.SHOW_USAGE, Action.UNPAUSE)
 SIGNATURE = Signature(FaultWord.PAUSE, "", "", "", "", commands=COMMANDS)
 
 
 @pytest.mark.parametrize(
-    ("container", "is_pod", "commands"),
+    ("container", "platform", "commands"),
     [
-        ("tikv1", False, ("docker logs --tail 50 tikv1", "docker stats --no-stream", "docker unpause tikv1")),
-        ("b/tikv1", False, ("docker logs --tail 50 tikv1  # on b", "docker stats --no-stream",
+        ("tikv1", "docker", ("docker logs --tail 50 tikv1", "docker stats --no-stream", "docker unpause tikv1")),
+        ("b/tikv1", "docker", ("docker logs --tail 50 tikv1  # on b", "docker stats --no-stream",
                             "docker unpause tikv1  # on b")),
-        ("b\nx/tikv1", False, ("docker logs --tail 50 'b\nx/tikv1'", "docker stats --no-stream",
+        ("b\nx/tikv1", "docker", ("docker logs --tail 50 'b\nx/tikv1'", "docker stats --no-stream",
                                "docker unpause 'b\nx/tikv1'")),
-        ("tikv1", True, ("kubectl logs --tail 50 tikv1", "kubectl top pod")),
+        ("tikv1", "kubernetes", ("kubectl logs --tail 50 tikv1", "kubectl top pod")),
+        ("tikv1", "not installed", ()),
     ],
 )  # fmt: skip
-def test_it_names_the_container_and_its_host(container: str, is_pod: bool, commands: tuple[str, ...]) -> None:
-    assert tuple(fill_commands(SIGNATURE, KnownComponent("tikv1", container, is_pod))) == commands
+def test_it_names_the_container_and_its_host(container: str, platform: str, commands: tuple[str, ...]) -> None:
+    assert (
+        tuple(
+            fill_commands(SIGNATURE.adapt_to((), load_traits(platform)), KnownComponent("tikv1", container, platform))
+        )
+        == commands
+    )
 
 
 @pytest.mark.parametrize(("store_id", "commands"), [("4", ["pd-ctl scheduler add evict-leader-scheduler 4"]), ("", [])])
@@ -36,10 +43,10 @@ def test_a_command_with_a_blank_is_left_out(store_id: str, commands: list[str]) 
 @pytest.mark.parametrize("signature", load_signatures().values(), ids=lambda signature: signature.fault)
 def test_nobody_on_kubernetes_is_sent_to_docker(signature: Signature) -> None:
     for clues in ((), *([clue] for clue in signature.when)):
-        adapted = signature.adapt_to(clues, is_pod=True)
+        adapted = signature.adapt_to(clues, load_traits("kubernetes"))
         texts = (
             adapted.confirm,
             adapted.action,
-            *fill_commands(adapted, KnownComponent("tikv1", "tikv1", True, "4", "lab")),
+            *fill_commands(adapted, KnownComponent("tikv1", "tikv1", "kubernetes", "4", "lab")),
         )
         assert [text for text in texts if "docker" in text.lower()] == []

@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import IO, Any
 
 from console.platforms.docker.faults.helper import HELPER_IMAGE, LAB_LABEL
-from console.platforms.docker.faults.kinds import KINDS
 from tests.faults.bed import LOAD, MEMBERS, SERVICES, STORES, Bed
+from tests.faults.fixtures import KINDS
 
 from . import images
 

@@ -35,7 +35,7 @@ async def _run_experiment(name: str, lab: Shipped, home: Path) -> Run:
     """Run one experiment in a session of its own, after the one that it widens, if any."""
     e = load_experiment(name)
     settings = Settings(safety=SafetySettings(limit=e.max_targets))
-    where = Options(project=lab.project, docker_host=lab.docker_host, home=home, settings=settings)
+    where = Options(project=lab.project, address=lab.docker_host, home=home, settings=settings)
     session = await open_session(where)
     db = await Database.open_in(home)
     try:

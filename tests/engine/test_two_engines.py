@@ -43,7 +43,7 @@ def two() -> Iterator[TwoEngineBed]:
 @pytest_asyncio.fixture
 async def session(two: TwoEngineBed, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Session]:
     relax_deadlines(monkeypatch.setattr)
-    opened = await open_session(Options(docker_host=two.address, project=two.project, home=tmp_path))
+    opened = await open_session(Options(address=two.address, project=two.project, home=tmp_path))
     await opened.start()
     opened.operations.actor.policy.limit = 2  # type: ignore[union-attr]
     assert await opened.wait_until(lambda: is_well(opened), PATIENCE_S), opened.view().cluster

@@ -24,12 +24,13 @@ from console.faults.watchdog_process import spawn_watchdog
 from console.model.cluster import Cluster, SourceHealth
 from console.model.fault import Injection, InjectionRequest
 from console.platforms.docker.engine import Engine, EngineError, find_endpoint
-from console.platforms.docker.faults.kinds import KINDS
 from console.platforms.docker.lab import DockerLab
 from console.storage import Database
 from console.storage.journal import Journal
 from console.storage.labs import remember_lab
 from console.storage.leases import CONSOLE_LEASE, acquire_lease
+
+from .fixtures import KINDS
 
 CRASH_STEPS = ("intent", "applying", "midway", "called", "applied", "verified", "reverting", "undone")
 MOMENTARY_STEPS = CRASH_STEPS[:5]

@@ -13,9 +13,11 @@ import pytest_asyncio
 
 from console.faults.actor import Actor
 from console.faults.lab_control import Policy
+from console.faults.platform import load_platform
 from console.faults.revert_procedure import RevertPace
 from console.model.cluster import Cluster, SourceHealth
 from console.model.fault import Injection, InjectionRequest, Refusal
+from console.model.platform import list_platform_names
 from console.platforms.docker.engine import Engine, find_endpoint
 from console.platforms.docker.lab import DockerLab
 from console.session.factory import open_session
@@ -26,6 +28,9 @@ from console.storage import Database
 from .bed import Bed
 from .journal_file import kill_watchdog
 from .shell import Shell, open_shell
+
+PLATFORMS = {name: load_platform(name) for name in list_platform_names()}
+KINDS = PLATFORMS["docker"].kinds
 
 
 def build_monitored_cluster() -> Cluster:
@@ -101,7 +106,7 @@ async def sessions(bed: Bed, tmp_path: Path) -> AsyncIterator[Sessions]:
     opened: list[Session] = []
 
     async def make(**more: Any) -> Session:
-        given = {"project": bed.project, "docker_host": bed.docker_host, "home": tmp_path / "state", **more}
+        given = {"project": bed.project, "address": bed.docker_host, "home": tmp_path / "state", **more}
         session = await open_session(Options(**given))
         opened.append(session)
         await session.start()

@@ -6,13 +6,12 @@ import asyncio
 import signal
 from pathlib import Path
 
-from console.platforms.docker.faults.kinds import KINDS
 from console.platforms.docker.platform import DockerPlatform
 from console.session import game_master
 from tests import unhurried
 
 from .bed import Bed
-from .fixtures import Sessions
+from .fixtures import KINDS, Sessions
 from .journal_file import find_watchdog, list_steps, map_states, read_revert_reason
 from .shell import Shell
 
@@ -125,7 +124,7 @@ async def test_looking(bed: Bed, shell: Shell) -> None:
     """`faults` and `status` describe a healthy cluster."""
     faults = await shell.run("faults", *shell.cluster_options, "--json")
     assert faults.code == 0, faults.err
-    assert {f["kind"] for f in faults.data} == {*KINDS, *DockerPlatform.missing, game_master.GAME_MASTER_SPEC.kind}
+    assert {f["kind"] for f in faults.data} == {*KINDS, *DockerPlatform().missing, game_master.GAME_MASTER_SPEC.kind}
     assert all(f["available"] or f["reason"] for f in faults.data)
     status = await shell.run("status", *shell.cluster_options, "--wait", "30", "--json", module=unhurried.MODULE_NAME)
     assert (status.code, status.data["level"]) == (0, "GREEN"), status.out

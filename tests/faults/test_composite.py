@@ -6,8 +6,8 @@ import time
 
 import pytest
 
+from console.faults import process
 from console.model.fault import InjectionRequest, Outcome, Refusal
-from console.platforms.docker.faults import composite
 
 from .bed import Bed
 from .fixtures import Hand, Hands, Sessions, build_monitored_cluster
@@ -46,8 +46,8 @@ async def test_a_rolling_restart_leaves_the_rest_alone_while_the_clients_suffer(
     async def read_stuck_client(_: object) -> list[tuple[float, int]]:
         return [(10.0, 1000), (20.0, 2000)]
 
-    monkeypatch.setattr(composite, "read_summaries", read_stuck_client)
-    monkeypatch.setattr(composite, "RECOVERY_TIMEOUT_S", timeout_s)
+    monkeypatch.setattr(process, "read_summaries", read_stuck_client)
+    monkeypatch.setattr(process, "RECOVERY_TIMEOUT_S", timeout_s)
     rest = {s: await bed.snapshot_service(s) for s in ("tikv1", "tikv2")}
     before = {s: (await bed.inspect(s))["State"]["StartedAt"] for s in ("tikv0", *rest)}
     began = await bed.read_time()
@@ -79,8 +79,8 @@ async def test_a_rolling_restart_starts_a_client_again_that_does_not_reconnect(
         summaries.append((seconds + 1, count + (6 if is_stuck else 100)))
         return summaries
 
-    monkeypatch.setattr(composite, "read_summaries", read_old_client)
-    monkeypatch.setattr(composite, "MIN_STUCK_S", 0.0)
+    monkeypatch.setattr(process, "read_summaries", read_old_client)
+    monkeypatch.setattr(process, "MIN_STUCK_S", 0.0)
     request = InjectionRequest("rolling-restart", "tikv0,tikv1", {"grace": 1})
     done = await hand.actor.inject(request, build_monitored_cluster(), time.monotonic())
     assert not isinstance(done, Refusal), done

@@ -7,9 +7,8 @@ from typing import Any
 import pytest
 
 from console.faults.kind import Order
-from console.platforms.docker.faults.kinds import KINDS
 
-from .fixtures import Hand
+from .fixtures import KINDS, Hand
 
 SYSTEMD = {"CgroupVersion": "2", "CgroupDriver": "systemd"}
 

@@ -12,12 +12,10 @@ from typing import Any
 
 import pytest
 
-from console.platforms.docker.faults.kinds import KINDS
-
 from . import crashing
 from .bed import LOAD, MEMBERS, STORES, Bed
 from .crashing import CRASH_SEED, draw_crashes
-from .fixtures import Sessions
+from .fixtures import KINDS, Sessions
 from .journal_file import map_states
 from .shell import Shell
 

@@ -127,7 +127,7 @@ async def test_a_session_lives_through_it(bed: Bed, sessions: Sessions, tmp_path
     """The screen says that the engine is away, and recovers with it."""
     door = Doorway(bed.docker_host, tmp_path)
     await door.open()
-    session = await sessions(docker_host=door.url, record=False)
+    session = await sessions(address=door.url, record=False)
     assert await session.wait_until(lambda: len(session.view().cluster.containers) >= 7, 20)
     assert session.components.actor is not None
     await (

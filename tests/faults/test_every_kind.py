@@ -8,11 +8,10 @@ import pytest
 
 from console.model.component import Role
 from console.model.fault import InjectionState, Outcome, Refusal
-from console.platforms.docker.faults.kinds import KINDS
 
 from .bed import Bed
 from .feeling import EFFECT_CHECKS, InjectedFault
-from .fixtures import Hand
+from .fixtures import KINDS, Hand
 from .journal_file import list_steps, map_states
 
 TARGET_BY_KIND = {Role.STORE: "tikv1", Role.PD: "pd1", Role.LOAD: "ycsb"}

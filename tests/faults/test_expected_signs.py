@@ -6,7 +6,8 @@ import pytest
 
 from console.model.cluster import Cluster, Container, ContainerStats
 from console.model.component import Role
-from console.platforms.docker.faults.kinds import KINDS
+
+from .fixtures import KINDS
 
 
 @pytest.mark.parametrize(("sent", "sees_it"), [(90_000.0, False), (200_000.0, True), (None, True)])

@@ -12,10 +12,10 @@ from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Container, Member, PdStore, Probe, SourceHealth, Store
 from console.model.fault import Availability, Injection, InjectionState, Target
 from console.model.observation import Reach
-from console.observe.container_facts import ContainerFacts
-from console.observe.own_labels import ALLOW_LABEL, ENVIRONMENT_LABEL
-from console.platforms.docker.faults.kinds import KINDS
+from console.observe.container_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, ContainerFacts
 from console.tikv.names import guess_role
+
+from .fixtures import KINDS
 
 SERVICE_NAMES = ("pd0", "pd1", "pd2", "tikv0", "tikv1", "tikv2", "ycsb")
 

@@ -6,10 +6,9 @@ import pytest
 
 from console.model.fault import Outcome
 from console.platforms.docker.engine import Engine, EngineError
-from console.platforms.docker.faults.kinds import KINDS
 
 from .bed import Bed
-from .fixtures import Hand
+from .fixtures import KINDS, Hand
 
 HELD_KINDS = ("disk-slow", "disk-full", "cpu-stress", "cpu", "memory", "one-way", "flapping", "bandwidth")
 

@@ -62,7 +62,7 @@ async def test_it_lands_after_all_was_verified(
         done = await shell.run("revert")
         assert (done.code, "which may still take effect" in done.out) == (0, True), done
     else:
-        console = await sessions(home=shell.home, docker_host=door.url, record=False)
+        console = await sessions(home=shell.home, address=door.url, record=False)
         await console.close("seen")
     assert set(map_states(shell.database).values()) == {"watched"}
     since = await bed.read_time()

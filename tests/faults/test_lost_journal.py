@@ -11,12 +11,10 @@ import pytest
 from console.faults import revert_procedure
 from console.faults.kind import Check
 from console.model.fault import InjectionEvent, InjectionState, Outcome
-from console.observe.own_labels import HELPER_LABEL
+from console.observe.container_facts import HELPER_LABEL
 from console.platforms.docker import commands as lab_commands
-from console.platforms.docker.engine import compose
 from console.platforms.docker.faults.drift import find_drift
 from console.platforms.docker.faults.helper import HELPER_IMAGE, LAB_LABEL
-from console.platforms.docker.faults.kinds import KINDS
 from console.platforms.docker.lab import DockerLab
 from console.session.offline_revert import close_removed_lab
 from console.settings import get_state_dir
@@ -26,7 +24,7 @@ from console.storage.labs import remember_lab
 from console.storage.leases import read_boot_clock
 
 from .bed import SERVICES, Bed
-from .fixtures import Hand
+from .fixtures import KINDS, Hand
 from .journal_file import kill_watchdog, map_states
 from .shell import Shell
 
@@ -126,7 +124,7 @@ async def test_down_leaves_nothing_partial(
 
     monkeypatch.setenv("DOCKER_HOST", bed.docker_host)
     monkeypatch.setattr(type(KINDS["pause"]), "verify", fail_verification)
-    monkeypatch.setattr(compose, "run_compose", remove_containers)
+    monkeypatch.setattr("console.platforms.docker.commands.run_compose", remove_containers)
     assert await lab_commands._remove_lab(bed.project, False) == 0
     assert [i.state for i in await journal.list_recent()] == [InjectionState.GONE]
     await db.close()

@@ -9,9 +9,10 @@ import pytest_asyncio
 
 from console.faults.kind import Order
 from console.platforms.docker.engine import Engine, find_endpoint
-from console.platforms.docker.faults.kinds import KINDS
 from console.platforms.docker.lab import DockerLab
 from console.sim.server import SimServer
+
+from .fixtures import KINDS
 
 
 @pytest_asyncio.fixture

@@ -13,7 +13,7 @@ import pytest
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, SourceHealth
 from console.model.fault import InjectionRequest, Outcome, Refusal
-from console.observe.own_labels import ALLOW_LABEL, ENVIRONMENT_LABEL
+from console.observe.container_facts import ALLOW_LABEL, ENVIRONMENT_LABEL
 
 from .bed import Bed
 from .fixtures import Hand, Hands, build_monitored_cluster

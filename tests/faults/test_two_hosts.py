@@ -59,7 +59,7 @@ async def hosts(tmp_path: Path) -> AsyncIterator[TwoHosts]:
 
 @pytest_asyncio.fixture
 async def session(hosts: TwoHosts) -> AsyncIterator[Session]:
-    opened = await open_session(Options(docker_host=hosts.address, home=hosts.home))
+    opened = await open_session(Options(address=hosts.address, home=hosts.home))
     await opened.start()
     assert await opened.wait_until(lambda: len(opened.view().cluster.containers) == 7, PATIENCE_S)
     yield opened

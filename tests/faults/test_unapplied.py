@@ -12,12 +12,11 @@ from console.faults import revert_procedure
 from console.faults.kind import FaultKind, Order, TargetGone
 from console.model.fault import InjectionEvent, InjectionState, Outcome, Refusal
 from console.platforms.docker.engine import EngineError
-from console.platforms.docker.faults.kinds import KINDS
 from console.platforms.docker.lab import DockerLab
 from console.storage.journal import Journal
 
 from .bed import SERVICES, Bed
-from .fixtures import Hand
+from .fixtures import KINDS, Hand
 from .journal_file import map_states
 from .test_crash import TARGET_BY_ROLE
 

@@ -38,7 +38,7 @@ def kube(server: SimServer) -> KubeServer:
 
 @pytest_asyncio.fixture
 async def session(server: SimServer, tmp_path: Path) -> AsyncIterator[Session]:
-    opened = await open_session(Options(docker_host=ADDRESS, home=tmp_path / "state"))
+    opened = await open_session(Options(address=ADDRESS, home=tmp_path / "state"))
     await opened.start()
     assert await opened.wait_until(lambda: len(opened.view().cluster.containers) == 7, PATIENCE_S)
     yield opened

@@ -220,4 +220,4 @@ async def test_a_bandwidth_cap_queues_for_less_than_a_second(session: Session, k
 async def test_an_experiment_goes_on_without_its_canary(session: Session) -> None:
     written, reason = await SessionContext(session, mock.Mock(raw={})).write_canary()
     assert written is None
-    assert "commands in a pod are not run" in reason
+    assert "the console runs no commands in containers" in reason

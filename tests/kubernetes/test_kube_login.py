@@ -10,12 +10,12 @@ from types import SimpleNamespace
 import pytest
 from aiohttp import web
 
+from console.boundary.login_prompts import show_prompts_by
 from console.model.platform import PlatformError
 from console.platforms.kubernetes.api import credential_plugin
 from console.platforms.kubernetes.api import login as kube_login
 from console.platforms.kubernetes.api.client import KubeApi
 from console.platforms.kubernetes.api.login import log_in_ahead
-from console.platforms.kubernetes.api.login_prompts import show_prompts_by
 
 from .login_server import CERTIFICATE, LoginServer, format_answer
 

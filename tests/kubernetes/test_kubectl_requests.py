@@ -7,8 +7,8 @@ from typing import Any
 
 from console.platforms.kubernetes.api.client import KubeApi
 from console.platforms.kubernetes.api.config import load_access
+from console.platforms.kubernetes.checks import REVIEWS_PATH
 from console.platforms.kubernetes.faults import chaos_objects
-from console.platforms.kubernetes.faults.preconditions import REVIEWS_PATH
 from console.platforms.kubernetes.namespace import KubePods
 from console.sim.server import SimServer
 from console.sim.wire.kubernetes.server import KubeServer

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 import pytest_asyncio
 
-from console.cli.doctor import _check_kubernetes
+from console.cli.doctor import _check_platform
 from console.faults.kind import Order
 from console.model.component import Role
 from console.model.component_health import judge_components
@@ -20,8 +20,8 @@ from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.observation import HttpAnswer, Reach
 from console.observe import probe
 from console.platforms.kubernetes.api import tunnel_pool
+from console.platforms.kubernetes.checks import TUNNEL_RIGHTS
 from console.platforms.kubernetes.faults.clock_skew import PodClockSkew
-from console.platforms.kubernetes.faults.preconditions import TUNNEL_RIGHTS
 from console.platforms.kubernetes.lab import KubeLab
 from console.platforms.kubernetes.namespace import KubePods
 from console.session.factory import open_session
@@ -168,7 +168,7 @@ async def test_a_refusal_is_no_failure_of_a_pod(kube: KubeServer, pki: Path, fla
 
 
 async def test_the_console_sees_the_cluster_and_gives_pd_orders(server: SimServer, pki: Path, tmp_path: Path) -> None:
-    session = await open_session(Options(docker_host=ADDRESS, home=tmp_path, settings=build_settings(pki)))
+    session = await open_session(Options(address=ADDRESS, home=tmp_path, settings=build_settings(pki)))
     try:
         await session.start()
 
@@ -188,9 +188,9 @@ async def test_the_console_sees_the_cluster_and_gives_pd_orders(server: SimServe
 async def test_the_doctor_asks_for_the_rights_of_tls(
     kube: KubeServer, pki: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("console.settings.load_settings", lambda: build_settings(pki))
+    monkeypatch.setattr("console.cli.doctor.load_settings", lambda: build_settings(pki))
     kube.denied.update({"get pods/proxy", *(f"{right.verb} {right.resource}" for right in TUNNEL_RIGHTS)})
-    (missing,) = [check for check in await _check_kubernetes(ADDRESS) if check.name == "rights"]
+    (missing,) = [check for check in await _check_platform(ADDRESS) if check.name == "rights"]
     assert "resources: [pods/portforward], verbs: [get, create]" in missing.remedy
 
 

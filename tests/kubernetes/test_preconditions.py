@@ -11,8 +11,8 @@ import pytest_asyncio
 
 from console.faults.kind import Order
 from console.model.platform import PlatformError
+from console.platforms.kubernetes.checks import NEEDED_RIGHTS, PROXY_RIGHTS, Right, check_all
 from console.platforms.kubernetes.faults.kube_kinds import CHAOS_KINDS
-from console.platforms.kubernetes.faults.preconditions import NEEDED_RIGHTS, PROXY_RIGHTS, Right, check_all
 from console.platforms.kubernetes.lab import KubeLab
 from console.platforms.kubernetes.namespace import KubePods
 from console.platforms.kubernetes.platform import KubePlatform
@@ -32,7 +32,7 @@ async def lab(server: SimServer) -> AsyncIterator[KubeLab]:
 
 async def test_nothing_is_missing(lab: KubeLab) -> None:
     found = await check_all(lab)
-    assert not [p for p in found if p.met is False]
+    assert not [p for p in found if p.ok is False]
     (accepted,) = [p.message for p in found if p.name == "faults"]
     assert accepted.count(",") == len(CHAOS_KINDS) - 1
 
@@ -42,7 +42,7 @@ async def test_a_missing_right_is_named_with_its_rule(
     lab: KubeLab, server: SimServer, kube: KubeServer, right: Right
 ) -> None:
     server.call(lambda _: kube.denied.add(f"{right.verb} {right.resource}"))
-    (missing,) = [p for p in await check_all(lab) if p.met is False]
+    (missing,) = [p for p in await check_all(lab) if p.ok is False]
     assert right.purpose in missing.message
     assert f"resources: [{right.resource}], verbs: [{right.verb}]" in missing.remedy
 
@@ -50,13 +50,13 @@ async def test_a_missing_right_is_named_with_its_rule(
 async def test_faults_work_without_the_right_to_withdraw_them(lab: KubeLab, kube: KubeServer) -> None:
     kube.denied.add("patch podiochaos")
     (missing,) = [p for p in await check_all(lab) if p.name == "rights"]
-    assert missing.met is None
+    assert missing.ok is None
     assert "resources: [podiochaos], verbs: [patch]" in missing.remedy
 
 
 async def test_faults_of_disks_are_refused_on_arm(lab: KubeLab, kube: KubeServer) -> None:
     kube.processor = "arm64"
-    (refused,) = [p.message for p in await check_all(lab) if p.name == "faults" and not p.met]
+    (refused,) = [p.message for p in await check_all(lab) if p.name == "faults" and not p.ok]
     assert refused == "disk-slow, disk-full: Chaos Mesh has faults of disks for amd64 only, and node1 is arm64"
 
 
@@ -65,7 +65,7 @@ async def test_what_operator_2_undoes_is_refused(lab: KubeLab, kind: str) -> Non
     store = next(p for p in await lab.list_containers() if p.name == "tikv1")
     managed = replace(store, labels={"pingcap.com/managed-by": "tidb-operator"})
     with pytest.raises(PlatformError, match="TiDB Operator v2"):
-        await KubePlatform.kinds[kind].plan(lab, managed, Order("test", {}, 60))
+        await KubePlatform().kinds[kind].plan(lab, managed, Order("test", {}, 60))
 
 
 async def test_no_chaos_mesh(lab: KubeLab, server: SimServer, kube: KubeServer) -> None:
@@ -85,7 +85,7 @@ async def test_a_place_without_a_cluster_is_named(server: SimServer, address: st
     del server  # it sets KUBECONFIG
     empty = KubeLab.create(KubePods.find(address), Settings())
     try:
-        missing = next(p for p in await check_all(empty) if p.met is False)
+        missing = next(p for p in await check_all(empty) if p.ok is False)
     finally:
         await empty.disconnect()
     assert said in missing.message
@@ -94,7 +94,7 @@ async def test_a_place_without_a_cluster_is_named(server: SimServer, address: st
 
 async def test_a_dead_webhook_is_named_with_its_remedy(lab: KubeLab, kube: KubeServer) -> None:
     kube.chaos.is_down = True
-    (missing,) = [p for p in await check_all(lab) if p.met is False]
+    (missing,) = [p for p in await check_all(lab) if p.ok is False]
     assert "rollout restart" in missing.remedy
 
 
@@ -107,5 +107,5 @@ async def test_a_namespace_filter_is_named_with_its_remedy(lab: KubeLab, monkeyp
         return await ask(method, path, *body, **more)
 
     monkeypatch.setattr(lab.pods.api, "ask", add_controller)
-    (missing,) = [p for p in await check_all(lab) if p.met is False]
+    (missing,) = [p for p in await check_all(lab) if p.ok is False]
     assert missing.remedy == "kubectl annotate namespace tidb chaos-mesh.org/inject=enabled"

@@ -13,8 +13,9 @@ import yaml
 
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.observation import KUBE
+from console.observe.container_source import SourceOutlet
 from console.observe.pace import FIXED_PACE
-from console.platforms.kubernetes.faults.preconditions import NEEDED_RIGHTS, PROXY_RIGHTS, ROLE_FILE, check_all
+from console.platforms.kubernetes.checks import NEEDED_RIGHTS, PROXY_RIGHTS, ROLE_FILE, check_all
 from console.platforms.kubernetes.lab import KubeLab
 from console.platforms.kubernetes.namespace import KubePods
 from console.platforms.kubernetes.source import Outdated, PodSource
@@ -57,7 +58,7 @@ async def real(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[RealAp
 @pytest_asyncio.fixture(loop_scope="module")
 async def session(real: RealApiServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Session]:
     relax_deadlines(monkeypatch.setattr)
-    opened = await open_session(Options(docker_host=ADDRESS, home=tmp_path))
+    opened = await open_session(Options(address=ADDRESS, home=tmp_path))
     await opened.start()
 
     def has_answers() -> bool:
@@ -75,7 +76,7 @@ async def wait_for_remedies(*rules: str) -> None:
     lab = KubeLab.create(KubePods.find(ADDRESS), Settings())
 
     async def is_asked_for() -> bool:
-        remedies = [p.remedy for p in await check_all(lab) if p.met is False]
+        remedies = [p.remedy for p in await check_all(lab) if p.ok is False]
         return len(remedies) == len(rules) and all(rule in "".join(remedies) for rule in rules)
 
     try:
@@ -109,7 +110,7 @@ async def test_a_version_from_before_a_restart_is_too_old(real: RealApiServer, s
     await real.admin.ask("PATCH", f"{PODS}/tikv0", {"metadata": {"labels": {"changed": "yes"}}})
     real.kill_program("kube-apiserver")
     await real.start_server()
-    source = PodSource(pods, session.sources.directory, session.components.clock, print, FIXED_PACE)
+    source = PodSource(pods, SourceOutlet(session.sources.directory, session.components.clock, print, FIXED_PACE))
 
     async def watch_on() -> None:
         async with asyncio.timeout(PATIENCE_S):

@@ -11,12 +11,12 @@ import pytest_asyncio
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
+from console.faults.cluster_choice import choose_cluster, list_clusters
 from console.model.component import Role
+from console.model.platform import OpenError
 from console.observe.container_facts import ContainerFacts
 from console.platforms.docker.engine.project import ComposeProject
 from console.platforms.docker.lab import DockerLab
-from console.session.cluster_choice import choose_cluster, list_clusters
-from console.session.cluster_search import OpenError
 from console.session.factory import open_session
 from console.session.options import Options
 

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from console.model.exit_codes import ExitCode
+from console.model.platform import OpenError
 from console.model.view import Mode
+from console.platforms.docker import search
 from console.platforms.docker.engine import find_endpoint as docker_endpoint
-from console.session import cluster_search
-from console.session.cluster_search import OpenError
 from console.session.factory import open_session
 from console.session.options import Options
 from console.settings import Settings, TlsSettings
@@ -23,7 +23,7 @@ from console.sim.server import SimServer
 def nobody(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A machine without any engine."""
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path / "no-docker"))
-    monkeypatch.setattr(cluster_search, "_is_engine_listening", lambda where: False)
+    monkeypatch.setattr(search, "_is_engine_listening", lambda where: False)
 
 
 def build_options(tmp_path: Path, **given: object) -> Options:
@@ -69,7 +69,7 @@ async def test_an_engine_that_was_named_and_does_not_answer(
     url = f"unix://{tmp_path}/nowhere.sock"
     if name == "DOCKER_HOST":
         monkeypatch.setenv(name, url)
-    given = {"docker_host": url} if name == "argument" else {}
+    given = {"address": url} if name == "argument" else {}
     with pytest.raises(OpenError, match=r"cannot be used: .*the engine socket does not exist") as refused:
         await open_session(build_options(tmp_path, **given))
     assert refused.value.code is ExitCode.UNREACHABLE
@@ -86,8 +86,8 @@ async def test_an_engine_that_answers_and_cannot_be_used_is_no_reason_to_simulat
         server.settimeout(0.1)
         where = docker_endpoint(f"unix://{path}")
         unnamed = type(where)(where.url, "default socket")
-        monkeypatch.setattr(cluster_search, "find_endpoints", lambda address=None: (unnamed,))
-        monkeypatch.setattr(cluster_search, "FIND_TIMEOUT_S", 0.5)
+        monkeypatch.setattr(search, "find_endpoints", lambda address=None: (unnamed,))
+        monkeypatch.setattr(search, "FIND_TIMEOUT_S", 0.5)
         with pytest.raises(OpenError, match=r"default socket.*cannot be used: no answer within 0.5 s"):
             await open_session(build_options(tmp_path))
 
@@ -95,11 +95,11 @@ async def test_an_engine_that_answers_and_cannot_be_used_is_no_reason_to_simulat
 async def test_a_served_simulation_says_what_it_is(tmp_path: Path) -> None:
     server = SimServer(seed=2)
     try:
-        session = await open_session(build_options(tmp_path, docker_host=server.start().docker_host, read_only=True))
+        session = await open_session(build_options(tmp_path, address=server.start().docker_host, read_only=True))
         assert (session.components.mode, session.components.embedded) == (Mode.SIMULATED, False)
         await session.close("over")
         with pytest.raises(OpenError, match=r"no project 'other'.*there are: tikvlab"):
-            await open_session(build_options(tmp_path, docker_host=server.addresses.docker_host, project="other"))
+            await open_session(build_options(tmp_path, address=server.addresses.docker_host, project="other"))
     finally:
         server.close()
 
@@ -131,4 +131,4 @@ def test_nobody_listens_on_a_socket_that_is_left_over(tmp_path: Path) -> None:
     with socket.socket(socket.AF_UNIX) as server:
         server.bind(str(path))
     assert os.path.exists(path)
-    assert not cluster_search._is_engine_listening(docker_endpoint(f"unix://{path}"))
+    assert not search._is_engine_listening(docker_endpoint(f"unix://{path}"))

@@ -14,7 +14,7 @@ import pytest
 
 from console.faults.actor import Actor
 from console.faults.lab_control import Policy
-from console.faults.orphan import Orphan
+from console.faults.platform import Orphan
 from console.model.fault import DETACHED_OWNER, Injection, InjectionState, Outcome, Revert, Target
 from console.model.session_events import Noted, Reverted, SessionEvent
 from console.platforms.docker.engine import EngineError

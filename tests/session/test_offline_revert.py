@@ -238,7 +238,7 @@ async def test_what_cannot_be_reverted_goes_with_the_lab(
     async def raise_unusable(*_: Any, **__: Any) -> RevertReport:
         raise StorageError("console.db is no file")
 
-    monkeypatch.setattr(offline_revert, "revert_labs", raise_unusable)
+    monkeypatch.setattr(lab_commands, "revert_labs", raise_unusable)
     await lab_commands._revert_all("first")
     assert capsys.readouterr().err == "chaos-console: console.db is no file\n"
 

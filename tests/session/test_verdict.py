@@ -14,8 +14,8 @@ from console.model.diagnosis import Diagnosis
 from console.model.fault import Injection, InjectionRequest, Outcome, Revert, Target
 from console.model.incident import Finding, Incident, Vantage
 from console.model.vocabulary import Symptom, find_answer_word
-from console.platforms.docker.faults.kinds import KINDS
 from console.session.verdict import describe_verdict, score_injection
+from tests.faults.fixtures import KINDS
 
 
 def build_revert(kind: str) -> Revert:

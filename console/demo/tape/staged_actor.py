@@ -11,7 +11,7 @@ from console.faults import guard, revert_procedure
 from console.faults.actor import Actor
 from console.faults.lab import Lab
 from console.faults.lab_control import Policy
-from console.faults.platforms import DEFAULT_PLATFORM
+from console.faults.platform import load_platform
 from console.faults.target_selection import SelectorError, select_targets
 from console.model.cluster import Cluster
 from console.model.fault import (
@@ -72,17 +72,17 @@ class StagedActor(Actor):
     @property
     def faults(self) -> tuple[Fault, ...]:
         """The whole catalogue."""
-        return tuple(kind.spec for kind in DEFAULT_PLATFORM.kinds.values())
+        return tuple(kind.spec for kind in load_platform().kinds.values())
 
     async def list_availability(self) -> dict[str, Availability]:
         """Return which fault kinds can be staged."""
         cannot = Availability(False, "it cannot be staged without an engine")
-        return {name: Availability(True) if name in ACT_BY_NAME else cannot for name in DEFAULT_PLATFORM.kinds}
+        return {name: Availability(True) if name in ACT_BY_NAME else cannot for name in load_platform().kinds}
 
     async def inject(self, request: InjectionRequest, cluster: Cluster, now: float) -> tuple[Injection, ...] | Refusal:
         """Ask the guard, then inject."""
         self.advance_world()
-        fault = DEFAULT_PLATFORM.kinds[request.kind].spec
+        fault = load_platform().kinds[request.kind].spec
         containers = read_container_facts(self.world)
         try:
             targets = select_targets(request.selector, containers, cluster, fault.targets, self._random)

@@ -8,7 +8,7 @@ from itertools import pairwise
 from console.detect.ledger import Detector, Ledger, Samples
 from console.detect.noise import list_published_probes
 from console.detect.symptoms import MOMENT_S, Witness
-from console.model.cluster import MISSES_UNTIL_LOST, Cluster, Probe, runs_in_pods
+from console.model.cluster import MISSES_UNTIL_LOST, Cluster, Probe
 from console.model.component_health import answers_directly
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom
@@ -58,7 +58,7 @@ def _find_symptom(name: str, probe: Probe, cluster: Cluster) -> Symptom | None:
     if probe.at - probe.down_since < min(needed_s, MOMENT_S):
         return None
     # The console's own bridge to a pod accepts the connection, whatever the pod does.
-    return Symptom.SILENT if probe.reach is Reach.SILENT and not runs_in_pods(cluster) else Symptom.UNREACHABLE
+    return Symptom.SILENT if probe.reach is Reach.SILENT and not cluster.traits.is_proxied else Symptom.UNREACHABLE
 
 
 def _is_engine_down(direct: Probe, probe: Probe, cluster: Cluster) -> bool:

@@ -8,6 +8,7 @@ from console.diagnose.commands import fill_commands
 from console.diagnose.signatures import TYPICAL_CLUES, load_signatures
 from console.model.diagnosis import SEVERITIES, Diagnosis, Hypothesis
 from console.model.fault import DIAGNOSIS_WORDS
+from console.model.platform import load_traits
 from console.model.text import clean_block, clean_line
 from console.model.vocabulary import FaultWord
 
@@ -137,7 +138,7 @@ def _list_commands(fault: str, name: str, bundle: Bundle) -> tuple[str, ...]:
     known = bundle.components.get(name)
     if known is None or fault not in load_signatures():
         return ()
-    return tuple(fill_commands(load_signatures()[fault].adapt_to(TYPICAL_CLUES), known))
+    return tuple(fill_commands(load_signatures()[fault].adapt_to(TYPICAL_CLUES, load_traits(known.platform)), known))
 
 
 def _clamp_share(value: float) -> float:

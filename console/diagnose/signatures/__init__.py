@@ -18,6 +18,7 @@ from typing import Any, Literal
 import msgspec
 
 from console.model.component import PLAIN_ROLES, Role
+from console.model.platform import Action, Traits, load_traits
 from console.model.vocabulary import FaultWord, Symptom
 
 
@@ -71,12 +72,11 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     weights: Mapping[str, float] = {}
     missing: Mapping[str, tuple[float, float]] = {}  # weight, and the seconds after which the clue is missed
     severity: Literal["info", "warning", "critical"] = "warning"
-    commands: tuple[str, ...] = ()
+    commands: tuple[str, ...] = ()  # each an `Action`, or a command of pd-ctl
     risks: tuple[str, ...] = ()
     confirm: str = ""
     probe: Literal["", "state", "port", "metrics", "pd", "log"] = ""
-    pod_action: str = ""
-    pod_confirm: str = ""
+    topic: str = ""  # under which a platform may word `action` and `confirm` in its own terms
     settle_s: float = 15.0
     pd_sees: bool = True
     when: Mapping[str, Mapping[str, Any]] = {}
@@ -85,14 +85,14 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         """Return whether the fault can be that of a role. One of both stores and PD can be that of any server."""
         return role in self.roles or (role in PLAIN_ROLES and Role.STORE in self.roles and Role.PD in self.roles)
 
-    def adapt_to(self, clues: Container[str], *, is_pod: bool = False) -> Signature:
-        """Return the signature with the texts that fit these clues and this platform."""
+    def adapt_to(self, clues: Container[str], traits: Traits | None = None) -> Signature:
+        """Return the signature with the texts that fit these clues and a platform, or the default one."""
         changes = {k: v for clue, fields in self.when.items() if clue in clues for k, v in fields.items()}
         adapted = msgspec.convert({**msgspec.structs.asdict(self), **changes}, Signature) if changes else self
-        if not is_pod:
-            return adapted
-        action, confirm = adapted.pod_action or adapted.action, adapted.pod_confirm or adapted.confirm
-        return msgspec.structs.replace(adapted, action=action, confirm=confirm)
+        traits = traits or load_traits()
+        lines = (c if c.startswith("pd-ctl ") else traits.commands.get(Action(c), "") for c in adapted.commands)
+        wording = traits.wording.get(adapted.topic, {})
+        return msgspec.structs.replace(adapted, commands=tuple(filter(None, lines)), **wording)
 
 
 def parse_signature(fault: str, table: Mapping[str, Any], groups: Mapping[str, Any]) -> Signature:
@@ -104,7 +104,7 @@ def parse_signature(fault: str, table: Mapping[str, Any], groups: Mapping[str, A
             {**fields, "fault": fault, "weights": shared | fields.get("weights", {})}, Signature
         )
         signature.adapt_to(signature.when)
-    except (KeyError, msgspec.ValidationError) as error:
+    except (KeyError, ValueError) as error:
         raise ValueError(f"signature {fault}: {error}") from error
     if unknown := {*signature.weights, *signature.missing, *signature.when} - CLUE_WORDS:
         raise ValueError(f"signature {fault}: {', '.join(sorted(unknown))} is neither a Symptom nor a Clue")

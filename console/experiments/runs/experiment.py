@@ -29,7 +29,7 @@ from console.model.fault import Injection, InjectionRequest, InjectionState, Out
 from console.model.incident import Incident
 from console.model.session_events import RunEnded
 from console.model.text import clean_line, redact_known_secrets, redact_known_secrets_in
-from console.observe.own_labels import ENVIRONMENT_LABEL
+from console.observe.container_facts import ENVIRONMENT_LABEL
 from console.observe.record import RecordError, list_parts, read_lines
 from console.reports.run_plot import draw_plot
 from console.reports.run_report import build_report

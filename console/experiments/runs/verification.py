@@ -13,7 +13,7 @@ from typing import Any
 
 from console.boundary import caps, json_text, text_file
 from console.faults.lab import Lab
-from console.faults.platforms import get_platform
+from console.faults.platform import get_platform
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
 from console.model.component_health import ComponentHealth, Condition, judge_components

@@ -13,7 +13,7 @@ from console.boundary import caps, json_text, text_file, toml_text, yaml_text
 from console.boundary.shapes import read_mapping
 from console.model.diagnosis import AttachedFile
 from console.model.text import clean_line
-from console.platforms.docker.engine.labels import CONFIG_FILES_LABEL
+from console.observe.container_facts import CONFIG_FILES_LABEL
 from console.settings import get_config_path
 
 from .checks import (

@@ -136,7 +136,7 @@ def describe_runbook(request: AdviceRequest) -> list[Fact]:
         if kind not in load_signatures():
             continue
         advice = load_signatures()[kind].adapt_to(TYPICAL_CLUES)
-        names = {"c": "COMPONENT", "container": "CONTAINER", "network": "NETWORK", "store_id": "STORE_ID"}
+        names = {"c": "COMPONENT", "container": "CONTAINER", "network": "NETWORK", "store_id": "STORE_ID", "place": ""}
         check = [f"Check that it is this fault. {advice.confirm}"]
         act = [advice.action.format(**names), *(f"`{c.format(**names)}`" for c in advice.commands)]
         after = ["Wait until the header is GREEN and throughput is back to normal; only then has it ended."]

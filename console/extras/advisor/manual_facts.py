@@ -6,7 +6,7 @@ import re
 
 from console.diagnose.signatures import TYPICAL_CLUES, load_signatures
 from console.faults.fault_catalogue import FAULTS
-from console.faults.platforms import DEFAULT_PLATFORM
+from console.faults.platform import load_platform
 from console.model.component import Role
 from console.model.diagnosis import Proposal
 from console.model.fault import Fault
@@ -22,7 +22,7 @@ _BETWEEN_PEERS = (
     r"\bbetween (?:(?:the|two|\d) )*(?:stores|nodes|tikvs|tikv-?\d+ and tikv)"  # `partition` cuts off clients too
 )
 _DURATION_PATTERN = re.compile(r"(?i)\bfor (\d{1,4}) ?(s|secs?|seconds?|m|mins?|minutes?)\b")
-_KINDS = DEFAULT_PLATFORM.kinds
+_KINDS = load_platform().kinds
 
 
 def describe_faults(request: AdviceRequest) -> list[Fact]:

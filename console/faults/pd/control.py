@@ -8,7 +8,7 @@ from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import Check, FaultKind, NoEffect, Order, Undo, build_undo, find_lost_effect
 from console.faults.lab import Lab
 from console.model.component import Role
-from console.model.fault import Availability, Fault
+from console.model.fault import Availability
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.container_facts import ContainerFacts
@@ -41,7 +41,7 @@ class _ControlPlaneFault(FaultKind[Lab]):
 class LeaderTransfer(_ControlPlaneFault):
     """A fault that moves PD's leadership to another member; the revert moves it back."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.LEADER_TRANSFER].done_by("POST /leader/transfer/{member}")
+    spec = FAULTS[FaultWord.LEADER_TRANSFER].done_by("POST /leader/transfer/{member}")
 
     async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
         leader, names = await pd_admin.find_leader(lab), await lab.map_member_names()
@@ -83,7 +83,7 @@ class LeaderTransfer(_ControlPlaneFault):
 class Eviction(_ControlPlaneFault):
     """A fault that moves all region leaders away from one store."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.EVICTION].done_by(f"POST /schedulers {_EVICT_SCHEDULER}")
+    spec = FAULTS[FaultWord.EVICTION].done_by(f"POST /schedulers {_EVICT_SCHEDULER}")
 
     async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
         del order
@@ -139,9 +139,7 @@ class SchedulingStopped(_ControlPlaneFault):
     """A fault that stops all scheduling by PD; PD drops the setting by itself when its time is up."""
 
     ends_by_itself: ClassVar[bool] = True
-    spec: ClassVar[Fault] = FAULTS[FaultWord.SCHEDULING_STOPPED].done_by(
-        "POST /config?ttlSecond=... with every schedule limit 0"
-    )
+    spec = FAULTS[FaultWord.SCHEDULING_STOPPED].done_by("POST /config?ttlSecond=... with every schedule limit 0")
 
     async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
         before = await pd_admin.ask(lab, "GET", "/config/schedule")
@@ -175,7 +173,7 @@ class SchedulingStopped(_ControlPlaneFault):
 class StoreLimit(_ControlPlaneFault):
     """A fault that limits the rate at which replicas move to and from a store to almost nothing."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.STORE_LIMIT].done_by("POST /store/{id}/limit")
+    spec = FAULTS[FaultWord.STORE_LIMIT].done_by("POST /store/{id}/limit")
 
     async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
         number = await lab.find_store_id(target.service)

@@ -12,7 +12,7 @@ from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import Check, FaultKind, NoEffect, Order, Undo, build_undo, find_lost_effect
 from console.faults.lab import Lab
 from console.model.component import Role
-from console.model.fault import Availability, Fault
+from console.model.fault import Availability
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.container_facts import ContainerFacts
@@ -44,7 +44,7 @@ class _PlacementFault(FaultKind[Lab]):
 class PlacementConflict(_PlacementFault):
     """A placement rule that asks for one replica more than there are stores."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.PLACEMENT_CONFLICT].done_by(
+    spec = FAULTS[FaultWord.PLACEMENT_CONFLICT].done_by(
         f"POST /config/rule in a rule group of its own ({RULE_GROUP}): one replica more than there are stores"
     )
 
@@ -88,7 +88,7 @@ class PlacementConflict(_PlacementFault):
 class MissingLabel(_PlacementFault):
     """A fault that removes a store's location label, so that PD cannot tell where the store is."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.MISSING_LABEL].done_by(
+    spec = FAULTS[FaultWord.MISSING_LABEL].done_by(
         "DELETE /store/{id}/label: the first location label the store has, else its first label"
     )
 

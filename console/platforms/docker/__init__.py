@@ -1,1 +1,46 @@
 """Docker as a platform: a Compose project on one engine or on several."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from console.model.observation import DOCKER
+from console.model.platform import Action, Traits
+
+if TYPE_CHECKING:
+    from .platform import DockerPlatform
+
+TRAITS = Traits(
+    title="docker",
+    source=DOCKER,
+    shows_networks=True,
+    shows_usage=True,
+    commands={
+        Action.CONNECT: "docker network connect --alias {c} {network} {container}{place}",
+        Action.LIFT_CPU_LIMIT: "docker update --cpu-quota -1 {container}{place}",
+        Action.RAISE_MEMORY_LIMIT: "docker update --memory 2g --memory-swap 2g {container}{place}",
+        Action.SHOW_LOG: "docker logs --tail 50 {container}{place}",
+        Action.SHOW_LONG_LOG: "docker logs --tail 100 {container}{place}",
+        Action.SHOW_USAGE: "docker stats --no-stream",
+        Action.START: "docker start {container}{place}",
+        Action.UNPAUSE: "docker unpause {container}{place}",
+    },
+    place="  # on {host}",
+    wording={
+        "network": {
+            "confirm": "docker inspect shows that it runs without a network, or packets to its own address are lost."
+        },
+        "exit": {"confirm": "docker inspect shows that it exited with code 137, and was not out of memory."},
+        "exits": {"confirm": "docker logs shows the last lines before each exit."},
+        "memory": {"confirm": "docker stats shows how close it is to the limit."},
+        "oom": {"confirm": "docker inspect shows OOMKilled."},
+        "cpu": {"confirm": "docker stats shows its CPU use, and whether that stays at a limit."},
+    },
+)
+
+
+def build_platform() -> DockerPlatform:
+    """Return the platform."""
+    from .platform import DockerPlatform
+
+    return DockerPlatform()

@@ -1,4 +1,4 @@
-"""The commands `up` and `down`: start and remove the lab in Docker, with Compose."""
+"""The commands `up`, `down` and `nettools`: the shipped lab by Compose, and the image of the fault helper."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import shlex
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 import click
 
@@ -19,11 +19,15 @@ from console.model.component import Role
 from console.model.exit_codes import ExitCode
 from console.model.platform import PlatformError
 from console.model.text import clean_line
+from console.session.live import Session
+from console.session.offline_revert import close_removed_lab, revert_labs
+from console.settings import get_state_dir
+from console.storage import StorageError
 
-if TYPE_CHECKING:
-    from console.session.live import Session
-
-    from .engine import Engine
+from .engine import Engine, EngineError, find_endpoint
+from .engine.compose import DEFAULT_PROJECT, ComposeError, run_compose
+from .engine.project import list_project_containers
+from .faults.helper import HELPER_IMAGE
 
 COMPOSE_PROFILES = ("observability",)  # all of the shipped Compose file
 PROGRESS_PERIOD_S = 5.0
@@ -41,9 +45,6 @@ def up(project: str, profile: tuple[str, ...], timeout: float) -> int:
 
 
 async def _start_lab(project: str, profiles: tuple[str, ...], timeout_s: float) -> int:
-    from console.settings import get_state_dir
-
-    from .engine.compose import DEFAULT_PROJECT, ComposeError, run_compose
 
     await _ask_engine(lambda engine: engine.read_version())
     profile_arguments = [word for p in profiles for word in ("--profile", p)]
@@ -62,7 +63,6 @@ async def _start_lab(project: str, profiles: tuple[str, ...], timeout_s: float) 
 
 async def _ask_engine(ask: Callable[[Engine], Awaitable[T]]) -> T:
     """Return the engine's answer. Raises Failure with one line; Compose reports a missing engine in twenty."""
-    from .engine import Engine, EngineError, find_endpoint
 
     try:
         endpoint = find_endpoint()
@@ -119,7 +119,6 @@ def down(project: str, volumes: bool) -> int:
 
 
 async def _remove_lab(project: str, volumes: bool) -> int:
-    from .engine.compose import ComposeError, run_compose
 
     await _ask_engine(lambda engine: engine.read_version())
     await _revert_all(project)
@@ -142,7 +141,6 @@ async def _remove_lab(project: str, volumes: bool) -> int:
 
 async def _list_remaining_containers(project: str) -> list[str]:
     """List the project's containers that the shipped Compose file does not define. Raises Failure."""
-    from .engine.project import list_project_containers
 
     rows = await _ask_engine(lambda engine: list_project_containers(engine, project))
     return sorted(clean_line(str((r.get("Names") or ["?"])[0]).lstrip("/"), 100) for r in rows)
@@ -150,10 +148,6 @@ async def _list_remaining_containers(project: str) -> list[str]:
 
 async def _close_injections(project: str, volumes: bool) -> int:
     """Close the injections that were removed with the lab, and report those that remain in its volumes."""
-    from console.session.offline_revert import close_removed_lab
-    from console.storage import StorageError
-
-    from .engine import EngineError
 
     try:
         left = await close_removed_lab(project, with_data=volumes)
@@ -167,8 +161,6 @@ async def _close_injections(project: str, volumes: bool) -> int:
 
 async def _revert_all(project: str) -> None:
     """Revert everything. What cannot be reverted is reported and does not stop `down`: the lab is removed anyway."""
-    from console.session.offline_revert import revert_labs
-    from console.storage import StorageError
 
     try:
         done = await revert_labs(None, project=project, disarm=False, reason="the lab is removed")
@@ -179,3 +171,28 @@ async def _revert_all(project: str) -> None:
         click.echo(f"  {r.kind} on {r.component}: {r.outcome.value}")
     for why in (*done.failed, *done.unreachable, *done.write_errors):
         click.echo(f"chaos-console: {clean_line(why, 600)}", err=True)
+
+
+@click.command()
+@click.option("--docker-host", metavar="URL", help="Engine to build on instead of the docker CLI's.")
+def nettools(docker_host: str | None) -> int:
+    """Build the fault helper's image (a few megabytes; its base image has to be present or downloadable)."""
+    return run_async(_build_image(docker_host))
+
+
+async def _build_image(host: str | None) -> int:
+
+    folder = Path(__file__).parent / "nettools"
+    try:
+        engine = Engine(find_endpoint(host))
+    except EngineError as error:
+        raise Failure(str(error), ExitCode.UNREACHABLE) from error
+    try:
+        await engine.read_version()
+        await engine.build(str(folder), HELPER_IMAGE, lambda line: click.echo(clean_line(line, 300)))
+    except EngineError as error:
+        raise Failure(str(error), ExitCode.UNREACHABLE if error.away else ExitCode.NOT_RUN) from error
+    finally:
+        await engine.close()
+    click.echo(f"{HELPER_IMAGE} is on {engine.where.url}")
+    return ExitCode.OK

@@ -6,24 +6,23 @@ import asyncio
 import copy
 import re
 import time
-from collections.abc import Iterable
+from collections.abc import AsyncIterator, Iterable
 from datetime import datetime
-from typing import Any, ClassVar
+from typing import Any
 
 from console.faults.lab import Lab, Machine, build_tls
 from console.model.finite_number import parse_whole
-from console.observe.container_facts import ContainerFacts
-from console.observe.own_labels import HELPER_LABEL
+from console.observe.container_facts import HELPER_LABEL, ContainerFacts
+from console.observe.container_source import SourceOutlet
 from console.settings import Settings
 from console.tikv.tls import NO_TLS, TlsAccess
 
-from .engine import Engine, EngineError
+from .engine import Engine, EngineEndpoint, EngineError, parse_container
 from .engine.endpoint import format_addresses
 from .engine.project import ComponentMap, ComposeProject
+from .source import DockerSource
 
-DOCKER_PLATFORM = "docker"
 CLOCK_CACHE_S = 60.0
-GRACE_S = 10  # until a container that is restarted by hand is killed
 # The parts of a container's configuration that a fault may change.
 _REVERTED_LIMITS = (
     "Memory", "MemorySwap", "NanoCpus", "CpuQuota", "CpuPeriod", "CpuShares", "BlkioWeight", "PidsLimit",
@@ -41,7 +40,8 @@ class DockerLab(Lab):
     A fault acts on one host: `at_host` returns the lab as seen from there, whose `engine` is that host's.
     """
 
-    platform: ClassVar[str] = DOCKER_PLATFORM
+    platform = "docker"
+    can_execute = True
 
     def __init__(self, lab_id: str, compose: ComposeProject, tls: TlsAccess = NO_TLS) -> None:
         super().__init__(lab_id, compose.address, compose.full_name, tls)
@@ -100,21 +100,21 @@ class DockerLab(Lab):
     async def inspect_container(self, container: str) -> ContainerFacts | None:
         return await self.compose.inspect_container(container, self.compose.engines.get(self.host))
 
-    async def start_container(self, container: str) -> None:
-        await self.compose.find_engine(container).start(container)
+    def find_control(self, container: str) -> Engine:
+        known = self.compose.has_listed(container) or self.host not in self.compose.engines
+        return self.compose.find_engine(container) if known else self.engine
 
-    async def stop_container(self, container: str, grace_s: int) -> None:
-        await self.compose.find_engine(container).stop(container, grace_s)
+    async def observe(self, outlet: SourceOutlet) -> None:
+        await DockerSource(self.compose, outlet.directory, outlet.clock, outlet.emit, outlet.pace).run()
+
+    async def describe_container(self, container: str) -> tuple[ContainerFacts, dict[str, Any]]:
+        inspected = await self.compose.inspect(container)
+        return parse_container(inspected, EngineEndpoint("", "")), inspected
 
     async def repair_container(self, repair: str, container: ContainerFacts) -> str:
-        engine = self.compose.find_engine(container.id)
         if repair == "connect":
-            return await self._connect_container(engine, container)
-        if repair == "restart":
-            await engine.restart(container.id, GRACE_S)
-        else:
-            await (engine.unpause if repair == "unpause" else engine.start)(container.id)
-        return f"{repair} {container.service}: done"
+            return await self._connect_container(self.find_control(container.id), container)
+        return await super().repair_container(repair, container)
 
     async def _connect_container(self, engine: Engine, container: ContainerFacts) -> str:
         """Attach a container to every network of the others, under its own name."""
@@ -126,10 +126,13 @@ class DockerLab(Lab):
         return f"connect {container.service}: {where}"
 
     async def read_log_tail(self, container: str, lines: int) -> str:
-        return await self.compose.read_log_tail(container, lines)
+        return await self.find_control(container).read_log_tail(container, lines)
+
+    def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:
+        return self.find_control(container).follow_log(container, tail)
 
     async def execute(self, container: str, command: list[str]) -> tuple[int, str]:
-        return await self.compose.find_engine(container).execute(container, command)
+        return await self.find_control(container).execute(container, command)
 
     async def list_machines(self) -> list[Machine]:
         engines = self.compose.engines.values()

@@ -4,31 +4,75 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
-from typing import Any, ClassVar
+from typing import Any
 
 from console.faults.kind import FaultKind
-from console.faults.orphan import Orphan, Sweep
-from console.faults.platform import Platform
+from console.faults.pd.control import CONTROL_PLANE_KINDS
+from console.faults.pd.placement import PLACEMENT_KINDS
+from console.faults.platform import DoctorCheck, Orphan, Platform, Sweep, WantedLab
+from console.faults.process import build_process_kinds
 from console.model.vocabulary import FaultWord
 from console.settings import Settings
 
+from . import search
 from .engine import Engine, EngineError, find_endpoints
+from .engine.project import ComposeProject
 from .faults import drift, orphans
-from .faults.kinds import KINDS
-from .lab import DOCKER_PLATFORM, DockerLab
+from .faults.data import DATA_KINDS
+from .faults.network import Partition
+from .faults.overload import WORKLOAD_KINDS
+from .faults.resource import RESOURCE_KINDS
+from .faults.shaping import SHAPING_KINDS
+from .lab import DockerLab
+
+_SCHEMES = ("unix", "tcp", "http", "https", "ssh", "npipe", "http+unix")
+_MECHANISMS = {
+    FaultWord.KILL: "docker kill (SIGKILL)",
+    FaultWord.STOP: "docker stop (SIGTERM, then SIGKILL after the grace)",
+    FaultWord.PAUSE: "docker pause (freezer)",
+    FaultWord.RESTART: "docker restart (SIGTERM, then SIGKILL after the grace)",
+    FaultWord.CRASH_LOOP: "docker kill and docker start in turn",
+    FaultWord.CLIENT_PAUSED: "docker pause on the load generator",
+    FaultWord.QUORUM_LOSS: "docker pause on a majority of the PD members at once",
+    FaultWord.ROLLING_RESTART: (
+        "docker restart of each target in turn, the next once leaders and clients have recovered"
+    ),
+}
+MISSING_KINDS: Mapping[str, str] = {
+    FaultWord.CLOCK_SKEW: "all containers share the clock of their host; on Kubernetes, Chaos Mesh can do it"
+}
+KINDS: tuple[FaultKind[Any], ...] = (
+    *build_process_kinds(DockerLab.platform, _MECHANISMS),
+    Partition(),
+    *SHAPING_KINDS,
+    *RESOURCE_KINDS,
+    *CONTROL_PLANE_KINDS,
+    *PLACEMENT_KINDS,
+    *WORKLOAD_KINDS,
+    *DATA_KINDS,
+)
 
 
 class DockerPlatform(Platform[DockerLab]):
     """Docker, and Podman by its Docker-compatible service."""
 
-    name: ClassVar[str] = DOCKER_PLATFORM
-    kinds: Mapping[str, FaultKind[Any]] = KINDS
-    missing: ClassVar[Mapping[str, str]] = {
-        FaultWord.CLOCK_SKEW: "all containers share the clock of their host; on Kubernetes, Chaos Mesh can do it"
-    }
+    def __init__(self) -> None:
+        super().__init__(KINDS, MISSING_KINDS)
 
     def owns(self, address: str) -> bool:
-        return address.partition("://")[0].rpartition("=")[2] in ("unix", "tcp", "http", "https", "ssh", "npipe")
+        scheme, has_scheme, _ = address.partition("://")
+        return not has_scheme or "=" in scheme or scheme in _SCHEMES  # `HOST=ADDRESS` is one of several engines
+
+    async def find_lab(self, wanted: WantedLab) -> DockerLab:
+        return await search.find_lab(wanted)
+
+    def open_simulated(self, lab_id: str, address: str, project: str) -> DockerLab:
+        return DockerLab(lab_id, ComposeProject(project, map(Engine, find_endpoints(address))))
+
+    async def check_setup(self, address: str, settings: Settings) -> list[DoctorCheck]:
+        from .checks import check_engines
+
+        return await check_engines(address, settings)
 
     def open_lab(self, lab_id: str, address: str, project: str, settings: Settings) -> DockerLab:
         return DockerLab.create_from_settings(lab_id, map(Engine, find_endpoints(address)), project, settings)

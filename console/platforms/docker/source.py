@@ -11,9 +11,8 @@ from console.model.finite_number import parse_whole
 from console.model.observation import DOCKER, Observation, name_engine_source, read_network_event
 from console.observe.addresses import ComponentAddresses
 from console.observe.clock import Clock
-from console.observe.container_facts import ContainerFacts
-from console.observe.container_rows import build_row
-from console.observe.own_labels import HELPER_LABEL
+from console.observe.container_facts import HELPER_LABEL, ContainerFacts
+from console.observe.container_source import build_row
 from console.observe.pace import FIXED_PACE, PERIODS, Pace, RepeatedQuestion
 from console.observe.supervised_source import Emit, HealthReporter, repeat_every, supervise
 

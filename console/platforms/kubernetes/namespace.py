@@ -6,28 +6,21 @@ import asyncio
 from collections.abc import AsyncIterator, Iterable, Mapping
 from dataclasses import replace
 from typing import Any
-from urllib.parse import quote, unquote
+from urllib.parse import unquote
 
 from console.boundary.shapes import read_list, read_mapping
 from console.model.component import Role, natural_sort_key
 from console.model.own_process import allow_files_for
-from console.model.platform import PlatformError
-from console.observe.container_facts import ContainerFacts
-from console.observe.own_labels import ALLOW_LABEL, ENVIRONMENT_LABEL
+from console.model.platform import KUBE_SCHEME, PlatformError, format_kube_address
+from console.observe.container_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, ContainerFacts
 
 from .api.client import KubeApi
 from .api.config import load_access
 from .api.port_bridge import PortBridge
 from .pods import ZONE_LABEL, get_container_name, list_ports, parse_pod, to_kube_label
 
-KUBE_SCHEME = "kube://"
 LOG_LINE_LIMIT = 64_000
 NAMES_ONLY = {"Accept": "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"}  # a node has many kB else
-
-
-def format_kube_address(context: str, namespace: str, cluster: str) -> str:
-    """Return the address that `KubePods.find` reads. A context may hold slashes."""
-    return f"{KUBE_SCHEME}{quote(context, safe='')}/{namespace}/{cluster}"
 
 
 def parse_kube_address(address: str) -> tuple[str, str, str]:
@@ -153,10 +146,6 @@ class KubePods:
     def find_name(self, uid: str) -> str | None:
         """Return the name of a pod as it was listed last, None for an unknown one."""
         return _get_name(self._pods[uid]) if uid in self._pods else None
-
-    def parse_description(self, inspected: Mapping[str, Any]) -> ContainerFacts:
-        """Return the facts in a pod's description."""
-        return parse_pod(inspected, self.permissions)
 
     async def inspect(self, container: str) -> Mapping[str, Any]:
         """Return the API server's whole description of a pod."""

@@ -3,27 +3,34 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from typing import Any, ClassVar
+from pathlib import Path
+from typing import Any
 
 from console.boundary.shapes import read_mapping
-from console.faults.fault_catalogue import FAULTS
+from console.faults.cluster_choice import build_choice_error, list_clusters
 from console.faults.kind import FaultKind
-from console.faults.orphan import Orphan, Sweep
 from console.faults.pd.control import CONTROL_PLANE_KINDS
 from console.faults.pd.placement import PLACEMENT_KINDS
-from console.faults.platform import Platform
-from console.model.platform import PlatformError
+from console.faults.platform import DoctorCheck, Orphan, Platform, Sweep, WantedLab
+from console.model.component import VOTING_ROLES, Role
+from console.model.exit_codes import ExitCode
+from console.model.platform import KUBE_SCHEME, OpenError, PlatformError
 from console.settings import Settings
 
+from .api.client import KubeApi
+from .api.config import load_access
+from .api.login import log_in_ahead
+from .checks import check_all
 from .faults import chaos_objects, object_owner
 from .faults.kube_kinds import CHAOS_KINDS
 from .faults.missing_kinds import MISSING_KINDS
 from .faults.operator_kinds import PodEviction, PodMissingLabel
 from .faults.pod_end import PodEnd
-from .lab import KUBE_PLATFORM, KubeLab
-from .namespace import KUBE_SCHEME, KubePods
+from .lab import KubeLab
+from .namespace import KubePods, parse_kube_address
 
-_ALL_KINDS: tuple[FaultKind[Any], ...] = (  # of two kinds with one word the later counts
+SIMULATED_API = "-simulated"  # in the version that `chaos-console sim --kube` reports
+_ALL_KINDS: tuple[FaultKind[Any], ...] = (
     PodEnd(), *CHAOS_KINDS, *CONTROL_PLANE_KINDS, *PLACEMENT_KINDS, PodEviction(), PodMissingLabel(),
 )  # fmt: skip
 
@@ -31,23 +38,51 @@ _ALL_KINDS: tuple[FaultKind[Any], ...] = (  # of two kinds with one word the lat
 class KubePlatform(Platform[KubeLab]):
     """A TiKV cluster in a namespace, made by TiDB Operator or by hand."""
 
-    name: ClassVar[str] = KUBE_PLATFORM
-    kinds: Mapping[str, FaultKind[Any]] = {
-        kind.spec.kind: kind for kind in sorted(_ALL_KINDS, key=lambda k: list(FAULTS).index(k.spec.kind))
-    }
-
-    missing: ClassVar[Mapping[str, str]] = MISSING_KINDS
+    def __init__(self) -> None:
+        super().__init__(_ALL_KINDS, MISSING_KINDS)
 
     def owns(self, address: str) -> bool:
         return address.startswith(KUBE_SCHEME)
 
     def open_lab(self, lab_id: str, address: str, project: str, settings: Settings) -> KubeLab:
-        del lab_id, project  # both follow from the address
         return KubeLab.create(KubePods.find(address), settings)
 
-    async def sweep(self, lab: KubeLab, live: Collection[str], containers: Collection[str]) -> Sweep:
-        del containers  # an object is the only trace of a fault
-        return await self.sweep_helpers(lab, live)
+    async def find_lab(self, wanted: WantedLab) -> KubeLab:
+        try:
+            pods = KubePods.find(wanted.address)
+        except PlatformError as error:
+            raise OpenError(str(error), ExitCode.USAGE) from error
+        try:
+            lab = KubeLab.create(pods, wanted.settings)
+            await _require_one_cluster(lab)
+            lab.is_simulated = SIMULATED_API in str(
+                read_mapping(await pods.api.ask("GET", "/version")).get("gitVersion")
+            )
+        except Exception as error:
+            await pods.close()
+            if isinstance(error, PlatformError):
+                raise OpenError(f"Kubernetes: {error}") from error
+            raise
+        return lab
+
+    def open_simulated(self, lab_id: str, address: str, project: str) -> KubeLab:
+        return KubeLab(lab_id, KubePods(KubeApi(load_access(files=[Path(address)])), project))
+
+    async def log_in(self, address: str) -> None:
+        try:
+            await log_in_ahead(parse_kube_address(address)[0])
+        except PlatformError as error:
+            raise PlatformError(f"Kubernetes: {error}") from error
+
+    async def check_setup(self, address: str, settings: Settings) -> list[DoctorCheck]:
+        try:
+            lab = KubeLab.create(KubePods.find(address), settings)
+            try:
+                return await check_all(lab)
+            finally:
+                await lab.disconnect()
+        except PlatformError as error:
+            return [DoctorCheck("kubernetes", False, str(error))]
 
     async def sweep_helpers(self, lab: KubeLab, live: Collection[str]) -> Sweep:
         swept: Sweep = []
@@ -63,11 +98,21 @@ class KubePlatform(Platform[KubeLab]):
         return swept
 
     async def find_orphans(self, lab: KubeLab, live: Collection[str], containers: Collection[str]) -> Sweep:
-        del containers
         return [(orphan, "") for _, orphan in await _list_orphans(lab, live)]
 
-    async def find_drift(self, lab: KubeLab) -> list[str]:
-        return [f"{c.service} is {c.state_text}" for c in await lab.list_containers() if not c.running]
+
+async def _require_one_cluster(lab: KubeLab) -> None:
+    """Raise OpenError unless the pods of the lab are those of exactly one cluster."""
+    pods, found = lab.pods, await lab.list_containers()
+    if not any(c.role in VOTING_ROLES for c in found):
+        of = f" of the cluster {pods.cluster!r}" if pods.cluster else ""
+        raise OpenError(
+            f"the namespace {pods.namespace!r} has no pod of PD or TiKV{of} (context {pods.api.access.context})"
+        )
+    if len({p.project for p in found if p.role is Role.PD}) > 1 and (clusters := await list_clusters(lab, found)):
+        raise build_choice_error(
+            f"the namespace {pods.namespace}", "--cluster", [c.members[0].project for c in clusters]
+        )
 
 
 async def _list_orphans(lab: KubeLab, live: Collection[str]) -> list[tuple[Mapping[str, Any], Orphan]]:

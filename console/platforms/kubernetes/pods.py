@@ -10,8 +10,7 @@ from console.boundary.shapes import read_list, read_mapping
 from console.model.component import ROLE_BY_CLIENT_PORT, ROLE_BY_FAMILY, Role
 from console.model.finite_number import parse_whole
 from console.model.text import clean_line
-from console.observe.container_facts import ContainerFacts
-from console.observe.own_labels import ALLOW_LABEL, ENVIRONMENT_LABEL
+from console.observe.container_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, ContainerFacts
 from console.tikv.command_line import find_program_role, list_advertised_addresses
 
 CLUSTER_LABEL, COMPONENT_LABEL = "app.kubernetes.io/instance", "app.kubernetes.io/component"  # of both operators

@@ -8,14 +8,10 @@ from typing import Any
 
 from console.boundary import caps, json_text
 from console.boundary.shapes import read_mapping
-from console.model.observation import KUBE, Observation
+from console.model.observation import KUBE
 from console.model.platform import PlatformError
-from console.observe.addresses import ComponentAddresses
-from console.observe.clock import Clock
-from console.observe.container_facts import ContainerFacts
-from console.observe.container_rows import build_row
-from console.observe.pace import Pace
-from console.observe.supervised_source import Emit, HealthReporter, supervise
+from console.observe.container_source import ListPublisher, SourceOutlet
+from console.observe.supervised_source import supervise
 
 from .api.client import TOO_MANY_REQUESTS, wait_as_asked
 from .api.failures import read_status_message
@@ -35,11 +31,11 @@ class Outdated(Exception):
 class PodSource:
     """The source of everything that the API server shows of one cluster's pods."""
 
-    def __init__(self, pods: KubePods, directory: ComponentAddresses, clock: Clock, emit: Emit, probes: Pace) -> None:
-        self._pods, self._directory, self._clock, self._emit, self._probes = pods, directory, clock, emit, probes
-        self._health = HealthReporter(KUBE, emit, clock, CHECK_PERIOD_S)
+    def __init__(self, pods: KubePods, outlet: SourceOutlet) -> None:
+        self._pods, self._clock = pods, outlet.clock
+        self._publisher = ListPublisher(KUBE, outlet, CHECK_PERIOD_S)
+        self._health = self._publisher.health
         self._known: dict[str, Mapping[str, Any]] = {}  # pods by name
-        self._before: list[ContainerFacts] = []
         self._first_list = pods.last_list  # by which the cluster was found
         self._is_watching = False
         self._changed = asyncio.Event()
@@ -129,37 +125,11 @@ class PodSource:
     async def _publish_changes(self) -> None:
         while True:
             await self._changed.wait()
-            await self._clock.sleep(SETTLE_S if self._before else 0)
+            await self._clock.sleep(SETTLE_S if self._publisher.last else 0)
             self._changed.clear()
             facts = await self._pods.adopt(list(self._known.values()))
             self._pods.watched = facts if self._is_watching else []
-            self._directory.update(facts)
-            self._health.report_ok()
-            self._report_events(facts)
-            self._emit(Observation(self._clock.now(), KUBE, "containers", [build_row(f) for f in facts]))
-
-    def _report_events(self, facts: list[ContainerFacts]) -> None:
-        """Report starts and ends as an engine does, from the difference to the pods before."""
-        was, now = _map_processes(self._before), _map_processes(facts)
-        present = {f.id: f for f in facts}
-        if self._before:
-            for ended in (pod for process, pod in was.items() if process not in now):
-                left = present.get(ended.id)
-                self._emit_event("die", ended, None if left is None or left.reason else left.exit_code)
-            for begun in (pod for process, pod in now.items() if process not in was):
-                self._emit_event("start", begun)
-        self._before = facts
-
-    def _emit_event(self, action: str, facts: ContainerFacts, exit_code: int | None = None) -> None:
-        attributes = {"name": facts.name} | ({} if exit_code is None else {"exitCode": str(exit_code)})
-        event = {"Type": "container", "Action": action, "Actor": {"ID": facts.id, "Attributes": attributes}}
-        self._emit(Observation(self._clock.now(), KUBE, "event", event))
-        self._probes.resume_full_pace()
-
-
-def _map_processes(facts: list[ContainerFacts]) -> dict[tuple[str, str], ContainerFacts]:
-    """Return the processes that run: a pod's uid and the start time tell them apart."""
-    return {(f.id, f.started_at): f for f in facts if f.running}
+            self._publisher.publish(facts)
 
 
 def _get_name(pod: Mapping[str, Any]) -> str:

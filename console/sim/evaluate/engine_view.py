@@ -9,7 +9,7 @@ from typing import Any
 from console.model.component import Role
 from console.model.observation import DOCKER
 from console.observe.container_facts import ContainerFacts
-from console.observe.container_rows import build_row
+from console.observe.container_source import build_row
 from console.observe.pace import PERIODS, Pace, RepeatedQuestion
 from console.observe.ycsb import LogThinner
 from console.platforms.docker.engine import EngineEndpoint, parse_container

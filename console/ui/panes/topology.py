@@ -6,13 +6,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache, partial
 
 from console.model.changed_copy import replace
-from console.model.cluster import Cluster, Container, Member, Probe, Store, name_vantage, runs_in_pods
-from console.model.component import (
-    PLAIN_ROLES,
-    Role,
-    natural_sort_key,
-)
-from console.model.observation import DOCKER, KUBE, Reach
+from console.model.cluster import Cluster, Container, Member, Probe, Store, name_vantage
+from console.model.component import PLAIN_ROLES, Role, natural_sort_key
+from console.model.observation import Reach
 from console.model.standing_trouble import find_troubles
 from console.model.view import View
 from console.ui.formatting import (
@@ -204,7 +200,7 @@ class Topology(Pane):
     @property
     def _engine(self) -> str:
         """The source of the containers."""
-        return KUBE if runs_in_pods(self.view.cluster) else DOCKER
+        return self.view.cluster.traits.source
 
     def _name_columns(self, columns: Iterable[Column]) -> Iterator[Column]:
         title = name_vantage("docker", self.view.cluster).upper()

@@ -14,13 +14,13 @@ from console.faults.kind import Undo
 from console.faults.revert_procedure import RevertPace
 from console.model.experiment import Experiment
 from console.model.fault import Outcome, Refusal
-from console.platforms.docker.faults.kinds import KINDS
 from console.platforms.docker.lab import DockerLab
 from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import Options
 from console.storage import Database, audit
 from tests.experiments.served import build_short_experiment
+from tests.faults.fixtures import KINDS
 from tests.unhurried import relax_deadlines
 
 

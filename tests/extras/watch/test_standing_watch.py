@@ -43,7 +43,7 @@ async def test_the_first_alert_names_a_fault_that_another_process_has_just_injec
         server = SimServer(seed=3)
         stack.callback(server.close)
         stack.callback(kill_watchdog, tmp_path / "console.db")
-        options = Options(sim=False, docker_host=server.start().docker_host, home=tmp_path)
+        options = Options(sim=False, address=server.start().docker_host, home=tmp_path)
         injector, watcher = await open_session(options), await open_session(replace(options, read_only=True))
         for session in (injector, watcher):
             stack.push_async_callback(session.close, "the test is over")

@@ -10,9 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from console.boundary import caps, text_file, yaml_text
-from console.observe.container_facts import ContainerFacts
-
-from .labels import CONFIG_FILES_LABEL
+from console.observe.container_facts import CONFIG_FILES_LABEL, ContainerFacts
 
 _VARIABLE_PATTERN = re.compile(r"\$\{(\w+):?-([^}]*)\}")
 _NANO_CPUS_PER_CORE = 1_000_000_000

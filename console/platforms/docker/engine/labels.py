@@ -4,8 +4,5 @@ from __future__ import annotations
 
 PROJECT_LABEL = "com.docker.compose.project"
 SERVICE_LABEL = "com.docker.compose.service"
-CONFIG_FILES_LABEL = (
-    "com.docker.compose.project.config_files"  # the Compose files, on the machine where the project was started
-)
 NUMBER_LABEL = "com.docker.compose.container-number"
 ONE_OFF_LABEL = "com.docker.compose.oneoff"  # "True": started by `compose run`, so not one of the service's containers

@@ -10,29 +10,24 @@ from __future__ import annotations
 import asyncio
 import re
 from collections import Counter
-from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
 from console.boundary.shapes import read_list, read_mapping
-from console.model.component import (
-    VOTING_ROLES,
-    Role,
-    natural_sort_key,
-)
-from console.observe.container_facts import ContainerFacts
-from console.observe.own_labels import ALLOW_LABEL, HELPER_LABEL
+from console.model.component import VOTING_ROLES, Role, natural_sort_key
+from console.model.platform import MEMBERS_MARK
+from console.observe.container_facts import ALLOW_LABEL, HELPER_LABEL, ContainerFacts
 from console.tikv.command_line import find_program_role, read_flags, split_command
 from console.tikv.names import extract_service_name, guess_role
 
 from .client import Engine
-from .endpoint import EngineEndpoint, format_addresses
+from .endpoint import format_addresses
 from .errors import EngineError, shorten_id
 from .facts import parse_container
 from .labels import NUMBER_LABEL, ONE_OFF_LABEL, PROJECT_LABEL, SERVICE_LABEL
 
 _RECREATED_PREFIX = re.compile(r"^[0-9a-f]{12}_")  # prefix that Compose gives to a container that it is replacing
-MEMBERS_MARK = ":"  # no name of a project has it
 NO_COMPOSE_PROJECT = "docker-run"  # project name for containers that were not started by Compose
 
 
@@ -124,6 +119,10 @@ class ComposeProject:
         found = await inspect_container(engine or self.find_engine(container), container)
         return None if found is None else replace(found, service=self._names.get(found.id, ("", found.service))[1])
 
+    def has_listed(self, container: str) -> bool:
+        """Return whether an engine has listed the container."""
+        return container in self._names
+
     def find_engine(self, container: str) -> Engine:
         """Return the engine of a container. Raises EngineError if there are several and none has listed it."""
         if len(self.engines) == 1:
@@ -132,21 +131,9 @@ class ComposeProject:
             raise EngineError(f"no engine has listed the container {shorten_id(container)}")
         return self.engines[self._names[container][0]]
 
-    def parse_description(self, inspected: Mapping[str, Any]) -> ContainerFacts:
-        """Return the facts in an engine's description."""
-        return parse_container(inspected, EngineEndpoint("", ""))
-
     async def inspect(self, container: str) -> dict[str, Any]:
         """Return the engine's whole description of a container."""
         return await self.find_engine(container).inspect(container)
-
-    async def read_log_tail(self, container: str, lines: int) -> str:
-        """Return the last lines of a container's output."""
-        return await self.find_engine(container).read_log_tail(container, lines)
-
-    def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:
-        """Yield the lines of a container's output as they are written."""
-        return self.find_engine(container).follow_log(container, tail)
 
     async def close(self) -> None:
         """Close the connections to all engines."""

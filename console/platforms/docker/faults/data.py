@@ -13,10 +13,8 @@ from console.faults.canary_access import LabCanaryAccess
 from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import Check, FaultKind, NoEffect, Order, Undo, build_undo
 from console.faults.pd import pd_admin
-from console.model.fault import Fault
 from console.model.vocabulary import FaultWord
-from console.observe.container_facts import ContainerFacts
-from console.observe.own_labels import HELPER_LABEL
+from console.observe.container_facts import HELPER_LABEL, ContainerFacts
 from console.platforms.docker.engine import EngineError
 from console.tikv.canary import Canary, CanaryError
 
@@ -35,7 +33,7 @@ class DuplicateStore(FaultKind[DockerLab]):
     """A second store that announces the address of the first one; PD must refuse it."""
 
     outlives_container: ClassVar[bool] = True
-    spec: ClassVar[Fault] = FAULTS[FaultWord.DUPLICATE_STORE].done_by(
+    spec = FAULTS[FaultWord.DUPLICATE_STORE].done_by(
         "a second container of the store's image and command, with an empty folder, at the same address"
     )
 
@@ -92,7 +90,7 @@ class CorruptRecord(FaultKind[DockerLab]):
     """A fault that damages one of eight canary records."""
 
     outlives_container: ClassVar[bool] = True
-    spec: ClassVar[Fault] = FAULTS[FaultWord.CORRUPT_RECORD].done_by(
+    spec = FAULTS[FaultWord.CORRUPT_RECORD].done_by(
         "eight canary records through `go-ycsb shell`, one of them overwritten without updating its checksum"
     )
 

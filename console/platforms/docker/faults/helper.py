@@ -15,8 +15,7 @@ from typing import Any
 from console.faults import helper_owner
 from console.faults.kind import Undo, finish_despite_cancel
 from console.model.fault import Availability
-from console.observe.container_facts import ContainerFacts
-from console.observe.own_labels import HELPER_LABEL
+from console.observe.container_facts import HELPER_LABEL, ContainerFacts
 from console.platforms.docker.engine import EngineError
 
 from ..lab import DockerLab

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping
-from typing import Any, ClassVar
+from typing import Any
 
 from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import (
@@ -18,7 +18,6 @@ from console.faults.kind import (
     find_lost_effect,
     require_container,
 )
-from console.model.fault import Fault
 from console.model.vocabulary import FaultWord
 from console.observe.container_facts import ContainerFacts
 from console.platforms.docker.engine import EngineError
@@ -29,9 +28,7 @@ from ..lab import DockerLab
 class Partition(FaultKind[DockerLab]):
     """A fault that disconnects the container from all its networks; the revert restores its names and addresses."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.PARTITION].done_by(
-        "docker network disconnect, from every network it is on"
-    )
+    spec = FAULTS[FaultWord.PARTITION].done_by("docker network disconnect, from every network it is on")
 
     async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
         del order

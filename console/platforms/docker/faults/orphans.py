@@ -14,9 +14,8 @@ from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Any, TypeVar
 
 from console.faults import helper_owner
-from console.faults.orphan import Orphan, Sweep
-from console.observe.container_facts import ContainerFacts
-from console.observe.own_labels import HELPER_LABEL
+from console.faults.platform import Orphan, Sweep
+from console.observe.container_facts import HELPER_LABEL, ContainerFacts
 from console.platforms.docker.engine import EngineError
 
 from ..lab import DockerLab

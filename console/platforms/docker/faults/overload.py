@@ -8,10 +8,8 @@ from typing import ClassVar
 
 from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import Check, FaultKind, NoEffect, Order, Undo, find_lost_effect
-from console.model.fault import Fault
 from console.model.vocabulary import FaultWord
-from console.observe.container_facts import ContainerFacts
-from console.observe.own_labels import HELPER_LABEL
+from console.observe.container_facts import HELPER_LABEL, ContainerFacts
 from console.platforms.docker.engine import EngineError
 
 from ..lab import DockerLab
@@ -79,7 +77,7 @@ def add_properties(entry: Sequence[str], command: Sequence[str], properties: Seq
 class Overload(_SecondClient):
     """A second client with many more threads, unthrottled or at a given rate."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.OVERLOAD].done_by(
+    spec = FAULTS[FaultWord.OVERLOAD].done_by(
         "a second go-ycsb of the same image with many threads, and no target unless a rate is given"
     )
 
@@ -90,7 +88,7 @@ class Overload(_SecondClient):
 class HotKeys(_SecondClient):
     """A second client whose requests all go to one record, and so to one region and one store."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.HOT_KEYS].done_by("a second go-ycsb whose requests all go to one record")
+    spec = FAULTS[FaultWord.HOT_KEYS].done_by("a second go-ycsb whose requests all go to one record")
 
     def build_properties(self, order: Order) -> list[str]:
         # go-ycsb's own hotspot takes a share of the records, whose keys are hashed, so it would load all regions.

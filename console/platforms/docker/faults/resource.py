@@ -19,10 +19,9 @@ from console.faults.kind import (
     find_restart,
     require_container,
 )
-from console.model.fault import Availability, Fault
+from console.model.fault import Availability
 from console.model.vocabulary import FaultWord
-from console.observe.container_facts import ContainerFacts
-from console.observe.own_labels import HELPER_LABEL
+from console.observe.container_facts import HELPER_LABEL, ContainerFacts
 from console.platforms.docker.engine import EngineError
 
 from ..lab import DockerLab
@@ -48,7 +47,7 @@ class CpuQuota(_LimitFault):
     """A fault that limits the container to a fraction of one core."""
 
     slows_store: ClassVar[bool] = True
-    spec: ClassVar[Fault] = FAULTS[FaultWord.CPU].done_by("docker update: CPU quota of the container")
+    spec = FAULTS[FaultWord.CPU].done_by("docker update: CPU quota of the container")
 
     async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
         del lab
@@ -113,7 +112,7 @@ def _format_cpu_limit(limits: dict[str, int], target: ContainerFacts) -> str:
 class MemoryLimit(_LimitFault):
     """A memory limit below what the process needs: the kernel may kill the process, and the revert then starts it."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.MEMORY].done_by("docker update: memory limit of the container")
+    spec = FAULTS[FaultWord.MEMORY].done_by("docker update: memory limit of the container")
 
     async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
         del lab
@@ -212,9 +211,7 @@ class CpuStress(_HelperFault):
     """
 
     slows_store: ClassVar[bool] = True
-    spec: ClassVar[Fault] = FAULTS[FaultWord.CPU_STRESS].done_by(
-        "busy loops of a helper that run in the target's control group"
-    )
+    spec = FAULTS[FaultWord.CPU_STRESS].done_by("busy loops of a helper that run in the target's control group")
 
     async def check_availability(self, lab: DockerLab) -> Availability:
         return await _check_control_groups(lab)
@@ -261,7 +258,7 @@ class CpuStress(_HelperFault):
 class DiskFill(_HelperFault):
     """A fault that fills the target's volume with one file."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.DISK_FULL].done_by(
+    spec = FAULTS[FaultWord.DISK_FULL].done_by(
         "one file on the target's data volume, written by a helper that mounts it"
     )
 
@@ -327,7 +324,7 @@ class DiskThrottle(_HelperFault):
     """A limit on the target's write rate to its data device, set in its control group."""
 
     slows_store: ClassVar[bool] = True
-    spec: ClassVar[Fault] = FAULTS[FaultWord.DISK_SLOW].done_by(
+    spec = FAULTS[FaultWord.DISK_SLOW].done_by(
         "write bandwidth limit in the target's block I/O control group, set through a helper"
     )
 

@@ -18,7 +18,7 @@ from console.faults.kind import (
 )
 from console.model.cluster import Cluster
 from console.model.component import Role
-from console.model.fault import Availability, Fault
+from console.model.fault import Availability
 from console.model.vocabulary import FaultWord
 from console.observe.container_facts import ContainerFacts
 from console.platforms.docker.engine import EngineError
@@ -147,9 +147,7 @@ class _Isolate(NamespaceFault):
 class IsolatePd(_Isolate):
     """A cut between a store and PD: the store still serves, but its heartbeats do not arrive."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.ISOLATE_PD].done_by(
-        "iptables DROP to and from every PD address, in the target's namespace"
-    )
+    spec = FAULTS[FaultWord.ISOLATE_PD].done_by("iptables DROP to and from every PD address, in the target's namespace")
 
     def list_isolated_from(self, target: ContainerFacts, order: Order) -> tuple[ContainerFacts, ...]:
         del target
@@ -159,7 +157,7 @@ class IsolatePd(_Isolate):
 class IsolatePeers(_Isolate):
     """A cut between the target and members of its own kind: a store from stores, a PD member from PD members."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.ISOLATE_PEERS].done_by(
+    spec = FAULTS[FaultWord.ISOLATE_PEERS].done_by(
         "iptables DROP to and from the other stores (or PD members), in the target's namespace"
     )
 
@@ -170,7 +168,7 @@ class IsolatePeers(_Isolate):
 class IsolateClients(_Isolate):
     """A cut between the target and the load generator only."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.ISOLATE_CLIENTS].done_by(
+    spec = FAULTS[FaultWord.ISOLATE_CLIENTS].done_by(
         "iptables DROP to and from the load generator, in the target's namespace"
     )
 
@@ -182,9 +180,7 @@ class IsolateClients(_Isolate):
 class OneWay(NamespaceFault):
     """A cut in one direction between the target and its peers; TCP needs both directions."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.ONE_WAY].done_by(
-        "iptables DROP of one direction between the target and its peers"
-    )
+    spec = FAULTS[FaultWord.ONE_WAY].done_by("iptables DROP of one direction between the target and its peers")
 
     async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
         del lab
@@ -196,7 +192,7 @@ class PacketLoss(NamespaceFault):
     """A fault that drops a random share of packets."""
 
     needs: ClassVar[tuple[tuple[str, ...], ...]] = (("iptables",), ("statistic",))
-    spec: ClassVar[Fault] = FAULTS[FaultWord.LOSS].done_by("iptables statistic match, DROP of a random share")
+    spec = FAULTS[FaultWord.LOSS].done_by("iptables statistic match, DROP of a random share")
 
     async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
         del lab, target
@@ -207,7 +203,7 @@ class Latency(NamespaceFault):
     """A delay for every packet that leaves the target."""
 
     needs: ClassVar[tuple[tuple[str, ...], ...]] = (("netem", "nfqueue"), ("netem", "python"))
-    spec: ClassVar[Fault] = FAULTS[FaultWord.LATENCY].done_by(
+    spec = FAULTS[FaultWord.LATENCY].done_by(
         "netem where the kernel has it, else NFQUEUE and a delayer (about 2,000 packets/s at most)"
     )
 
@@ -223,7 +219,7 @@ class Reorder(NamespaceFault):
     """A delay for most packets, so that the others overtake them."""
 
     needs: ClassVar[tuple[tuple[str, ...], ...]] = Latency.needs
-    spec: ClassVar[Fault] = FAULTS[FaultWord.REORDER].done_by(
+    spec = FAULTS[FaultWord.REORDER].done_by(
         "netem reorder where the kernel has it, else the NFQUEUE delayer letting some packets pass"
     )
 
@@ -250,21 +246,21 @@ class Duplicate(_NetemOnly):
     """A fault that sends a share of packets twice."""
 
     netem_word: ClassVar[str] = "duplicate"
-    spec: ClassVar[Fault] = FAULTS[FaultWord.DUPLICATE].done_by("tc netem duplicate")
+    spec = FAULTS[FaultWord.DUPLICATE].done_by("tc netem duplicate")
 
 
 class Corrupt(_NetemOnly):
     """A fault that flips a bit in a share of packets; TCP's checksum detects most of them."""
 
     netem_word: ClassVar[str] = "corrupt"
-    spec: ClassVar[Fault] = FAULTS[FaultWord.CORRUPT].done_by("tc netem corrupt")
+    spec = FAULTS[FaultWord.CORRUPT].done_by("tc netem corrupt")
 
 
 class Bandwidth(NamespaceFault):
     """A limit on the rate at which data leaves the target."""
 
     needs: ClassVar[tuple[tuple[str, ...], ...]] = (("tbf",),)
-    spec: ClassVar[Fault] = FAULTS[FaultWord.BANDWIDTH].done_by("tc tbf at the target's interface, on the way out")
+    spec = FAULTS[FaultWord.BANDWIDTH].done_by("tc tbf at the target's interface, on the way out")
 
     async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
         del lab, target
@@ -282,7 +278,7 @@ class Bandwidth(NamespaceFault):
 class DnsFailure(NamespaceFault):
     """A fault that blocks name resolution; open connections are not affected."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.DNS].done_by("iptables DROP to the engine's resolver and to port 53")
+    spec = FAULTS[FaultWord.DNS].done_by("iptables DROP to the engine's resolver and to port 53")
 
     async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
         del lab, target, order
@@ -292,9 +288,7 @@ class DnsFailure(NamespaceFault):
 class Flapping(NamespaceFault):
     """A cut that comes and goes faster than PD reports a store as disconnected."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.FLAPPING].done_by(
-        "iptables DROP of everything, on and off in turn, by the helper"
-    )
+    spec = FAULTS[FaultWord.FLAPPING].done_by("iptables DROP of everything, on and off in turn, by the helper")
 
     async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
         del lab, target

@@ -17,12 +17,12 @@ from typing import Any
 import msgspec
 
 from console.boundary import caps
+from console.boundary.login_prompts import is_screen_open, show_prompt
 from console.boundary.shapes import read_mapping
 from console.model.platform import PlatformError
 from console.model.text import clean_line
 
 from .config import KubeAccess, PluginEntry, decode_document
-from .login_prompts import is_screen_open, show_prompt
 
 ATTENDED_TIMEOUT_S = 300.0  # a person may be logging in
 SILENT_TIMEOUT_S = 45.0  # of a plugin that has printed nothing and has no person before it

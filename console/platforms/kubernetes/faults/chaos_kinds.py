@@ -11,7 +11,7 @@ from console.boundary.shapes import read_list, read_mapping
 from console.faults.fault_catalogue import DISK_RATE_TIMES_DELAY, FAULTS
 from console.faults.kind import Check, FaultKind, NoEffect, Order, TargetGone, Undo, build_undo, check_running
 from console.model.component import Role
-from console.model.fault import Availability, Fault
+from console.model.fault import Availability
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.container_facts import ContainerFacts
@@ -133,7 +133,7 @@ class _PodFault(ChaosFault):
 class PodFailure(_PodFault):
     """A pod that is dead for a while: its container runs a program that does nothing."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.KILL].done_by(
+    spec = FAULTS[FaultWord.KILL].done_by(
         "Chaos Mesh pod-failure: another image takes its place",
         signs="the pod is not ready and counts restarts; its ports refuse; PD reports it after 10-20 s",
         about="The kubelet ends the process by SIGTERM; the pod gets its own image back on revert.",
@@ -148,7 +148,7 @@ class PodFailure(_PodFault):
 class ContainerKill(_PodFault):
     """A process that is killed; the kubelet starts it again in the same pod."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.RESTART].done_by(
+    spec = FAULTS[FaultWord.RESTART].done_by(
         "Chaos Mesh container-kill (SIGKILL)",
         about="The process is killed once and the kubelet starts it again; there is nothing to revert.",
     )
@@ -183,7 +183,7 @@ class _Cut(ChaosFault):
 class PodPartition(_Cut):
     """A pod that nobody reaches."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.PARTITION].done_by(
+    spec = FAULTS[FaultWord.PARTITION].done_by(
         "Chaos Mesh partition, from everybody",
         signs="the pod runs and keeps its address, but answers nobody; PD reports it after 10-20 s",
         about="The pod's packets are dropped; the rules are removed on revert.",
@@ -193,7 +193,7 @@ class PodPartition(_Cut):
 class PodIsolatePd(_Cut):
     """A cut between a store and PD."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.ISOLATE_PD].done_by("Chaos Mesh partition, from the PD members")
+    spec = FAULTS[FaultWord.ISOLATE_PD].done_by("Chaos Mesh partition, from the PD members")
 
     def list_others(self, target: ContainerFacts, order: Order) -> list[ContainerFacts] | None:
         return [o for o in order.others if o.role is Role.PD]
@@ -202,7 +202,7 @@ class PodIsolatePd(_Cut):
 class PodIsolatePeers(_Cut):
     """A cut between the target and the others of its kind."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.ISOLATE_PEERS].done_by("Chaos Mesh partition, from the others of its kind")
+    spec = FAULTS[FaultWord.ISOLATE_PEERS].done_by("Chaos Mesh partition, from the others of its kind")
 
     def list_others(self, target: ContainerFacts, order: Order) -> list[ContainerFacts] | None:
         return [o for o in order.others if o.role is target.role and o.id != target.id]
@@ -211,7 +211,7 @@ class PodIsolatePeers(_Cut):
 class PodIsolateClients(_Cut):
     """A cut between the target and the load generators in the namespace."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.ISOLATE_CLIENTS].done_by("Chaos Mesh partition, from the load generators")
+    spec = FAULTS[FaultWord.ISOLATE_CLIENTS].done_by("Chaos Mesh partition, from the load generators")
 
     def list_others(self, target: ContainerFacts, order: Order) -> list[ContainerFacts] | None:
         return [o for o in order.others if o.role is Role.LOAD]
@@ -220,7 +220,7 @@ class PodIsolateClients(_Cut):
 class PodOneWay(PodIsolatePeers):
     """A cut in one direction between the target and the others of its kind."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.ONE_WAY].done_by("Chaos Mesh partition in one direction")
+    spec = FAULTS[FaultWord.ONE_WAY].done_by("Chaos Mesh partition in one direction")
 
     def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
         return {**super().build_spec(lab, target, order), "direction": ("from", "to")[int(order.params["direction"])]}
@@ -240,7 +240,7 @@ class _Netem(ChaosFault):
 class PodLoss(_Netem):
     """A random share of packets is lost."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.LOSS].done_by("Chaos Mesh netem: loss, on the way out")
+    spec = FAULTS[FaultWord.LOSS].done_by("Chaos Mesh netem: loss, on the way out")
 
     def build_emulation(self, order: Order) -> dict[str, Any]:
         return {"loss": {"loss": f"{order.params['percent']:g}"}}
@@ -249,7 +249,7 @@ class PodLoss(_Netem):
 class PodLatency(_Netem):
     """Every packet leaves late."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.LATENCY].done_by(
+    spec = FAULTS[FaultWord.LATENCY].done_by(
         "Chaos Mesh netem: delay",
         signs=f"{FAULTS[FaultWord.LATENCY].signature}; under load also loss, because the queue holds 1,000 packets",
         about="Packets leave late, with jitter.",
@@ -262,7 +262,7 @@ class PodLatency(_Netem):
 class PodReorder(_Netem):
     """A share of packets overtakes the others."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.REORDER].done_by("Chaos Mesh netem: delay with reordering")
+    spec = FAULTS[FaultWord.REORDER].done_by("Chaos Mesh netem: delay with reordering")
 
     def build_emulation(self, order: Order) -> dict[str, Any]:
         reorder = {"reorder": f"{order.params['percent']:g}", "gap": 5}
@@ -272,7 +272,7 @@ class PodReorder(_Netem):
 class PodDuplicate(_Netem):
     """A share of packets is sent twice."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.DUPLICATE].done_by("Chaos Mesh netem: duplicate")
+    spec = FAULTS[FaultWord.DUPLICATE].done_by("Chaos Mesh netem: duplicate")
 
     def build_emulation(self, order: Order) -> dict[str, Any]:
         return {"duplicate": {"duplicate": f"{order.params['percent']:g}"}}
@@ -281,7 +281,7 @@ class PodDuplicate(_Netem):
 class PodCorrupt(_Netem):
     """A bit of a share of packets is flipped."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.CORRUPT].done_by("Chaos Mesh netem: corrupt")
+    spec = FAULTS[FaultWord.CORRUPT].done_by("Chaos Mesh netem: corrupt")
 
     def build_emulation(self, order: Order) -> dict[str, Any]:
         return {"corrupt": {"corrupt": f"{order.params['percent']:g}"}}
@@ -290,7 +290,7 @@ class PodCorrupt(_Netem):
 class PodBandwidth(ChaosFault):
     """A limit on the rate at which data leaves the pod."""
 
-    spec: ClassVar[Fault] = FAULTS[FaultWord.BANDWIDTH].done_by(
+    spec = FAULTS[FaultWord.BANDWIDTH].done_by(
         "Chaos Mesh bandwidth: a token bucket on the way out", about="The pod sends no faster than the rate."
     )
 
@@ -308,7 +308,7 @@ class PodCpuStress(ChaosFault):
     object_kind: ClassVar[str] = "StressChaos"
     ends_with_process: ClassVar[bool] = True
     slows_store: ClassVar[bool] = True
-    spec: ClassVar[Fault] = FAULTS[FaultWord.CPU_STRESS].done_by(
+    spec = FAULTS[FaultWord.CPU_STRESS].done_by(
         "Chaos Mesh stress: busy loops in the container", about="Another process uses the container's CPU time."
     )
 
@@ -344,7 +344,7 @@ class PodDiskSlow(_DiskFault):
     """Every call to the data volume takes longer: the lower the write rate that was asked for, the longer."""
 
     slows_store: ClassVar[bool] = True
-    spec: ClassVar[Fault] = FAULTS[FaultWord.DISK_SLOW].done_by(
+    spec = FAULTS[FaultWord.DISK_SLOW].done_by(
         "Chaos Mesh I/O latency on the data volume",
         about="Calls to the data volume are delayed; the lower the rate, the longer. " + _DATA_WARNING,
     )
@@ -357,7 +357,7 @@ class PodDiskSlow(_DiskFault):
 class PodDiskFull(_DiskFault):
     """Writes fail as on a full disk. TiKV and PD end when a write to their log fails, so this is a crash."""
 
-    spec: ClassVar[Fault] = replace(
+    spec = replace(
         FAULTS[FaultWord.DISK_FULL].done_by(
             "Chaos Mesh I/O fault: writes fail with ENOSPC",
             signs="the process crashes at its first write; the kubelet starts it again, and that ends the fault",
@@ -385,7 +385,7 @@ class PodDnsFailure(ChaosFault):
     """Names cannot be resolved any more."""
 
     object_kind: ClassVar[str] = "DNSChaos"
-    spec: ClassVar[Fault] = FAULTS[FaultWord.DNS].done_by("Chaos Mesh DNS: every name fails")
+    spec = FAULTS[FaultWord.DNS].done_by("Chaos Mesh DNS: every name fails")
 
     def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
         return {"action": "error", "containerNames": [get_container_name(lab.pods.get_pod(target.id))]}

@@ -16,7 +16,7 @@ from urllib.parse import quote
 from console.boundary.shapes import read_list, read_mapping
 from console.faults.kind import NotConfirmed
 from console.model.platform import PlatformError
-from console.observe.own_labels import HELPER_LABEL
+from console.observe.container_facts import HELPER_LABEL
 from console.platforms.kubernetes.namespace import KubePods
 
 GROUP_PATH = "/apis/chaos-mesh.org/v1alpha1"

@@ -15,7 +15,6 @@ from typing import Any, ClassVar
 from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import Check, NoEffect, Order, Undo
 from console.model.component import Role
-from console.model.fault import Fault
 from console.model.observation import PROXY_AWAY
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
@@ -38,7 +37,7 @@ class PodClockSkew(ChaosFault):
 
     object_kind: ClassVar[str] = "TimeChaos"
     ends_with_process: ClassVar[bool] = True
-    spec: ClassVar[Fault] = FAULTS[FaultWord.CLOCK_SKEW].done_by("Chaos Mesh TimeChaos: another real-time clock")
+    spec = FAULTS[FaultWord.CLOCK_SKEW].done_by("Chaos Mesh TimeChaos: another real-time clock")
 
     def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
         offset_s = int(order.params["offset"])

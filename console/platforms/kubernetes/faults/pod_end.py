@@ -20,7 +20,6 @@ from console.faults.kind import (
     check_running,
     finish_despite_cancel,
 )
-from console.model.fault import Fault
 from console.model.vocabulary import FaultWord
 from console.observe.container_facts import ContainerFacts
 
@@ -52,7 +51,7 @@ class PodEnd(FaultKind[KubeLab]):
 
     interruptible: ClassVar[bool] = True
     outlives_container: ClassVar[bool] = True  # what follows is seen on the next pod
-    spec: ClassVar[Fault] = replace(
+    spec = replace(
         FAULTS[FaultWord.STOP].done_by(
             "the pod is deleted in order, and its controller makes another one",
             about="The pod ends in order and is replaced; there is nothing to revert.",

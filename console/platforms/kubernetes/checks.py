@@ -9,17 +9,17 @@ from typing import Any
 
 from console.boundary.shapes import read_list, read_mapping
 from console.faults.kind import Order
+from console.faults.platform import DoctorCheck
 from console.model.component import Role
 from console.model.platform import PlatformError
-from console.observe.container_facts import ContainerFacts
-from console.observe.own_labels import ALLOW_LABEL
+from console.observe.container_facts import ALLOW_LABEL, ContainerFacts
 from console.platforms.kubernetes.pods import ZONE_LABEL, to_kube_label
 from console.tikv.command_line import read_flags
 
-from ..lab import KubeLab
-from .chaos_kinds import ChaosFault
-from .chaos_objects import FILTER_ANNOTATION, POD_RESOURCE_BY_KIND, RESOURCE_BY_KIND
-from .kube_kinds import CHAOS_KINDS
+from .faults.chaos_kinds import ChaosFault
+from .faults.chaos_objects import FILTER_ANNOTATION, POD_RESOURCE_BY_KIND, RESOURCE_BY_KIND
+from .faults.kube_kinds import CHAOS_KINDS
+from .lab import KubeLab
 
 REVIEWS_PATH = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 DAEMON_NAMESPACE = "chaos-mesh"
@@ -66,25 +66,15 @@ PROXY_RIGHTS = (
 TUNNEL_RIGHTS = tuple(Right(v, "pods/portforward", "PD and the stores are not asked") for v in ("get", "create"))
 
 
-@dataclass(frozen=True, slots=True)
-class Precondition:
-    """The result of one check. `met` None: it could not be found out."""
-
-    name: str
-    met: bool | None
-    message: str
-    remedy: str = ""
-
-
-async def check_all(lab: KubeLab) -> list[Precondition]:
+async def check_all(lab: KubeLab) -> list[DoctorCheck]:
     """Check rights, permission and every kind of fault. Raises PlatformError if the API server does not answer."""
     version = read_mapping(await lab.pods.api.ask("GET", "/version"))
     served = f"{version.get('gitVersion')} at {lab.pods.api.access.server}, context {lab.pods.api.access.context}"
     ways = PROXY_RIGHTS if lab.pods.bridge.tls.context is None else TUNNEL_RIGHTS
     rights = (*NEEDED_RIGHTS, *WITHDRAWAL_RIGHTS, *ways)
     missing = [r for r, allowed in zip(rights, await _review(lab, rights), strict=True) if not allowed]
-    all_there = Precondition("rights", True, f"all {len(rights)} that the console uses")
-    found = [Precondition("kubernetes", True, served), *(_describe_rights(missing) or [all_there])]
+    all_there = DoctorCheck("rights", True, f"all {len(rights)} that the console uses")
+    found = [DoctorCheck("kubernetes", True, served), *(_describe_rights(missing) or [all_there])]
     if any(r.resource == "pods" and r.verb != "delete" for r in missing):
         return found
     pods = await lab.list_containers()
@@ -92,7 +82,7 @@ async def check_all(lab: KubeLab) -> list[Precondition]:
     text = f"{count[Role.PD]} PD members, {count[Role.STORE]} stores and {count[Role.LOAD]} load clients"
     if not count[Role.PD] or not count[Role.STORE]:
         return [*found, await _explain_missing_pods(lab, text)]
-    found += [Precondition("pods", True, text), _check_permission(lab)]
+    found += [DoctorCheck("pods", True, text), _check_permission(lab)]
     return [
         *found,
         _check_zones(pods),
@@ -117,12 +107,12 @@ async def _review(lab: KubeLab, rights: Sequence[Right]) -> list[bool]:
     return list(await asyncio.gather(*(ask(r) for r in rights)))
 
 
-def _describe_rights(missing: Sequence[Right]) -> list[Precondition]:
+def _describe_rights(missing: Sequence[Right]) -> list[DoctorCheck]:
     by_resource: dict[tuple[str, str, str], list[str]] = {}
     for right in missing:
         by_resource.setdefault((right.group, right.resource, right.purpose), []).append(right.verb)
     return [
-        Precondition(
+        DoctorCheck(
             "rights",
             None if resource in POD_RESOURCE_BY_KIND.values() else False,
             f"{purpose}: the right to {', '.join(verbs)} {resource} is missing",
@@ -132,34 +122,34 @@ def _describe_rights(missing: Sequence[Right]) -> list[Precondition]:
     ]
 
 
-async def _explain_missing_pods(lab: KubeLab, text: str) -> Precondition:
+async def _explain_missing_pods(lab: KubeLab, text: str) -> DoctorCheck:
     """Explain that the namespace has no cluster: an API server lists the pods of one that does not exist as none."""
     where = f"the namespace {lab.pods.namespace}"
     try:
         await lab.pods.api.ask("GET", f"/api/v1/namespaces/{lab.pods.namespace}")
     except PlatformError as error:
         if error.missing:
-            return Precondition("pods", False, f"{where} does not exist", "name another one: --namespace NS")
+            return DoctorCheck("pods", False, f"{where} does not exist", "name another one: --namespace NS")
     named = f" of the cluster {lab.pods.cluster}" if lab.pods.cluster else ""
-    return Precondition("pods", False, f"{where} has {text}{named}", "name another one: --namespace NS, --cluster NAME")
+    return DoctorCheck("pods", False, f"{where} has {text}{named}", "name another one: --namespace NS, --cluster NAME")
 
 
-def _check_permission(lab: KubeLab) -> Precondition:
+def _check_permission(lab: KubeLab) -> DoctorCheck:
     label = to_kube_label(ALLOW_LABEL)
     if lab.pods.permissions.get(ALLOW_LABEL, "").lower() == "true":
-        return Precondition("permission", True, f"the namespace has the label {label}=true")
+        return DoctorCheck("permission", True, f"the namespace has the label {label}=true")
     remedy = f"kubectl label namespace {lab.pods.namespace} {label}=true"
-    return Precondition("permission", None, f"the namespace has no label {label}=true, so nothing is injected", remedy)
+    return DoctorCheck("permission", None, f"the namespace has no label {label}=true, so nothing is injected", remedy)
 
 
-def _check_zones(pods: Sequence[ContainerFacts]) -> Precondition:
+def _check_zones(pods: Sequence[ContainerFacts]) -> DoctorCheck:
     if zones := sorted({p.zone for p in pods if p.zone}):
-        return Precondition("zones", True, ", ".join(zones))
+        return DoctorCheck("zones", True, ", ".join(zones))
     remedy = "a ClusterRole with the right to list nodes shows them, if the nodes have the label"
-    return Precondition("zones", None, f"no pod or node shows its {ZONE_LABEL}", remedy)
+    return DoctorCheck("zones", None, f"no pod or node shows its {ZONE_LABEL}", remedy)
 
 
-async def _check_kinds(lab: KubeLab, pods: Sequence[ContainerFacts]) -> list[Precondition]:
+async def _check_kinds(lab: KubeLab, pods: Sequence[ContainerFacts]) -> list[DoctorCheck]:
     """Let the server, its webhooks and Chaos Mesh judge an object of each kind; nothing is injected."""
     target = next((p for p in pods if p.role is Role.STORE), None)
     if target is None:
@@ -175,18 +165,18 @@ async def _check_kinds(lab: KubeLab, pods: Sequence[ContainerFacts]) -> list[Pre
 
     errors = dict(zip(CHAOS_KINDS, await asyncio.gather(*(try_kind(k) for k in CHAOS_KINDS)), strict=True))
     fine = [kind.spec.kind for kind, why in errors.items() if not why]
-    found = [Precondition("faults", True, f"accepted in a dry run: {', '.join(fine)}")] if fine else []
+    found = [DoctorCheck("faults", True, f"accepted in a dry run: {', '.join(fine)}")] if fine else []
     reasons: dict[str, list[str]] = {}
     for kind, why in errors.items():
         if why:
             reasons.setdefault(why, []).append(kind.spec.kind)
     if reasons.pop(_NO_WEBHOOK, None):
         remedy = f"kubectl -n {DAEMON_NAMESPACE} rollout restart deployment chaos-controller-manager"
-        found.append(Precondition("faults", False, _NO_WEBHOOK, remedy))
-    return [*found, *(Precondition("faults", None, f"{', '.join(kinds)}: {why}") for why, kinds in reasons.items())]
+        found.append(DoctorCheck("faults", False, _NO_WEBHOOK, remedy))
+    return [*found, *(DoctorCheck("faults", None, f"{', '.join(kinds)}: {why}") for why, kinds in reasons.items())]
 
 
-async def _check_runtime(lab: KubeLab) -> Precondition:
+async def _check_runtime(lab: KubeLab) -> DoctorCheck:
     """Compare the nodes' container runtime with the one that chaos-daemon expects: Docker, unless it was set."""
     path = f"/apis/apps/v1/namespaces/{DAEMON_NAMESPACE}/daemonsets/chaos-daemon"
     try:
@@ -194,7 +184,7 @@ async def _check_runtime(lab: KubeLab) -> Precondition:
         daemon = read_mapping(await lab.pods.api.ask("GET", path))
     except PlatformError:
         hint = "without rights on nodes and on its namespace it cannot be compared with the nodes' runtime"
-        return Precondition("chaos-daemon", None, hint)
+        return DoctorCheck("chaos-daemon", None, hint)
     statuses = [read_mapping(read_mapping(n).get("status")) for n in read_list(nodes.get("items"))]
     versions = [str(read_mapping(s.get("nodeInfo")).get("containerRuntimeVersion", "")) for s in statuses]
     runtimes = sorted({v.partition(":")[0].replace("-", "") for v in versions} - {""})  # cri-o calls itself so
@@ -202,11 +192,11 @@ async def _check_runtime(lab: KubeLab) -> Precondition:
     text = f"it expects {expected}, the nodes run {', '.join(runtimes) or 'an unknown runtime'}"
     if any(r != expected for r in runtimes):
         remedy = f"helm upgrade chaos-mesh ... --set chaosDaemon.runtime={runtimes[0]}"
-        return Precondition("chaos-daemon", False, text, remedy)
-    return Precondition("chaos-daemon", True, text)
+        return DoctorCheck("chaos-daemon", False, text, remedy)
+    return DoctorCheck("chaos-daemon", True, text)
 
 
-async def _check_namespace_filter(lab: KubeLab) -> list[Precondition]:
+async def _check_namespace_filter(lab: KubeLab) -> list[DoctorCheck]:
     """Report a Chaos Mesh that leaves this namespace alone, if its settings may be read. A dry run passes there."""
     path = f"/apis/apps/v1/namespaces/{DAEMON_NAMESPACE}/deployments/chaos-controller-manager"
     try:
@@ -219,7 +209,7 @@ async def _check_namespace_filter(lab: KubeLab) -> list[Precondition]:
     if marked == "enabled" or {"name": "ENABLE_FILTER_NAMESPACE", "value": "true"} not in settings:
         return []
     remedy = f"kubectl annotate namespace {lab.pods.namespace} {FILTER_ANNOTATION}=enabled"
-    return [Precondition("faults", False, "Chaos Mesh's namespace filter leaves this namespace out", remedy)]
+    return [DoctorCheck("faults", False, "Chaos Mesh's namespace filter leaves this namespace out", remedy)]
 
 
 def _list_containers(workload: Mapping[str, Any]) -> list[Mapping[str, Any]]:

@@ -8,15 +8,15 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from console.boundary.shapes import read_list, read_mapping
-from console.faults.lab import Lab
 from console.model.component import Role
 from console.model.exit_codes import ExitCode
+from console.model.platform import OpenError
 from console.model.text import clean_line, join_words
 from console.observe.container_facts import ContainerFacts
 from console.tikv.address import PD_API, PD_PORT, AddressBook
 from console.tikv.pd_client import read_cluster_id
 
-from .cluster_search import OpenError
+from .lab import Lab
 
 _ADDRESS_PATTERN = re.compile(r"[\w.-]{1,253}:\d{1,5}")
 
@@ -31,6 +31,13 @@ class ListedCluster:
 
 async def list_clusters(lab: Lab, containers: Sequence[ContainerFacts]) -> list[ListedCluster]:
     """Return the clusters among the containers if PD's members give several ids, else none."""
+    try:
+        return await _ask_members(lab, containers)
+    finally:
+        await lab.pd.close()  # the lab may be dropped for that of one cluster
+
+
+async def _ask_members(lab: Lab, containers: Sequence[ContainerFacts]) -> list[ListedCluster]:
     asked = [c for c in containers if c.role is Role.PD and c.running and not c.paused]
     urls = {c.service: url for c in asked if (url := lab.build_url(c, PD_PORT))}
     answers = await asyncio.gather(*(lab.pd.ask_member(n, url, "GET", f"{PD_API}/members") for n, url in urls.items()))

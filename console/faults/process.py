@@ -1,0 +1,278 @@
+"""Faults of processes, for every platform that has a `ProcessControl`: kill, stop, restart, pause, and their series."""
+
+from __future__ import annotations
+
+import asyncio
+import shlex
+import time
+from collections.abc import Mapping
+
+from console.model.component import Role
+from console.model.fault import Fault
+from console.model.platform import Action, PlatformError, load_traits
+from console.model.vocabulary import FaultWord
+from console.observe.container_facts import ALLOW_LABEL, ContainerFacts
+
+from .client_progress import MAX_STUCK_SHARE, MIN_STUCK_S, calculate_rate, calculate_usual_rate, read_summaries
+from .fault_catalogue import FAULTS
+from .kind import (
+    Check,
+    FaultKind,
+    NoEffect,
+    Order,
+    TargetGone,
+    Undo,
+    build_undo,
+    check_running,
+    find_lost_effect,
+    find_restart,
+    finish_despite_cancel,
+    require_container,
+)
+from .lab import Lab
+from .load_generator import STOP_GRACE_S
+
+MIN_UPTIME_S = 1.0  # between two deaths of a crash loop
+RECOVERY_TIMEOUT_S = 120.0  # time for a target to recover before the next one is restarted
+RECOVERED_SHARE = 0.8  # of the leaders and of the throughput before
+BALANCED_S = 15.0  # PD moves no more leaders if their number has not changed for so long
+POLL_S = 0.5
+
+
+class ProcessKind(FaultKind[Lab]):
+    """The base of these kinds. It has been reverted when its target runs and answers."""
+
+    def __init__(self, spec: Fault, platform: str) -> None:
+        self.spec, self._platform = spec, platform
+
+    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
+        return {**build_undo(target), "params": dict(order.params)}
+
+    async def verify(self, lab: Lab, undo: Undo) -> list[Check]:
+        return await check_running(lab, undo)
+
+    def _format_command(self, action: Action, undo: Undo) -> str:
+        command = load_traits(self._platform).commands.get(action, f"{action} {{container}}")
+        return command.format(container=shlex.quote(undo["name"]), c=shlex.quote(undo.get("service", "")), place="")
+
+
+class _ProcessEnd(ProcessKind):
+    """The base of kinds that end the process; reverting starts the container."""
+
+    async def check_effect(self, lab: Lab, undo: Undo) -> str:
+        facts = await require_container(lab, undo)
+        if facts.running and facts.started_at == undo["started_at"]:
+            raise NoEffect(f"{facts.service} is still {facts.state_text}")
+        return f"{facts.service} is {facts.state_text}"
+
+    async def find_end(self, lab: Lab, undo: Undo) -> str:
+        return await find_restart(lab, undo)
+
+    async def revert(self, lab: Lab, undo: Undo) -> None:
+        facts = await require_container(lab, undo)
+        if facts.paused and facts.started_at != undo["started_at"]:
+            return  # started and frozen again by somebody else, so this console does not resume it
+        if not facts.running:
+            await lab.find_control(facts.id).start(facts.id)
+
+    def describe_revert(self, undo: Undo) -> str:
+        return self._format_command(Action.START, undo)
+
+
+class Kill(_ProcessEnd):
+    """A SIGKILL, as sudden as a crash."""
+
+    async def apply(self, lab: Lab, undo: Undo) -> None:
+        await lab.find_control(undo["container"]).kill(undo["container"])
+
+
+class Stop(_ProcessEnd):
+    """A SIGTERM with a grace period: an orderly but unannounced stop."""
+
+    async def apply(self, lab: Lab, undo: Undo) -> None:
+        await lab.find_control(undo["container"]).stop(undo["container"], int(undo["params"]["grace"]))
+
+
+class Restart(ProcessKind):
+    """A stop and a start in one call, like a deployment or a crash under a restart policy."""
+
+    async def apply(self, lab: Lab, undo: Undo) -> None:
+        await lab.find_control(undo["container"]).restart(undo["container"], int(undo["params"]["grace"]))
+
+    async def check_effect(self, lab: Lab, undo: Undo) -> str:
+        facts = await require_container(lab, undo)
+        if facts.started_at == undo["started_at"]:
+            raise NoEffect(f"{facts.service} still has the start time {facts.started_at[:19]}Z")
+        return f"{facts.service} has a new start time, {facts.started_at[:19]}Z"
+
+    async def revert(self, lab: Lab, undo: Undo) -> None:
+        facts = await require_container(lab, undo)
+        if not facts.running:  # the restart was interrupted between stop and start
+            await lab.find_control(facts.id).start(facts.id)
+
+    def describe_revert(self, undo: Undo) -> str:
+        return f"nothing to revert; {undo['name']} is started if the restart is interrupted"
+
+
+class Pause(ProcessKind):
+    """A freeze of all threads: sockets stay open and nobody answers, which is worse for waiting clients than a kill."""
+
+    async def apply(self, lab: Lab, undo: Undo) -> None:
+        await lab.find_control(undo["container"]).pause(undo["container"])
+
+    async def check_effect(self, lab: Lab, undo: Undo) -> str:
+        facts = await require_container(lab, undo)
+        if not facts.paused:
+            raise NoEffect(f"{facts.service} is {facts.state_text}")
+        return f"{facts.service} is paused"
+
+    async def find_end(self, lab: Lab, undo: Undo) -> str:
+        return await find_lost_effect(self, lab, undo)
+
+    async def revert(self, lab: Lab, undo: Undo) -> None:
+        facts = await self._require_same_process(lab, undo)
+        if facts.paused:
+            try:
+                await lab.find_control(facts.id).unpause(facts.id)
+            except PlatformError:
+                if (await require_container(lab, undo)).paused:  # else somebody was faster
+                    raise
+
+    async def verify(self, lab: Lab, undo: Undo) -> list[Check]:
+        await self._require_same_process(lab, undo)
+        return await check_running(lab, undo)
+
+    async def _require_same_process(self, lab: Lab, undo: Undo) -> ContainerFacts:
+        """Return the target if its frozen process still exists. Raises TargetGone if it has exited or was restarted."""
+        facts = await require_container(lab, undo)
+        if facts.started_at != undo["started_at"] and not facts.paused:
+            raise TargetGone(f"the process that was frozen in {undo['name']} is gone: the container was restarted")
+        if not facts.running:
+            raise TargetGone(
+                f"the process that was frozen in {undo['name']} is gone: {facts.state_text}, not by this console"
+            )
+        return facts
+
+    def describe_revert(self, undo: Undo) -> str:
+        return self._format_command(Action.UNPAUSE, undo)
+
+
+class CrashLoop(Kill):
+    """A fault that kills and starts the container a fixed number of times and leaves it dead after the last kill."""
+
+    interruptible = True
+
+    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
+        times, every = int(order.params["times"]), order.params["every"]
+        if times * every > order.duration_s:
+            raise PlatformError(f"{times} deaths every {every:g} s do not fit into {order.duration_s:g} s")
+        return await super().plan(lab, target, order)
+
+    async def apply(self, lab: Lab, undo: Undo) -> None:
+        times, every = int(undo["params"]["times"]), float(undo["params"]["every"])
+        for number in range(times):
+            began = time.monotonic()
+            await finish_despite_cancel(lab.find_control(undo["container"]).kill(undo["container"]))
+            if number == times - 1:
+                return
+            await asyncio.sleep(0.3)
+            await finish_despite_cancel(lab.find_control(undo["container"]).start(undo["container"]))
+            await asyncio.sleep(max(MIN_UPTIME_S, every - (time.monotonic() - began)))
+
+
+class RollingRestart(Restart):
+    """A restart of one target after the other, each only when the one before has recovered, as a careful operator
+    does."""
+
+    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
+        row = await lab.find_store(target.service) or {}
+        rate = calculate_usual_rate(await read_summaries(lab))
+        return {**await super().plan(lab, target, order), "leaders": row.get("leaders") or 0, "client_rate": rate}
+
+    async def check_effect(self, lab: Lab, undo: Undo) -> str:
+        effect = await super().check_effect(lab, undo)
+        recovery, deadline = _Recovery(lab, undo), time.monotonic() + RECOVERY_TIMEOUT_S
+        note = ""
+        while missing := await recovery.find_missing():
+            if time.monotonic() > deadline:
+                raise NoEffect(f"{undo['service']} has not recovered within {RECOVERY_TIMEOUT_S:g} s: {missing}{note}")
+            if not note and recovery.is_client_stuck() and await _restart_client(lab):
+                note = "; the load generator did not reconnect and was started again"
+                deadline = time.monotonic() + RECOVERY_TIMEOUT_S
+            await asyncio.sleep(POLL_S)
+        return f"{effect}; it has recovered{note}"
+
+
+async def _restart_client(lab: Lab) -> bool:
+    """Restart the load generator, if its label allows it. Return whether it was restarted."""
+    client = next((c for c in await lab.list_reachable() if c.role is Role.LOAD and c.running and not c.paused), None)
+    if client is None or client.labels.get(ALLOW_LABEL, "").lower() != "true":
+        return False
+    await lab.find_control(client.id).restart(client.id, STOP_GRACE_S)
+    return True
+
+
+class _Recovery:
+    """The recovery of one restarted target: first the store itself, then its leaders, then the clients."""
+
+    def __init__(self, lab: Lab, undo: Undo) -> None:
+        self._lab, self._undo = lab, undo
+        self._leaders, self._leaders_since = -1, 0.0
+        self._clients_since: float | None = None  # on the client's own clock
+        self._stuck_since: float | None = None
+
+    def is_client_stuck(self) -> bool:
+        """Return whether the clients have done next to nothing for long, although the target is back."""
+        return self._stuck_since is not None and time.monotonic() - self._stuck_since >= MIN_STUCK_S
+
+    async def find_missing(self) -> str:
+        """Return the reason why the next target has to wait, or an empty string."""
+        failed = [c.message for c in await check_running(self._lab, self._undo) if not c.ok]
+        if failed:
+            self._stuck_since = None
+        return failed[0] if failed else await self._find_missing_leaders() or await self._find_missing_clients()
+
+    async def _find_missing_leaders(self) -> str:
+        """Leaders are back if there are about as many as before, or if PD has stopped to move them."""
+        before = int(self._undo["leaders"])
+        if not before:
+            return ""
+        row, now = await self._lab.find_store(self._undo["service"]) or {}, time.monotonic()
+        leaders = int(row.get("leaders") or 0)
+        if leaders != self._leaders:
+            self._leaders, self._leaders_since = leaders, now
+        if leaders >= RECOVERED_SHARE * before or now - self._leaders_since > BALANCED_S:
+            return ""
+        return f"it leads {leaders} regions, {before} before"
+
+    async def _find_missing_clients(self) -> str:
+        before = float(self._undo["client_rate"])
+        summaries = await read_summaries(self._lab) if before else []
+        if not summaries:
+            return ""
+        if self._clients_since is None or summaries[-1][0] < self._clients_since:  # or a new run has begun
+            self._clients_since = summaries[-1][0]
+        rate = calculate_rate(summaries, self._clients_since)
+        if rate is not None and rate < RECOVERED_SHARE * before:
+            self._clients_since = summaries[-1][0]
+            self._stuck_since = (self._stuck_since or time.monotonic()) if rate < MAX_STUCK_SHARE * before else None
+        elif rate is not None:
+            return ""
+        return f"the clients do {rate or 0:.0f} operations/s, {before:.0f} before"
+
+
+_CLASS_BY_WORD: Mapping[FaultWord, type[ProcessKind]] = {
+    FaultWord.KILL: Kill,
+    FaultWord.STOP: Stop,
+    FaultWord.PAUSE: Pause,
+    FaultWord.RESTART: Restart,
+    FaultWord.CRASH_LOOP: CrashLoop,
+    FaultWord.CLIENT_PAUSED: Pause,
+    FaultWord.QUORUM_LOSS: Pause,
+    FaultWord.ROLLING_RESTART: RollingRestart,
+}
+
+
+def build_process_kinds(platform: str, mechanisms: Mapping[FaultWord, str]) -> list[ProcessKind]:
+    """Return the process faults that a platform offers. `mechanisms`: how each is done there, for the preview."""
+    return [_CLASS_BY_WORD[word](FAULTS[word].done_by(how), platform) for word, how in mechanisms.items()]

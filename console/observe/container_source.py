@@ -1,0 +1,130 @@
+"""The containers of any platform as a source: their rows, and the events between two lists."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Protocol
+
+from console.model.observation import PLATFORM, Observation, build_container_event
+
+from .addresses import ComponentAddresses
+from .clock import Clock
+from .container_facts import ContainerFacts
+from .pace import PERIODS, Pace, RepeatedQuestion
+from .supervised_source import Emit, HealthReporter, supervise
+
+MAX_ADDRESSES = 40  # of one container in a record
+_SHOWN_LABELS = ("com.docker.compose.service", "chaos-console.allow", "chaos-console.environment")
+
+
+@dataclass(frozen=True, slots=True)
+class SourceOutlet:
+    """The session's side of a platform's source: the address book that it writes, and where its observations go.
+    `pace`: that of the cluster's own ports, which tells whether all is calm."""
+
+    directory: ComponentAddresses
+    clock: Clock
+    emit: Emit
+    pace: Pace
+
+
+class ContainerReader(Protocol):
+    """The containers of the cluster, as a session reads them."""
+
+    @property
+    def platform(self) -> str:
+        """Return the name of their platform."""
+        ...
+
+    @property
+    def address(self) -> str:
+        """Return the address by which another process finds them."""
+        ...
+
+    async def describe_container(self, container: str) -> tuple[ContainerFacts, Mapping[str, Any]]:
+        """Return a container's facts, and the platform's whole description. Raises PlatformError, as all these do."""
+        ...
+
+    async def read_log_tail(self, container: str, lines: int) -> str:
+        """Return the last lines of a container's output."""
+        ...
+
+    def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:
+        """Yield the lines of a container's output as they are written."""
+        ...
+
+    async def observe(self, outlet: SourceOutlet) -> None:
+        """Emit the states, events and statistics of the containers and write down their addresses, until cancelled."""
+        ...
+
+
+def build_row(f: ContainerFacts) -> dict[str, Any]:
+    """Return one container as a flight record holds it."""
+    row = {
+        "name": f.name,
+        "state": f.state,
+        "networks": sorted(f.networks),
+        "id": f.id,
+        "service": f.service,
+        "image": f.image,
+        "role": f.role.value,
+        "addresses": list(f.addresses[:MAX_ADDRESSES]),
+        "exit_code": None if f.reason else f.exit_code,
+        "oom": f.oom,
+        "started_at": f.started_at,
+        "limits": dict(f.limits),
+        "labels": {k: v for k, v in f.labels.items() if k in _SHOWN_LABELS},
+    }
+    texts = {"host": f.host, "zone": f.zone, "namespace": f.namespace, "reason": f.reason}
+    return row | {name: text for name, text in texts.items() if text} | ({"unhealthy": True} if f.unhealthy else {})
+
+
+class ListPublisher:
+    """Emits lists of containers, with the events that lie between each and the one before."""
+
+    def __init__(self, source: str, outlet: SourceOutlet, period_s: float) -> None:
+        self.health = HealthReporter(source, outlet.emit, outlet.clock, period_s)
+        self.last: Sequence[ContainerFacts] = ()
+        self._source, self._outlet = source, outlet
+
+    def publish(self, containers: Sequence[ContainerFacts]) -> None:
+        """Pass on the present containers."""
+        self._outlet.directory.update(containers)
+        self.health.report_ok()  # before the observation: whoever acts on that checks first whether monitoring works
+        for event in list_events(self.last, containers) if self.last else ():
+            self._emit("event", event)
+            self._outlet.pace.resume_full_pace()
+        self.last = containers
+        self._emit("containers", [build_row(c) for c in containers])
+
+    def _emit(self, kind: str, data: Any) -> None:
+        self._outlet.emit(Observation(self._outlet.clock.now(), self._source, kind, data))
+
+
+def list_events(before: Sequence[ContainerFacts], now: Sequence[ContainerFacts]) -> list[dict[str, Any]]:
+    """Return the events that lead from one list to the next. Its id and its start time tell a process from another."""
+    was, runs = ({(c.id, c.started_at): c for c in listed if c.running} for listed in (before, now))
+    exit_codes = {c.id: c.exit_code for c in now if not c.reason}
+    events = [build_container_event("die", c.id, c.name, exit_codes.get(c.id)) for p, c in was.items() if p not in runs]
+    for process, container in runs.items():
+        if process not in was:
+            events.append(build_container_event("start", container.id, container.name))
+        elif container.paused != was[process].paused:
+            events.append(
+                build_container_event("pause" if container.paused else "unpause", container.id, container.name)
+            )
+    return events
+
+
+async def poll_containers(list_containers: Callable[[], Awaitable[list[ContainerFacts]]], outlet: SourceOutlet) -> None:
+    """Observe a platform that tells of no change by itself, until cancelled."""
+    period_s = PERIODS[RepeatedQuestion.CONTAINERS].full
+    publisher = ListPublisher(PLATFORM, outlet, period_s)
+
+    async def poll() -> None:
+        while True:
+            publisher.publish(await list_containers())
+            await outlet.clock.sleep(period_s)
+
+    await supervise(PLATFORM, publisher.health, poll)

@@ -1,0 +1,78 @@
+"""The checks of `doctor` on Docker: each engine, the fault helper on it, and Compose."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from console.faults.platform import DoctorCheck
+from console.model.fault import Availability
+from console.model.platform import PlatformError
+from console.settings import Settings
+
+from .engine import Engine, EngineEndpoint
+from .engine.compose import ComposeError, find_compose_command
+from .engine.project import ComposeProject
+from .faults import helper
+from .lab import DockerLab
+from .search import find_engines
+
+MAX_CLOCK_LEAD_S = 2.0
+
+
+async def check_engines(address: str, settings: Settings) -> list[DoctorCheck]:
+    """Check the engine, or each of several, and Compose."""
+    lines = []
+    try:
+        for endpoint in find_engines(address, settings):
+            lines += await _check_engine(endpoint)
+    except PlatformError as error:
+        lines.append(DoctorCheck("docker engine", False, str(error)))
+    try:
+        lines.append(DoctorCheck("compose", True, " ".join(await find_compose_command())))
+    except ComposeError as error:
+        lines.append(DoctorCheck("compose", False, str(error), "needed for `up` and `down` only"))
+    return lines
+
+
+async def _check_engine(endpoint: EngineEndpoint) -> list[DoctorCheck]:
+
+    name = f"engine {endpoint.host}" if endpoint.host else "docker engine"
+    engine = Engine(endpoint)
+    lab = DockerLab("doctor", ComposeProject("", [engine]))
+    try:
+        version: dict[str, Any] = await engine.read_version()
+        info = await engine.read_info()
+        lead = await lab.read_clock_lead(endpoint.host)
+        helpers = await _check_helper(lab)
+    except PlatformError as error:
+        return [DoctorCheck(name, False, str(error), "without it the console runs on a simulated cluster")]
+    finally:
+        await lab.disconnect()
+    text = f"{version.get('Version')} (API {version.get('ApiVersion')}) at {endpoint.url}, by {endpoint.source}"
+    lines = [
+        DoctorCheck(name, True, text),
+        DoctorCheck("containers", None, f"{info.get('ContainersRunning')} running of {info.get('Containers')}"),
+        *helpers,
+    ]
+    if abs(lead) > MAX_CLOCK_LEAD_S:
+        lines.append(DoctorCheck("clock", None, f"the engine's clock is {lead:+.0f} s off this machine's"))
+    if endpoint.remote:
+        lines.append(DoctorCheck("remote engine", None, "ports published on its loopback cannot be reached from here"))
+    return lines
+
+
+async def _check_helper(lab: DockerLab) -> list[DoctorCheck]:
+    """Check the image that network, disk and stress faults need, and what the engine's kernel supports in it."""
+
+    try:
+        abilities = await helper.read_kernel_abilities(lab)
+    except PlatformError as error:
+        return [DoctorCheck("fault helper", False, str(error))]
+    if isinstance(abilities, Availability):
+        why = f"{abilities.reason}: no network, disk or stress faults"
+        return [DoctorCheck("fault helper", None, why, abilities.remedy)]
+    usable = ", ".join(name for name, why in abilities.items() if not why)
+    lines = [DoctorCheck("fault helper", True, f"{helper.HELPER_IMAGE} can use {usable or 'nothing'}")]
+    return lines + [
+        DoctorCheck(name, None, f"not in the engine's kernel: {why}") for name, why in abilities.items() if why
+    ]

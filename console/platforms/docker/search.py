@@ -1,0 +1,137 @@
+"""Finds the Compose project to attach to, on the Docker engines that were named or run here."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Sequence
+
+from console.faults.cluster_choice import choose_cluster, list_clusters
+from console.faults.platform import WantedLab
+from console.model.exit_codes import ExitCode
+from console.model.platform import MEMBERS_MARK, NoCluster, OpenError, PlatformError
+from console.model.text import clean_line
+from console.observe.container_facts import ALLOW_LABEL
+from console.settings import Settings
+
+from .engine import Engine, EngineEndpoint, find_endpoints
+from .engine.project import find_projects
+from .lab import DockerLab, build_component_map
+
+FIND_TIMEOUT_S = 2.0
+SIMULATED_ENGINE = "Chaos Console simulated cluster"  # the platform name that `chaos-console sim` reports
+
+
+async def find_lab(wanted: WantedLab) -> DockerLab:
+    """Return the lab on the engines that were named, else on the docker CLI's. Of several engines some may be away.
+
+    Raises NoCluster if nothing was named and nothing is found, else OpenError and TlsError.
+    """
+    try:
+        where = find_engines(wanted.address, wanted.settings)
+    except PlatformError as error:
+        raise OpenError(str(error), ExitCode.USAGE) from error
+    named = bool(wanted.project) or wanted.must_be_live or any(w.chosen for w in where)
+    if not named and not _is_engine_listening(where[0]):
+        raise NoCluster("no Docker engine runs here (there is no socket, or nothing listens on it)")
+    engines = [Engine(w) for w in where]
+    try:
+        projects_allowed = await _find_projects(wanted, engines, None if named else FIND_TIMEOUT_S)
+        project = _choose_project(wanted, projects_allowed, named)
+        lab = await _narrow_to_cluster(await DockerLab.create(engines, project, wanted.settings), wanted)
+        lab.is_simulated = await _are_simulated(engines)
+    except Exception as error:
+        await asyncio.gather(*(e.close() for e in engines))
+        if isinstance(error, PlatformError):
+            raise OpenError(f"the Docker engine cannot be reached: {error}") from error
+        raise
+    return lab
+
+
+def find_engines(address: str, settings: Settings) -> tuple[EngineEndpoint, ...]:
+    """Return the engines that the address or the settings name, else the docker CLI's. Raises PlatformError."""
+    return find_endpoints(address or " ".join(f"{host}={place}" for host, place in settings.engines.items()) or None)
+
+
+async def _are_simulated(engines: Sequence[Engine]) -> bool:
+    versions = await asyncio.gather(*(e.read_version() for e in engines), return_exceptions=True)
+    answers = [v for v in versions if not isinstance(v, BaseException)]
+    if not answers and isinstance(versions[0], BaseException):
+        raise versions[0]
+    return all(SIMULATED_ENGINE in str(answer.get("Platform")) for answer in answers)
+
+
+async def _narrow_to_cluster(lab: DockerLab, wanted: WantedLab) -> DockerLab:
+    """Return the lab of the chosen cluster, if the project has several. Raises OpenError, PlatformError."""
+    if not wanted.cluster and not await lab.compose.may_have_several_clusters():
+        return lab
+    containers = await lab.list_reachable()
+    clusters = await list_clusters(lab, containers)
+    if not clusters:
+        if wanted.cluster and wanted.cluster not in (c.service for c in containers):
+            raise OpenError(f"--cluster: the project {lab.project} has no component {wanted.cluster!r}", ExitCode.USAGE)
+        return lab
+    chosen = choose_cluster(clusters, lab.project, wanted.cluster)
+    name = lab.project + MEMBERS_MARK + ",".join(member.service for member in chosen.members)
+    narrowed = await DockerLab.create(lab.compose.engines.values(), name, wanted.settings)
+    narrowed.compose.hidden = frozenset().union(*(c.components for c in clusters)) - chosen.components
+    return narrowed
+
+
+async def _find_projects(wanted: WantedLab, engines: Sequence[Engine], timeout_s: float | None) -> dict[str, bool]:
+    """Return the projects on all engines that answer, and whether they allow faults. Raises OpenError if none does."""
+
+    async def ask(engine: Engine) -> dict[str, bool] | str:
+        try:
+            async with asyncio.timeout(timeout_s):
+                return await find_projects(engine, build_component_map(wanted.settings))
+        except (PlatformError, TimeoutError) as error:
+            why = str(error) or f"no answer within {timeout_s:g} s"
+            return f"the Docker engine at {clean_line(engine.where.url)} ({engine.where.source}) cannot be used: {why}"
+
+    answers = await asyncio.gather(*(ask(e) for e in engines))
+    allowed: dict[str, bool] = {}
+    for found in (a for a in answers if not isinstance(a, str)):
+        allowed |= {name: ok or allowed.get(name, False) for name, ok in found.items()}
+    if all(isinstance(a, str) for a in answers):
+        raise OpenError("; ".join(str(a) for a in answers))
+    return allowed
+
+
+def _choose_project(wanted: WantedLab, projects_allowed: dict[str, bool], named: bool) -> str:
+    """Return the requested project. Raises OpenError if there is none, or several candidates."""
+    if wanted.project:
+        if wanted.project in projects_allowed:
+            return wanted.project
+        known = ", ".join(sorted(projects_allowed)) or "none"
+        raise OpenError(
+            f"no project {wanted.project!r} with TiKV or PD containers runs on this engine (there are: {known})"
+        )
+    candidates = sorted(p for p, ok in projects_allowed.items() if ok) or (sorted(projects_allowed) if named else [])
+    if len(candidates) > 1:
+        meant = ", ".join(candidates)
+        raise OpenError(f"several clusters run here, choose one with --project: {meant}", ExitCode.USAGE)
+    if candidates:
+        return candidates[0]
+    others = (
+        f" ({', '.join(sorted(projects_allowed))} has no label {ALLOW_LABEL}=true: name it with --project)"
+        if projects_allowed
+        else ""
+    )
+    raise (OpenError if named else NoCluster)(
+        f"no project with TiKV or PD containers runs on this engine{others}; `chaos-console up` starts one"
+    )
+
+
+def _is_engine_listening(where: EngineEndpoint) -> bool:
+    """Return whether a process listens on a local socket. A socket without access rights counts as present."""
+    path = where.url.removeprefix("unix://")
+    with socket.socket(socket.AF_UNIX) as probe:
+        probe.settimeout(FIND_TIMEOUT_S)
+        try:
+            probe.connect(path)
+        except (FileNotFoundError, ConnectionRefusedError):
+            return False
+        except OSError:
+            return True
+    return True

@@ -1,0 +1,68 @@
+"""A whole platform in one file: its containers are rows of a table in this process."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import UTC, datetime
+
+from console.faults.lab import Lab
+from console.faults.platform import Platform
+from console.faults.process import build_process_kinds
+from console.model.component import Role
+from console.model.platform import Action, Traits
+from console.model.vocabulary import FaultWord
+from console.observe.container_facts import ALLOW_LABEL, ContainerFacts
+from console.settings import Settings
+
+TRAITS = Traits(title="paper", commands={Action.START: "pencil write {container}"})
+
+
+class PaperLab(Lab):
+    platform = "paper"
+    is_embedded = True
+
+    def __init__(self, lab_id: str, address: str, project: str) -> None:
+        super().__init__(lab_id, address, project)
+        self.rows = {
+            name: ContainerFacts(name, name, name, Role.STORE, project, labels={ALLOW_LABEL: "true"})
+            for name in ("tikv0", "tikv1", "tikv2")
+        }
+
+    async def list_containers(self) -> list[ContainerFacts]:
+        return list(self.rows.values())
+
+    def find_control(self, container: str) -> PaperLab:
+        return self
+
+    async def kill(self, container: str) -> None:
+        self._change(container, state="exited", running=False, paused=False, exit_code=137)
+
+    async def stop(self, container: str, grace_s: int) -> None:
+        self._change(container, state="exited", running=False, paused=False, exit_code=0)
+
+    async def start(self, container: str) -> None:
+        self._change(container, state="running", running=True, started_at=datetime.now(UTC).isoformat())
+
+    async def restart(self, container: str, grace_s: int) -> None:
+        await self.start(container)
+
+    async def pause(self, container: str) -> None:
+        self._change(container, state="paused", paused=True)
+
+    async def unpause(self, container: str) -> None:
+        self._change(container, state="running", paused=False)
+
+    def _change(self, container: str, **changes: object) -> None:
+        self.rows[container] = replace(self.rows[container], **changes)
+
+
+class PaperPlatform(Platform[PaperLab]):
+    def owns(self, address: str) -> bool:
+        return address.startswith("paper://")
+
+    def open_lab(self, lab_id: str, address: str, project: str, settings: Settings) -> PaperLab:
+        return PaperLab(lab_id, address, project)
+
+
+def build_platform() -> PaperPlatform:
+    return PaperPlatform(build_process_kinds("paper", {FaultWord.KILL: "a pencil", FaultWord.PAUSE: "a paper clip"}))
