@@ -17,7 +17,7 @@ from console.model.store_return import StoreSigns, find_missing_sign
 from console.observe.container_facts import ContainerFacts
 
 from .lab import Lab
-from .pd.pd_admin import find_leader
+from .pd.admin import find_leader
 
 Undo = dict[str, Any]
 T = TypeVar("T")

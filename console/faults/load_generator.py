@@ -1,14 +1,67 @@
-"""Switching the load generator on or off: an operator's change of the workload, not a fault."""
+"""The load generator: its progress, read from the end of its log, and switching it on or off, which is no fault."""
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Sequence
 
 from console.model.component import Role
 from console.model.fault import Injection
 from console.observe.container_facts import ALLOW_LABEL
+from console.tikv.ycsb_output import TOTAL_OPERATION, parse_rows, strip_line
 
 from .lab import Lab
+
+LOG_LINES = 200
+MIN_STUCK_S = 30.0  # after a fault: TiKV elects leaders within 20 s
+# Of the throughput before the fault. Requests to the other stores still succeed between two time-outs of a thread.
+MAX_STUCK_SHARE = 0.2
+Summary = tuple[float, int]  # seconds since the run began, and operations since then
+
+
+async def read_summaries(lab: Lab) -> list[Summary]:
+    """Return the latest summaries of the client that runs, oldest first; empty if there is none. Raises PlatformError.
+
+    Older clients print no total; their most frequent operation then stands for all.
+    """
+    clients = [c for c in await lab.list_reachable() if c.role is Role.LOAD and c.running and not c.paused]
+    if not clients:
+        return []
+    summaries: dict[str, list[Summary]] = defaultdict(list)
+    for line in (await lab.read_log_tail(clients[0].id, LOG_LINES)).splitlines():
+        for row in parse_rows(strip_line(line)) or ():
+            if not row.failed:
+                if summaries[row.operation] and row.takes_s < summaries[row.operation][-1][0]:
+                    summaries.clear()  # the earlier ones are of another run
+                summaries[row.operation].append((row.takes_s, row.count))
+    if TOTAL_OPERATION in summaries:
+        return summaries[TOTAL_OPERATION]
+    return max(summaries.values(), key=lambda found: found[-1][1], default=[])
+
+
+def limit_to_average(rate: float, latest: Summary) -> float:
+    """Return a rate, at most the average of the whole run: a client with a target is faster while it catches up."""
+    seconds, count = latest
+    return min(rate, count / seconds) if seconds > 0 and count else rate
+
+
+def calculate_rate(summaries: list[Summary], since_s: float = 0.0) -> float | None:
+    """Return the operations per second between the first and the last summary that are not older than `since_s`; None
+    if there are not two."""
+    counted = [s for s in summaries if s[0] >= since_s]
+    if len(counted) < 2 or counted[-1][0] <= counted[0][0]:
+        return None
+    return (counted[-1][1] - counted[0][1]) / (counted[-1][0] - counted[0][0])
+
+
+def calculate_usual_rate(summaries: list[Summary]) -> float:
+    """Return the rate to which the client should return after a fault: its present one, or the average of its run if it
+    is stuck or catching up."""
+    if not summaries or summaries[-1][0] <= 0:
+        return 0.0
+    rate, average = calculate_rate(summaries) or 0.0, summaries[-1][1] / summaries[-1][0]
+    return average if rate < MAX_STUCK_SHARE * average else min(rate, average)
+
 
 STOP_GRACE_S = 2
 

@@ -13,7 +13,6 @@ from console.model.platform import Action, PlatformError, load_traits
 from console.model.vocabulary import FaultWord
 from console.observe.container_facts import ALLOW_LABEL, ContainerFacts
 
-from .client_progress import MAX_STUCK_SHARE, MIN_STUCK_S, calculate_rate, calculate_usual_rate, read_summaries
 from .fault_catalogue import FAULTS
 from .kind import (
     Check,
@@ -30,7 +29,14 @@ from .kind import (
     require_container,
 )
 from .lab import Lab
-from .load_generator import STOP_GRACE_S
+from .load_generator import (
+    MAX_STUCK_SHARE,
+    MIN_STUCK_S,
+    STOP_GRACE_S,
+    calculate_rate,
+    calculate_usual_rate,
+    read_summaries,
+)
 
 MIN_UPTIME_S = 1.0  # between two deaths of a crash loop
 RECOVERY_TIMEOUT_S = 120.0  # time for a target to recover before the next one is restarted

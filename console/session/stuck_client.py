@@ -11,7 +11,7 @@ from statistics import fmean, median
 from typing import TYPE_CHECKING
 
 from console.cluster.workload import MIN_USUAL_INTERVALS, USUAL_INTERVALS
-from console.faults.client_progress import MAX_STUCK_SHARE, MIN_STUCK_S, limit_to_average
+from console.faults.load_generator import MAX_STUCK_SHARE, MIN_STUCK_S, limit_to_average
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES
 from console.model.component_health import judge_components

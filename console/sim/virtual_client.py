@@ -215,7 +215,7 @@ class VirtualClient:
         return find_port_state(self.world, container, port, self.published)[0]
 
     def _measure_path(self, container: SimContainer, port: int) -> Outcome:
-        """Return the figures that the kernel reports for the connection (`console/observe/tcp_info.py`)."""
+        """Return the figures that the kernel reports for the connection (`console/observe/direct_probe.py`)."""
         path = self.world.fabric.find_path(None, container, port)
         resent = 0
         while path.up and resent < MAX_RESENT and self.chance.random() < path.loss:

@@ -1,6 +1,6 @@
 """Test the client's throughput between two summaries of its log."""
 
-from console.faults.client_progress import calculate_rate, calculate_usual_rate
+from console.faults.load_generator import calculate_rate, calculate_usual_rate
 
 
 def test_the_rate_is_that_of_the_time_asked_for() -> None:

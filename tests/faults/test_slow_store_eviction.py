@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from console.faults.lab import Lab
-from console.faults.pd import pd_admin
+from console.faults.pd import admin as pd_admin
 from console.faults.pd.slow_store_eviction import CONFIG_PATH, SCHEDULER, describe_eviction
 from console.model.fault import Outcome
 from console.platforms.docker.engine import EngineError

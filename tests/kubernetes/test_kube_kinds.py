@@ -7,7 +7,7 @@ import re
 import pytest
 
 from console.platforms.kubernetes.faults.chaos_kinds import ChaosFault
-from console.platforms.kubernetes.faults.kube_kinds import CHAOS_KINDS
+from console.platforms.kubernetes.faults.kinds import CHAOS_KINDS
 
 DOCKER_ONLY = re.compile(r"helper|engine|qdisc|aliases|code 137|does not resolve")
 

@@ -12,7 +12,7 @@ import pytest_asyncio
 from console.faults.kind import Order
 from console.model.platform import PlatformError
 from console.platforms.kubernetes.checks import NEEDED_RIGHTS, PROXY_RIGHTS, Right, check_all
-from console.platforms.kubernetes.faults.kube_kinds import CHAOS_KINDS
+from console.platforms.kubernetes.faults.kinds import CHAOS_KINDS
 from console.platforms.kubernetes.lab import KubeLab
 from console.platforms.kubernetes.namespace import KubePods
 from console.platforms.kubernetes.platform import KubePlatform

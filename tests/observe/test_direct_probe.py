@@ -12,7 +12,7 @@ import pytest
 from console.cluster import fold_all
 from console.detect.detection import Detection
 from console.model.observation import Observation
-from console.observe import tcp_info
+from console.observe import direct_probe
 from console.observe.clock import Clock
 from console.observe.direct_probe import DirectProbe, HeldConnection
 
@@ -117,7 +117,7 @@ async def test_a_process_is_asked_over_the_connection_that_is_there_and_the_kern
     answers = [await path.ask(url, 1.0) for _ in range(3)]
     assert [a["status"] for a in answers] == [200, 200, 200]
     assert asked == [1, 1, 1]
-    if tcp_info.read_tcp_info(socket.socket()) is not None:  # Linux
+    if direct_probe.read_tcp_info(socket.socket()) is not None:  # Linux
         assert all(a["resent"] == 0 and a["path_ms"] < 50 for a in answers)
     server.close()
 

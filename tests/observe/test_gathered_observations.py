@@ -1,7 +1,7 @@
 """Test which observations may wait for their group."""
 
 from console.model.observation import Observation
-from console.observe.gathered_observations import URGENT_FAILURES, ObservationBuffer
+from console.observe.plan import URGENT_FAILURES, ObservationBuffer
 
 REFUSED = Observation(1.0, "tikv0", "status", {"error": "ConnectError"})
 ANSWERED = Observation(1.0, "tikv0", "status", {"status": 200})

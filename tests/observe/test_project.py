@@ -10,7 +10,7 @@ import pytest
 from console.model.component import Role
 from console.observe.container_facts import ContainerFacts
 from console.platforms.docker.engine import Engine, EngineEndpoint, parse_container
-from console.platforms.docker.engine.labels import NUMBER_LABEL, ONE_OFF_LABEL, PROJECT_LABEL, SERVICE_LABEL
+from console.platforms.docker.engine.facts import NUMBER_LABEL, ONE_OFF_LABEL, PROJECT_LABEL, SERVICE_LABEL
 from console.platforms.docker.engine.project import NO_MAP, ComponentMap, list_project_containers, name_components
 
 LOCAL_ENGINE = EngineEndpoint("unix:///x.sock", "test")

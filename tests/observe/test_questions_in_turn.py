@@ -8,8 +8,7 @@ from collections.abc import Callable
 import pytest
 
 from console.observe.clock import Clock
-from console.observe.pace import LEARNING_ANSWERS, Pace, Tempo
-from console.observe.questions_in_turn import QuestionQueue
+from console.observe.pace import LEARNING_ANSWERS, Pace, QuestionQueue, Tempo
 
 HEALTHY_ANSWER, SILENT_ANSWER = {"status": 200, "rtt_ms": 1.2}, {"error": "ReadTimeout", "rtt_ms": 500.0}
 

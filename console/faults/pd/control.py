@@ -14,7 +14,7 @@ from console.model.vocabulary import FaultWord
 from console.observe.container_facts import ContainerFacts
 from console.tikv.address import PD_PORT
 
-from . import pd_admin
+from . import admin as pd_admin
 
 _EVICT_SCHEDULER = "evict-leader-scheduler"
 # Limits that stop the balancing of leaders and regions and the repair of replicas (docs/facts/tikv.md 1.3: ttlSecond).

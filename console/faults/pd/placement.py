@@ -19,7 +19,7 @@ from console.observe.container_facts import ContainerFacts
 from console.tikv.address import PD_PORT
 from console.tikv.pd_answers import reduce_rules
 
-from . import pd_admin
+from . import admin as pd_admin
 
 RULE_GROUP = "chaos-console"  # the rule group of this console; no other rules are in it
 

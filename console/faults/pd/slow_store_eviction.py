@@ -23,7 +23,7 @@ from console.model.platform import PlatformError
 from console.model.standing_trouble import SLOW_SCORE, may_be_held
 from console.tikv.pd_answers import reduce_slow_stores
 
-from . import pd_admin
+from . import admin as pd_admin
 
 SCHEDULER = "evict-slow-store-scheduler"
 CONFIG_PATH = f"/scheduler-config/{SCHEDULER}"

@@ -17,7 +17,7 @@ from console.observe.pace import FIXED_PACE, PERIODS, Pace, RepeatedQuestion
 from console.observe.supervised_source import Emit, HealthReporter, repeat_every, supervise
 
 from .engine import Engine, EngineError, parse_container
-from .engine.labels import PROJECT_LABEL
+from .engine.facts import PROJECT_LABEL
 from .engine.project import NO_COMPOSE_PROJECT, ComposeProject, list_project_containers
 
 INSPECT_PERIOD_S = 30.0  # event notices cover every change, so in between only the list of containers is read

@@ -18,7 +18,7 @@ from console.tikv.command_line import read_flags
 
 from .faults.chaos_kinds import ChaosFault
 from .faults.chaos_objects import FILTER_ANNOTATION, POD_RESOURCE_BY_KIND, RESOURCE_BY_KIND
-from .faults.kube_kinds import CHAOS_KINDS
+from .faults.kinds import CHAOS_KINDS
 from .lab import KubeLab
 
 REVIEWS_PATH = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"

@@ -8,26 +8,67 @@ from typing import Any
 
 from console.boundary.shapes import read_mapping
 from console.faults.cluster_choice import build_choice_error, list_clusters
-from console.faults.kind import FaultKind
-from console.faults.pd.control import CONTROL_PLANE_KINDS
-from console.faults.pd.placement import PLACEMENT_KINDS
+from console.faults.kind import FaultKind, Order, Undo
+from console.faults.lab import Lab
+from console.faults.pd.control import CONTROL_PLANE_KINDS, Eviction
+from console.faults.pd.placement import PLACEMENT_KINDS, MissingLabel
 from console.faults.platform import DoctorCheck, Orphan, Platform, Sweep, WantedLab
 from console.model.component import VOTING_ROLES, Role
 from console.model.exit_codes import ExitCode
 from console.model.platform import KUBE_SCHEME, OpenError, PlatformError
+from console.model.vocabulary import FaultWord
+from console.observe.container_facts import ContainerFacts
 from console.settings import Settings
 
 from .api.client import KubeApi
 from .api.config import load_access
 from .api.login import log_in_ahead
 from .checks import check_all
-from .faults import chaos_objects, object_owner
-from .faults.kube_kinds import CHAOS_KINDS
-from .faults.missing_kinds import MISSING_KINDS
-from .faults.operator_kinds import PodEviction, PodMissingLabel
+from .faults import chaos_objects
+from .faults.chaos_kinds import OPERATOR_2_LABEL
+from .faults.kinds import CHAOS_KINDS
 from .faults.pod_end import PodEnd
 from .lab import KubeLab
 from .namespace import KubePods, parse_kube_address
+
+
+class PodEviction(Eviction):
+    """An eviction, unless the operator would remove its scheduler."""
+
+    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
+        if target.labels.get(OPERATOR_2_LABEL):
+            raise PlatformError("TiDB Operator v2 removes every eviction that is not its own")
+        return await super().plan(lab, target, order)
+
+
+class PodMissingLabel(MissingLabel):
+    """A missing label, unless the operator would set it again."""
+
+    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
+        undo = await super().plan(lab, target, order)
+        if target.labels.get(OPERATOR_2_LABEL) and undo["label"] in await lab.read_location_labels():
+            raise PlatformError(f"TiDB Operator v2 sets the label {undo['label']} again from the node")
+        return undo
+
+
+_OWN_CONTAINER = "it needs a container of the console's own, and the console asks for no right to create pods"
+_LIMITS = "Chaos Mesh changes no limits of a container"
+
+MISSING_KINDS: Mapping[str, str] = {
+    FaultWord.PAUSE: "Chaos Mesh cannot freeze a process; the nearest fault is partition",
+    FaultWord.CRASH_LOOP: "the kubelet decides when a process starts again; the nearest fault is kill",
+    FaultWord.FLAPPING: "Chaos Mesh cuts a pod off once for each object; the nearest fault is partition",
+    FaultWord.CPU: f"{_LIMITS}; the nearest fault is cpu-stress",
+    FaultWord.MEMORY: _LIMITS,
+    FaultWord.OVERLOAD: _OWN_CONTAINER,
+    FaultWord.HOT_KEYS: _OWN_CONTAINER,
+    FaultWord.CLIENT_PAUSED: "Chaos Mesh cannot freeze a process; the nearest fault is isolate-clients",
+    FaultWord.DUPLICATE_STORE: _OWN_CONTAINER,
+    FaultWord.CORRUPT_RECORD: _OWN_CONTAINER,
+    FaultWord.QUORUM_LOSS: "TiDB Operator replaces PD members, with their data, that stay ill",
+    FaultWord.ROLLING_RESTART: "the console does not do it to pods; use restart on one after another",
+}
+
 
 SIMULATED_API = "-simulated"  # in the version that `chaos-console sim --kube` reports
 _ALL_KINDS: tuple[FaultKind[Any], ...] = (
@@ -120,6 +161,6 @@ async def _list_orphans(lab: KubeLab, live: Collection[str]) -> list[tuple[Mappi
     for chaos in await chaos_objects.list_objects(lab.pods):
         metadata = read_mapping(chaos.get("metadata"))
         injection = str(read_mapping(metadata.get("labels")).get(chaos_objects.INJECTION_LABEL, ""))
-        if injection not in live and not object_owner.is_of_another(lab, read_mapping(metadata.get("annotations"))):
+        if injection not in live and not chaos_objects.is_of_another(lab, read_mapping(metadata.get("annotations"))):
             found.append((chaos, Orphan("object", "", str(metadata.get("name")), injection)))
     return found

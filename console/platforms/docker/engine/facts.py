@@ -23,7 +23,12 @@ from console.tikv.command_line import (
 from console.tikv.names import extract_service_name, guess_role
 
 from .endpoint import EngineEndpoint
-from .labels import PROJECT_LABEL, SERVICE_LABEL
+
+PROJECT_LABEL = "com.docker.compose.project"
+SERVICE_LABEL = "com.docker.compose.service"
+NUMBER_LABEL = "com.docker.compose.container-number"
+ONE_OFF_LABEL = "com.docker.compose.oneoff"  # "True": started by `compose run`, so not one of the service's containers
+
 
 _LIMIT_NAMES = (
     "CpuQuota",

@@ -24,8 +24,7 @@ from console.tikv.names import extract_service_name, guess_role
 from .client import Engine
 from .endpoint import format_addresses
 from .errors import EngineError, shorten_id
-from .facts import parse_container
-from .labels import NUMBER_LABEL, ONE_OFF_LABEL, PROJECT_LABEL, SERVICE_LABEL
+from .facts import NUMBER_LABEL, ONE_OFF_LABEL, PROJECT_LABEL, SERVICE_LABEL, parse_container
 
 _RECREATED_PREFIX = re.compile(r"^[0-9a-f]{12}_")  # prefix that Compose gives to a container that it is replacing
 NO_COMPOSE_PROJECT = "docker-run"  # project name for containers that were not started by Compose

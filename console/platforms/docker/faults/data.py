@@ -12,7 +12,7 @@ from typing import ClassVar
 from console.faults.canary_access import LabCanaryAccess
 from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import Check, FaultKind, NoEffect, Order, Undo, build_undo
-from console.faults.pd import pd_admin
+from console.faults.pd import admin as pd_admin
 from console.model.vocabulary import FaultWord
 from console.observe.container_facts import HELPER_LABEL, ContainerFacts
 from console.platforms.docker.engine import EngineError

@@ -211,7 +211,7 @@ class KubeApi:
     def _get_session(self) -> aiohttp.ClientSession:
         import aiohttp
 
-        from .socks_connector import SocksConnector
+        from .proxy import SocksConnector
 
         if self._session is None:
             self._session = aiohttp.ClientSession(

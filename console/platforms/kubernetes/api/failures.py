@@ -64,7 +64,7 @@ def describe_connection_error(access: KubeAccess, error: Exception) -> str:
     """Return why a request got no answer."""
     import aiohttp
 
-    from .socks_connector import SocksError
+    from .proxy import SocksError
 
     proxy, why = describe_proxy(access.proxy or ""), _describe_cause(error)
     if isinstance(error, aiohttp.ClientHttpProxyError):

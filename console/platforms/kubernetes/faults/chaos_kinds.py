@@ -18,7 +18,7 @@ from console.observe.container_facts import ContainerFacts
 from console.platforms.kubernetes.pods import get_container_name
 
 from ..lab import KubeLab
-from . import chaos_objects, object_owner
+from . import chaos_objects
 from .pod_end import check_ended, wait_until_ended
 
 EXTRA_LIFETIME_S = 10  # Chaos Mesh ends a fault by itself this long after the end of its injection
@@ -70,7 +70,7 @@ class ChaosFault(FaultKind[KubeLab]):
             )
         lasting = {} if self.spec.momentary else {"duration": f"{int(order.duration_s) + EXTRA_LIFETIME_S}s"}
         spec = {"mode": "all", "selector": select_pods(lab, [target]), **self.build_spec(lab, target, order), **lasting}
-        owner = object_owner.build_annotations(lab, order.duration_s + EXTRA_LIFETIME_S)
+        owner = chaos_objects.build_annotations(lab, order.duration_s + EXTRA_LIFETIME_S)
         chaos = chaos_objects.build_object(self.object_kind, order.id, spec, owner)
         await chaos_objects.create(lab.pods, chaos, dry=True)
         return {**build_undo(target), "id": order.id, "object": chaos}

@@ -14,10 +14,24 @@ from typing import Any
 from urllib.parse import quote
 
 from console.boundary.shapes import read_list, read_mapping
+from console.faults.helper_owner import build_owner_labels, is_owned_elsewhere
 from console.faults.kind import NotConfirmed
 from console.model.platform import PlatformError
 from console.observe.container_facts import HELPER_LABEL
 from console.platforms.kubernetes.namespace import KubePods
+
+from ..lab import KubeLab
+
+
+def build_annotations(lab: KubeLab, seconds: float) -> dict[str, str]:
+    """Return the annotations of an object that is needed for `seconds`."""
+    return {name.replace(".", "/", 1): value for name, value in build_owner_labels(lab.folder, seconds).items()}
+
+
+def is_of_another(lab: KubeLab, annotations: Mapping[str, str]) -> bool:
+    """Return whether the journal of another data folder answers for the object."""
+    return is_owned_elsewhere({str(k).replace("/", ".", 1): str(v) for k, v in annotations.items()}, lab.folder)
+
 
 GROUP_PATH = "/apis/chaos-mesh.org/v1alpha1"
 RESOURCE_BY_KIND = {
