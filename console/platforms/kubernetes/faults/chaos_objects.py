@@ -16,22 +16,10 @@ from urllib.parse import quote
 from console.boundary.shapes import read_list, read_mapping
 from console.faults.helper_owner import build_owner_labels, is_owned_elsewhere
 from console.faults.kind import NotConfirmed
+from console.faults.lab import Lab
 from console.model.platform import PlatformError
 from console.observe.container_facts import HELPER_LABEL
 from console.platforms.kubernetes.namespace import KubePods
-
-from ..lab import KubeLab
-
-
-def build_annotations(lab: KubeLab, seconds: float) -> dict[str, str]:
-    """Return the annotations of an object that is needed for `seconds`."""
-    return {name.replace(".", "/", 1): value for name, value in build_owner_labels(lab.folder, seconds).items()}
-
-
-def is_of_another(lab: KubeLab, annotations: Mapping[str, str]) -> bool:
-    """Return whether the journal of another data folder answers for the object."""
-    return is_owned_elsewhere({str(k).replace("/", ".", 1): str(v) for k, v in annotations.items()}, lab.folder)
-
 
 GROUP_PATH = "/apis/chaos-mesh.org/v1alpha1"
 RESOURCE_BY_KIND = {
@@ -270,3 +258,13 @@ def find_message(chaos: Mapping[str, Any], operation: str) -> str:
     events = [read_mapping(e) for r in _list_records(chaos) for e in read_list(r.get("events"))]
     failed = [e for e in events if e.get("operation") == operation and e.get("type") == "Failed"]
     return str(max(failed, key=lambda e: str(e.get("timestamp")))["message"])[:400] if failed else ""
+
+
+def build_annotations(lab: Lab, seconds: float) -> dict[str, str]:
+    """Return the annotations of an object that is needed for `seconds`."""
+    return {name.replace(".", "/", 1): value for name, value in build_owner_labels(lab.folder, seconds).items()}
+
+
+def is_of_another(lab: Lab, annotations: Mapping[str, str]) -> bool:
+    """Return whether the journal of another data folder answers for the object."""
+    return is_owned_elsewhere({str(k).replace("/", ".", 1): str(v) for k, v in annotations.items()}, lab.folder)
