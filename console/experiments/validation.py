@@ -36,7 +36,6 @@ from .runtime_block import read_runtime
 EXTENSION_NAME = "chaos-console"
 _UNIT_BY_ENDING = {"_ms": "ms", "_percent": "%", "_s": "s"}  # of the names of steady-state limits
 ACTIONS_MODULE = "console.experiments.chaostoolkit.actions"
-PROBES_MODULE = "console.experiments.chaostoolkit.probes"
 REQUIRED_FIELDS = {
     "experiment_type": "one of " + ", ".join(EXPERIMENT_TYPES),
     "target_component": "a component or a selector, as in store-with-most-leaders",

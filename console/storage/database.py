@@ -176,14 +176,6 @@ class Database:
         rows = await self.fetch_rows("PRAGMA integrity_check(1)")
         return "" if rows and rows[0][0] == "ok" else str(rows[0][0] if rows else "no answer")
 
-    async def find_by_id(self, table: str, wanted: str) -> sqlite3.Row | None:
-        """Return the row with this id, or the only one whose id begins with it. `table`: never taken from user
-        input."""
-        sql = f"SELECT * FROM {table} WHERE id = ? OR id LIKE ? ORDER BY id LIMIT 2"  # noqa: S608 - a name of our own
-        rows = await self.fetch_rows(sql, (wanted, f"{wanted}%"))
-        exact = [r for r in rows if r["id"] == wanted]
-        return exact[0] if exact else rows[0] if len(rows) == 1 else None
-
     async def close(self) -> None:
         """Close the connection. Idempotent."""
         self._closed = True

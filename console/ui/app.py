@@ -228,7 +228,7 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
                 await asyncio.sleep(FIRST_CHECK_PERIOD_S)
             else:
                 await asyncio.sleep(calculate_beat_delay(period_s) if period_s >= CHECK_PERIOD_S else period_s)
-            if self._exit or not self.is_running:
+            if self.is_exiting:
                 return  # the app is exiting and removes its screens
             self.tick()
 
@@ -248,9 +248,8 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
 
     def _send_notification(self, news: str) -> None:
         """Send a notification to the terminal, if the settings ask for one."""
-        if news and self._notify != "off" and self._driver is not None:
-            self._driver.write(build_terminal_sequence(self._notify, news))
-            self._driver.flush()
+        if news and self._notify != "off":
+            self.write_sequence(build_terminal_sequence(self._notify, news))
 
     def show_screen(self, name: str, initial_row: str = "") -> None:
         """Open a screen by its name, unless it is open. `initial_row`: the ticket or run to select first."""
@@ -414,8 +413,7 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
         self.shutdown.code = self.shutdown.code or CRASH_EXIT_CODE
         super().panic(*renderables)
 
-    def _fatal_error(self) -> None:
+    def note_crash(self) -> None:
         """Keep the traceback of an unhandled exception, without the values of any variable."""
         self.crash = clean_block(traceback.format_exc(limit=-12))
         self.shutdown.code = self.shutdown.code or CRASH_EXIT_CODE
-        self._close_messages_no_wait()

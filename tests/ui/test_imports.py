@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+import ast
+import re
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+import textual.app
+from textual.screen import Screen
+from textual.widget import Widget
 
+import console
 from console.ui import themes
 
 IMPORT_ALL = """
@@ -48,6 +54,29 @@ def test_no_module_of_the_screen_imports_what_it_must_not_know() -> None:
 def test_rarely_used_screens_and_widgets_are_not_loaded_at_start() -> None:
     loaded = list_loaded_modules("import sys, console.ui.app; print('\\n'.join(sys.modules))")
     assert not set(LATE_MODULES) & loaded
+
+
+def list_private_uses(source: str, private_names: set[str]) -> set[str]:
+    """Return the private modules of Textual that a source imports, and the private names that it uses or overrides."""
+    found = set()
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.ImportFrom) and (node.module or "").startswith("textual"):
+            found |= {name for alias in node.names if "._" in (name := f"{node.module}.{alias.name}")}
+        elif isinstance(node, ast.Attribute | ast.FunctionDef):
+            found |= {node.attr if isinstance(node, ast.Attribute) else node.name} & private_names
+    return found
+
+
+def test_only_the_terminal_folder_uses_private_parts_of_textual() -> None:
+    parts = (textual.app.App(), Screen(), Widget())
+    private = {name for part in parts for name in dir(part) if name[0] == "_" and not name.endswith("__")}
+    root = Path(console.__file__).parent
+    sources = {path.relative_to(root).as_posix(): path.read_text(encoding="utf-8") for path in root.rglob("*.py")}
+    drawing = {name: text for name, text in sources.items() if re.search(r"\btextual\b|\bconsole\.ui\b", text)}
+    used = {name: list_private_uses(text, private) for name, text in drawing.items()}
+    assert "textual._compositor.LayoutUpdate" in used["ui/terminal/app.py"]
+    assert "_fatal_error" in used["ui/terminal/app.py"]
+    assert {name: found for name, found in used.items() if found and not name.startswith("ui/terminal/")} == {}
 
 
 def test_style_sheets_are_found_from_a_checkout_and_from_a_wheel(

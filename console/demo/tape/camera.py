@@ -6,14 +6,13 @@ from collections.abc import AsyncIterator, Iterable
 from typing import cast
 
 from rich.color import ColorSystem
-from textual._compositor import LayoutUpdate
 from textual.pilot import Pilot
 
 from console.model.fault import Revert
 from console.model.view import ComponentDetails, View
 from console.session.replay.playback import ShownSession
 from console.ui.app import ConsoleApp
-from console.ui.terminal.image import TerminalImage, list_pieces
+from console.ui.terminal.image import TerminalImage
 
 START_SEQUENCE = "\x1b[?25l\x1b[2J"  # no cursor, an empty screen
 # The last line is cleared for the shell's prompt and the cursor; the picture above it stays.
@@ -97,15 +96,12 @@ async def draw_svg(picture: View, size: tuple[int, int], theme: str = "chaos") -
 
 async def _wait_until_settled(pilot: Pilot[int]) -> None:
     """Wait until a view has had all its effects: it may open a screen or move panes, which then draw anew."""
-    app = pilot.app
     for _ in range(MAX_PAUSES):
         await pilot.pause()
-        is_pending = app.screen._layout_required or app.screen._callbacks
-        if not is_pending and all(pump._message_queue.empty() for pump in (app, *app._registry)):
+        if cast(ConsoleApp, pilot.app).is_settled:
             return
 
 
 def _draw_changes(app: ConsoleApp, image: TerminalImage) -> str:
     """Return the text for the cells that have changed on the terminal."""
-    update = cast(LayoutUpdate, app.screen._compositor.render_update(full=True))
-    return image.build_update(list_pieces(update), ColorSystem.TRUECOLOR)
+    return image.build_update(app.render_pieces(), ColorSystem.TRUECOLOR)

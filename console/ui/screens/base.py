@@ -16,6 +16,7 @@ from console.ui.host import BLANK_VIEW
 from console.ui.keys import Key, Where, apply_keymap, build_bindings, find_key, list_keys
 from console.ui.messages import FilterChanged
 from console.ui.styled_text import EMPTY_LINE
+from console.ui.terminal.app import lay_out_now
 from console.ui.widgets.bars import Bars, Footer
 from console.ui.widgets.board import Board
 from console.ui.widgets.header import Header
@@ -179,7 +180,7 @@ class ConsoleScreen(Screen[None], inherit_bindings=False):
             self._focus_before = self.focused
         overlay.set_reactive(type(overlay).view, self.view)
         await self.mount(overlay)
-        self._refresh_layout()  # a list without a size has no rows, and a key may come before the next frame
+        lay_out_now(self)  # a list without a size has no rows, and a key may come before the next frame
         overlay.sheet.rebuild()
         self.set_focus(overlay.focus_target)
         if before is not None:  # removed only after the change of focus, which would otherwise go to a pane in between

@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from textual import on
 from textual.app import ComposeResult
 from textual.reactive import reactive
-from textual.timer import Timer
 
 from console.model.cluster import Container, Probe, name_vantage
 from console.model.component import PLAIN_ROLES
@@ -241,7 +240,6 @@ class DetailsScreen(ConsoleScreen):
         super().__init__()
         self.set_class(only_log, "-only-log")
         self.component, self.only_log = component, only_log
-        self._reload_timer: Timer | None = None
 
     def compose_body(self) -> ComposeResult:
         yield Facts(self.component).data_bind(ConsoleScreen.view)
@@ -250,7 +248,7 @@ class DetailsScreen(ConsoleScreen):
     def set_up(self) -> None:
         super().set_up()
         self.load_details()
-        self._reload_timer = self.set_interval(RELOAD_PERIOD_S, self._reload_if_followed)
+        self.set_interval(RELOAD_PERIOD_S, self._reload_if_followed)
 
     @property
     def main_list(self) -> Listing:

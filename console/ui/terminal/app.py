@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from rich.color import ColorSystem
 from rich.console import RenderableType
@@ -129,6 +129,35 @@ class TerminalApp(App[int], inherit_bindings=False):
         """True if the terminal could not keep up a moment ago."""
         return self._link.is_slow(time.monotonic())
 
+    @property
+    def is_exiting(self) -> bool:
+        """True once the app has begun to exit, and removes its screens."""
+        return self._exit or not self.is_running
+
+    @property
+    def is_settled(self) -> bool:
+        """True if no message, callback or layout is pending."""
+        is_pending = self.screen._layout_required or self.screen._callbacks
+        return not is_pending and all(pump._message_queue.empty() for pump in (self, *self._registry))
+
+    def render_pieces(self) -> Iterable[Piece]:
+        """Render the whole current screen, without writing it."""
+        return list_pieces(cast(LayoutUpdate, self.screen._compositor.render_update(full=True)))
+
+    def write_sequence(self, sequence: str) -> None:
+        """Write a control sequence to the terminal at once."""
+        if self._driver is not None:
+            self._driver.write(sequence)
+            self._driver.flush()
+
+    def note_crash(self) -> None:
+        """Handle the exception that ends the app, in place of Textual's traceback."""
+        raise NotImplementedError
+
+    def _fatal_error(self) -> None:
+        self.note_crash()
+        self._close_messages_no_wait()
+
     def action_suspend_process(self) -> None:
         """Suspend the whole process group (as of `make run`): the shell waits until every process in it stops."""
         if self._driver is not None and self._driver.can_suspend:
@@ -147,6 +176,11 @@ class TerminalApp(App[int], inherit_bindings=False):
         if self._resized is not None:
             self._resized.stop()
         self._resized = self.set_timer(RESIZE_SETTLE_S, self.action_redraw)
+
+
+def lay_out_now(screen: Screen[Any]) -> None:
+    """Give the widgets of a screen their sizes without waiting for the next frame."""
+    screen._refresh_layout()
 
 
 def _find_uncovered_corner(screen: Screen[object], widget: Widget) -> Offset | None:
