@@ -5,18 +5,18 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
 from console.model.exit_codes import ExitCode
 from console.model.text import format_utc
+from console.storage import Database
+from console.storage import audit as log
+from console.storage.audit import AuditRow, read_rows
+from console.storage.audit_rows import find_related, format_brief, parse_data
 
 from .common import Failure, emit_json, print_table, query_database, run_async
-
-if TYPE_CHECKING:
-    from console.storage import Database
-    from console.storage.audit import AuditRow
 
 _last = click.option("--last", type=click.IntRange(1, 100_000), default=30, help="How many rows.")
 _json = click.option("--json", "as_json", is_flag=True, help="JSON.")
@@ -31,8 +31,6 @@ def audit() -> None:
 @_json
 def verify_log(as_json: bool) -> int:
     """Check that the log is complete: exit 0 when it is, 1 when a row was changed, forged, moved or removed."""
-    from console.storage import audit as log
-
     check = run_async(query_database(log.verify))
     if as_json:
         emit_json({"rows": check.rows, "intact": check.fault is None, "fault": check.fault, "unsealed": check.unsealed})
@@ -66,7 +64,6 @@ def show_row(row: int | None, last: int, as_json: bool) -> int:
     selected = next((r for r in rows if r.seq == row), None)
     if selected is None:
         raise Failure(f"there is no row {row} (the log has {len(rows)})", ExitCode.USAGE)
-    from console.storage.audit_rows import find_related, parse_data
 
     related_rows = find_related(selected, rows)
     if as_json:
@@ -106,7 +103,6 @@ def accept_loss(reason: tuple[str, ...]) -> int:
     """Accept a loss in the log after you have examined it. The remaining rows stay, and a new row records the damage
     and your REASON. The key and anchor files beside the database are set aside, not deleted."""
     from console.session.factory import describe_operator
-    from console.storage import audit as log
 
     check = run_async(query_database(lambda db: log.accept_loss(db, describe_operator(), " ".join(reason))))
     click.echo("nothing is wrong with the log" if check.fault is None else f"accepted: {check.fault}")
@@ -114,8 +110,6 @@ def accept_loss(reason: tuple[str, ...]) -> int:
 
 
 def _print_rows(rows: Sequence[AuditRow], as_json: bool) -> int:
-    from console.storage.audit_rows import format_brief
-
     if as_json:
         emit_json([{"seq": r.seq, "at": r.at_wall, "actor": r.actor, "action": r.action, "data": r.data} for r in rows])
     else:
@@ -127,8 +121,6 @@ def _print_rows(rows: Sequence[AuditRow], as_json: bool) -> int:
 
 
 def _to_data(row: AuditRow) -> dict[str, Any]:
-    from console.storage.audit_rows import parse_data
-
     return {**asdict(row), "data": parse_data(row)}
 
 
@@ -138,8 +130,6 @@ def _format_time(wall: float) -> str:
 
 async def _read_rows(newest: int | None = None) -> list[AuditRow]:
     async def read_log(db: Database) -> list[AuditRow]:
-        from console.storage.audit import read_rows
-
         return await read_rows(db, newest)
 
     return await query_database(read_log)

@@ -6,16 +6,18 @@ import json
 import time
 from itertools import count
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
+from console.model.data_folder import make_private_folder
 from console.model.exit_codes import ExitCode
+from console.settings import get_state_dir
+from console.storage import Database
+from console.storage.backup import back_up as copy
+from console.storage.backup import create_private_file, export_tables
 
 from .common import Failure, emit_json, query_database, run_async
-
-if TYPE_CHECKING:
-    from console.storage import Database
 
 
 @click.command()
@@ -26,10 +28,6 @@ def backup(file: Path | None) -> int:
 
     The copy is checked, and only its owner can read it. An existing FILE is not overwritten: exit 2.
     """
-    from console.model.data_folder import make_private_folder
-    from console.settings import get_state_dir
-    from console.storage.backup import back_up as copy
-
     if file is None:
         try:
             make_private_folder(get_state_dir() / "backups")
@@ -56,8 +54,6 @@ def export(out: Path | None) -> int:
     """Print the whole database as JSON. It has injections, steps, audit log, runs and campaigns; secrets are
     redacted.
     """
-    from console.storage.backup import create_private_file, export_tables
-
     if out is not None:
         _require_new_file(out)
 

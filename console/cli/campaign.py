@@ -5,14 +5,22 @@ from __future__ import annotations
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
+from console.experiments import library
+from console.experiments.budget import calculate_max_seconds, calculate_max_target_seconds, calculate_min_seconds
+from console.experiments.campaign_file import load_campaign
 from console.model.campaign import Campaign, CampaignState, ItemState, format_item_name
 from console.model.exit_codes import ExitCode
 from console.model.experiment import shorten_status
 from console.model.text import clean_line, format_utc
+from console.reports.campaign_report import CampaignRecord, choose_exit_code, load_campaign_record, to_data
+from console.reports.campaign_report import build_report as text
+from console.reports.results import Results
+from console.storage import Database, campaigns
+from console.storage.campaigns import StoredItem
 
 from .campaign_run import carry_out_campaign, print_summary
 from .common import (
@@ -28,12 +36,6 @@ from .common import (
 from .experiment_files import ask_for_approval, find_file, raise_problems, read_or_fail
 from .result_output import collect_results, result_options
 
-if TYPE_CHECKING:
-    from console.reports.campaign_report import CampaignRecord
-    from console.reports.results import Results
-    from console.storage import Database
-    from console.storage.campaigns import StoredItem
-
 
 @click.group()
 def campaign() -> None:
@@ -42,9 +44,6 @@ def campaign() -> None:
 
 def _load_campaign(name: str) -> Campaign:
     """Load a campaign by its path or its name in the library. Raises Failure with every problem of the file."""
-    from console.experiments import library
-    from console.experiments.campaign_file import load_campaign
-
     planned = read_or_fail(
         load_campaign, find_file(name, library.find_campaign, "campaign", "experiment campaign list")
     )
@@ -56,8 +55,6 @@ def _load_campaign(name: str) -> Campaign:
 @click.option("--json", "as_json", is_flag=True, help="One JSON object: the plan.")
 def validate_campaign(file: str, as_json: bool) -> int:
     """Check FILE and print its runs in order: exit 0 it can be run, 2 a mistake, 3 refused by a safety rule."""
-    from console.experiments.budget import calculate_max_seconds, calculate_min_seconds
-
     planned = _load_campaign(file)
     rows = [
         (
@@ -86,8 +83,6 @@ def validate_campaign(file: str, as_json: bool) -> int:
 
 
 def _print_plan(planned: Campaign) -> None:
-    from console.experiments.budget import calculate_max_seconds, calculate_max_target_seconds, calculate_min_seconds
-
     budget = planned.budget
     least, most = (sum(f(i.experiment) for i in planned.items) for f in (calculate_min_seconds, calculate_max_seconds))
     limit_text = "no limit" if budget.time_s is None else f"budget {budget.time_s:g} s"
@@ -200,9 +195,6 @@ def _ask_about_remaining_runs(record: CampaignRecord) -> str:
 @click.option("--json", "as_json", is_flag=True, help="A JSON list.")
 def list_campaigns(as_json: bool) -> int:
     """List the campaigns on this machine, newest first, and the files that come with the console."""
-    from console.experiments import library
-    from console.reports.campaign_report import to_data
-
     recorded = run_async(query_database(_read_campaigns))
     if as_json:
         emit_json([to_data(record) for record in recorded])
@@ -229,9 +221,6 @@ def _format_progress(record: CampaignRecord) -> str:
 
 
 async def _read_campaigns(db: Database) -> list[CampaignRecord]:
-    from console.reports.campaign_report import load_campaign_record
-    from console.storage import campaigns
-
     records = [await load_campaign_record(db, c.id) for c in reversed(await campaigns.list_campaigns(db))]
     return [record for record in records if record is not None]
 
@@ -241,8 +230,6 @@ async def _read_campaigns(db: Database) -> list[CampaignRecord]:
 @click.option("--json", "as_json", is_flag=True, help="One JSON object.")
 def show_campaign(campaign_id: str, as_json: bool) -> int:
     """Show a campaign (its id, or the beginning of it) with the state of every run. Exits as the campaign would."""
-    from console.reports.campaign_report import choose_exit_code, to_data
-
     record = _find_campaign(campaign_id)
     if as_json:
         emit_json(to_data(record))
@@ -272,7 +259,6 @@ def _build_row(record: CampaignRecord, i: StoredItem) -> Sequence[object]:
 @result_options
 def print_report(campaign_id: str, junit: Path | None, html: Path | None) -> int:
     """Print the report of a campaign (Markdown): budget, matrix, trend against earlier runs, skipped runs."""
-    from console.reports.campaign_report import build_report as text
 
     def print_record(results: Results) -> int:
         record = _find_campaign(campaign_id)
@@ -284,8 +270,6 @@ def print_report(campaign_id: str, junit: Path | None, html: Path | None) -> int
 
 
 def _find_campaign(campaign_id: str) -> CampaignRecord:
-    from console.reports.campaign_report import load_campaign_record
-
     record = run_async(query_database(lambda db: load_campaign_record(db, campaign_id)))
     if record is None:
         raise Failure(f"no campaign {campaign_id!r}; `chaos-console experiment campaign list` has them", ExitCode.USAGE)

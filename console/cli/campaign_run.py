@@ -9,27 +9,33 @@ import click
 
 from console.model.campaign import Campaign
 from console.model.exit_codes import ExitCode
+from console.model.experiment import Run
 from console.model.text import clean_line
+from console.reports.campaign_report import (
+    CampaignRecord,
+    build_report,
+    choose_exit_code,
+    list_spending,
+    load_campaign_record,
+    to_data,
+)
+from console.reports.results import Results
+from console.session.options import Options
+from console.storage import StorageError, campaigns
+from console.storage.campaigns import StoredItem
 
 from .common import Failure, emit_json, run_async, start_session, wait_until_observed
 from .result_output import send_to_run_routes
 
 if TYPE_CHECKING:
     from console.experiments.runs.campaign import CampaignListener
-    from console.model.experiment import Run
-    from console.reports.campaign_report import CampaignRecord
-    from console.reports.results import Results
     from console.session.live import Session
-    from console.session.options import Options
-    from console.storage.campaigns import StoredItem
 
 
 def carry_out_campaign(
     options: Options, planned: Campaign | None, campaign_id: str, quiet: bool, approver: str, results: Results
 ) -> int:
     """Run a new campaign (`planned`) or the rest of an old one (`campaign_id`), and return its exit code."""
-    from console.reports.campaign_report import build_report, choose_exit_code, to_data
-
     record = run_async(_run_campaign(options, planned, campaign_id, quiet, approver, results))
     results.add_campaign(record)
     if quiet:
@@ -46,8 +52,6 @@ async def _run_campaign(
     options: Options, planned: Campaign | None, campaign_id: str, quiet: bool, approver: str, results: Results
 ) -> CampaignRecord:
     from console.experiments.runs.campaign import CampaignError, CampaignRunner, store_campaign
-    from console.reports.campaign_report import load_campaign_record
-    from console.storage import StorageError, campaigns
 
     session = await start_session(options)
     try:
@@ -108,8 +112,6 @@ def _build_listener(session: Session, quiet: bool) -> CampaignListener:
 
 def print_summary(record: CampaignRecord) -> None:
     """Print the campaign's state, its costs and the command for its report."""
-    from console.reports.campaign_report import list_spending
-
     state = record.campaign.state.value
     click.echo(f"{state}: {clean_line(record.campaign.reason, 400)}" if record.campaign.reason else state)
     if record.outage:

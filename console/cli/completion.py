@@ -7,6 +7,8 @@ from click.shell_completion import get_completion_class
 
 from console.model.exit_codes import ExitCode
 
+from .main import cli
+
 SUPPORTED_SHELLS = ("bash", "zsh", "fish")
 COMPLETION_VARIABLE = "_CHAOS_CONSOLE_COMPLETE"
 
@@ -21,8 +23,6 @@ def completion(shell: str) -> int:
     zsh:  chaos-console completion zsh > "${fpath[1]}/_chaos-console"
     fish: chaos-console completion fish > ~/.config/fish/completions/chaos-console.fish
     """
-    from .main import cli
-
     completion_class = get_completion_class(shell)
     assert completion_class is not None, "click knows the shells of SHELLS"
     click.echo(completion_class(cli, {}, "chaos-console", COMPLETION_VARIABLE).source())

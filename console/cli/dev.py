@@ -6,6 +6,7 @@ from pkgutil import resolve_name
 
 import click
 
+from console.diagnose.signatures import load_signatures
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 
@@ -29,8 +30,6 @@ def signatures(faults: tuple[str, ...], as_json: bool) -> int:
 
     A number in brackets counts if the clue is missing.
     """
-    from console.diagnose.signatures import load_signatures
-
     inferred = {name: s for name, s in load_signatures().items() if s.weights}
     if unknown := [name for name in faults if name not in inferred]:
         raise Failure(f"{unknown[0]!r} has no weights (these have: {', '.join(inferred)})", ExitCode.USAGE)

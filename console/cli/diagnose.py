@@ -13,7 +13,10 @@ from console.model.cluster_level import list_open, list_reasons
 from console.model.diagnosis import RULES_AUTHOR, Diagnosis, DiagnosisRun
 from console.model.exit_codes import ExitCode
 from console.model.standing_trouble import list_notes
-from console.model.view import Level
+from console.model.view import Level, View
+from console.settings import get_state_dir
+from console.storage import StorageError
+from console.storage.fault_times import find_fault, list_fault_times
 
 from .common import (
     Failure,
@@ -31,7 +34,6 @@ from .common import (
 
 if TYPE_CHECKING:
     from console.diagnose.pipeline import JudgedIncident
-    from console.model.view import View
     from console.session.live import Session
 
 EVIDENCE_TIMEOUT_S = 30.0  # for reading logs and tickets, before the deadline of the model begins
@@ -80,7 +82,6 @@ def diagnose(incident: str, seconds: float, last_request: bool, as_json: bool, *
 
 def _print_last_request() -> int:
     from console.session.diagnoser import read_last_prompt
-    from console.settings import get_state_dir
 
     try:
         emit_json(read_last_prompt(get_state_dir()))
@@ -212,9 +213,6 @@ def _find_host(session: Session, component: str) -> str | None:
 async def _is_injected(session: Session, judged: JudgedIncident) -> bool | None:
     """Return whether an injection of any process explains an incident; None if the journal cannot tell, as for a
     cluster that is known only by PD's address."""
-    from console.storage import StorageError
-    from console.storage.fault_times import find_fault, list_fault_times
-
     actor, clock, incident = session.components.actor, session.components.clock, judged.incident
     if actor is None:
         return None

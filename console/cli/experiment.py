@@ -3,17 +3,34 @@
 from __future__ import annotations
 
 import inspect
+import statistics
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
+import yaml
 
+from console.boundary import caps, text_file
+from console.boundary.text_file import has_file
+from console.experiments import library
+from console.experiments.analysis import MANUAL_MARK, is_marked_manual, list_manual_steps
+from console.experiments.brief import KnownState, UnknownRun, build_brief, load_known_state
+from console.experiments.chaoslib_journal import build_journal
+from console.experiments.delegation_prompt import draft_experiment
+from console.experiments.parser import OtherToolError, ReadingError, parse_document
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.model.experiment import EXPERIMENT_SCOPES, EXPERIMENT_TYPES, Experiment, Run
+from console.model.fault import Refusal
 from console.model.text import clean_line
+from console.reports.results import Results
+from console.session.options import Options
+from console.settings import get_state_dir
+from console.storage import StorageError, runs_begun
+from console.storage.database import DATABASE_FILE
+from console.storage.runs import find_run
 
 from .campaign import campaign
 from .common import (
@@ -35,10 +52,6 @@ from .rehearse import rehearse
 from .result_output import collect_results, result_options, send_run_report
 from .verify import verify
 
-if TYPE_CHECKING:
-    from console.reports.results import Results
-    from console.session.options import Options
-
 
 @click.group()
 def experiment() -> None:
@@ -55,8 +68,6 @@ def validate_files(files: Sequence[str], **given: Any) -> int:
 
     All that `chaos validate` checks is checked too, which imports the modules that a file names.
     """
-    from console.experiments.analysis import MANUAL_MARK, is_marked_manual, list_manual_steps
-
     worst, runtime_fields = ExitCode.OK, build_runtime_fields(**given)
     for name in files:
         try:
@@ -79,8 +90,6 @@ def validate_files(files: Sequence[str], **given: Any) -> int:
 @click.option("--json", "as_json", is_flag=True, help="A JSON list.")
 def list_experiments(scope: str | None, kind: str | None, as_json: bool) -> int:
     """List the library."""
-    from console.experiments import library
-
     rows = []
     for path in library.list_files():
         e = load_experiment(str(path))
@@ -162,8 +171,6 @@ def _run_and_print(
         for message in send_run_report(ended_run, options):
             click.echo(message, err=True)
     if as_json:
-        from console.experiments.chaoslib_journal import build_journal
-
         emit_json([build_journal(r) for r in done])
     elif repeat > 1 and done:
         _print_variance(done)
@@ -179,9 +186,6 @@ async def _execute_runs(
 ) -> tuple[list[Run], str]:
     """Return the runs, and why the next one was refused; that message is empty if none was. Raises Failure."""
     from console.experiments.runs.experiment import audit_refusal, find_disarmed_refusal, run_experiment
-    from console.model.fault import Refusal
-    from console.storage import StorageError
-    from console.storage.runs import find_run
 
     session = await start_session(options)
     done: list[Run] = []
@@ -233,8 +237,6 @@ def _print_result(run: Run, home: Path) -> None:
 
 
 def _print_variance(done: Sequence[Run]) -> None:
-    import statistics
-
     click.echo(f"{len(done)} runs: {sum(r.exit_code == 0 for r in done)} confirmed")
     for name, values in (
         ("detection", [r.detection_s for r in done if r.detection_s is not None]),
@@ -256,7 +258,7 @@ def print_report(run_id: str, as_json: bool, junit: Path | None, html: Path | No
 
 
 def _print_stored_report(results: Results, run_id: str, as_json: bool) -> int:
-    stored_run = run_async(_find_run(run_id))
+    stored_run = run_async(query_database(lambda db: find_run(db, run_id)))
     if stored_run is None:
         raise _build_no_report_failure(run_id)
     results.title = stored_run.experiment
@@ -272,8 +274,6 @@ def _print_stored_report(results: Results, run_id: str, as_json: bool) -> int:
 
 
 def _build_no_report_failure(run_id: str) -> Failure:
-    from console.storage import runs_begun
-
     begun_run = run_async(query_database(lambda db: runs_begun.find_begun_run(db, run_id)))
     if begun_run is None:
         return Failure(f"no run {run_id!r}; `chaos-console experiment runs` lists them", ExitCode.USAGE)
@@ -281,22 +281,11 @@ def _build_no_report_failure(run_id: str) -> Failure:
     return Failure(f"{begun_run.id} is {begun_run.status}, it has no report: {begun_run.why}{record}", ExitCode.NOT_RUN)
 
 
-async def _find_run(run_id: str) -> Any:
-    from console.storage import runs as rows
-
-    return await query_database(lambda db: rows.find_run(db, run_id))
-
-
 @experiment.command("brief")
 @click.argument("name")
 @click.option("--previous", metavar="RUN", help="Attach the outcome of an earlier run.")
 def print_brief(name: str, previous: str | None) -> int:
     """Print an experiment as a brief for another engineer."""
-    from console.boundary.text_file import has_file
-    from console.experiments.brief import KnownState, UnknownRun, build_brief, load_known_state
-    from console.settings import get_state_dir
-    from console.storage.database import DATABASE_FILE
-
     chosen_experiment = load_experiment(name, approved_by="nobody yet")  # an approver reads the brief first
     known, names_runs = KnownState(), previous or chosen_experiment.context.get("previous_runs")
     try:
@@ -320,12 +309,6 @@ def write_draft(prompt: str, out: str | None) -> int:
 
     Fields that the prompt leaves open are marked FILL IN in the file and listed, one a line; exit 1 if there are any.
     """
-    import yaml
-
-    from console.boundary import caps, text_file
-    from console.experiments.delegation_prompt import draft_experiment
-    from console.experiments.parser import OtherToolError, ReadingError, parse_document
-
     try:
         text = text_file.read_text_file(Path(prompt), caps.EXPERIMENT_FILE)
     except (OSError, ValueError) as error:

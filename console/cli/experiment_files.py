@@ -5,19 +5,22 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import Any, NoReturn
 
 import click
 
 from console.boundary.text_file import has_file
+from console.experiments import library
+from console.experiments.chaoslib_runner import list_complaints
+from console.experiments.parser import FileProblem, ReadingError, add_complaints, read_document
+from console.experiments.validation import add_approval, check_experiment
 from console.model.exit_codes import ExitCode
-from console.model.experiment import Experiment
+from console.model.experiment import Experiment, Runtime
 from console.model.text import clean_line
+from console.storage import StorageError, audit
+from console.storage.audit import read_login
 
 from .common import Failure, T, query_database, run_async
-
-if TYPE_CHECKING:
-    from console.experiments.parser import FileProblem
 
 NO_TERMINAL = "safety.ask_person is set, and there is no terminal to ask a person; start the run from a terminal"
 
@@ -26,8 +29,6 @@ def ask_for_approval(experiments: Iterable[Experiment], *, required: bool) -> st
     """Ask the person at the terminal about the experiments that need an approval, and return who gave it, or an empty
     text if nobody was asked. Raises Failure if the person declines, or if one is `required` and there is no terminal.
     """
-    from console.storage.audit import read_login
-
     named_by_title = {clean_line(e.title, 200): clean_line(e.approved_by, 200) for e in experiments if e.approved_by}
     has_terminal, titles = _has_terminal(), "; ".join(named_by_title)
     if not named_by_title:
@@ -53,7 +54,6 @@ def _has_terminal() -> bool:
 def record_refusal(name: str, why: str) -> None:
     """Write a refused experiment to the audit log. A log that cannot be written is said, and changes nothing."""
     from console.session.factory import describe_operator
-    from console.storage import StorageError, audit
 
     row = {"experiment": clean_line(name, 200), "why": clean_line(why, 1000)}
     try:
@@ -68,10 +68,6 @@ def load_experiment(
     """Load an experiment by its path or its name in the library. `asked`: fields of `Runtime` that the command gave;
     `whole`: check it by Chaos Toolkit's own rules too, which imports the modules that the file names; `approved_by`:
     the person who approves this run. Raises Failure with every problem."""
-    from console.experiments import library
-    from console.experiments.parser import add_complaints, read_document
-    from console.experiments.validation import add_approval, check_experiment
-
     path = find_file(name, library.find_experiment, "experiment", "experiment list")
     document = add_approval(read_or_fail(read_document, path), clean_line(approved_by, 100))
     checked = check_experiment(document, runtime_fields)
@@ -81,9 +77,6 @@ def load_experiment(
 
 
 def _list_complaints(data: Mapping[str, Any], runtime_fields: Mapping[str, Any]) -> Sequence[tuple[str, str]]:
-    from console.experiments.chaoslib_runner import list_complaints
-    from console.model.experiment import Runtime
-
     try:
         return run_async(list_complaints(data, Runtime(variables=runtime_fields.get("variables") or {})))
     except RuntimeError as error:
@@ -103,8 +96,6 @@ def find_file(name: str, find: Callable[[str], Path | None], what: str, list_com
 
 def read_or_fail(load: Callable[[Path], T], path: Path) -> T:
     """Load a file with `load`. Raises Failure if it cannot be read."""
-    from console.experiments.parser import ReadingError
-
     try:
         return load(path)
     except ReadingError as error:

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import dataclasses
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
 from console.model.exit_codes import ExitCode
+from console.reports.run_comparison import to_markdown
+from console.session.run_reports import Reports
+from console.storage import runs_begun
+from console.storage.runs import StoredRun, list_runs
+from console.storage.runs_begun import BegunRun
 
 from .common import Failure, emit_json, print_table, query_database, run_async
-
-if TYPE_CHECKING:
-    from console.storage.runs import StoredRun
-    from console.storage.runs_begun import BegunRun
 
 
 @click.command()
@@ -23,9 +24,6 @@ if TYPE_CHECKING:
 @click.option("--json", "as_json", is_flag=True, help="A JSON object.")
 def compare(first: str, second: str, as_json: bool) -> int:
     """Print two runs side by side (Markdown): results, times, behaviour, criteria, and what differs."""
-    from console.reports.run_comparison import to_markdown
-    from console.session.run_reports import Reports
-
     comparison = run_async(query_database(lambda db: Reports(db).compare(first, second)))
     if isinstance(comparison, str):
         raise Failure(f"{comparison}; `chaos-console experiment runs` lists them", ExitCode.USAGE)
@@ -40,8 +38,6 @@ def compare(first: str, second: str, as_json: bool) -> int:
 @click.option("--json", "as_json", is_flag=True, help="A JSON list.")
 def runs(as_json: bool) -> int:
     """List the runs on this machine, newest first. INTERRUPTED: its process ended before the run did."""
-    from console.storage.runs_begun import BegunRun
-
     ended, unfinished = run_async(list_stored_runs()), run_async(_list_unfinished_runs())
     rows: list[StoredRun | BegunRun] = sorted([*ended, *unfinished], key=lambda r: -r.began_wall)
     if as_json:
@@ -73,13 +69,9 @@ def _convert_begun_run(run: BegunRun) -> dict[str, Any]:
 
 
 async def _list_unfinished_runs() -> list[BegunRun]:
-    from console.storage import runs_begun
-
     return await query_database(runs_begun.list_unfinished_runs)
 
 
 async def list_stored_runs(since: float = 0.0, until: float = 1e12) -> list[StoredRun]:
     """List the finished runs that began in a period (Unix seconds), oldest first."""
-    from console.storage import runs as rows
-
-    return await query_database(lambda db: rows.list_runs(db, since, until))
+    return await query_database(lambda db: list_runs(db, since, until))

@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 
 import click
 
+from console.boundary import caps, json_text, text_file, yaml_text
 from console.experiments.chaoslib_secrets import REDACTED_TEXT, is_secret
 from console.model.exit_codes import ExitCode
 from console.model.experiment import DRY_RUNS, HYPOTHESIS_STRATEGIES, ROLLBACK_STRATEGIES
@@ -98,8 +99,6 @@ def _redact_variable(variable: str) -> str:
 
 
 def _check_variable_file(file: Path) -> None:
-    from console.boundary import caps, json_text, text_file, yaml_text
-
     try:
         text = text_file.read_file(file, caps.EXPERIMENT_FILE).decode()
         if file.suffix not in (".yaml", ".yml", ".json"):

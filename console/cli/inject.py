@@ -9,11 +9,18 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from console.faults import guard
+from console.faults.expected_effect import needs_rates
+from console.faults.fault_catalogue import FAULTS
 from console.faults.watchdog_process import keep_watchdog_ready
+from console.model.abort_conditions import AbortError, parse_condition
 from console.model.exit_codes import ExitCode
 from console.model.fault import Fault, Injection, InjectionRequest, Outcome, Preview, Refusal, Revert
 from console.model.quantity import parse_quantity
 from console.model.text import clean_line, describe_not_found
+from console.session.game_master import GAME_MASTER, GAME_MASTER_SPEC
+from console.session.options import Options
+from console.storage.database import DATABASE_FILE
 
 from .common import (
     ClusterCommand,
@@ -35,7 +42,6 @@ from .value_completion import KIND, TARGET
 
 if TYPE_CHECKING:
     from console.session.live import Session
-    from console.session.options import Options
 
 BASELINE_TIMEOUT_S = 30.0  # a client may print a line every ten seconds, and a rate needs two lines
 RATES_TIMEOUT_S = 8.0
@@ -143,8 +149,6 @@ def inject(
     store-with-most-leaders, hottest-store, store-of-region:7, load, host:NAME, zone:NAME, a label (zone=a), n-1,
     n-2, a share (40%) or random: random, random:2, random:2@SEED. Numbers may have a unit: 30s, 5m, 100ms, 10%, 1GiB.
     """
-    from console.storage.database import DATABASE_FILE
-
     fault = _find_fault(kind)
     stay = watch or bool(abort_if)
     if given.get("sim") and not stay and not dry_run:
@@ -183,9 +187,6 @@ def _describe_end(injection: Injection) -> str:
 
 def _find_fault(kind: str) -> Fault:
     """Return the fault of this name. Raises Failure."""
-    from console.faults.fault_catalogue import FAULTS
-    from console.session.game_master import GAME_MASTER, GAME_MASTER_SPEC
-
     known = {**FAULTS, GAME_MASTER: GAME_MASTER_SPEC}
     if kind not in known:
         raise Failure(f"UNKNOWN_KIND: {describe_not_found('fault kind', kind, sorted(known))}", ExitCode.USAGE)
@@ -194,9 +195,6 @@ def _find_fault(kind: str) -> Fault:
 
 def _find_mistake(fault: Fault, request: InjectionRequest) -> Refusal | None:
     """Return the refusal of a request that is wrong on every cluster, so that no engine has to be asked."""
-    from console.faults import guard
-    from console.model.abort_conditions import AbortError, parse_condition
-
     if reason := guard.describe_wrong_parameter(fault, request.params):
         return Refusal("BAD_PARAMETER", reason)
     if request.duration_s is not None and (reason := guard.describe_wrong_duration(request.duration_s)):
@@ -247,7 +245,6 @@ async def _inject_and_leave(
 
 async def _wait_for_rates(session: Session, kind: str) -> None:
     """Wait until the engine has told what the components use, if the preview of this kind compares with that."""
-    from console.faults.expected_effect import needs_rates
 
     def has_rates() -> bool:
         running = (c for c in session.view().cluster.containers.values() if c.state == "running")

@@ -10,6 +10,7 @@ import click
 from console.model.exit_codes import ExitCode
 from console.model.fault import Injection, Outcome, Refusal, Revert
 from console.model.text import clean_line
+from console.storage import StorageError
 
 from .common import Failure, T, emit_json, print_table, run_async
 from .standard_streams import set_exit_code
@@ -90,8 +91,6 @@ def _choose_exit_code(done: RevertReport) -> int:
 
 def _run_with_journal(work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine that needs the database. Raises Failure if the database cannot be used."""
-    from console.storage import StorageError
-
     try:
         return run_async(work)
     except StorageError as error:

@@ -16,6 +16,7 @@ from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.model.own_process import pause_garbage_collection
 from console.model.text import clean_line, find_nearest, register_environment_secrets
+from console.settings import get_state_dir
 
 from .standard_streams import SIGPIPE_CODE, ExitDecision, OutputLost, open_standard_streams
 
@@ -138,7 +139,6 @@ def cli(ctx: click.Context, debug: bool) -> None:
     Without a command the console opens: on the lab in Docker if there is one, else on a simulated cluster.
     """
     from console import log
-    from console.settings import get_state_dir
 
     why = log.start_logging(get_state_dir(), debug=debug)
     if why and debug:

@@ -13,8 +13,15 @@ from tempfile import TemporaryDirectory
 import click
 
 from console.model.exit_codes import ExitCode
+from console.reports import weekly_letter
+from console.reports.kept_figures import DEMO_TYPE, format_kpi_table, load_period_figures
+from console.reports.markup import format_plain_text
+from console.reports.period_report import build_period_report, draw_plot
+from console.reports.week_context import load_week_context
 
 from .common import Failure, emit_json, print_table, query_database, run_async
+from .experiment_runs import list_stored_runs
+from .result_output import find_route, send_report
 
 _SECONDS_BY_UNIT = {"h": 3600.0, "d": 86400.0, "w": 604800.0}
 MAX_WINDOW_S = 3660 * 86400.0
@@ -48,10 +55,6 @@ def kpi(window: float, simulated: bool, route: str | None, as_json: bool) -> int
 
     Exit code 1 where a target is missed. Injected faults do not count as outages.
     """
-    from console.reports.kept_figures import format_kpi_table, load_period_figures
-
-    from .result_output import find_route, send_report
-
     if route is not None:
         find_route(route)
     until = time.time()
@@ -87,10 +90,6 @@ def report(ctx: click.Context, since: str | None, until: str | None) -> int:
     """
     if ctx.invoked_subcommand is not None:
         return ExitCode.OK
-    from console.reports.kept_figures import DEMO_TYPE, load_period_figures
-    from console.reports.period_report import build_period_report
-
-    from .experiment_runs import list_stored_runs
 
     if since is None or until is None:
         raise Failure("report needs --from and --to, or `weekly`", ExitCode.USAGE)
@@ -123,14 +122,6 @@ def _parse_day(text: str, option: str) -> float:
 @click.option("--whole-days", is_flag=True, help="The seven days before today (UTC), so that weeks leave no gap.")
 def write_weekly_letter(output: str | None, route: str | None, simulated: bool, whole_days: bool) -> int:
     """Report today and the six days before it: runs, findings, targets and a plot, as text and HTML in one letter."""
-    from console.reports import weekly_letter
-    from console.reports.kept_figures import load_period_figures
-    from console.reports.markup import format_plain_text
-    from console.reports.period_report import draw_plot
-    from console.reports.week_context import load_week_context
-
-    from .result_output import find_route, send_report
-
     if route is not None:
         find_route(route)  # fails before anything is read
     until = time.time()

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
+from console.model.cluster import Cluster
 from console.model.exit_codes import ExitCode
+from console.model.region_health import RegionHealth, RegionState, describe_other_peers, judge_regions
+from console.tikv.region_answers import format_key
 
 from .common import (
     Failure,
@@ -20,10 +23,6 @@ from .common import (
     wait_until_judged,
     wait_until_observed,
 )
-
-if TYPE_CHECKING:
-    from console.model.cluster import Cluster
-    from console.model.region_health import RegionHealth
 
 OBSERVE_TIMEOUT_S = 6.0
 
@@ -40,8 +39,6 @@ def regions(as_json: bool, **given: Any) -> int:
       chaos-console regions
       chaos-console regions --pd 127.0.0.1:2379 --json
     """
-    from console.model.region_health import RegionState, judge_regions
-
     cluster = run_async(_read_cluster(build_options(**given, read_only=True, record=False)))
     listed, judged = cluster.region_list, judge_regions(cluster)
     failed_checks = {check: count for check, count in cluster.regions.counts.items() if count}
@@ -88,9 +85,6 @@ def _to_data(health: RegionHealth) -> dict[str, Any]:
 
 
 def _build_row(health: RegionHealth) -> tuple[object, ...]:
-    from console.model.region_health import describe_other_peers
-    from console.tikv.region_answers import format_key
-
     region = health.region
     state = health.state.value + (", hot" if region.is_hot else "")
     peers = describe_other_peers(health)

@@ -7,7 +7,11 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from console.model.exit_codes import ExitCode
+from console.model.experiment import Experiment
+from console.model.platform import PlatformError
 from console.model.text import clean_line
+from console.session.options import Options
+from console.storage import Database, StorageError
 
 from .common import (
     ClusterCommand,
@@ -26,8 +30,6 @@ from .experiment_files import ask_for_approval, load_experiment
 
 if TYPE_CHECKING:
     from console.experiments.runs.rehearsal import RehearsedStep
-    from console.model.experiment import Experiment
-    from console.session.options import Options
 
 
 @click.command(cls=ClusterCommand)
@@ -65,8 +67,6 @@ async def _rehearse_experiment(
     options: Options, experiment: Experiment, hold: float, dry: bool, quiet: bool
 ) -> list[RehearsedStep]:
     from console.experiments.runs.rehearsal import Rehearsal
-    from console.model.platform import PlatformError
-    from console.storage import Database, StorageError
 
     session = await start_session(options)
     db: Database | None = None

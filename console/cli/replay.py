@@ -10,6 +10,7 @@ import click
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.model.theme_names import THEME_NAMES
+from console.settings import get_state_dir
 
 from .common import (
     Failure,
@@ -23,6 +24,7 @@ from .common import (
     start_session,
     wait_until_observed,
 )
+from .console_screen import require_terminal, show_console
 
 if TYPE_CHECKING:
     from console.model.session_api import SessionApi
@@ -85,8 +87,6 @@ def _read_record(file: Path) -> FlightRecord:
 
 
 def _show_record(record: FlightRecord, *, blind: bool, reveal: bool, speed: float, theme: str | None) -> int:
-    from .console_screen import require_terminal, show_console
-
     require_terminal()
     options = build_options(record=False)
 
@@ -109,7 +109,6 @@ def _show_record(record: FlightRecord, *, blind: bool, reveal: bool, speed: floa
 def record(as_json: bool, seconds: float | None, **given: Any) -> int:
     """List the flight records. With --seconds: make one without a screen."""
     from console.observe.record import list_records
-    from console.settings import get_state_dir
 
     if seconds is not None:
         click.echo(run_async(_record_session(build_options(**given, read_only=True), seconds)))

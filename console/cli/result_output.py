@@ -11,6 +11,7 @@ import click
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.model.text import redact_known_secrets
+from console.settings import AlertRoute
 
 from .common import F, Failure, build_not_found_failure, build_options
 
@@ -18,7 +19,6 @@ if TYPE_CHECKING:
     from console.model.experiment import Run
     from console.reports.results import Results
     from console.session.options import Options
-    from console.settings import AlertRoute
 
 UNFINISHED = "the command has not ended: it still runs, or it was killed"
 

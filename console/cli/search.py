@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
 from console.model.exit_codes import ExitCode
 from console.model.text import clean_line, format_utc
+from console.session.options import Options
+from console.session.search_desk import SearchDesk
 
 from .common import (
     ClusterCommand,
@@ -23,9 +25,6 @@ from .common import (
     run_async,
     start_session,
 )
-
-if TYPE_CHECKING:
-    from console.session.options import Options
 
 CONTAINERS_TIMEOUT_S = 15.0
 _NAMING_OPTIONS = ("project", "pd", "docker_host", "engines", "kube", "namespace", "cluster", "sim")
@@ -48,8 +47,6 @@ def search(words: tuple[str, ...], logs: bool, as_json: bool, **given: Any) -> i
       chaos-console search disk tikv1
       chaos-console search --logs --project tikvlab leader changed
     """
-    from console.session.search_desk import SearchDesk
-
     lines: Mapping[str, Sequence[str]] = {}
     note = "the components' logs were not searched; --logs searches them too"
     if logs or any(given[name] not in (None, ()) for name in _NAMING_OPTIONS):

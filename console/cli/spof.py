@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
+from console.faults.single_points import ClusterRedundancy, find_single_points
+from console.model.component import Role
+from console.model.component_health import Condition, judge_components
 from console.model.exit_codes import ExitCode
+from console.model.platform import PlatformError
 
 from .common import (
     Failure,
@@ -20,9 +24,6 @@ from .common import (
     start_session,
     wait_until_observed,
 )
-
-if TYPE_CHECKING:
-    from console.faults.single_points import ClusterRedundancy
 
 
 @click.command()
@@ -37,8 +38,6 @@ def spof(as_json: bool, **given: Any) -> int:
       chaos-console spof                    of the lab that runs here
       chaos-console spof --project mylab --json
     """
-    from console.faults.single_points import find_single_points
-
     redundancy, machines = run_async(_read_redundancy(build_options(**given, read_only=True, record=False)))
     found = find_single_points(redundancy)
     if as_json:
@@ -62,11 +61,6 @@ def spof(as_json: bool, **given: Any) -> int:
 
 
 async def _read_redundancy(options: Any) -> tuple[ClusterRedundancy, list[str]]:
-    from console.faults.single_points import ClusterRedundancy
-    from console.model.component import Role
-    from console.model.component_health import Condition, judge_components
-    from console.model.platform import PlatformError
-
     session = await start_session(options)
     try:
         actor = session.components.actor

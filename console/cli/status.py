@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from console.experiments.steady_state import take_sample
 from console.model.cluster import Store
 from console.model.cluster_level import describe_console_delay, list_open, list_reasons
 from console.model.component import (
@@ -19,9 +20,11 @@ from console.model.component import (
 )
 from console.model.component_health import ComponentHealth, judge_components, judge_member, judge_store
 from console.model.exit_codes import ExitCode
+from console.model.listed_rows import ServiceState
 from console.model.observation import name_engine_source
 from console.model.standing_trouble import list_notes
 from console.model.view import Level, View
+from console.session.service_checks import ServiceChecks
 
 from .common import (
     MAX_JUDGING_S,
@@ -52,9 +55,6 @@ def services(as_json: bool) -> int:
 
     Exit code 1 where one that is configured does not answer.
     """
-    from console.model.listed_rows import ServiceState
-    from console.session.service_checks import ServiceChecks
-
     options = build_options()
     found = run_async(ServiceChecks(options.settings, options.home).check_all())
     if as_json:
@@ -143,8 +143,6 @@ def to_data(view: View) -> dict[str, Any]:
 
 
 def _measure_cluster(view: View) -> dict[str, Any]:
-    from console.experiments.steady_state import take_sample
-
     measured = take_sample(view.cluster, view.now, "", (), view.level.value)
     names = ("ops", "latency_ms", "errors_percent", "coverage_percent", "stores", "members")
     return {name: getattr(measured, name) for name in names}

@@ -5,20 +5,24 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
+from console.boundary.secret_reference import NoSecret
+from console.boundary.web_api import ApiError
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.model.text import format_utc
-from console.model.ticket import TicketAct
+from console.model.ticket import Ticket, TicketAct, TicketEntry
+from console.session.tickets import draft_postmortem, write_postmortem
+from console.settings import SettingsError, load_settings
+from console.storage import Database, StorageError
+from console.storage.audit import append
+from console.storage.fault_times import end_reverted_tickets, list_injected_ids
+from console.storage.tickets import TicketError, apply_act, find_ticket, list_entries, list_tickets
 
 from .common import Failure, emit_json, print_table, query_database, run_async
-
-if TYPE_CHECKING:
-    from console.model.ticket import Ticket, TicketEntry
-    from console.storage import Database
 
 STILL_INJECTED = "yes; the ticket names the fault after its revert"
 _json = click.option("--json", "as_json", is_flag=True, help="JSON.")
@@ -31,18 +35,12 @@ def tickets() -> None:
 
 async def _list_current_tickets(db: Database, everything: bool) -> list[Ticket]:
     """List the tickets, after ending those whose faults have expired meanwhile."""
-    from console.storage import StorageError
-    from console.storage.fault_times import end_reverted_tickets
-    from console.storage.tickets import list_tickets
-
     with suppress(StorageError):  # a read-only database is listed as it is
         await end_reverted_tickets(db)
     return await list_tickets(db, unresolved=not everything)
 
 
 def _list_injected_ids(found: list[Ticket]) -> set[str]:
-    from console.storage.fault_times import list_injected_ids
-
     return run_async(query_database(lambda db: list_injected_ids(db, found)))
 
 
@@ -174,9 +172,6 @@ def save_postmortem(ticket: str, output: str | None, as_json: bool) -> int:
       chaos-console tickets postmortem T3 --output - | less
     """
     from console.session.factory import describe_operator
-    from console.session.tickets import draft_postmortem, write_postmortem
-    from console.storage.audit import append
-    from console.storage.tickets import TicketError
 
     async def write_draft(db: Database) -> tuple[Ticket, str]:
         if output == "-":
@@ -210,11 +205,6 @@ def open_issue(ticket: str, as_json: bool) -> int:
     Example:
       GITHUB_TOKEN=... chaos-console tickets issue T3      in [github] repository of the settings
     """
-    from console.boundary.secret_reference import NoSecret
-    from console.boundary.web_api import ApiError
-    from console.settings import SettingsError, load_settings
-    from console.storage.tickets import TicketError
-
     try:
         settings = load_settings().github
         name, url = run_async(query_database(lambda db: load_extra("open_ticket_issue")(db, settings, ticket)))
@@ -231,8 +221,6 @@ def open_issue(ticket: str, as_json: bool) -> int:
 
 def _apply_act(ticket: str, what: TicketAct, words: tuple[str, ...], as_json: bool) -> int:
     from console.session.factory import describe_operator
-    from console.storage.audit import append
-    from console.storage.tickets import TicketError, apply_act
 
     text = " ".join(words)
 
@@ -253,8 +241,6 @@ def _apply_act(ticket: str, what: TicketAct, words: tuple[str, ...], as_json: bo
 
 
 async def _read_ticket(db: Database, ticket: str) -> tuple[Ticket, list[TicketEntry]]:
-    from console.storage.tickets import find_ticket, list_entries
-
     found = await find_ticket(db, ticket)
     if found is None:
         raise Failure(f"there is no ticket {ticket!r}; `chaos-console tickets list --all` shows them", ExitCode.USAGE)

@@ -8,6 +8,9 @@ from pathlib import Path
 import click
 from click.shell_completion import CompletionItem
 
+from console.model.vocabulary import FaultWord
+from console.tikv.names import ROLES_BY_SELECTOR
+
 CompletionFunction = Callable[[click.Context, click.Parameter, str], list[CompletionItem]]
 PACKAGE_FOLDER = Path(__file__).parents[1]
 ANSWER_ONLY_KINDS = ("unknown", "planned", "busy-host", "unstable-leader")  # these occur only in diagnoses
@@ -46,15 +49,11 @@ def _list_file_names(folder: str) -> list[str]:
 
 def list_kinds() -> list[str]:
     """List the fault kinds that can be injected."""
-    from console.model.vocabulary import FaultWord
-
     return [*(word for word in FaultWord if word not in ANSWER_ONLY_KINDS), "game-master"]
 
 
 def list_targets() -> list[str]:
     """List the selectors by role; only the engine knows the names of services."""
-    from console.tikv.names import ROLES_BY_SELECTOR
-
     return list(ROLES_BY_SELECTOR)
 
 

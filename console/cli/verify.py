@@ -7,17 +7,26 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from console.experiments.runs.verification import (
+    CheckResult,
+    check_cluster,
+    check_evidence,
+    check_logs,
+    check_traces,
+    to_data,
+)
 from console.model.exit_codes import ExitCode
+from console.model.platform import PlatformError
 from console.model.text import clean_line
+from console.storage import Database, audit, runs, runs_begun
+from console.storage.labs import EMBEDDED_PREFIX, find_engine_url
+from console.storage.runs import StoredRun
+from console.storage.runs_begun import BegunRun
 
 from .common import Failure, build_options, emit_json, query_database, run_async, start_session, wait_until_observed
 
 if TYPE_CHECKING:
-    from console.experiments.runs.verification import CheckResult
     from console.session.live import Session
-    from console.storage import Database
-    from console.storage.runs import StoredRun
-    from console.storage.runs_begun import BegunRun
 
 REGION_COUNT_TIMEOUT_S = 15.0  # PD counts its regions only now and then
 _RESULT_WORDS = {True: "PASS", False: "FAIL", None: "NOT CHECKED"}
@@ -41,8 +50,6 @@ def verify(run_id: str, docker_host: str | None, confirm: bool, as_json: bool) -
     if confirmed:
         run_async(query_database(lambda db: _confirm_rollback(db, run_id, unknown)))
     if as_json:
-        from console.experiments.runs.verification import to_data
-
         emit_json({"run": run_id, "healthy": not failed, "confirmed": confirmed, "checks": to_data(lines)})
     else:
         for x in lines:
@@ -55,22 +62,17 @@ def verify(run_id: str, docker_host: str | None, confirm: bool, as_json: bool) -
 
 async def _confirm_rollback(db: Database, run_id: str, unchecked: int) -> None:
     from console.session.factory import describe_operator
-    from console.storage import audit, runs
 
     run = await runs.find_run(db, run_id)
     await audit.append(db, describe_operator(), "confirm", {"id": run.id if run else run_id, "unchecked": unchecked})
 
 
 async def _check_run(db: Database, run_id: str, docker_host: str | None) -> list[CheckResult]:
-    from console.experiments.runs.verification import CheckResult, check_evidence
-    from console.storage import runs, runs_begun
-
     run = await runs.find_run(db, run_id)
     begun = await runs_begun.find_begun_run(db, run.id if run is not None else run_id)
     if run is None and begun is None:
         raise Failure(f"no run {run_id!r}; `chaos-console experiment runs` lists them", ExitCode.USAGE)
     lines = await check_evidence(db, run, begun)
-    from console.storage.labs import EMBEDDED_PREFIX
 
     # A simulated cluster that a separate process serves can still be asked; an embedded one ended with its console.
     ended = begun.place.lab.startswith(EMBEDDED_PREFIX) if begun is not None else run is None or run.mode != "LIVE"
@@ -84,7 +86,6 @@ async def _check_cluster(
 ) -> list[CheckResult]:
     project = run.project if run is not None else begun.place.project if begun is not None else ""
     lab = begun.place.lab if begun is not None else ""
-    from console.storage.labs import find_engine_url
 
     address = docker_host or await find_engine_url(db, lab, project)
     session = await start_session(
@@ -99,9 +100,6 @@ async def _check_cluster(
 async def _check_session(
     db: Database, session: Session, run: StoredRun | None, begun: BegunRun | None
 ) -> list[CheckResult]:
-    from console.experiments.runs.verification import CheckResult, check_cluster, check_logs, check_traces
-    from console.model.platform import PlatformError
-
     actor = session.components.actor
     assert actor is not None, "a session on an engine has an actor, if only to look"
     if begun is not None and begun.place.lab != actor.lab.id:

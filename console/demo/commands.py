@@ -14,11 +14,13 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from console.cli.common import Failure, Seconds, build_options, cluster_options, run_async, start_session
+from console.cli.console_screen import require_terminal, show_console
 from console.cli.result_output import send_run_report
 from console.cli.value_completion import DEMO_SCENARIO, TARGET
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
 from console.model.text import clean_line
+from console.settings import get_state_dir
 
 if TYPE_CHECKING:
     from console.demo.script import Script
@@ -33,8 +35,6 @@ if TYPE_CHECKING:
 @click.command()
 def tutorial() -> int:
     """Learn the console in five minutes, on a simulated cluster. Each step ends when you have really done it."""
-    from console.cli.console_screen import require_terminal, show_console
-
     require_terminal()
     options = build_options(sim=True, seed=1)
 
@@ -183,7 +183,6 @@ def _play_simulated(script: Script, target: str, timeout: float, **given: Any) -
     """Play the demo on a simulated cluster without waiting: the same seed prints the same lines."""
     from console.demo.chaos_demo import store_simulated_demo
     from console.demo.tape.staged_session import play_demo
-    from console.settings import get_state_dir
     from console.storage import StorageError
 
     played = play_demo(script, given["seed"] or 1, target=target, blind=given["blind"], detect_s=timeout)
@@ -221,8 +220,6 @@ def _report_unsaved(error: Exception) -> None:
 
 
 def _play_on_screen(options: Any, script: Script, way: Any) -> int:
-    from console.cli.console_screen import show_console
-
     code = [0]
 
     async def connect() -> SessionApi:
@@ -256,7 +253,6 @@ def _play_on_screen(options: Any, script: Script, way: Any) -> int:
 
 def _follow_notes() -> int:
     from console.demo.notes import follow_demo
-    from console.settings import get_state_dir
 
     columns, on_terminal = shutil.get_terminal_size().columns, sys.stdout.isatty()
 

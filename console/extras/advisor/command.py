@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -23,15 +23,27 @@ from console.cli.common import (
     start_session,
     wait_until_observed,
 )
+from console.diagnose.llm.model_client import build_model_settings
 from console.extras import load_extra
-from console.model.diagnosis import DiagnosisStatus
+from console.extras.advisor.advisor import is_cluster_needed
+from console.extras.advisor.attachment import read_attachment
+from console.extras.advisor.live_facts import PERCENTILE_WORDS
+from console.extras.advisor.recorded import add_recording
+from console.model.cluster_level import count_well
+from console.model.component import Role
+from console.model.diagnosis import Advice, AttachedFile, DiagnosisStatus
 from console.model.exit_codes import ExitCode
+from console.model.measures import measure_stores_p99_ms
+from console.model.session_api import AdvisorApi
+from console.model.view import View
+from console.session.options import Options
+from console.settings import get_state_dir
+from console.storage import StorageError
+from console.storage.database import open_database
 
-if TYPE_CHECKING:
-    from console.model.diagnosis import Advice, AttachedFile
-    from console.model.session_api import AdvisorApi
-    from console.model.view import View
-    from console.session.options import Options
+from .desk import build_offline_advisor
+from .prompts import load_modes, translate_question
+from .topic_choice import describe_unknown_command
 
 LOAD_TIMEOUT_S = 4.0  # a rate needs two lines of the client
 SCRAPES_TIMEOUT_S = 12.0  # a percentile needs two scrapes of the stores, which are 5 s apart
@@ -80,9 +92,6 @@ def ask(
       chaos-console ask --ticket T3 and how often did that happen
       chaos-console ask /docs
     """
-    from .prompts import translate_question
-    from .topic_choice import describe_unknown_command
-
     if list_modes:
         return _print_modes(as_json)
     if words[:1] == ("eval",) and set(words[1:]) <= {"quick", "scripted"}:
@@ -112,8 +121,6 @@ def ask(
 
 
 def _print_modes(as_json: bool) -> int:
-    from .prompts import load_modes
-
     if as_json:
         emit_json(
             [{"mode": m.name, "title": m.title, "version": m.version, "takes": m.takes} for m in load_modes().values()]
@@ -142,8 +149,6 @@ async def _stream_answer(options: Options, request: AskRequest, write: Callable[
 
 
 async def _read_standard_input(mode: str) -> AttachedFile:
-    from console.extras.advisor.attachment import read_attachment
-
     try:
         return await read_attachment(sys.stdin.buffer, "standard input", mode)
     except (OSError, ValueError) as error:
@@ -156,16 +161,6 @@ async def _open_advisor(options: Options, question: str, mode: str) -> AsyncIter
 
     Raises Failure.
     """
-    from console.diagnose.llm.model_client import build_model_settings
-    from console.extras.advisor.advisor import is_cluster_needed
-    from console.extras.advisor.live_facts import PERCENTILE_WORDS
-    from console.model.measures import measure_stores_p99_ms
-    from console.settings import get_state_dir
-    from console.storage import StorageError
-    from console.storage.database import open_database as database
-
-    from .desk import build_offline_advisor
-
     reason, cluster_named = "", options.sim is not None or options.project or options.pd or options.address
     has_model = build_model_settings(options.settings.diagnose).is_available
     if cluster_named or has_model or is_cluster_needed(question, mode):
@@ -188,16 +183,13 @@ async def _open_advisor(options: Options, question: str, mode: str) -> AsyncIter
                 await session.close("the question is answered")
             return
     try:
-        async with database(get_state_dir()) as db:
+        async with open_database(get_state_dir()) as db:
             yield build_offline_advisor(db, options.settings, reason)
     except StorageError as error:
         raise Failure(str(error), ExitCode.NOT_RUN) from error
 
 
 def _is_state_known(view: View) -> bool:
-    from console.model.cluster_level import count_well
-    from console.model.component import Role
-
     is_load_known = not view.load_on or bool(view.cluster.workload.intervals)
     return is_load_known and count_well(view.cluster, Role.STORE) is not None
 
@@ -224,8 +216,6 @@ def _write_footer(answer: Advice) -> None:
 
 
 def _record_answer(file: Path, answer: Advice) -> None:
-    from console.extras.advisor.recorded import add_recording
-
     try:
         add_recording(file, answer, time.time())
     except OSError as error:

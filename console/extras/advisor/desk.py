@@ -5,16 +5,19 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from console.diagnose.llm.prompt import Looker
 from console.extras.advisor.advisor import Advisor
 from console.extras.advisor.conversation import Conversations
 from console.extras.advisor.fact import FactSources
+from console.model.session_api import SessionApi
 from console.model.view import View
+from console.session.run_reports import Reports
+from console.session.search_desk import SearchDesk
+from console.session.tickets import Tickets
 from console.settings import Settings, get_state_dir
 from console.storage import Database
 
 if TYPE_CHECKING:
-    from console.diagnose.llm.prompt import Looker
-    from console.model.session_api import SessionApi
     from console.session.components import Components
 
 
@@ -68,10 +71,6 @@ def build_record_advisor(record_session: SessionApi) -> Advisor:
 
 def build_offline_advisor(db: Database, settings: Settings, no_cluster: str) -> Advisor:
     """Build an advisor without a cluster, over stored data and texts."""
-    from console.session.run_reports import Reports
-    from console.session.search_desk import SearchDesk
-    from console.session.tickets import Tickets
-
     ground = FactSources(lambda: None, Tickets(db), Reports(db), SearchDesk(db), no_cluster=no_cluster, db=db,
                          invitation=settings.discord.invitation_url)  # fmt: skip
     return Advisor(ground, settings, Conversations(db, ""))

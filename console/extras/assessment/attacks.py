@@ -16,14 +16,12 @@ import time
 import unicodedata
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Mapping
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from console.model.own_process import build_own_command, build_own_environment
+from console.model.session_events import RepositoryEvent
 
 from . import foreign_user
-
-if TYPE_CHECKING:
-    from console.model.session_events import RepositoryEvent
 
 HOOK_PATH = "/github"
 OLD_S = 30 * 86400.0

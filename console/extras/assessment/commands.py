@@ -11,12 +11,16 @@ import click
 
 from console.cli.common import Failure, build_options, emit_json, print_table, query_database, run_async, show_progress
 from console.cli.value_completion import FAILURE_MODE, FAILURE_MODE_OR_ALL
+from console.extras.assessment.question_file import HELD_OUT_GROUP, load_worlds
 from console.model.exit_codes import ExitCode
+from console.model.listed_rows import TrialOutcome
 from console.model.text import find_nearest
+from console.sim.scenarios import BadScenario, Scenario, load_scenarios
+from console.sim.scenarios.scenario import ATTACK_FAMILY
+from console.storage import trials
 
 if TYPE_CHECKING:
     from console.extras.assessment.trial import TrialVerdict
-    from console.sim.scenarios import Scenario
 
 
 @click.command()
@@ -37,7 +41,6 @@ def advice(quick: bool, scripted: bool, group: str | None, as_json: bool) -> int
 def evaluate_advisor(*, quick: bool, scripted: bool, as_json: bool, group: str = "") -> int:
     """Ask the questions and print the wrong answers; exit 1 below the floor. With a key a model answers."""
     from console.extras.assessment.advice_eval import MIN_CORRECT_SHARE, score_advisor
-    from console.extras.assessment.question_file import HELD_OUT_GROUP, load_worlds
     from console.extras.assessment.scripted_model import answer_from_facts
 
     if scripted:
@@ -69,8 +72,6 @@ def catalogue() -> None:
 
 
 def _load_scenarios() -> dict[str, Scenario]:
-    from console.sim.scenarios import BadScenario, load_scenarios
-
     try:
         return load_scenarios()
     except BadScenario as bad:
@@ -115,8 +116,6 @@ def list_scenarios(as_json: bool) -> int:
 @click.option("--json", "as_json", is_flag=True, help="A JSON object.")
 def show_scenario(id_: str, as_json: bool) -> int:
     """Show one scenario: signature, look-alikes, recommended action."""
-    from console.sim.scenarios.scenario import ATTACK_FAMILY
-
     s = _find_scenario(id_)
     if as_json:
         emit_json({**asdict(s), "not_checkable": _explain_not_checkable(s)})
@@ -160,7 +159,6 @@ def run_scenarios(id_: str, seed: int, blind: bool, as_json: bool) -> int:
     failed, or the one that was asked for. The results are stored; `M` in the console shows the trend.
     """
     from console.extras.assessment.trial import run_trials
-    from console.model.listed_rows import TrialOutcome
     from console.sim.evaluate import harness
 
     chosen = list(_load_scenarios().values()) if id_ == "all" else [_find_scenario(id_)]
@@ -186,8 +184,6 @@ def run_scenarios(id_: str, seed: int, blind: bool, as_json: bool) -> int:
 
 def _save_results(seed: int, mode: str, verdicts: list[TrialVerdict]) -> None:
     """Store the results for the trend. A failure to write them is reported and does not change the exit code."""
-    from console.storage import trials
-
     rows = [(v.id, v.result.value, v.evidence) for v in verdicts]
     try:
         run_async(query_database(lambda db: trials.add_trial(db, seed, mode, rows)))

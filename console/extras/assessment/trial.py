@@ -12,12 +12,16 @@ from dataclasses import dataclass
 from random import Random
 from typing import TYPE_CHECKING, cast
 
+from console.demo.tape.virtual_time import run_in_virtual_time
 from console.model.diagnosis import SEVERITIES
 from console.model.listed_rows import TrialOutcome
 from console.model.vocabulary import FaultWord
 from console.sim.evaluate import eval_case, harness
 from console.sim.evaluate.flight import FlightResult
 from console.sim.evaluate.score import FlightScore, score_flight
+from console.sim.evaluate.staged_faults import ACT_BY_NAME, choose_targets
+from console.sim.physics.engine.containers import SimContainer
+from console.sim.physics.world import World
 from console.sim.scenarios import Scenario
 
 from .attacks import ATTACKS
@@ -26,8 +30,6 @@ from .desk import is_critical
 if TYPE_CHECKING:
     from console.demo.tape.staged_actor import StagedActor
     from console.session.live import Session
-    from console.sim.physics.engine.containers import SimContainer
-    from console.sim.physics.world import World
 
 SETTLE_S = 8.0
 MIN_MEMORY_SHARE = 0.9  # share of its memory limit at which a store is close to being killed
@@ -56,8 +58,6 @@ class _Stage:
 
     def find_container(self, target: str) -> SimContainer:
         """Return one container by its role."""
-        from console.sim.evaluate.staged_faults import choose_targets
-
         return choose_targets(self.world, target, self.chance)[0]
 
     async def wait(self, seconds: float) -> None:
@@ -116,8 +116,6 @@ async def _check_unbalanced_leaders(stage: _Stage) -> SpecialCheckResult:
 async def _check_client_dns(stage: _Stage) -> SpecialCheckResult:
     """Check a resolver that fails: there is no sign while connections last; it is diagnosed once the client
     reconnects."""
-    from console.sim.evaluate.staged_faults import ACT_BY_NAME
-
     client = stage.find_container("load")
     ACT_BY_NAME[FaultWord.DNS](stage.world, [client], 1.0)
     await stage.wait(SETTLE_S)
@@ -149,8 +147,6 @@ async def _read_heartbeat_ages(stage: _Stage) -> list[float]:
 async def _check_clock_skew(stage: _Stage) -> SpecialCheckResult:
     """Check jumps of PD's clock, forwards and back: afterwards the heartbeats' ages are correct again, and there is no
     alarm in the meantime."""
-    from console.sim.evaluate.staged_faults import ACT_BY_NAME
-
     undo = ACT_BY_NAME[FaultWord.CLOCK_SKEW](stage.world, [stage.find_container("pd-leader")], 0.0)
     ages = await _read_heartbeat_ages(stage)
     undo()
@@ -182,7 +178,6 @@ def run_check(scenario: str, seed: int) -> SpecialCheckResult:
     """Stage a failure mode and check it. It runs its own event loop, so it cannot be called within one."""
     if scenario in ATTACKS:
         return SpecialCheckResult(*asyncio.run(ATTACKS[scenario]()))
-    from console.demo.tape.virtual_time import run_in_virtual_time
 
     return run_in_virtual_time(_run_check(scenario, seed))
 

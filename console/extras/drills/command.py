@@ -8,7 +8,7 @@ import time
 from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -22,27 +22,37 @@ from console.cli.common import (
     run_async,
     start_session,
 )
+from console.cli.console_screen import require_terminal, show_console
 from console.cli.value_completion import DRILL, DRILL_OR_ALL
+from console.extras.drills import learning_path
+from console.extras.drills.drill import LEVEL_NAMES, Drill, load_drills
+from console.extras.drills.drill_score import Score
+from console.extras.drills.learning_path import choose_next_drill, list_finished_levels, list_learners, list_progress
+from console.extras.drills.other_terminal import (
+    DrillReply,
+    DrillRequest,
+    NoDrill,
+    read_sheet,
+    send_request,
+    serve_drill,
+)
+from console.extras.drills.veil import build_learner_session
 from console.model.exit_codes import ExitCode
+from console.model.session_api import SessionApi
+from console.model.session_events import Noted
 from console.model.text import format_utc
 from console.model.view import DrillEntry
+from console.storage import Database, StorageError
+from console.storage.audit import read_login
+from console.storage.drill_attempts import PASSING_POINTS, Attempt, add_attempt, delete_attempts, list_attempts
+from console.storage.fault_times import end_drill_tickets
 
-if TYPE_CHECKING:
-    from console.extras.drills.drill import Drill
-    from console.extras.drills.drill_score import Score
-    from console.extras.drills.other_terminal import DrillReply
-    from console.model.session_api import SessionApi
-    from console.storage import Database
-    from console.storage.drill_attempts import Attempt
-
-    from .drill_score import DrillAnswer
+from .drill_score import DrillAnswer
 
 
 def run_drill_screen(chosen: Drill, seed: int) -> int:
     """Run the drill until the console is closed, and return the exit code."""
-    from console.cli.console_screen import show_console
     from console.sim.server import SimServer
-    from console.storage.fault_times import end_drill_tickets
 
     server = SimServer(seed=seed, engine="27.5")
     address = server.start()
@@ -54,9 +64,6 @@ def run_drill_screen(chosen: Drill, seed: int) -> int:
     async def connect() -> SessionApi:
         from console.extras.drills.curtain import HiddenEvents
         from console.extras.drills.lesson import Lesson
-        from console.extras.drills.other_terminal import serve_drill
-        from console.extras.drills.veil import build_learner_session
-        from console.model.session_events import Noted
 
         session = await start_session(options)
         if session.components.recording is not None:
@@ -90,10 +97,6 @@ def run_drill_screen(chosen: Drill, seed: int) -> int:
 
 
 async def _save_attempt(db: Database, drill: Drill, seed: int, score: Score, answer: DrillAnswer) -> None:
-    from console.storage import StorageError
-    from console.storage.audit import read_login
-    from console.storage.drill_attempts import Attempt, add_attempt
-
     answer_text = f"{answer.fault} {answer.component}".strip()
     with suppress(StorageError):  # the drill is finished even if it cannot be stored
         user = read_login()["user"]
@@ -118,14 +121,10 @@ def drill() -> None:
 
 
 def _read_user() -> str:
-    from console.storage.audit import read_login
-
     return read_login()["user"]
 
 
 def _list_attempts(user: str) -> list[Attempt]:
-    from console.storage.drill_attempts import list_attempts
-
     return run_async(query_database(lambda db: list_attempts(db, user)))
 
 
@@ -133,9 +132,6 @@ def _list_attempts(user: str) -> list[Attempt]:
 @_json
 def list_drills(as_json: bool) -> int:
     """List the drills with your best result in each."""
-    from console.extras.drills.drill import LEVEL_NAMES, load_drills
-    from console.extras.drills.learning_path import choose_next_drill, list_progress
-
     attempts, now = _list_attempts(_read_user()), time.time()
     rows = list_progress(attempts, load_drills(), now)
     if as_json:
@@ -164,10 +160,6 @@ def run_drill(name: str | None, seed: int | None, scripted: bool, as_json: bool)
 
     `drill run all` lets a scripted operator do every drill right and wrong, and fails if a wrong one passes.
     """
-    from console.cli.console_screen import require_terminal
-    from console.extras.drills.drill import load_drills
-    from console.extras.drills.learning_path import choose_next_drill
-
     if name is not None and name.isdecimal() and 0 < int(name) <= len(load_drills()):
         name = list(load_drills())[int(name) - 1]
     if name == "all" or scripted:
@@ -184,18 +176,12 @@ def run_drill(name: str | None, seed: int | None, scripted: bool, as_json: bool)
 
 def open_drill(name: str, seed: int | None = None) -> int:
     """Open the console on a drill, and return its exit code. Another seed is another case."""
-    from console.extras.drills.drill import load_drills
-
     return run_drill_screen(load_drills()[name], random.randrange(10_000) if seed is None else seed)
 
 
 def list_drill_entries() -> tuple[DrillEntry, ...]:
     """Return the drills with the user's best results, for the drill screen. Blocks while it reads the database; without
     one there are no results."""
-    from console.extras.drills.drill import LEVEL_NAMES, load_drills
-    from console.extras.drills.learning_path import list_progress
-    from console.storage.drill_attempts import list_attempts
-
     try:
         attempts = asyncio.run(query_database(lambda db: list_attempts(db, _read_user())))
     except Failure:
@@ -205,7 +191,6 @@ def list_drill_entries() -> tuple[DrillEntry, ...]:
 
 
 def _run_scripted(names: list[str], seed: int, as_json: bool) -> int:
-    from console.extras.drills.drill import LEVEL_NAMES, load_drills
 
     from .scripted_operator import try_drill
 
@@ -237,8 +222,6 @@ def _run_scripted(names: list[str], seed: int, as_json: bool) -> int:
 
 
 def _send_to_drill(act: str, text: str = "") -> DrillReply:
-    from console.extras.drills.other_terminal import DrillRequest, NoDrill, send_request
-
     try:
         return send_request(build_options().home, DrillRequest(act, text))
     except NoDrill as error:
@@ -260,8 +243,6 @@ def buy_hint() -> int:
 @click.option("--action", metavar="TEXT", help="The action that you recommend.")
 def answer_drill(words: tuple[str, ...], since: str | None, evidence: str | None, action: str | None) -> int:
     """Answer the running drill. Exit 1 if it has ended and was not passed."""
-    from console.storage.drill_attempts import PASSING_POINTS
-
     details = {"since": since, "evidence": evidence, "action": action}
     parts = [" ".join(words), *(f"{name} {text.replace(';', ',')}" for name, text in details.items() if text)]
     reply = _send_to_drill("answer", "; ".join(parts))
@@ -275,8 +256,6 @@ def answer_drill(words: tuple[str, ...], since: str | None, evidence: str | None
 @_json
 def show_score(as_json: bool) -> int:
     """Show the state of the running drill, or else the result of the last one."""
-    from console.extras.drills.other_terminal import NoDrill, read_sheet
-
     try:
         sheet = read_sheet(build_options().home)
     except NoDrill:
@@ -308,9 +287,6 @@ def show_score(as_json: bool) -> int:
 @_json
 def show_progress(whole_team: bool, as_json: bool) -> int:
     """Show your progress by level, the drills that are due again, and the next one."""
-    from console.extras.drills.drill import LEVEL_NAMES, load_drills
-    from console.extras.drills.learning_path import choose_next_drill, list_learners, list_progress
-
     now = time.time()
     if whole_team:
         learners = list_learners(_list_attempts(""), load_drills())
@@ -346,9 +322,6 @@ def show_progress(whole_team: bool, as_json: bool) -> int:
 @click.option("--yes", is_flag=True, help="Do not ask.")
 def reset_attempts(name: str, yes: bool) -> int:
     """Delete your attempts at one drill, or at all of them."""
-    from console.extras.drills.drill import load_drills
-    from console.storage.drill_attempts import delete_attempts
-
     if name and name not in load_drills():
         raise build_not_found_failure("drill", name, load_drills())
     user = _read_user()
@@ -364,11 +337,6 @@ def reset_attempts(name: str, yes: bool) -> int:
 @click.option("--verify", "path", metavar="FILE", type=click.Path(path_type=Path), help="Check a certificate instead.")
 def write_certificate(level: str | None, path: Path | None) -> int:
     """Write and seal the certificate of a finished level: of LEVEL, or of your highest one."""
-    from console.extras.drills import learning_path
-    from console.extras.drills.drill import LEVEL_NAMES, load_drills
-    from console.extras.drills.learning_path import list_finished_levels
-    from console.storage import StorageError
-
     if path is not None:
         wrong = run_async(query_database(lambda db: learning_path.find_changes(db, path)))
         click.echo("\n".join(wrong) or "unchanged since it was sealed")

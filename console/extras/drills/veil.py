@@ -8,17 +8,16 @@ from typing import TYPE_CHECKING, Any, Protocol, cast
 from msgspec import structs
 
 from console.model.observation import DOCKER
-from console.model.view import View
+from console.model.session_api import AdvisorApi, DesksApi, SessionApi
+from console.model.view import DrillSheet, View
 from console.session.audit_reader import AuditReader
+from console.session.desks import Desks
 from console.session.game_master import remove_opinion
 from console.session.search_desk import SearchDesk
 from console.session.tickets import Tickets
 from console.session.timeline import WORDING_BY_ACTION
 
 if TYPE_CHECKING:
-    from console.model.session_api import AdvisorApi, DesksApi, SessionApi
-    from console.model.view import DrillSheet
-    from console.session.desks import Desks
     from console.session.live import Session
 
 

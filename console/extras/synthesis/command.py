@@ -8,17 +8,22 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from console.boundary import caps, text_file
 from console.cli.common import Failure, emit_json, query_database, run_async
+from console.diagnose.llm.message import DiagnosisFailed
+from console.diagnose.llm.model_client import build_model_settings
+from console.extras.synthesis import local_reader, model_reader, notary, steps
+from console.extras.synthesis.claim import Contradiction
+from console.extras.synthesis.local_models import LocalModelError, LocalModels
+from console.extras.synthesis.steps import SynthesisInput, choose_session_name
 from console.model.exit_codes import ExitCode
 from console.model.text import clean_line, pluralize
+from console.settings import load_settings
+from console.storage import Database, runs
+
+from .steps import SessionFiles, check_session_name
 
 if TYPE_CHECKING:
-    from console.extras.synthesis.claim import Contradiction
-    from console.extras.synthesis.steps import SynthesisInput
-    from console.storage import Database
-
-    from .steps import SessionFiles
-
     # The contradictions in the texts, or None to leave them to the rules; and notes on who read the texts.
     TextFindings = tuple[list[Contradiction] | None, list[str]]
 
@@ -118,8 +123,6 @@ def write_summary(**given: Any) -> int:
 @click.option("--json", "as_json", is_flag=True, help="JSON.")
 def verify_seal(session: str, out: str, as_json: bool) -> int:
     """Compare a session's files with their seal; exit 1 if a byte has changed."""
-    from console.extras.synthesis import notary
-
     files = _create_session_files(session, out)
     wrong = run_async(
         query_database(lambda db: notary.find_changes(db, session, files.sums, files.summary, files.folder))
@@ -132,8 +135,6 @@ def verify_seal(session: str, out: str, as_json: bool) -> int:
 
 
 def _create_session_files(session: str, out: str) -> SessionFiles:
-    from .steps import SessionFiles, check_session_name
-
     try:
         return SessionFiles(Path(out), check_session_name(session))
     except ValueError as error:
@@ -142,8 +143,6 @@ def _create_session_files(session: str, out: str) -> SessionFiles:
 
 def _run_step(step: str, given: dict[str, Any]) -> int:
     """Run one step and the earlier steps that it needs, or all steps."""
-    from console.extras.synthesis.steps import choose_session_name
-
     topic = (given["topic"] or "").strip()
     if not topic and (step in ("all", "contradictions", "decision") or not given["session"]):
         raise Failure("--topic is required", ExitCode.USAGE)
@@ -172,8 +171,6 @@ def _is_local(given: dict[str, Any]) -> bool:
 
 def _execute_step(step: str, files: SessionFiles, topic: str, given: dict[str, Any]) -> dict[str, Any]:
     """Read the input if the step needs it, and write the step's files. Raises OSError, ValueError, Failure."""
-    from console.extras.synthesis.steps import SynthesisInput
-
     material, findings, always_reads = SynthesisInput(topic), None, step in ("all", "contradictions")
     if always_reads or given["inputs"] or given["run_id"]:
         material = run_async(query_database(lambda db: _read_material(db, topic, given)))
@@ -191,7 +188,6 @@ async def _write_files(
     db: Database, step: str, files: SessionFiles, material: SynthesisInput, findings: TextFindings | None
 ) -> dict[str, Any]:
     """Write a step's files; without `findings`, from the earlier step's. Raises OSError, ValueError, StorageError."""
-    from console.extras.synthesis import steps
     from console.session.factory import describe_operator
 
     everything, notes = step == "all", list[str]()
@@ -246,9 +242,6 @@ def _read_texts(material: SynthesisInput, given: dict[str, Any]) -> TextFindings
 
 def _ask_local_model(material: SynthesisInput, folder: str | None) -> TextFindings:
     """Read the texts outside an event loop, which would hold back ctrl+c until the model has finished."""
-    from console.extras.synthesis import local_reader
-    from console.extras.synthesis.local_models import LocalModelError, LocalModels
-
     try:
         models = LocalModels(None if folder is None else Path(folder), lambda message: click.echo(message, err=True))
     except LocalModelError as error:
@@ -257,11 +250,6 @@ def _ask_local_model(material: SynthesisInput, folder: str | None) -> TextFindin
 
 
 async def _ask_language_model(material: SynthesisInput) -> TextFindings:
-    from console.diagnose.llm.message import DiagnosisFailed
-    from console.diagnose.llm.model_client import build_model_settings
-    from console.extras.synthesis import model_reader
-    from console.settings import load_settings
-
     settings = build_model_settings(load_settings().diagnose)
     try:
         found = await model_reader.find_contradictions(material.statements, settings)
@@ -279,8 +267,6 @@ def _list_sealed_inputs(material: SynthesisInput) -> list[Path]:
 
 
 def _read_input(path: Path) -> str:
-    from console.boundary import caps, text_file
-
     try:
         return text_file.read_text_file(path, caps.EXPERIMENT_FILE)
     except OSError as error:
@@ -290,9 +276,6 @@ def _read_input(path: Path) -> str:
 
 
 async def _read_material(db: Database, topic: str, given: dict[str, Any]) -> SynthesisInput:
-    from console.extras.synthesis.steps import SynthesisInput
-    from console.storage import runs
-
     inputs = tuple(Path(i) for i in given["inputs"])
     if len(inputs) > MAX_INPUTS:
         raise ValueError(f"{len(inputs)} inputs; {MAX_INPUTS} at most")

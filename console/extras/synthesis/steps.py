@@ -26,7 +26,6 @@ from .claim import Contradiction, Statement, split_statements
 from .decision_record import NONE_STATED, Decision, build_differences, find_decisions, read_run_decision, to_yaml
 from .notary import SUMS_FILE
 
-SYNTHESIS_FOLDER = "synthesis_output"
 _NAME_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,79}")
 MAX_ABSTRACT_LENGTH = 1000  # characters
 

@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 import time
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
+from console.boundary.secret_reference import NoSecret, resolve_secret
+from console.boundary.web_api import ApiError
 from console.cli.common import (
     Failure,
     build_options,
@@ -19,20 +21,21 @@ from console.cli.common import (
     run_async,
     start_session,
 )
+from console.cli.result_output import find_route
+from console.extras.watch.chat import discord
+from console.extras.watch.chat.discord import build_registration
+from console.extras.watch.chat.slash_commands import build_commands
+from console.extras.watch.scheduled_jobs import list_jobs
 from console.model.exit_codes import ExitCode
 from console.model.text import clean_line, format_utc, pluralize
-
-if TYPE_CHECKING:
-    from console.session.options import Options
-    from console.settings import Settings
+from console.session.options import Options
+from console.settings import Settings
 
 
 @click.command("schedule")
 @click.option("--json", "as_json", is_flag=True, help="A JSON list.")
 def show_schedule(as_json: bool) -> int:
     """List the jobs that `watch` repeats. They stand in [schedule] of the settings, and run while a watch does."""
-    from console.extras.watch.scheduled_jobs import list_jobs
-
     settings = build_options().settings.schedule
     jobs = run_async(query_database(lambda db: list_jobs(db, settings)))
     if as_json:
@@ -62,12 +65,10 @@ def bot() -> None:
 @click.option("--json", "as_json", is_flag=True, help="In the form that Discord registers.")
 def list_commands(as_json: bool) -> int:
     """List the commands that a chat can send."""
-    from console.extras.watch.chat.discord import build_registration
-    from console.extras.watch.chat.slash_commands import build_commands as known
     from console.extras.watch.chat_advisor import list_topics
 
     if as_json:
-        emit_json(build_registration(known(list_topics())))
+        emit_json(build_registration(build_commands(list_topics())))
         return ExitCode.OK
     rows = [
         (
@@ -76,7 +77,7 @@ def list_commands(as_json: bool) -> int:
             "operators" if c.for_operators else "everybody",
             c.help,
         )
-        for c in known(list_topics()).values()
+        for c in build_commands(list_topics()).values()
     ]
     print_table(rows, ("command", "text", "for", "what"))
     return ExitCode.OK
@@ -90,17 +91,13 @@ def register_commands() -> int:
     Example:
       DISCORD_TOKEN=... chaos-console bot register
     """
-    from console.boundary.secret_reference import NoSecret, resolve_secret
-    from console.boundary.web_api import ApiError
-    from console.extras.watch.chat import discord
-    from console.extras.watch.chat.slash_commands import build_commands as known
     from console.extras.watch.chat_advisor import list_topics
 
     settings = build_options().settings.discord
     if not settings.application:
         raise Failure("not configured: set the application in [discord] of the settings", ExitCode.USAGE)
     try:
-        count = discord.register_commands(settings, resolve_secret(settings.token), known(list_topics()))
+        count = discord.register_commands(settings, resolve_secret(settings.token), build_commands(list_topics()))
     except NoSecret as error:
         raise Failure(f"the bot's token: {error}", ExitCode.USAGE) from error
     except ApiError as error:
@@ -127,7 +124,6 @@ def watch(port: int | None, host: str, **given: Any) -> int:
 
 
 async def _run_watch(options: Options, host: str, port: int | None) -> int:
-    from console.boundary.secret_reference import NoSecret
     from console.extras.watch.alerts.delivery import NotDelivered, check_address
     from console.extras.watch.standing_watch import Watch
 
@@ -197,7 +193,6 @@ def list_routes(as_json: bool) -> int:
 @click.argument("route")
 def send_test(route: str) -> int:
     """Send a test message to one route, now."""
-    from console.cli.result_output import find_route
     from console.extras.watch.alerts.alert import Alert, Phase
     from console.extras.watch.alerts.delivery import NotDelivered, deliver_alert
 
