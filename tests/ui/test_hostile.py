@@ -13,7 +13,7 @@ from console.model.cluster import Container
 from console.model.component import Role
 from console.model.view import ComponentDetails, TimelineEvent, View
 from console.ui.keys import Where
-from console.ui.screens.timeline import build_event_line
+from console.ui.panes.strip import build_event_line
 from console.ui.styled_text import get_plain_text, measure_width
 from console.ui.widgets.board import Board, find_changed_cells
 from console.ui.widgets.header import build_header_parts, compose_header

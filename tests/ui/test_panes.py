@@ -11,9 +11,9 @@ from console.model.cluster import Cluster
 from console.model.diagnosis import DiagnosisStatus
 from console.model.view import TimelineEvent, View
 from console.ui.panes.diagnosis import find_contradiction, find_deciding_test
+from console.ui.panes.strip import filter_events
 from console.ui.panes.timer import build_headline, list_lanes, measure_elapsed_s
 from console.ui.panes.topology import draw_share_bar
-from console.ui.screens.timeline import filter_events
 from console.ui.status_words import LoadState, find_load_state
 from console.ui.styled_text import get_plain_text
 

@@ -17,6 +17,7 @@ from console.ui.layout import LayoutInput, PaneLayout, can_open_pane, choose_str
 from console.ui.panes.base import Pane
 from console.ui.panes.diagnosis import DiagnosisView
 from console.ui.panes.faults import Faults, count_fault_rows
+from console.ui.panes.strip import Strip
 from console.ui.panes.throughput import Throughput
 from console.ui.panes.timer import DetectionTimer
 from console.ui.panes.topology import Topology
@@ -24,7 +25,6 @@ from console.ui.widgets.listing import Listing
 
 from .base import ConsoleScreen
 from .kinds import PlayableScreen
-from .timeline import Strip
 
 ONCE_MORE, ONCE_MORE_S = "esc again ends the demo", 3.0
 
