@@ -1,16 +1,74 @@
-"""The command `completion`: print the script by which a shell completes commands, options and their values."""
+"""The command `completion`, and the values that a shell completes: from file names and the vocabulary, to be fast."""
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
+from pathlib import Path
+
 import click
-from click.shell_completion import get_completion_class
+from click.shell_completion import CompletionItem, get_completion_class
 
 from console.model.exit_codes import ExitCode
+from console.model.vocabulary import FaultWord
+from console.tikv.names import ROLES_BY_SELECTOR
 
 from .main import cli
 
+CompletionFunction = Callable[[click.Context, click.Parameter, str], list[CompletionItem]]
+PACKAGE_FOLDER = Path(__file__).parents[1]
+ANSWER_ONLY_KINDS = ("unknown", "planned", "busy-host", "unstable-leader")  # these occur only in diagnoses
 SUPPORTED_SHELLS = ("bash", "zsh", "fish")
 COMPLETION_VARIABLE = "_CHAOS_CONSOLE_COMPLETE"
+
+
+def _complete_from(names: Callable[[], Iterable[str]], *, or_file: bool = False) -> CompletionFunction:
+    """Complete with the names that begin with the typed text; `or_file`: with a file's path if none does."""
+
+    def complete_value(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
+        del ctx, param
+        found = [CompletionItem(name) for name in names() if name.startswith(incomplete)]
+        return found or ([CompletionItem(incomplete, type="file")] if or_file else [])
+
+    return complete_value
+
+
+def list_demo_scenarios() -> list[str]:
+    """List the scenarios of `demo`."""
+    return _list_file_names("demo/scripts")
+
+
+def list_failure_modes() -> list[str]:
+    """List the scenarios of `catalogue`."""
+    return _list_file_names("sim/scenarios")
+
+
+def list_drills() -> list[str]:
+    """List the drills of `drill`."""
+    return _list_file_names("extras/drills/files")
+
+
+def _list_file_names(folder: str) -> list[str]:
+    """List the names of a folder's files in their order, without the number that gives the order."""
+    return [path.stem.lstrip("0123456789").lstrip("-") for path in sorted((PACKAGE_FOLDER / folder).glob("*.toml"))]
+
+
+def list_kinds() -> list[str]:
+    """List the fault kinds that can be injected."""
+    return [*(word for word in FaultWord if word not in ANSWER_ONLY_KINDS), "game-master"]
+
+
+def list_targets() -> list[str]:
+    """List the selectors by role; only the engine knows the names of services."""
+    return list(ROLES_BY_SELECTOR)
+
+
+DEMO_SCENARIO = _complete_from(list_demo_scenarios, or_file=True)
+FAILURE_MODE = _complete_from(list_failure_modes)
+FAILURE_MODE_OR_ALL = _complete_from(lambda: ["all", *list_failure_modes()])
+DRILL = _complete_from(list_drills)
+DRILL_OR_ALL = _complete_from(lambda: ["all", *list_drills()])
+KIND = _complete_from(list_kinds)
+TARGET = _complete_from(list_targets)
 
 
 @click.command()

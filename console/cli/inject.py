@@ -36,9 +36,9 @@ from .common import (
     start_session,
     wait_until_observed,
 )
+from .completion import KIND, TARGET
 from .injections import format_outcome, to_data
 from .standard_streams import set_exit_code
-from .value_completion import KIND, TARGET
 
 if TYPE_CHECKING:
     from console.session.live import Session

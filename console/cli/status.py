@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from console.experiments.steady_state import take_sample
+from console.experiments.criteria import take_sample
 from console.model.cluster import Store
 from console.model.cluster_level import describe_console_delay, list_open, list_reasons
 from console.model.component import (

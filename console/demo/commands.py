@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from console.cli.common import Failure, Seconds, build_options, cluster_options, run_async, start_session
+from console.cli.completion import DEMO_SCENARIO, TARGET
 from console.cli.console_screen import require_terminal, show_console
 from console.cli.result_output import send_run_report
-from console.cli.value_completion import DEMO_SCENARIO, TARGET
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
 from console.model.text import clean_line

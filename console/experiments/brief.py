@@ -12,7 +12,7 @@ from console.model.finite_number import read_finite
 from console.model.run_behaviour import format_number
 from console.model.text import clean_line, format_utc, pluralize, strip_unprintable
 from console.model.view import Mode
-from console.storage import Database, repository_events, runs, tickets
+from console.storage import Database, runs, tickets, watch_news
 from console.storage.runs import StoredRun
 
 DEFAULT_ABORT = "monitoring is stale (always)"  # the condition of an experiment that names none of its own
@@ -111,7 +111,7 @@ async def load_known_state(db: Database, experiment: Experiment, previous: str |
     return KnownState(
         baseline=await _describe_baseline(db),
         issues=[f"{t.id} {t.component} {t.symptom} ({t.mode} {t.project})" for t in unresolved[:MAX_ISSUES]],
-        changes=[e.summary for e in await repository_events.list_events_before(db, time.time(), RECENT_CHANGES_S)],
+        changes=[e.summary for e in await watch_news.list_events_before(db, time.time(), RECENT_CHANGES_S)],
         previous=earlier,
     )
 

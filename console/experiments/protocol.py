@@ -15,7 +15,7 @@ from console.model.measures import describe_load
 from console.model.text import pluralize
 from console.observe.supervised_source import run_meanwhile
 
-from . import steady_state
+from . import criteria
 from .file_phases import FileHypothesis, FileRollbacks
 from .load_ramp import SETTLE_S, LoadNotMeasured, LoadRamp
 from .run_state import Interrupted, RunContext, RunState
@@ -114,7 +114,7 @@ class Execution:
         state, context = self.state, self._context
         incidents = context.list_incidents()
         cluster = context.cluster()
-        state.samples.append(steady_state.take_sample(cluster, context.now(), state.phase, incidents, context.level()))
+        state.samples.append(criteria.take_sample(cluster, context.now(), state.phase, incidents, context.level()))
         state.effect_watch.add_cluster(
             cluster, injected=state.phase != "baseline", reverted=state.revert_began is not None
         )
@@ -157,7 +157,7 @@ class Execution:
         first = len(state.samples)
         self._ramp.begin()
         await self._wait_for(experiment.baseline_s)
-        state.unsteady = steady_state.list_deviations(state.samples[first:], experiment.limits)
+        state.unsteady = criteria.list_deviations(state.samples[first:], experiment.limits)
         state.unsteady += [] if state.unsteady else await self._file.evaluate_before()
         state.steady_before = not state.unsteady
         del state.samples[:first]
@@ -350,7 +350,7 @@ class Execution:
         while True:
             await self._context.sleep(POLL_S)
             recent = [s for s in state.samples[first:] if s.phase == "recovery"][-CALM_SAMPLES:]
-            state.unsteady_after = steady_state.list_deviations(recent, experiment.limits)
+            state.unsteady_after = criteria.list_deviations(recent, experiment.limits)
             if len(recent) == CALM_SAMPLES and not state.unsteady_after:
                 state.unsteady_after = await self._file.evaluate_again()
             if len(recent) == CALM_SAMPLES and not state.unsteady_after:

@@ -35,14 +35,13 @@ from .diagnoser import Diagnoser, ModelTools
 from .diagnosis_policy import DiagnosisPolicy
 from .game_master import remove_opinion
 from .operations import Operations
-from .repository_feed import RepositoryFeed
 from .sinks import ChangeCounter, IncidentChanges, Sinks
 from .stuck_client import StuckClientCare
 from .ticket_keeper import TicketKeeper
 from .timeline import Timeline
-from .unsent_alert_feed import UnsentAlertFeed
 from .verdict import find_earlier_start
 from .watch_diary import WatchDiary
+from .watch_feeds import RepositoryFeed, UnsentAlertFeed
 
 if TYPE_CHECKING:
     from console.model.session_api import AdvisorApi, SessionApi

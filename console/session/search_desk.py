@@ -4,16 +4,61 @@ full."""
 from __future__ import annotations
 
 import json
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from functools import cache
 
+from console.faults.platform import load_platform
 from console.model.listed_rows import FoundIn, SearchResult
 from console.model.text import clean_lines, format_utc
-from console.storage import Database, StorageError, advice, repository_events, tickets
+from console.sim.scenarios import BadScenario, load_scenarios
+from console.storage import Database, StorageError, advice, tickets, watch_news
+from console.storage.search import split_words
 
 from .run_reports import Reports
 
+SNIPPET_MARGIN = 60  # characters on either side of the first word
 LogReader = Callable[[], Awaitable[Mapping[str, Sequence[str]]]]  # the lines of each component's log
 MAX_LOG_LINES = 20  # found lines, the newest of each component
+
+
+@cache
+def load_texts() -> dict[tuple[FoundIn, str], tuple[str, str]]:
+    """Return title and text, by kind and name."""
+    return dict(_iterate_texts())
+
+
+def _iterate_texts() -> Iterator[tuple[tuple[FoundIn, str], tuple[str, str]]]:
+    for name, kind in load_platform().kinds.items():
+        spec = kind.spec
+        parts = (spec.help, f"How: {spec.mechanism}", f"Looks like: {spec.signature}")
+        yield (FoundIn.FAULT, str(name)), (spec.title, "\n".join(parts))
+    try:
+        catalogue = load_scenarios()
+    except BadScenario:
+        return  # `chaos-console catalogue` reports the error
+    for name, s in catalogue.items():
+        signs = [f"{where}: {text}" for where, text in s.signature.items()]
+        look_alikes = [f"Not {other}: {text}" for other, text in s.look_alikes.items()]
+        yield (FoundIn.SCENARIO, name), (s.name, "\n".join((s.action, *signs, *look_alikes)))
+
+
+def search_manual(question: str) -> list[SearchResult]:
+    """Return the texts in which every word of the question begins some word."""
+    question_words = [w.lower() for w in split_words(question)]
+    found = []
+    for (where, name), (title, text) in load_texts().items():
+        text_words = [w.lower() for w in split_words(f"{name} {title} {text}")]
+        if question_words and all(any(t.startswith(w) for t in text_words) for w in question_words):
+            found.append(SearchResult(where, name, title, _cut_snippet(text, question_words[0])))
+    return found
+
+
+def _cut_snippet(text: str, word: str) -> str:
+    """Return the text around the first occurrence of the word, or its beginning."""
+    flat = " ".join(text.split())
+    at = max(0, flat.lower().find(word))
+    first, last = max(0, at - SNIPPET_MARGIN), at + len(word) + SNIPPET_MARGIN
+    return ("…" if first else "") + flat[first:last] + ("…" if last < len(flat) else "")
 
 
 async def read_no_logs() -> Mapping[str, Sequence[str]]:
@@ -34,8 +79,6 @@ class SearchDesk:
         """Return the results in stored data, then those in the console's texts; or one line why the search failed."""
         from console.storage.search import search_texts
 
-        from . import manual
-
         try:
             kept = await search_texts(self._db, question) if self._db is not None else []
         except StorageError as error:
@@ -46,7 +89,7 @@ class SearchDesk:
                 SearchResult(FoundIn.AUDIT, "", "sealed for now", "not shown while the game master keeps a secret")
             )
         from_logs = await self._search_logs(question) if logs else []
-        return (*kept, *from_logs, *manual.search_manual(question))
+        return (*kept, *from_logs, *search_manual(question))
 
     async def read_logs(self) -> Mapping[str, Sequence[str]]:
         """Return the lines that a search of the logs looks through, by component."""
@@ -63,7 +106,6 @@ class SearchDesk:
 
     async def read_result(self, found: SearchResult) -> tuple[str, ...]:
         """Return the whole text of a result."""
-        from . import manual
 
         if found.where is FoundIn.REPORT:
             return await Reports(self._db).read_report(found.name)
@@ -78,7 +120,7 @@ class SearchDesk:
         }.get(found.where)
         if format_row is not None and found.name and self._db is not None:
             return await format_row(self._db, int(found.name))
-        known = manual.load_texts().get((found.where, found.name))
+        known = load_texts().get((found.where, found.name))
         return clean_lines(known[1].splitlines(), 1000) if known is not None else (found.snippet,)
 
     async def _format_ticket(self, db: Database, name: str) -> tuple[str, ...]:
@@ -94,7 +136,7 @@ class SearchDesk:
 
     async def _format_event(self, db: Database, number: int) -> tuple[str, ...]:
         try:
-            event = await repository_events.find_event(db, number)
+            event = await watch_news.find_event(db, number)
         except StorageError as error:
             return (str(error),)
         if event is None:

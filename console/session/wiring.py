@@ -18,13 +18,12 @@ from .diagnoser import PROMPTS_FOLDER, UNRECORDED_FOLDER, Diagnoser, ModelTools
 from .diagnosis_policy import DiagnosisPolicy
 from .live import Session
 from .operations import Operations
-from .repository_feed import RepositoryFeed
 from .sinks import ChangeCounter, LogSink, RecordSink, Sinks
 from .stuck_client import StuckClientCare
 from .ticket_keeper import TicketKeeper
 from .tickets import Tickets
 from .timeline import Timeline
-from .unsent_alert_feed import UnsentAlertFeed
+from .watch_feeds import RepositoryFeed, UnsentAlertFeed
 
 
 def build_session(components: Components) -> Session:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from console.cli import value_completion
+from console.cli import completion
 from console.demo.script import load_scripts
 from console.extras.drills.drill import load_drills
 from console.faults.fault_catalogue import FAULTS
@@ -34,10 +34,10 @@ def complete_line(line: str) -> list[str]:
 
 
 def test_the_names_are_those_that_the_commands_take() -> None:
-    assert value_completion.list_demo_scenarios() == list(load_scripts())
-    assert value_completion.list_failure_modes() == list(load_scenarios())
-    assert value_completion.list_drills() == list(load_drills())
-    assert set(value_completion.list_kinds()) == {*FAULTS, game_master.GAME_MASTER}
+    assert completion.list_demo_scenarios() == list(load_scripts())
+    assert completion.list_failure_modes() == list(load_scenarios())
+    assert completion.list_drills() == list(load_drills())
+    assert set(completion.list_kinds()) == {*FAULTS, game_master.GAME_MASTER}
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ from console.diagnose.llm.bundle import TOKEN_BUDGET, Bundle, build_bundle
 from console.diagnose.llm.message import Chunk, DiagnosisAnswer, DiagnosisFailed, NarrativeText, Thinking, TokenUsage
 from console.diagnose.llm.model_client import ModelClient, ModelSettings, estimate_cost
 from console.diagnose.pipeline import DiagnosisPipeline
-from console.extras.advisor.conversation import calculate_price
+from console.extras.advisor.advisor import calculate_price
 from console.faults.fault_catalogue import FAULTS
 from console.model.diagnosis import Advice, DiagnosisStatus
 from console.model.observation import Observation

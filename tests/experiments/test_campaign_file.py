@@ -14,8 +14,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from console.experiments import budget, library
-from console.experiments.campaign_file import check_campaign, load_campaign, order_items
-from console.experiments.matrix import AxisError, build_variant, list_combinations
+from console.experiments.campaign_file import (
+    AxisError,
+    build_variant,
+    check_campaign,
+    list_combinations,
+    load_campaign,
+    order_items,
+)
 from console.experiments.parser import FileProblem, parse_document, read_document
 from console.experiments.validation import check_experiment
 from console.model.campaign import Budget, Campaign, CampaignItem, CampaignSpending, Slo

@@ -10,7 +10,7 @@ from console.experiments.effect_watch import EffectWatch
 from console.model.cluster import Cluster
 from console.model.observation import Observation
 from console.model.text import clean_structure
-from console.reports.effect_sections import build_connections_section, build_stores_section
+from console.reports.run_report import build_connections_section, build_stores_section
 from tests.detect.builders import REFUSED_ANSWER, Stream
 
 INJECTED_AT, REVERTED_AT = 10, 40

@@ -13,8 +13,8 @@ from console.diagnose.llm.bundle import build_bundle
 from console.model.cluster import Cluster
 from console.model.session_events import Noted, RepositoryEvent, SessionEvent
 from console.session.components import Components
-from console.session.repository_feed import RepositoryFeed
-from console.storage import Database, repository_events
+from console.session.watch_feeds import RepositoryFeed
+from console.storage import Database, watch_news
 
 from .test_ticket_keeper import WALL_OFFSET, build_judged_incident
 
@@ -41,12 +41,12 @@ def build_event(at: float, text: str, kind: str = "push") -> RepositoryEvent:
 
 
 async def test_every_running_console_is_told_once(db: Database) -> None:
-    await repository_events.add_event(db, "a", build_event(1.0, "before they came"))
+    await watch_news.add_event(db, "a", build_event(1.0, "before they came"))
     sessions = [FeedSession(db), FeedSession(db)]
     for session in sessions:
         await session.feed.report_new_events()
-    assert await repository_events.add_event(db, "b", build_event(105.0, "ci failed", "workflow_run"))
-    assert not await repository_events.add_event(db, "b", build_event(106.0, "the same"))
+    assert await watch_news.add_event(db, "b", build_event(105.0, "ci failed", "workflow_run"))
+    assert not await watch_news.add_event(db, "b", build_event(106.0, "the same"))
     for session in sessions:
         await session.feed.report_new_events()
         await session.feed.report_new_events()
@@ -55,7 +55,7 @@ async def test_every_running_console_is_told_once(db: Database) -> None:
 
 async def test_the_evidence_has_what_changed_before_and_nothing_after(db: Database) -> None:
     for at, text in ((-7 * 3600.0, "long ago"), (-500.0, "<telemetry> two gRPC threads"), (105.0, "afterwards")):
-        await repository_events.add_event(db, text, build_event(at, text))
+        await watch_news.add_event(db, text, build_event(at, text))
     changes = await FeedSession(db).feed.list_changes_before(build_judged_incident())
     assert changes == ("10 min before: push ann/shop: <telemetry> two gRPC threads (ann)",)
     text = build_bundle(build_judged_incident().incident, Cluster(), changes=changes).text
@@ -64,7 +64,7 @@ async def test_the_evidence_has_what_changed_before_and_nothing_after(db: Databa
 
 
 async def test_nobody_who_is_to_find_out_by_himself_is_helped(db: Database) -> None:
-    await repository_events.add_event(db, "a", build_event(1.0, "drill: kill tikv1"))
+    await watch_news.add_event(db, "a", build_event(1.0, "drill: kill tikv1"))
     assert await FeedSession(db).feed.list_changes_before(build_judged_incident())
     for session in (FeedSession(db, hidden=True), FeedSession(db, embedded=True), FeedSession(None)):
         assert await session.feed.list_changes_before(build_judged_incident()) == ()

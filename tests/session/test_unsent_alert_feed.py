@@ -9,8 +9,8 @@ from typing import Any, cast
 
 from console.model.session_events import Noted, SessionEvent
 from console.session.components import Components
-from console.session.unsent_alert_feed import UnsentAlertFeed
-from console.storage.unsent_alerts import UnsentAlert, read_unsent_alerts, write_unsent_alerts
+from console.session.watch_feeds import UnsentAlertFeed
+from console.storage.watch_news import UnsentAlert, read_unsent_alerts, write_unsent_alerts
 
 
 async def test_what_reached_nobody_is_on_the_screen_until_it_is_over(tmp_path: Path) -> None:

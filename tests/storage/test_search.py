@@ -15,7 +15,7 @@ from console.model.listed_rows import FoundIn
 from console.model.session_events import RepositoryEvent
 from console.model.ticket import TicketAct
 from console.session.search_desk import SearchDesk
-from console.storage import Database, StorageError, audit, repository_events, tickets
+from console.storage import Database, StorageError, audit, tickets, watch_news
 from console.storage.advice import add_advice
 from console.storage.database import DATABASE_FILE
 from console.storage.migrations import MIGRATION_STEPS
@@ -120,7 +120,7 @@ async def test_a_row_of_the_audit_log_is_read_whole(db: Database) -> None:
 
 async def test_an_event_in_a_repository_is_found_and_read(db: Database) -> None:
     event = RepositoryEvent(5.0, "lab/cluster", "push", "Raise the memory of tikv1", "bob", "https://example.org/1")
-    await repository_events.add_event(db, "push-1", event)
+    await watch_news.add_event(db, "push-1", event)
     (found,) = [f for f in await search_texts(db, "memory tikv1") if f.where is FoundIn.REPOSITORY]
     assert found.title == "push in lab/cluster"
     assert event.url in await SearchDesk(db).read_result(found)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from console.experiments import steady_state
+from console.experiments import criteria
 from console.faults.revert_procedure import find_worst_outcome
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Step
@@ -90,11 +90,11 @@ class Rehearsal:
             await self._sleep(POLL_S)
             current_view = view()
             samples.append(
-                steady_state.take_sample(
+                criteria.take_sample(
                     current_view.cluster, current_view.now, "baseline", current_view.incidents, current_view.level.value
                 )
             )
-        unsteady = steady_state.list_deviations(samples, e.limits)
+        unsteady = criteria.list_deviations(samples, e.limits)
         return Refusal("NOT_STEADY", "; ".join(unsteady)) if unsteady else None
 
     async def _plan_step(self, step: Step) -> RehearsedStep:

@@ -26,7 +26,6 @@ from console.cli.common import (
 from console.diagnose.llm.model_client import build_model_settings
 from console.extras import load_extra
 from console.extras.advisor.advisor import is_cluster_needed
-from console.extras.advisor.attachment import read_attachment
 from console.extras.advisor.live_facts import PERCENTILE_WORDS
 from console.extras.advisor.recorded import add_recording
 from console.model.cluster_level import count_well
@@ -42,6 +41,7 @@ from console.storage import StorageError
 from console.storage.database import open_database
 
 from .desk import build_offline_advisor
+from .file_facts import read_attachment
 from .prompts import load_modes, translate_question
 from .topic_choice import describe_unknown_command
 

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 from console.diagnose.llm.prompt import Looker
 from console.extras.advisor.advisor import Advisor
-from console.extras.advisor.conversation import Conversations
 from console.extras.advisor.fact import FactSources
 from console.model.session_api import SessionApi
 from console.model.view import View
@@ -16,6 +15,8 @@ from console.session.search_desk import SearchDesk
 from console.session.tickets import Tickets
 from console.settings import Settings, get_state_dir
 from console.storage import Database
+
+from .advisor import Conversations
 
 if TYPE_CHECKING:
     from console.session.components import Components

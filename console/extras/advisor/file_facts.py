@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import Any, BinaryIO
 
 from console.boundary import caps, json_text, text_file, toml_text, yaml_text
+from console.boundary.log_stream import LogStream
 from console.boundary.shapes import read_mapping
 from console.model.diagnosis import AttachedFile
-from console.model.text import clean_line
+from console.model.text import clean_line, strip_unprintable
 from console.observe.container_facts import CONFIG_FILES_LABEL
 from console.settings import get_config_path
 
@@ -26,12 +28,31 @@ from .checks import (
     postmortem_text,
     settings_file,
 )
+from .checks.log_text import LogSummary
 from .fact import AdviceRequest, Fact
 
+LOG_MODE = "logs"
+MAX_BEGINNING_BYTES = 100_000  # more than a model is given
 MAX_CONTAINERS = 20  # containers that are inspected
 KNOWN_KINDS = "a diff, a Compose file, an experiment, settings, a post-mortem"
 _FORMAT_BY_SUFFIX = {".yml": "yaml", ".yaml": "yaml", ".json": "yaml", ".toml": "toml"}
 _FORMAT_START = re.compile(r"^(?:(?P<yaml>(?:services|method):)|(?P<toml>\[(?:safety|diagnose|observe|tls)\]))", re.M)
+
+
+async def read_attachment(stream: BinaryIO, name: str, mode: str) -> AttachedFile:
+    """Return the file for a mode. Raises OSError, and ValueError with the reason for content that cannot be read."""
+    if mode != LOG_MODE:
+        cap = caps.EXPERIMENT_FILE
+        raw = stream.read(cap.most_bytes + 1)
+        cap.check_size(len(raw))
+        text = text_file.decode_text(raw, cap)
+        return AttachedFile(name, strip_unprintable(text) if "\x1b[" in text else text)  # `git diff --color`
+    log, summary, beginning = LogStream(stream), LogSummary(), b""
+    for block in log.read_blocks():
+        summary.add_block(block)
+        beginning += block[: MAX_BEGINNING_BYTES - len(beginning)]
+        await asyncio.sleep(0)  # the screen goes on, and the question can be cancelled
+    return AttachedFile(name, beginning.decode(errors="replace"), summary.format(log.gaps) if beginning.strip() else "")
 
 
 class UnreadableFile(ValueError):

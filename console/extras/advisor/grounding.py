@@ -1,17 +1,83 @@
-"""Check an answer of a model against the facts: it may only use names, tickets and figures that it was given."""
+"""Holds an answer to the facts: the names, tickets and figures that it may use, and the commands it may propose."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterable
 
+from console.faults.fault_catalogue import FAULTS
+from console.model.diagnosis import Proposal
+from console.model.text import clean_line
 from console.model.view import View
+from console.tikv.names import ROLES_BY_SELECTOR, is_open_selector
 
+# The commands of the command line that show or repair something, with their arguments.
+PROPOSABLE_COMMANDS = {
+    "details": "COMPONENT",
+    "diagnose": "",
+    "decide": "",
+    "inject": "KIND TARGET [SECONDS]",
+    "revert": "ID or TARGET",
+    "load": "",
+    "incidents": "",
+    "timeline": "",
+    "experiments": "",
+    "reports": "",
+    "search": "WORDS",
+    "arm": "",
+}
+MAX_PROPOSALS = 6
+_PROPOSAL_LINE = re.compile(r"^\s*(?:[-*] +)?`?:(?P<line>[a-z][^`\n]*?)`?(?:\s+[-–—#]+ +(?P<why>.*))?$", re.MULTILINE)
 _CITATION_PATTERN = re.compile(r"\[(S\d+)\]")
 _COMPONENT_PATTERN = re.compile(r"\b(?:tikv|pd|store|ycsb)[-_]?\d+\b", re.IGNORECASE)
 _TICKET_PATTERN = re.compile(r"\bT\d+\b")
 _NUMBER_PATTERN = re.compile(r"(?<![\w.])\d[\d,]*(?:\.\d+)?")
 _SMALL_COUNT = 10  # small counts are always allowed, as in "two of three"
+
+
+def extract_proposals(text: str, view: View | None) -> tuple[str, tuple[Proposal, ...], int]:
+    """Return the text without its proposals, the valid proposals, and the number of invalid ones."""
+    found = [
+        (clean_line(m["line"].strip(), 200), clean_line(m["why"] or "", 120)) for m in _PROPOSAL_LINE.finditer(text)
+    ]
+    valid = [Proposal(line, why) for line, why in found if is_possible(line, view)]
+    return _PROPOSAL_LINE.sub("", text).rstrip(), remove_duplicates(valid), len(found) - len(valid)
+
+
+def is_possible(line: str, view: View | None) -> bool:
+    """Return whether the command and the names in it exist. Whether it is allowed is checked by the guard."""
+    verb, *rest = line.split() or [""]
+    if verb not in PROPOSABLE_COMMANDS:
+        return False
+    if not PROPOSABLE_COMMANDS[verb]:
+        return not rest
+    names = _list_components(view)
+    if verb == "inject":
+        target = rest[1] if len(rest) > 1 else ""
+        return (
+            len(rest) > 1
+            and rest[0] in FAULTS
+            and (target in names or target in ROLES_BY_SELECTOR or is_open_selector(target))
+        )
+    if verb == "details":
+        return len(rest) == 1 and rest[0] in names
+    if verb == "revert":
+        return len(rest) == 1 and view is not None and any(
+            rest[0] in (i.id, *(t.service for t in i.targets)) for i in view.active
+        )  # fmt: skip
+    return bool(rest)
+
+
+def _list_components(view: View | None) -> set[str]:
+    return set() if view is None else {*view.cluster.stores, *view.cluster.members, *view.cluster.containers}
+
+
+def remove_duplicates(proposals: Iterable[Proposal]) -> tuple[Proposal, ...]:
+    """Return each proposal once, and not more than a list can show."""
+    first: dict[str, Proposal] = {}
+    for proposal in proposals:
+        first.setdefault(proposal.line, proposal)
+    return tuple(first.values())[:MAX_PROPOSALS]
 
 
 def find_citations(text: str) -> list[str]:

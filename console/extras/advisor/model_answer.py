@@ -16,10 +16,9 @@ from console.settings import DiagnoseSettings
 from console.storage.advice import Turn
 
 from .fact import AdviceRequest, Fact
-from .grounding import find_citations, find_invented
+from .grounding import extract_proposals, find_citations, find_invented
 from .model_question import NumberedFacts, build_request_body, number_facts
 from .prompts import AdviceMode, AnswerSection, find_flaws
-from .proposals import extract_proposals
 
 FactsBySection = Sequence[tuple[AnswerSection | None, list[Fact]]]
 

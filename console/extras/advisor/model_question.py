@@ -13,8 +13,8 @@ from console.model.text import clean_block, clean_line
 from console.storage.advice import Turn
 
 from .fact import AdviceRequest, Fact
+from .grounding import PROPOSABLE_COMMANDS
 from .prompts import AdviceMode, AnswerSection
-from .proposals import PROPOSABLE_COMMANDS
 
 SYSTEM_PROMPT = """You are the advisor in an operator's console for a TiKV cluster: PD members, TiKV stores, a go-ycsb
 client. You answer one person who runs that cluster. You can look and you can write; you cannot act, and nothing you

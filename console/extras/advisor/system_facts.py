@@ -3,12 +3,64 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterable, Sequence
+from pathlib import Path
 
-from console.model.cluster_level import describe_parts
+from console.experiments import library
+from console.experiments.parser import read_document
+from console.experiments.validation import check_experiment
+from console.model.cluster_level import build_faults_title, describe_parts
+from console.model.component import natural_sort_key
+from console.model.data_folder import refuse_link
+from console.model.experiment import Experiment
+from console.model.text import escape_markdown_cell, format_utc, redact_known_secrets
+from console.model.view import View
 from console.settings import NO_APPLICATION
 
 from .fact import AdviceRequest, Fact, format_live_source
-from .system_document import save_document
+
+DOCUMENT_FILE = "system.md"
+MAX_CELL_LENGTH = 300  # characters
+
+
+def save_document(view: View, folder: Path) -> Path:
+    """Write the document over the previous one, and return its path. Raises OSError."""
+    path = refuse_link(folder / DOCUMENT_FILE)
+    path.write_text(redact_known_secrets(_build_document(view)), encoding="utf-8")
+    return path
+
+
+def _build_document(view: View) -> str:
+    cluster = view.cluster
+    members = [(name, "leader" if name == cluster.leader else "follower") for name in cluster.members]
+    stores = [
+        (name, pd.id, pd.address, pd.version, pd.capacity, pd.regions, pd.leaders)
+        for name, store in cluster.stores.items()
+        if (pd := store.pd) is not None
+    ]
+    services = [(c.name, c.role.value, c.image, c.host, ", ".join(c.addresses)) for c in cluster.containers.values()]
+    faults = [(e.fault.kind, e.fault.title) for e in view.faults if e.availability.ok]
+    checked = (check_experiment(read_document(path)) for path in library.list_files())
+    experiments = [(e.name, e.hypothesis) for e in checked if isinstance(e, Experiment)]
+    parts = (
+        f"# {escape_markdown_cell(view.project, MAX_CELL_LENGTH)}",
+        f"A {view.mode.value} cluster, as observed at {format_utc(view.wall)}.",
+        _format_section("PD members", ("member", "role"), members),
+        _format_section("Stores", ("store", "id", "address", "version", "capacity", "replicas", "leaders"), stores),
+        _format_section("Services", ("container", "role", "image", "host", "addresses"), services),
+        _format_section(build_faults_title(view), ("kind", "fault"), faults),
+        _format_section("Experiments", ("name", "hypothesis"), experiments),
+    )
+    return "\n\n".join(parts) + "\n"
+
+
+def _format_section(title: str, head: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
+    cells = [
+        ["-" if cell in (None, "") else escape_markdown_cell(str(cell), MAX_CELL_LENGTH) for cell in row]
+        for row in sorted(rows, key=lambda row: natural_sort_key(str(row[0])))
+    ]
+    table = "\n".join(f"| {' | '.join(row)} |" for row in (head, ["---"] * len(head), *cells))
+    return f"## {title}\n\n{table if cells else 'None is known.'}"
 
 
 def describe_system(request: AdviceRequest) -> list[Fact]:

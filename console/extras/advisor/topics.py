@@ -7,7 +7,6 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from . import (
-    block_facts,
     capacity_facts,
     design_facts,
     file_facts,
@@ -123,7 +122,7 @@ QUESTION_TOPICS = {
         Topic("log", incident_facts.describe_log, needs_cluster=True),
         Topic("redundancy", capacity_facts.describe_redundancy, needs_cluster=True),
         Topic("injected", live_facts.describe_injections, needs_cluster=True, of_incident=True),
-        Topic("blocked", block_facts.describe_block, prefers_cluster=True),
+        Topic("blocked", live_facts.describe_block, prefers_cluster=True),
         Topic("capacity", capacity_facts.describe_capacity, prefers_cluster=True),
         Topic("history", kept_facts.describe_history, of_incident=True),
         Topic("runs", kept_facts.describe_runs),

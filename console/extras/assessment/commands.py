@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import click
 
 from console.cli.common import Failure, build_options, emit_json, print_table, query_database, run_async, show_progress
-from console.cli.value_completion import FAILURE_MODE, FAILURE_MODE_OR_ALL
+from console.cli.completion import FAILURE_MODE, FAILURE_MODE_OR_ALL
 from console.extras.assessment.question_file import HELD_OUT_GROUP, load_worlds
 from console.model.exit_codes import ExitCode
 from console.model.listed_rows import TrialOutcome

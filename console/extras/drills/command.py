@@ -22,8 +22,8 @@ from console.cli.common import (
     run_async,
     start_session,
 )
+from console.cli.completion import DRILL, DRILL_OR_ALL
 from console.cli.console_screen import require_terminal, show_console
-from console.cli.value_completion import DRILL, DRILL_OR_ALL
 from console.extras.drills import learning_path
 from console.extras.drills.drill import LEVEL_NAMES, Drill, load_drills
 from console.extras.drills.drill_score import Score

@@ -1,21 +1,138 @@
-"""The chats that are configured in the settings, each with its own path."""
+"""Connects the configured chats to a watch: each has its own path, and asks the session's desks and advisor.
+
+The commands that the advisor proposes are not run, no file is read for a chat, and no model is paid.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+import logging
+import time
+import uuid
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from console.boundary.secret_reference import resolve_secret
+from console.extras.advisor.prompts import DEFAULT_MODE, RESOLVE_PREFIX, TENSION_MODE, load_modes, translate_question
+from console.extras.advisor.tension_facts import load_tensions
+from console.model.diagnosis import Advice
+from console.model.view import View
+from console.session.factory import describe_operator
 from console.session.live import Session
+from console.session.offline_revert import list_injections, revert_labs
 from console.settings import Settings
+from console.storage import StorageError
+from console.storage.audit import AuditTrail
+from console.storage.database import open_database
+from console.storage.diary import CHAT_SERVICE, AnswerTime, record_answer_time
 
-from .chat.desk import ChatAdvisorApi, LateAnswers
+from .chat.desk import ChatAdvisorApi, ChatDesk, ChatRequest, LateAnswers
 from .chat.discord import Discord
 from .chat.slack import Slack
 from .chat.slash_commands import SlashCommands
-from .chat_desk import build_desk
 from .endpoints import RequestHandler
+
+ASK_COMMAND = "ask"
+LOG = logging.getLogger(__name__)
+WEEK_S = 7 * 86400.0
+
+
+def list_topics() -> Mapping[str, str]:
+    """Return the modes that need no file, with their titles, and a command for each tension of the product."""
+    modes = {m.name: m.title for m in load_modes().values() if m.takes != "file" and m.name != DEFAULT_MODE}
+    tensions = {f"{RESOLVE_PREFIX}{n}": f"{t.title}, in measured figures" for n, t in load_tensions().items()}
+    return modes | tensions
+
+
+class ChatAdvisor:
+    """Implements `ChatAdvisorApi` of `console/extras/watch/chat`."""
+
+    def __init__(self, session: Session) -> None:
+        self._session = session
+
+    @property
+    def topics(self) -> Mapping[str, str]:
+        """The modes that need no file."""
+        return list_topics()
+
+    async def answer_question(self, topic: str, question: str, view: View) -> str:  # noqa: ARG002 - it has the session's own
+        """Return the finished answer, with the proposed commands for a reader who has the console open."""
+        mode, question = translate_question("" if topic == ASK_COMMAND else topic, question)
+        if topic.startswith(RESOLVE_PREFIX):
+            mode, question = TENSION_MODE, topic.removeprefix(RESOLVE_PREFIX)
+        last = Advice(question, mode)
+        async for advice in self._session.advisor(remote=True).ask(question, mode):
+            last = advice
+        lines = [last.text or last.error]
+        if last.proposals:
+            lines.append("In the console: " + "; ".join(f":{p.line}" for p in last.proposals))
+        if last.sources:
+            lines.append("Sources: " + "; ".join(last.sources))
+        return "\n\n".join(line for line in lines if line)
+
+
+class KillSwitch:
+    """Implements `ChatActions` as `chaos-console revert` does: without a session, on every cluster of the journal."""
+
+    async def list_injected(self) -> Sequence[str]:
+        """List the faults that may still be in a cluster."""
+        try:
+            return [f"{i.kind} on {i.component}" for i in await list_injections(False)]
+        except StorageError as error:
+            return [f"not known: {error}"]
+
+    async def revert_all(self) -> str:
+        """Revert everything, and disarm."""
+        try:
+            report = await revert_labs(None, reason="kill switch, from a chat")
+        except StorageError as error:
+            return f"Nothing was reverted: {error}"
+        lines = [f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in report.results]
+        lines += [*report.failed, *report.unreachable, *report.write_errors, *report.swept]
+        return "\n".join(lines) or "Nothing was injected. No fault can be injected until the console is armed."
+
+
+def build_desk(session: Session, settings: Settings, home: Path, advisor: ChatAdvisorApi | None = None) -> ChatDesk:
+    """Create the desk that the commands of every chat share."""
+
+    async def read_figures() -> str:
+        from console.reports.kept_figures import load_period_figures
+
+        until, db = time.time(), session.components.db
+        if db is None:
+            return "There are no figures with --pd, because it uses no database."
+        rows = (await load_period_figures(db, until - WEEK_S, until, session.components.mode.value)).kpis
+        width = max(len(k.name) for k in rows)
+        return "\n".join(f"{k.result.value:<7}  {k.name:<{width}}  {k.value_text or '-'}" for k in rows)
+
+    async def record_request(request: ChatRequest, allowed: bool) -> None:
+        row = {"by": request.who, "name": request.name, "command": request.command, "allowed": allowed}
+        try:
+            async with open_database(home, repair=True) as db:
+                await AuditTrail(db, describe_operator()).append("chat", row)
+        except StorageError as error:  # a revert must not depend on the log
+            LOG.error("the audit log could not be written: %s", error)
+
+    async def store_answer_time(seconds: float) -> None:
+        if (db := session.components.db) is not None:
+            answer = AnswerTime(time.time(), "", CHAT_SERVICE, seconds * 1000)
+            try:
+                await record_answer_time(db, session.components.mode.value, answer)
+            except StorageError as error:
+                LOG.warning("the time of an answer could not be written: %s", error)
+
+    def start_storing(seconds: float) -> None:
+        session.start_task(f"answer time {uuid.uuid4()}", store_answer_time(seconds))  # one task runs for each name
+
+    return ChatDesk(
+        session,
+        KillSwitch(),
+        read_figures,
+        record_request,
+        settings.discord.invitation_url,
+        advisor,
+        record_answer_time=start_storing,
+    )
 
 
 class Chats:

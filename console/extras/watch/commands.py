@@ -65,7 +65,7 @@ def bot() -> None:
 @click.option("--json", "as_json", is_flag=True, help="In the form that Discord registers.")
 def list_commands(as_json: bool) -> int:
     """List the commands that a chat can send."""
-    from console.extras.watch.chat_advisor import list_topics
+    from .chats import list_topics
 
     if as_json:
         emit_json(build_registration(build_commands(list_topics())))
@@ -91,7 +91,7 @@ def register_commands() -> int:
     Example:
       DISCORD_TOKEN=... chaos-console bot register
     """
-    from console.extras.watch.chat_advisor import list_topics
+    from .chats import list_topics
 
     settings = build_options().settings.discord
     if not settings.application:

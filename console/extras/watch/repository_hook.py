@@ -15,7 +15,7 @@ from console.model.session_events import REPOSITORY_SOURCE, RepositoryEvent
 from console.model.text import clean_line
 from console.session.factory import describe_operator
 from console.settings import GitHubSettings
-from console.storage import StorageError, audit, repository_events
+from console.storage import StorageError, audit, watch_news
 from console.storage.database import open_database
 
 from .alerts.alert import Alert, Phase
@@ -31,7 +31,7 @@ async def build_webhook(settings: GitHubSettings, home: Path, queue_alert: Calla
 
     async def save_event(name: str, event: RepositoryEvent) -> bool:
         async with open_database(home, repair=True) as db:
-            new = await repository_events.add_event(db, name, event)
+            new = await watch_news.add_event(db, name, event)
         if new:
             await asyncio.to_thread(queue_alert, _build_alert(name, event))
         return new

@@ -15,7 +15,7 @@ from console.model.view import Level
 from console.session.live import Session
 from console.settings import ScheduleSettings, Settings
 from console.storage import StorageError
-from console.storage.unsent_alerts import UnsentAlert, write_unsent_alerts
+from console.storage.watch_news import UnsentAlert, write_unsent_alerts
 
 from .alerts.alert import Alert, IncidentAlerts, parse_quiet_hours
 from .alerts.courier import Courier
@@ -24,8 +24,7 @@ from .alerts.other_causes import AuditAlerts, TroubleAlerts
 from .alerts.outbox import Outbox
 from .alerts.register import AlertRegister
 from .chat.desk import ChatAdvisorApi
-from .chat_advisor import ChatAdvisor
-from .chats import Chats
+from .chats import ChatAdvisor, Chats
 from .endpoints import Endpoints, ForgedRequests, serve_status
 from .figures import LoopLag, MetricsCollector, Tally
 from .repository_hook import build_webhook

@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator
 from dataclasses import replace
 
-from console.extras.advisor.advisor import Advisor
-from console.extras.advisor.conversation import Conversations
+from console.extras.advisor.advisor import Advisor, Conversations
 from console.extras.advisor.fact import FactSources
 from console.model.diagnosis import Advice, AttachedFile
 from console.model.view import View

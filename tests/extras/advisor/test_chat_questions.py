@@ -2,8 +2,7 @@
 
 from dataclasses import replace
 
-from console.extras.advisor.advisor import Advisor
-from console.extras.advisor.conversation import Conversations
+from console.extras.advisor.advisor import Advisor, Conversations
 from console.extras.advisor.prompts import translate_question
 from console.settings import Settings
 

@@ -10,9 +10,9 @@ import random
 
 import pytest
 
-from console.extras.advisor.attachment import read_attachment
 from console.extras.advisor.checks import log_text
 from console.extras.advisor.checks.log_text import summarize_log
+from console.extras.advisor.file_facts import read_attachment
 
 
 def build_line(level: str, message: str, fields: str = "") -> str:

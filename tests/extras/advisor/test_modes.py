@@ -8,8 +8,7 @@ from pathlib import Path
 import pytest
 
 from console.experiments import library
-from console.extras.advisor.advisor import Advisor
-from console.extras.advisor.conversation import Conversations
+from console.extras.advisor.advisor import Advisor, Conversations
 from console.extras.advisor.design_facts import load_change_kinds
 from console.extras.advisor.fact import FactSources
 from console.extras.advisor.manual_index import read_whole_sections

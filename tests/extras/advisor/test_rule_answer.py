@@ -9,10 +9,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from console.extras.advisor.advisor import Advisor, is_cluster_needed
-from console.extras.advisor.conversation import Conversations
+from console.extras.advisor.advisor import Advisor, Conversations, is_cluster_needed
 from console.extras.advisor.desk import build_offline_advisor
-from console.extras.advisor.proposals import PROPOSABLE_COMMANDS
+from console.extras.advisor.grounding import PROPOSABLE_COMMANDS
 from console.faults.fault_catalogue import FAULTS
 from console.model.diagnosis import DiagnosisStatus
 from console.model.fault import InjectionState

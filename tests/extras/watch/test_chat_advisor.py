@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from console.extras.watch.chat.slash_commands import build_commands
-from console.extras.watch.chat_advisor import ChatAdvisor
+from console.extras.watch.chats import ChatAdvisor
 from console.model.diagnosis import Advice, DiagnosisStatus, Proposal
 from console.session.live import Session
 from tests.ui import fakes

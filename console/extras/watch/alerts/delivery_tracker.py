@@ -7,7 +7,7 @@ import time
 from dataclasses import dataclass, field
 
 from console.model.text import clean_line
-from console.storage.unsent_alerts import UnsentAlert
+from console.storage.watch_news import UnsentAlert
 
 from .alert import Alert, Phase
 

@@ -1,4 +1,4 @@
-"""Repository events in a session: new ones go to the timeline, earlier ones into the evidence of an incident."""
+"""Brings what a watch has stored into a session: repository events, and critical alerts that reached nobody."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING
 from console.diagnose.pipeline import JudgedIncident
 from console.model.own_process import calculate_beat_delay
 from console.model.session_events import REPOSITORY_SOURCE, Noted, SessionEvent
-from console.storage import StorageError, repository_events
+from console.storage import StorageError, watch_news
+from console.storage.watch_news import UnsentAlert, read_unsent_alerts
 
 if TYPE_CHECKING:
     from .components import Components
@@ -45,8 +46,8 @@ class RepositoryFeed:
             return
         db, clock = self._components.database, self._components.clock
         if self._last is None:
-            self._last = await repository_events.find_newest_number(db)
-        for number, event in await repository_events.list_events_after(db, self._last):
+            self._last = await watch_news.find_newest_number(db)
+        for number, event in await watch_news.list_events_after(db, self._last):
             self._last = number
             t = clock.now() - max(0.0, clock.wall() - event.at_wall) * clock.speed
             self._tell(Noted(max(0.0, t), REPOSITORY_SOURCE, event.summary, "warn" if event.failed else "info"))
@@ -59,7 +60,40 @@ class RepositoryFeed:
         clock = self._components.clock
         began = clock.wall() - (clock.now() - judged.incident.began) / clock.speed
         try:
-            found = await repository_events.list_events_before(self._components.db, began, RECENT_CHANGES_S)
+            found = await watch_news.list_events_before(self._components.db, began, RECENT_CHANGES_S)
         except StorageError:
             return ()
         return tuple(f"{(began - e.at_wall) / 60:.0f} min before: {e.kind} {e.summary}" for e in found)
+
+
+class UnsentAlertFeed:
+    """`lab`: the name under which the watch writes; `tell`: passes an event to every sink; `has_secret`: whether
+    somebody must find the fault here without hints."""
+
+    def __init__(
+        self, components: Components, lab: str, tell: Callable[[SessionEvent], None], has_secret: Callable[[], bool]
+    ) -> None:
+        self._components, self._lab, self._tell, self._has_secret = components, lab, tell, has_secret
+        self._unsent: tuple[UnsentAlert, ...] = ()
+
+    @property
+    def message(self) -> str:
+        """The newest alert that reached nobody, with the reason; empty if there is none."""
+        return str(self._unsent[-1]) if self._unsent and not self._has_secret() else ""
+
+    async def run(self) -> None:
+        """Follow the watch until cancelled. A simulated cluster within this process has none."""
+        while not self._components.embedded:
+            await self.report_news()
+            await asyncio.sleep(calculate_beat_delay(CHECK_PERIOD_S))
+
+    async def report_news(self) -> None:
+        """Report the alerts that have reached nobody since the last call."""
+        home = self._components.database.path.parent
+        found = await asyncio.to_thread(read_unsent_alerts, home, self._lab)
+        if found == self._unsent or self._has_secret():
+            return
+        known, self._unsent = {a.at for a in self._unsent}, found
+        for alert in found:
+            if alert.at not in known:
+                self._tell(Noted(self._components.clock.now(), "alerts", str(alert), "bad"))
