@@ -159,6 +159,9 @@ def run_sequence(seed: int) -> SequenceResult:
         counts.update((kind, f"{kind}_right") if is_right else (kind,))
         if not is_right and kind != "unfelt":
             mistakes.append(f"{step}: {_describe_incident(told) if told else 'no incident'}")
+    if (held := run.world.pd.schedule.slow_hold.store) is not None:  # PD keeps a store that was slow without leaders
+        eviction = FaultWord.EVICTION, run.world.stores[held].name
+        left = [j for j in left if (j.diagnosis.fault, j.diagnosis.component) != eviction]
     renamed = [names for names in run.sure_names.values() if len(names) > 1]
     counts.update(without_cause=len(left), renamed=len(renamed))
     mistakes += [f"without a cause: {_describe_incident(j)}" for j in left]
