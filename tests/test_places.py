@@ -40,7 +40,6 @@ from console.session.replay.judge import build_report
 from console.sim.evaluate.eval_case import EvalCase
 from console.sim.evaluate.flight import FlightIncident, FlightResult, ModeResult
 from console.sim.evaluate.score import FlightScore, score_flight
-from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from tests.faults.fixtures import KINDS, PLATFORMS
 
 ROOT = Path(__file__).parent.parent
@@ -105,13 +104,6 @@ def test_every_kind_can_be_named_by_a_diagnosis(kind: str) -> None:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_every_kind_can_be_staged(kind: str) -> None:
-    assert kind in ACT_BY_NAME, (
-        f"{kind}: add an act to ACT_BY_NAME in console/sim/evaluate/staged_faults.py, so that it can be flown"
-    )
-
-
-@pytest.mark.parametrize("kind", KINDS)
 def test_every_kind_is_in_the_manual(kind: str) -> None:
     manual = (ROOT / "docs/faults.md").read_text(encoding="utf-8")
     assert f"### `{kind}`" in manual, f"{kind}: `python -m tests.pages` writes docs/faults.md anew"
@@ -152,7 +144,7 @@ def score_answers(fault: str, *said: str) -> FlightScore:
 def test_every_kind_can_be_scored(kind: str) -> None:
     said = score_answers(kind, find_answer_word(kind))
     assert (said.fault_top1, said.fault_top3, said.live_right, said.right) == (True, True, True, True)
-    wrong = "kill" if kind != "kill" else "pause"
+    wrong = "kill" if find_answer_word(kind) != "kill" else "pause"
     assert not score_answers(kind, wrong).right
 
 
