@@ -9,16 +9,20 @@ import math
 import signal
 import sys
 import time
-from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coroutine, Iterable, Iterator, Sequence
+from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from console.model.component import SERVER_ROLES
 from console.model.exit_codes import ExitCode
+from console.model.observation import Reach
 from console.model.own_process import pause_garbage_collection
 from console.model.platform import OpenError, format_kube_address
 from console.model.quantity import parse_quantity
 from console.model.text import clean_line, clean_structure, describe_not_found
+from console.settings import SettingsError, get_state_dir, load_settings
 
 if TYPE_CHECKING:
     from console.model.cluster import Cluster
@@ -167,7 +171,6 @@ def build_options(
     """Build a session's options from the command line and the settings file. `simulate`: a simulated cluster may be
     used if no cluster was named and none is found. Raises Failure."""
     from console.session.options import Options
-    from console.settings import SettingsError, load_settings
 
     if pd and (sim or project):
         raise Failure("--pd observes PD alone; it cannot be combined with --sim or --project", ExitCode.USAGE)
@@ -259,6 +262,16 @@ async def start_session(options: Options) -> Session:
     return session
 
 
+@asynccontextmanager
+async def run_session(options: Options, close_reason: str) -> AsyncIterator[Session]:
+    """Start a session for a block, and close it however the block ends. Raises Failure."""
+    session = await start_session(options)
+    try:
+        yield session
+    finally:
+        await session.close(close_reason)
+
+
 async def wait_until_observed(session: Session, timeout_s: float = 15.0, *, well_is_enough: bool = False) -> bool:
     """Wait until the engine (or PD, if there is no engine) and the stores have answered; return False on timeout.
 
@@ -267,7 +280,6 @@ async def wait_until_observed(session: Session, timeout_s: float = 15.0, *, well
     """
 
     from console.model.cluster_level import has_fresh_answers, is_console_delayed
-    from console.model.component import SERVER_ROLES
     from console.model.component_health import judge_components, list_silent
 
     def is_well(cluster: Cluster) -> bool:
@@ -323,7 +335,6 @@ def list_source_errors(cluster: Cluster) -> list[str]:
 def _list_unobserved_stores(session: Session) -> list[str]:
     """List the stores that PD has not named yet, or whose status port has not been probed."""
     from console.model.component_health import has_votes, is_leftover
-    from console.model.observation import Reach
 
     cluster = session.view().cluster
     return [
@@ -368,7 +379,6 @@ def print_table(rows: Iterable[Sequence[object]], head: Sequence[str]) -> None:
 
 async def query_database(query: Callable[[Database], Awaitable[T]]) -> T:
     """Open the database and return the query's answer. Raises Failure if the database cannot be used."""
-    from console.settings import get_state_dir
     from console.storage import StorageError
     from console.storage.database import open_database
 

@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING, Any
 
 from console.model.exit_codes import ExitCode
 from console.model.own_process import pause_garbage_collection
-from console.model.text import describe_not_found
+from console.model.text import clean_line, describe_not_found
 from console.model.theme_names import THEME_NAMES
+from console.settings import ScreenSettings, get_config_path, get_state_dir
 
 from .common import Failure
 
 if TYPE_CHECKING:
     from console.model.view import DrillEntry
-    from console.settings import ScreenSettings
     from console.ui.app import ConsoleApp
 
 
@@ -29,8 +29,6 @@ def check_screen_settings(screen: ScreenSettings) -> None:
 
 def find_mistake(screen: ScreenSettings) -> str:
     """Return one line about the first mistake, or an empty text."""
-    from console.settings import get_config_path
-
     wrong = next(_iterate_mistakes(screen), "")
     return f"{get_config_path()}: {wrong}" if wrong else ""
 
@@ -120,7 +118,6 @@ def show_console(
 def _show_prompt(app: ConsoleApp, text: str) -> None:
     """Show what a credential plugin prints: in the footer, and in the timeline, which has room for all of it."""
     from console.model.session_events import Noted
-    from console.model.text import clean_line
     from console.session.live import Session
 
     lines = [clean_line(line.strip()) for line in text.splitlines() if line.strip()]
@@ -140,7 +137,6 @@ def _spawn_revert() -> None:
 def read_theme() -> str | None:
     """Return the theme chosen last time, if any."""
     from console.boundary import caps, text_file
-    from console.settings import get_state_dir
 
     try:
         return text_file.read_file(get_state_dir() / "theme", caps.SETTINGS_FILE).decode().strip() or None
@@ -151,7 +147,6 @@ def read_theme() -> str | None:
 def save_theme(name: str) -> None:
     """Store the chosen theme for the next start. A data folder that cannot be written is ignored."""
     from console.model.data_folder import refuse_link
-    from console.settings import get_state_dir
 
     try:
         get_state_dir().mkdir(parents=True, exist_ok=True, mode=0o700)

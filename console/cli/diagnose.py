@@ -27,7 +27,7 @@ from .common import (
     emit_json,
     print_table,
     run_async,
-    start_session,
+    run_session,
     wait_until_judged,
     wait_until_observed,
 )
@@ -95,8 +95,7 @@ async def _diagnose_incident(
 ) -> tuple[Diagnosis, DiagnosisRun] | None:
     """Return the rules' diagnosis and the finished run. The former is printed at once if a model is asked."""
     options.settings.diagnose.auto = "off"  # only the chosen incident is diagnosed, and no other interrupts that
-    session = await start_session(options)
-    try:
+    async with run_session(options, "the diagnosis is done") as session:
         await wait_until_observed(session)
         if not await session.wait_until(lambda: bool(session.judged), seconds):
             return None
@@ -117,8 +116,6 @@ async def _diagnose_incident(
             lambda: not session.diagnoser.streaming, session.policy.max_answer_s + EVIDENCE_TIMEOUT_S
         )
         return rules, session.diagnoser.run or run
-    finally:
-        await session.close("the diagnosis is done")
 
 
 def _to_data(d: Diagnosis) -> dict[str, Any]:
@@ -227,8 +224,7 @@ async def _is_injected(session: Session, judged: JudgedIncident) -> bool | None:
 
 
 async def _list_incidents(options: Any, seconds: float) -> tuple[list[dict[str, Any]], View]:
-    session = await start_session(options)
-    try:
+    async with run_session(options, "the incidents are listed") as session:
         complete = await wait_until_observed(session)
         await asyncio.sleep(seconds)
         if complete:
@@ -251,5 +247,3 @@ async def _list_incidents(options: Any, seconds: float) -> tuple[list[dict[str, 
             if j.incident.id in listed
         ]
         return found, session.view()
-    finally:
-        await session.close("the incidents are listed")

@@ -4,22 +4,27 @@ from __future__ import annotations
 
 import os
 import shlex
+import shutil
 import sys
-from typing import TYPE_CHECKING
 
 import click
 
-if TYPE_CHECKING:
-    from console.storage import Database
-
+from console.diagnose.llm.model_client import NO_MODEL_REASON, build_model_settings
 from console.faults.platform import DoctorCheck, find_platform
+from console.model.data_folder import can_others_write
 from console.model.exit_codes import ExitCode
 from console.model.platform import OpenError, PlatformError
 from console.model.text import clean_line
 from console.settings import Settings, SettingsError, get_config_path, get_state_dir, load_settings
+from console.storage import Database, StorageError
+from console.storage.database import open_database
+from console.storage.folder import find_network_type
+from console.storage.journal import list_unacknowledged_damages
+from console.storage.labs import is_ended_simulation, list_labs_with_live
 from console.tikv.tls import TlsError
 
 from .common import address_option, build_kube_address, emit_json, run_async
+from .console_screen import find_mistake
 
 
 @click.command()
@@ -45,8 +50,6 @@ def doctor(docker_host: str | None, kube: str | None, namespace: str | None, clu
 
 
 def _check_machine() -> list[DoctorCheck]:
-    import shutil
-
     size = shutil.get_terminal_size()
     lines = [DoctorCheck("python", sys.version_info >= (3, 11), sys.version.split()[0], "3.11 or newer is needed")]
     forced = [v for v in ("COLUMNS", "LINES") if v in os.environ]
@@ -77,12 +80,6 @@ async def _check_platform(address: str) -> list[DoctorCheck]:
 
 
 async def _check_storage() -> list[DoctorCheck]:
-    from console.model.data_folder import can_others_write
-    from console.storage import StorageError
-    from console.storage.database import open_database
-
-    from .console_screen import find_mistake
-
     lines = []
     try:
         wrong = find_mistake(load_settings().screen)
@@ -102,10 +99,6 @@ async def _check_storage() -> list[DoctorCheck]:
 
 
 async def _check_journal(db: Database) -> list[DoctorCheck]:
-    from console.storage.folder import find_network_type
-    from console.storage.journal import list_unacknowledged_damages
-    from console.storage.labs import is_ended_simulation, list_labs_with_live
-
     problem = f"{db.path}: {db.unwritable}"
     lines = [
         DoctorCheck("journal", not db.unwritable, problem if db.unwritable else str(db.path), "nothing can be injected")
@@ -127,8 +120,6 @@ async def _check_journal(db: Database) -> list[DoctorCheck]:
 
 
 def _check_model() -> DoctorCheck:
-    from console.diagnose.llm.model_client import NO_MODEL_REASON, build_model_settings
-
     try:
         model = build_model_settings(load_settings().diagnose)
     except SettingsError:

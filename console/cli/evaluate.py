@@ -4,20 +4,27 @@ from __future__ import annotations
 
 import json
 import time
+from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 
+from console.diagnose.llm.model_client import NO_MODEL_REASON, ModelSettings, build_model_settings
+from console.faults.fault_catalogue import FAULTS
 from console.model.exit_codes import ExitCode
+from console.model.observation import LAB
+from console.observe.record import RecordError, read_record
+from console.observe.record_truth import list_injections
+from console.sim.evaluate import record_score
+from console.sim.evaluate.record_score import RecordScore
+from console.sim.scenarios import load_scenarios
 
 from .common import Failure, Number, build_options, emit_json, run_async
 
 if TYPE_CHECKING:
-    from console.diagnose.llm.model_client import ModelSettings
     from console.sim.evaluate.eval_case import EvalCase
     from console.sim.evaluate.flight import FlightResult
-    from console.sim.evaluate.record_score import RecordScore
 
 QUICK_SEEDS, FULL_SEEDS = 1, 3
 SEQUENCES_PER_SEED = 12
@@ -104,7 +111,6 @@ def evaluate(
 
 def _build_cases(ids: tuple[str, ...], seeds: list[int], *, quick: bool, steady: float, style: Any) -> list[EvalCase]:
     from console.sim.evaluate import eval_case, harness
-    from console.sim.scenarios import load_scenarios
 
     by_id = load_scenarios()
     unknown = next((i for i in ids if i not in by_id), None)
@@ -130,8 +136,6 @@ def _print_progress(done: int, total: int, flown: FlightResult) -> None:
 
 
 def _require_model() -> ModelSettings:
-    from console.diagnose.llm.model_client import NO_MODEL_REASON, build_model_settings
-
     model = build_model_settings(build_options().settings.diagnose)
     if not model.is_available:
         raise Failure(f"the model cannot be asked: {NO_MODEL_REASON}", ExitCode.UNREACHABLE)
@@ -139,9 +143,7 @@ def _require_model() -> ModelSettings:
 
 
 def _add_model_diagnoses(result: dict[str, Any], flown: list[FlightResult], model: ModelSettings) -> None:
-    from dataclasses import asdict
 
-    from console.faults.fault_catalogue import FAULTS
     from console.sim.evaluate import model_diagnosis
     from console.sim.evaluate.score import score_flight, summarize_flights
 
@@ -162,8 +164,6 @@ def _add_model_diagnoses(result: dict[str, Any], flown: list[FlightResult], mode
 def _score_records(places: tuple[Path, ...], blind: bool, as_json: bool) -> int:
     """Compare flight records of real clusters with what is expected of them. They are never counted together with
     simulated flights."""
-    from console.sim.evaluate import record_score
-
     result: dict[str, Any] = {}
     for mode in ("data-plane",) if blind else ("host-aware", "data-plane"):
         records = [_score_record(path, mode == "data-plane") for place in places for path in _list_record_files(place)]
@@ -190,11 +190,7 @@ def _list_record_files(place: Path) -> list[Path]:
 
 
 def _score_record(path: Path, blind: bool) -> RecordScore:
-    from console.model.observation import LAB
-    from console.observe.record import RecordError, read_record
-    from console.observe.record_truth import list_injections
     from console.session.replay.judge import build_report
-    from console.sim.evaluate import record_score
 
     try:
         record, expected = read_record(path), record_score.read_expectations(path.parent)

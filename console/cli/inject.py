@@ -33,6 +33,7 @@ from .common import (
     print_table,
     read_only_option,
     run_async,
+    run_session,
     start_session,
     wait_until_observed,
 )
@@ -91,14 +92,11 @@ def faults(as_json: bool, **given: Any) -> int:
 
 
 async def _list_faults(options: Options) -> Any:
-    session = await start_session(options)
-    try:
+    async with run_session(options, "the catalogue was shown") as session:
         if session.why_simulated:
             click.echo(f"chaos-console: using a simulated cluster: {session.why_simulated}", err=True)
         await session.operations.check_availability()
         return session.operations.faults
-    finally:
-        await session.close("the catalogue was shown")
 
 
 def parse_params(pairs: tuple[str, ...], fault: Fault) -> dict[str, float]:
@@ -230,8 +228,7 @@ async def _require_observed(session: Session) -> None:
 async def _inject_and_leave(
     options: Options, request: InjectionRequest, dry_run: bool
 ) -> tuple[Injection, ...] | Refusal | Preview:
-    session = await start_session(options)
-    try:
+    async with run_session(options, "injected and left to the watchdog") as session:
         if not dry_run and session.components.actor is not None:
             session.components.actor.prepare_injection(request.kind)
         await _require_observed(session)
@@ -239,8 +236,6 @@ async def _inject_and_leave(
             await _wait_for_rates(session, request.kind)
             return await session.operations.preview(request)
         return await session.operations.inject(request)
-    finally:
-        await session.close("injected and left to the watchdog")
 
 
 async def _wait_for_rates(session: Session, kind: str) -> None:

@@ -19,7 +19,7 @@ from .common import (
     emit_json,
     print_table,
     run_async,
-    start_session,
+    run_session,
     wait_until_judged,
     wait_until_observed,
 )
@@ -55,8 +55,7 @@ def regions(as_json: bool, **given: Any) -> int:
 
 
 async def _read_cluster(options: Any) -> Cluster:
-    session = await start_session(options)
-    try:
+    async with run_session(options, "the regions were listed") as session:
         if await wait_until_observed(session, OBSERVE_TIMEOUT_S):
             await wait_until_judged(session)
         check_answered(session.view())
@@ -65,8 +64,6 @@ async def _read_cluster(options: Any) -> Cluster:
         if cluster.region_list.at is None:
             raise Failure(f"PD does not list its regions ({cluster.region_list.error})", ExitCode.UNREACHABLE)
         return cluster
-    finally:
-        await session.close("the regions were listed")
 
 
 def _to_data(health: RegionHealth) -> dict[str, Any]:

@@ -20,8 +20,8 @@ from .common import (
     emit_json,
     print_table,
     run_async,
+    run_session,
     show_progress,
-    start_session,
     wait_until_observed,
 )
 from .console_screen import require_terminal, show_console
@@ -125,12 +125,9 @@ def record(as_json: bool, seconds: float | None, **given: Any) -> int:
 
 
 async def _record_session(options: Any, seconds: float) -> str:
-    session = await start_session(options)
-    try:
+    async with run_session(options, "the recording is done") as session:
         await wait_until_observed(session)
         await session.components.clock.sleep(seconds)
-    finally:
-        await session.close("the recording is done")
     recording = session.components.recording
     if recording is None or recording.error:
         reason = recording.error if recording else f"nothing was recorded: {session.components.no_record_reason}"

@@ -11,6 +11,7 @@ import click
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.model.own_process import pause_garbage_collection
+from console.model.platform import PlatformError
 from console.model.theme_names import THEME_NAMES
 
 from .common import Failure, Number, build_options, cluster_options, run_async
@@ -72,7 +73,6 @@ def run(read_only: bool, theme: str | None, no_mouse: bool, fps: float, web: boo
 def _log_in_before_screen(address: str) -> None:
     """Let the platform ask its questions while the terminal is free. Raises Failure."""
     from console.faults.platform import find_platform
-    from console.model.platform import PlatformError
 
     try:
         platform = find_platform(address)

@@ -23,7 +23,7 @@ from .common import (
     print_table,
     query_database,
     run_async,
-    start_session,
+    run_session,
 )
 
 CONTAINERS_TIMEOUT_S = 15.0
@@ -75,14 +75,11 @@ async def _read_logs(options: Options) -> tuple[Mapping[str, Sequence[str]], str
 
     if options.pd:
         return {}, "the components' logs were not searched: --pd gives no access to them"
-    session = await start_session(options)
-    try:
+    async with run_session(options, "the logs are read") as session:
         await session.wait_until(lambda: bool(session.view().cluster.containers), CONTAINERS_TIMEOUT_S)
         view = session.view()
         check_answered(view)
         lines = await session.desks.search.read_logs()
-    finally:
-        await session.close("the logs are read")
     if not lines:
         return {}, "the components' logs were not searched: none could be read"
     unread = ", ".join(sorted(view.cluster.containers.keys() - lines.keys()))

@@ -36,7 +36,7 @@ from .common import (
     list_source_errors,
     print_table,
     run_async,
-    start_session,
+    run_session,
     wait_until_judged,
     wait_until_observed,
 )
@@ -91,8 +91,7 @@ def status(as_json: bool, workload: bool, seconds: float, least_s: float, **give
 
 
 async def _observe_cluster(options: Any, least_s: float, timeout_s: float, workload: bool) -> tuple[View, bool]:
-    session = await start_session(options)
-    try:
+    async with run_session(options, "status was shown") as session:
         await asyncio.sleep(least_s)
         deadline = time.monotonic() + timeout_s
         if complete := await wait_until_observed(session, timeout_s):
@@ -101,8 +100,6 @@ async def _observe_cluster(options: Any, least_s: float, timeout_s: float, workl
         if workload:  # a client may print a line every ten seconds, and a rate needs two lines
             await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), 30.0)
         return session.view(), complete
-    finally:
-        await session.close("status was shown")
 
 
 def _has_heard_of_hosts(session: Session) -> bool:

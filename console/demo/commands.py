@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from console.cli.common import Failure, Seconds, build_options, cluster_options, run_async, start_session
+from console.cli.common import Failure, Seconds, build_options, cluster_options, run_async, run_session, start_session
 from console.cli.completion import DEMO_SCENARIO, TARGET
 from console.cli.console_screen import require_terminal, show_console
 from console.cli.result_output import send_run_report
@@ -202,13 +202,10 @@ def _play_simulated(script: Script, target: str, timeout: float, **given: Any) -
 async def _play_in_lines(options: Any, script: Script, way: Any) -> int:
     from console.demo.chaos_demo import play_and_store
 
-    session = await start_session(options)
-    try:
+    async with run_session(options, "the demo has ended") as session:
         click.echo(f"{session.components.mode.value} cluster {clean_line(session.components.project, 100)}")
         code, _ = await play_and_store(session, options.home, script, way(_LinePrinter().print_line), _report_unsaved)
         return code
-    finally:
-        await session.close("the demo has ended")
 
 
 def _report_unsaved(error: Exception) -> None:

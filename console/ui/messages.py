@@ -2,87 +2,81 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from textual.message import Message
 
 from console.model.fault import InjectionRequest
 from console.model.ticket import TicketAct
 
 
+@dataclass(eq=False)
 class Notice(Message):
     """A message for the operator. `tone`: good, warn, bad or info."""
 
-    def __init__(self, text: str, tone: str = "info") -> None:
-        super().__init__()
-        self.text = text
-        self.tone = tone
+    text: str
+    tone: str = "info"
 
 
 class Intent(Message):
     """A request to the session."""
 
 
+@dataclass(eq=False)
 class PreviewRequested(Intent):
     """Preview an injection."""
 
-    def __init__(self, request: InjectionRequest) -> None:
-        super().__init__()
-        self.request = request
+    request: InjectionRequest
 
 
+@dataclass(eq=False)
 class InjectRequested(Intent):
     """Inject a fault."""
 
-    def __init__(self, request: InjectionRequest) -> None:
-        super().__init__()
-        self.request = request
+    request: InjectionRequest
 
 
+@dataclass(eq=False)
 class RevertRequested(Intent):
     """Revert one injection."""
 
-    def __init__(self, injection: str) -> None:
-        super().__init__()
-        self.injection = injection
+    injection: str
 
 
 class DecidingTestRequested(Intent):
     """Run the test that decides between two explanations."""
 
 
+@dataclass(eq=False)
 class ArmRequested(Intent):
     """Allow injections again, with the reason for the audit log."""
 
-    def __init__(self, reason: str) -> None:
-        super().__init__()
-        self.reason = reason
+    reason: str
 
 
+@dataclass(eq=False)
 class TicketActRequested(Intent):
     """Acknowledge, hold, resolve or note a ticket, or draft its post-mortem."""
 
-    def __init__(self, ticket: str, act: TicketAct, text: str = "") -> None:
-        super().__init__()
-        self.ticket = ticket
-        self.act = act
-        self.text = text
+    ticket: str
+    act: TicketAct
+    text: str = ""
 
 
 class TicketsChanged(Message):
     """A ticket was changed by this console: screens that show tickets load them again."""
 
 
+@dataclass(eq=False)
 class CommandEntered(Message):
     """A line of the command line was entered."""
 
-    def __init__(self, text: str) -> None:
-        super().__init__()
-        self.text = text
+    text: str
 
 
+@dataclass(eq=False)
 class FilterChanged(Message):
     """The text of a filter while it is typed; `done` once it was entered."""
 
-    def __init__(self, text: str, done: bool = False) -> None:
-        super().__init__()
-        self.text = text
-        self.done = done
+    text: str
+    done: bool = False

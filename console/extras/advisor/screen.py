@@ -108,6 +108,8 @@ class AdviceScreen(ConsoleScreen):
 
     CSS_PATH = find_style_sheets("advice")
     BINDINGS = build_bindings(Where.PAIR)
+    MAIN_LIST = ProposalList
+    PLACES = (Where.ADVICE, Where.PAIR, Where.OVER, Where.SCREEN)
 
     def __init__(self, question: str, ticket: str = "") -> None:
         super().__init__()
@@ -123,15 +125,8 @@ class AdviceScreen(ConsoleScreen):
         self.call_after_refresh(self.ask_question, self.question)
 
     @property
-    def main_list(self) -> Listing:
-        return self.query_one(ProposalList)
-
-    @property
     def ticket_id(self) -> str:
         return self.ticket
-
-    def list_places(self) -> tuple[Where, ...]:
-        return (Where.ADVICE, Where.PAIR, Where.OVER, Where.SCREEN)
 
     def ask_question(self, question: str) -> None:
         """Ask another question; an answer that is still being written is cancelled."""

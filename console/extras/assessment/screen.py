@@ -108,17 +108,12 @@ class TrialScreen(LoadedScreen):
 
     CSS_PATH = find_style_sheets("trial")
     BINDINGS = build_bindings(Where.PAIR)
+    MAIN_LIST = TrialList
+    PLACES = (Where.TRIAL, Where.PAIR, Where.OVER, Where.SCREEN)
 
     def compose_body(self) -> ComposeResult:
         yield TrialList()
         yield TrialText()
-
-    @property
-    def main_list(self) -> Listing:
-        return self.query_one(TrialList)
-
-    def list_places(self) -> tuple[Where, ...]:
-        return (Where.TRIAL, Where.PAIR, Where.OVER, Where.SCREEN)
 
     async def _load_data(self) -> None:
         session, shown = self.console.session, self.query_one(TrialList)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from dataclasses import dataclass
 
 from textual import events, on
 from textual.app import ComposeResult
@@ -26,13 +27,12 @@ from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row
 
 
+@dataclass(eq=False)
 class FieldFilled(Message):
     """A field was filled in."""
 
-    def __init__(self, name: str, text: str) -> None:
-        super().__init__()
-        self.name = name
-        self.text = text
+    name: str
+    text: str
 
 
 class FieldPrompt(Prompt):
@@ -221,14 +221,12 @@ class DrillScreen(ConsoleScreen):
 
     CSS_PATH = find_style_sheets("drill")
     BINDINGS = build_bindings(Where.PAIR)
+    MAIN_LIST = DrillForm
+    PLACES = (Where.DRILL, Where.PAIR, Where.OVER, Where.SCREEN)
 
     def compose_body(self) -> ComposeResult:
         yield DrillQuestion().data_bind(ConsoleScreen.view)
         yield DrillForm().data_bind(ConsoleScreen.view)
-
-    @property
-    def main_list(self) -> Listing:
-        return self.query_one(DrillForm)
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         if self.view.drill is None:
@@ -247,9 +245,6 @@ class DrillScreen(ConsoleScreen):
         form.drills = await asyncio.to_thread(self.console.list_drills)
         form.rebuild()
         form.move_cursor(1)
-
-    def list_places(self) -> tuple[Where, ...]:
-        return (Where.DRILL, Where.PAIR, Where.OVER, Where.SCREEN)
 
     @on(Listing.Chosen)
     async def _open_field(self, message: Listing.Chosen) -> None:

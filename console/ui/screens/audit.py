@@ -94,6 +94,8 @@ class AuditScreen(LoadedScreen):
 
     CSS_PATH = find_style_sheets("audit")
     BINDINGS = build_bindings(Where.PAIR)
+    MAIN_LIST = AuditList
+    PLACES = (Where.AUDIT, Where.PAIR, Where.OVER, Where.SCREEN)
 
     def compose_body(self) -> ComposeResult:
         yield AuditList()
@@ -102,13 +104,6 @@ class AuditScreen(LoadedScreen):
     def set_up(self) -> None:
         super().set_up()
         self.run_worker(self._verify_chain(), name="audit seals", group="audit seals")
-
-    @property
-    def main_list(self) -> Listing:
-        return self.query_one(AuditList)
-
-    def list_places(self) -> tuple[Where, ...]:
-        return (Where.AUDIT, Where.PAIR, Where.OVER, Where.SCREEN)
 
     async def _verify_chain(self) -> None:
         session, shown = self.console.session, self.query_one(AuditList)

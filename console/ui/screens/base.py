@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, ClassVar, cast
 
 from textual import events, on
 from textual.app import ComposeResult
@@ -35,6 +35,8 @@ class ConsoleScreen(Screen[None], inherit_bindings=False):
 
     BINDINGS = build_bindings(Where.SCREEN)
     AUTO_FOCUS = ""
+    MAIN_LIST: ClassVar[type[Listing] | None] = None
+    PLACES: ClassVar[tuple[Where, ...]] = (Where.OVER, Where.SCREEN)
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
     quiet: reactive[int] = reactive(0, repaint=False, init=False)
 
@@ -57,12 +59,12 @@ class ConsoleScreen(Screen[None], inherit_bindings=False):
 
     def list_places(self) -> tuple[Where, ...]:
         """Return the places whose keys work here, for footer and help, the most specific first."""
-        return (Where.OVER, Where.SCREEN)
+        return self.PLACES
 
     @property
     def main_list(self) -> Listing | None:
         """The list that `/` filters, if any."""
-        return None
+        return self.query_one(self.MAIN_LIST) if self.MAIN_LIST else None
 
     @property
     def ticket_id(self) -> str:

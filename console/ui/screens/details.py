@@ -28,7 +28,7 @@ from console.ui.vantage_words import (
 )
 from console.ui.widgets.board import Board
 from console.ui.widgets.chart import draw_sparkline
-from console.ui.widgets.listing import Listing, draw_frame, is_match
+from console.ui.widgets.listing import draw_frame, is_match
 from console.ui.widgets.log_listing import LogEntry, LogListing
 
 from .base import ConsoleScreen
@@ -235,6 +235,8 @@ class DetailsScreen(ConsoleScreen):
     """The screen for `enter` on a component. It loads new data every two seconds while the log is followed."""
 
     CSS_PATH = find_style_sheets("details")
+    MAIN_LIST = LogTail
+    PLACES = (Where.DETAILS, Where.OVER, Where.SCREEN)
 
     def __init__(self, component: str, only_log: bool = False) -> None:
         super().__init__()
@@ -249,13 +251,6 @@ class DetailsScreen(ConsoleScreen):
         super().set_up()
         self.load_details()
         self.set_interval(RELOAD_PERIOD_S, self._reload_if_followed)
-
-    @property
-    def main_list(self) -> Listing:
-        return self.query_one(LogTail)
-
-    def list_places(self) -> tuple[Where, ...]:
-        return (Where.DETAILS, Where.OVER, Where.SCREEN)
 
     def _reload_if_followed(self) -> None:
         playback = self.view.playback

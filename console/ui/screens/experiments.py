@@ -34,6 +34,7 @@ class RunScreen(ConsoleScreen):
 
     CSS_PATH = find_style_sheets("run")
     BINDINGS = build_bindings(Where.RUN)
+    PLACES = (Where.RUN, Where.OVER, Where.SCREEN, Where.LIST)
 
     def __init__(self, entry: ExperimentEntry) -> None:
         super().__init__()
@@ -46,9 +47,6 @@ class RunScreen(ConsoleScreen):
     @property
     def main_list(self) -> Listing:
         return self._course
-
-    def list_places(self) -> tuple[Where, ...]:
-        return (Where.RUN, Where.OVER, Where.SCREEN, Where.LIST)
 
     def watch_view(self, old: View, new: View) -> None:
         super().watch_view(old, new)
@@ -130,6 +128,8 @@ class ExperimentsScreen(ConsoleScreen):
 
     CSS_PATH = find_style_sheets("experiments")
     BINDINGS = build_bindings(Where.PAIR)
+    MAIN_LIST = ExperimentList
+    PLACES = (Where.EXPERIMENTS, Where.PAIR, Where.OVER, Where.SCREEN)
 
     def __init__(self) -> None:
         super().__init__()
@@ -160,13 +160,6 @@ class ExperimentsScreen(ConsoleScreen):
     def watch_view(self, old: View, new: View) -> None:
         super().watch_view(old, new)
         self.call_after_refresh(self._show_selected)
-
-    @property
-    def main_list(self) -> Listing:
-        return self.query_one(ExperimentList)
-
-    def list_places(self) -> tuple[Where, ...]:
-        return (Where.EXPERIMENTS, Where.PAIR, Where.OVER, Where.SCREEN)
 
     def set_filter(self, wanted: str) -> None:
         super().set_filter(wanted)

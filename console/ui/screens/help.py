@@ -82,16 +82,14 @@ def arrange_in_columns(blocks: list[list[Line]], half: int) -> list[Line]:
 class HelpScreen(ConsoleScreen):
     """The screen for `?`."""
 
+    MAIN_LIST = HelpList
+
     def __init__(self, places: tuple[Where, ...]) -> None:
         super().__init__()
         self._places = places
 
     def compose_body(self) -> ComposeResult:
         yield HelpList(self._places, self.console.keymap)
-
-    @property
-    def main_list(self) -> Listing:
-        return self.query_one(HelpList)
 
     def action_help(self) -> None:
         self.go_back()

@@ -6,6 +6,7 @@ Below the list are the findings of the selected incident and the history of its 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 
 from textual import on
 from textual.app import ComposeResult
@@ -121,12 +122,11 @@ class IncidentList(Listing):
     BINDINGS = build_bindings(Where.INCIDENTS)
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
 
+    @dataclass(eq=False)
     class ActRequested(Message):
         """A request to change the selected ticket."""
 
-        def __init__(self, act: TicketAct) -> None:
-            super().__init__()
-            self.act = act
+        act: TicketAct
 
     def __init__(self) -> None:
         super().__init__(id="incidents")
@@ -222,6 +222,8 @@ class IncidentsScreen(LoadedScreen):
 
     CSS_PATH = find_style_sheets("incidents")
     BINDINGS = build_bindings(Where.PAIR)
+    MAIN_LIST = IncidentList
+    PLACES = (Where.INCIDENTS, Where.PAIR, Where.OVER, Where.SCREEN)
 
     def compose_body(self) -> ComposeResult:
         yield IncidentList().data_bind(ConsoleScreen.view)
@@ -232,16 +234,9 @@ class IncidentsScreen(LoadedScreen):
         self.call_after_refresh(self._show_selected)
 
     @property
-    def main_list(self) -> Listing:
-        return self.query_one(IncidentList)
-
-    @property
     def ticket_id(self) -> str:
         ticket = self.query_one(IncidentList).find_ticket(self.query_one(IncidentList).cursor)
         return ticket.id if ticket is not None else ""
-
-    def list_places(self) -> tuple[Where, ...]:
-        return (Where.INCIDENTS, Where.PAIR, Where.OVER, Where.SCREEN)
 
     async def _load_data(self) -> None:
         session = self.console.session

@@ -81,16 +81,11 @@ class KpisScreen(LoadedScreen):
     RELOAD_PERIOD_S = 30.0
     CSS_PATH = find_style_sheets("audit")
     BINDINGS = build_bindings(Where.FIGURES)
+    MAIN_LIST = KpiList
+    PLACES = (Where.FIGURES, Where.OVER, Where.SCREEN)
 
     def compose_body(self) -> ComposeResult:
         yield KpiList()
-
-    @property
-    def main_list(self) -> Listing:
-        return self.query_one(KpiList)
-
-    def list_places(self) -> tuple[Where, ...]:
-        return (Where.FIGURES, Where.OVER, Where.SCREEN)
 
     def action_window(self, step: int) -> None:
         """Choose a longer or a shorter period."""

@@ -188,17 +188,12 @@ class ReportsScreen(LoadedScreen):
 
     CSS_PATH = find_style_sheets("reports")
     BINDINGS = build_bindings(Where.PAIR)
+    MAIN_LIST = ReportList
+    PLACES = (Where.REPORTS, Where.PAIR, Where.OVER, Where.SCREEN)
 
     def compose_body(self) -> ComposeResult:
         yield ReportList()
         yield Reading()
-
-    @property
-    def main_list(self) -> Listing:
-        return self.query_one(ReportList)
-
-    def list_places(self) -> tuple[Where, ...]:
-        return (Where.REPORTS, Where.PAIR, Where.OVER, Where.SCREEN)
 
     def set_filter(self, wanted: str) -> None:
         super().set_filter(wanted)

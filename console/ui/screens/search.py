@@ -102,6 +102,8 @@ class SearchScreen(ConsoleScreen):
 
     CSS_PATH = find_style_sheets("search")
     BINDINGS = build_bindings(Where.PAIR)
+    MAIN_LIST = FoundList
+    PLACES = (Where.SEARCH, Where.PAIR, Where.OVER, Where.SCREEN)
 
     def __init__(self, question: str) -> None:
         super().__init__()
@@ -117,13 +119,6 @@ class SearchScreen(ConsoleScreen):
 
     def _start_search(self) -> None:
         self.run_worker(self._run_search(), name="search", group="search")
-
-    @property
-    def main_list(self) -> Listing:
-        return self.query_one(FoundList)
-
-    def list_places(self) -> tuple[Where, ...]:
-        return (Where.SEARCH, Where.PAIR, Where.OVER, Where.SCREEN)
 
     async def _run_search(self) -> None:
         session, shown = self.console.session, self.query_one(FoundList)

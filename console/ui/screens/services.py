@@ -84,16 +84,11 @@ class ServicesScreen(LoadedScreen):
     """The screen for `o`. It checks the services when it opens and every fifteen seconds."""
 
     RELOAD_PERIOD_S = 15.0
+    MAIN_LIST = ServiceList
+    PLACES = (Where.SERVICES, Where.OVER, Where.SCREEN)
 
     def compose_body(self) -> ComposeResult:
         yield ServiceList()
-
-    @property
-    def main_list(self) -> Listing:
-        return self.query_one(ServiceList)
-
-    def list_places(self) -> tuple[Where, ...]:
-        return (Where.SERVICES, Where.OVER, Where.SCREEN)
 
     async def _load_data(self) -> None:
         session, shown = self.console.session, self.query_one(ServiceList)

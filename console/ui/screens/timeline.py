@@ -11,7 +11,6 @@ from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.panes.strip import build_event_line, filter_events
 from console.ui.styled_text import Line, line
-from console.ui.widgets.listing import Listing
 from console.ui.widgets.log_listing import LogEntry, LogListing
 
 from .base import ConsoleScreen
@@ -48,12 +47,8 @@ class EventList(LogListing):
 class TimelineScreen(ConsoleScreen):
     """The screen for `t`."""
 
+    MAIN_LIST = EventList
+    PLACES = (Where.EVENTS, Where.OVER, Where.SCREEN)
+
     def compose_body(self) -> ComposeResult:
         yield EventList().data_bind(ConsoleScreen.view)
-
-    @property
-    def main_list(self) -> Listing:
-        return self.query_one(EventList)
-
-    def list_places(self) -> tuple[Where, ...]:
-        return (Where.EVENTS, Where.OVER, Where.SCREEN)

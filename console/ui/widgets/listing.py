@@ -126,21 +126,19 @@ class Listing(Board, can_focus=True):
     BINDINGS = build_bindings(Where.LIST)
     follows_end = False  # whether the list follows its end from the beginning
 
+    @dataclass(eq=False)
     class Chosen(Message):
         """A row was chosen with enter or a double click."""
 
-        def __init__(self, listing: Listing, key: str) -> None:
-            super().__init__()
-            self.listing = listing
-            self.key = key
+        listing: Listing
+        key: str
 
+    @dataclass(eq=False)
     class Moved(Message):
         """Another row was selected."""
 
-        def __init__(self, listing: Listing, key: str) -> None:
-            super().__init__()
-            self.listing = listing
-            self.key = key
+        listing: Listing
+        key: str
 
     def __init__(self, *, id: str | None = None, classes: str | None = None) -> None:  # noqa: A002
         super().__init__(id=id, classes=classes)
