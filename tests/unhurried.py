@@ -11,7 +11,7 @@ import sys
 from collections.abc import Callable
 
 from console.cli.main import run
-from console.extras.drills import deed_watch
+from console.extras.drills import drill_score as deed_watch
 from console.faults import guard
 from console.model import cluster_level
 from console.observe import pd, tikv

@@ -17,7 +17,7 @@ from console.reports import weekly_letter
 from console.reports.kept_figures import DEMO_TYPE, format_kpi_table, load_period_figures
 from console.reports.markup import format_plain_text
 from console.reports.period_report import build_period_report, draw_plot
-from console.reports.week_context import load_week_context
+from console.reports.weekly_letter import load_week_context
 
 from .common import Failure, emit_json, print_table, query_database, run_async
 from .experiment_runs import list_stored_runs

@@ -35,11 +35,10 @@ from console.tikv.pd_client import PdClient, discover_members, parse_pd_url, use
 from console.tikv.tls import TlsError
 
 from .components import Components
-from .flight_recorder import Recording
+from .flight_recorder import Recording, remove_old_records
 from .keeper import Keeper
 from .live import Session
 from .options import Options
-from .record_retention import remove_old_records
 from .wiring import build_session
 
 RECORD_FOLDER = "records"

@@ -1,26 +1,114 @@
-"""The flight record of a session: its place, and the handling of a full disk."""
+"""The flight records of sessions: their place, a full disk, compression, and the removal of unneeded old ones."""
 
 from __future__ import annotations
 
+import contextlib
+import fcntl
+import gzip
+import logging
 import os
 import re
+import shutil
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from console.model.data_folder import make_private_folder
 from console.model.observation import LAB, Observation
-from console.observe.record import RecordWriter, find_file
+from console.observe.record import PACKED_SUFFIX, RecordWriter, find_file, list_parts, list_records
+from console.settings import RecordSettings
+from console.storage.folder import is_in_use
 
-from .record_retention import compress_ended_records, compress_part, lock_record
-
+LOG = logging.getLogger(__name__)
+DAY_S = 86_400.0
+FRESH_S = 600.0
+COMPRESSION_LEVEL = 4
 FLUSH_PERIOD_S = 1.0
 MAX_NAME_LENGTH = 80  # characters of the project in a file's name
 START_DELAY_S = 5.0  # the start of a session needs the processor itself
 _UNSAFE_CHARACTERS = re.compile(r"[^\w-]+", re.ASCII)  # the name of a project comes from container labels
+
+
+def remove_old_records(folder: Path, settings: RecordSettings, needed: Collection[str]) -> None:
+    """Remove the records that are too many, too old or take too much space, oldest first, each with its further parts.
+
+    `needed`: the files that a ticket, a run or a report names. They stay, as does every record that a process still
+    writes: it holds a lock on the first part. Without locks (some network file systems) every record counts as written.
+    """
+    kept_bytes = 0
+    for number, first in enumerate(reversed(list_records(folder)), 2):  # the record that is about to begin is number 1
+        parts = list_parts(first)
+        size, changed = _measure(parts)
+        kept_bytes += size
+        is_surplus = settings.keep is not None and number > settings.keep
+        is_old = time.time() - changed > settings.days * DAY_S
+        is_too_much = kept_bytes > settings.total_megabytes * 1_000_000
+        is_needed = str(first).removesuffix(PACKED_SUFFIX) in needed
+        if (is_surplus or is_old or is_too_much) and not is_needed and not is_in_use(first):
+            kept_bytes -= size
+            for part in parts:
+                part.unlink(missing_ok=True)
+
+
+def lock_record(path: Path) -> int:
+    """Mark a record as open until the returned file descriptor is closed. Raises OSError."""
+    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except OSError:
+        os.close(descriptor)
+        raise
+    return descriptor
+
+
+def compress_ended_records(folder: Path) -> None:
+    """Compress the records that nobody writes any more. A fresh one stays as it is for whoever has just made it."""
+    for first in list_records(folder):
+        parts = list_parts(first)
+        if time.time() - _measure(parts)[1] > FRESH_S and not is_in_use(first):
+            for part in (p for p in parts if p.suffix != PACKED_SUFFIX):
+                if (lock := compress_part(part)) is not None:
+                    os.close(lock)
+
+
+def compress_part(part: Path) -> int | None:
+    """Replace a closed part by a compressed one. Returns a descriptor that holds the lock of the new file; None if the
+    part stays as it is, as on a full disk."""
+    unfinished = part.with_name(f".{part.name}.part")  # left by a process that ended here, and used again by the next
+    try:
+        descriptor = os.open(unfinished, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    except OSError:
+        return None
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)  # another process may be compressing it
+    except OSError:
+        os.close(descriptor)
+        return None
+    try:
+        with part.open("rb") as plain, os.fdopen(descriptor, "wb", closefd=False) as raw:
+            raw.truncate()
+            with gzip.GzipFile(part.name, "wb", COMPRESSION_LEVEL, raw) as packed:
+                shutil.copyfileobj(plain, packed)
+        os.fsync(descriptor)
+        shutil.copystat(part, unfinished)  # its age decides when it is removed
+        unfinished.rename(part.with_name(part.name + PACKED_SUFFIX))
+        part.unlink()
+    except OSError as error:
+        LOG.info("%s stays uncompressed: %s", part, error)
+        with contextlib.suppress(OSError):
+            unfinished.unlink()
+        os.close(descriptor)
+        return None
+    return descriptor
+
+
+def _measure(parts: list[Path]) -> tuple[int, float]:
+    """Return the size of a record in bytes and the time of its last change; a part may vanish meanwhile."""
+    found = [p.stat() for p in parts if p.exists()]
+    return sum(s.st_size for s in found), max((s.st_mtime for s in found), default=0.0)
 
 
 class Recording:

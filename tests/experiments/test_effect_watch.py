@@ -6,7 +6,7 @@ import pytest
 
 from console.cluster import fold
 from console.experiments.criteria import RunMeasures, parse_criterion
-from console.experiments.effect_watch import EffectWatch
+from console.experiments.run_state import EffectWatch
 from console.model.cluster import Cluster
 from console.model.observation import Observation
 from console.model.text import clean_structure

@@ -24,7 +24,7 @@ from console.diagnose.llm.answer import parse_answer
 from console.diagnose.llm.message import DiagnosisFailed, Message
 from console.experiments import campaign_file, library, parser, validation
 from console.experiments.parser import describe_content
-from console.extras.converters.converter import convert_documents
+from console.extras.converters.importer import convert_documents
 from console.extras.watch.chat.desk import LateAnswers
 from console.extras.watch.chat.discord import Discord
 from console.extras.watch.github import webhook as github

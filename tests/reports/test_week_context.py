@@ -4,8 +4,7 @@ from dataclasses import replace
 
 from console.model.ticket import TicketState
 from console.reports.kept_figures import PeriodFigures
-from console.reports.week_context import WEEK_S, WeekContext
-from console.reports.weekly_letter import build_text
+from console.reports.weekly_letter import WEEK_S, WeekContext, build_text
 from console.storage.diary import WatchedTime
 from console.storage.runs import StoredRun
 from console.storage.trials import TrialResult

@@ -6,8 +6,7 @@ import time
 from pathlib import Path
 
 from console.model.listed_rows import KpiResult
-from console.session.audit_reader import AuditReader
-from console.session.desks import DAY_S, KpiReader
+from console.session.desks import DAY_S, AuditReader, KpiReader
 from console.storage import Database, audit, diary
 from console.storage.diary import WatchedTime
 

@@ -10,7 +10,7 @@ from console.model.cluster import Cluster, Store, StoreMetrics
 from console.model.diagnosis import Contest
 from console.model.view import ComponentDetails
 from console.observe.addresses import ComponentAddresses
-from console.session.discriminating_test import run_deciding_test
+from console.session.contests import run_deciding_test
 
 
 def build_contest(probe: str) -> Contest:

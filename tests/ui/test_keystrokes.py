@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from console.ui.terminal.keystrokes import MAX_PASTED, MAX_SILENT_LOOKS, PASTE_END, PASTE_START, Keystrokes
+from console.ui.terminal.driver import MAX_PASTED, MAX_SILENT_LOOKS, PASTE_END, PASTE_START, Keystrokes
 
 CTRL_R = (
     b"\x12",

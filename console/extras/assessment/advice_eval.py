@@ -15,7 +15,7 @@ from console.extras.advisor import rule_answer
 from console.extras.advisor.advisor import Advisor, Conversations
 from console.extras.advisor.fact import AdviceRequest, FactSources
 from console.extras.advisor.grounding import find_invented
-from console.extras.advisor.model_question import number_facts
+from console.extras.advisor.model_answer import number_facts
 from console.extras.advisor.prompts import DEFAULT_MODE, load_modes
 from console.extras.advisor.wording import parse_question
 from console.model.diagnosis import RULES_AUTHOR, Advice, AttachedFile, DiagnosisStatus

@@ -15,9 +15,8 @@ from console.model.view import ANSWER_FIELDS, Chapter, DrillSheet, Level
 
 from . import drill_score
 from .curtain import HiddenEvents, NoRepair, parse_repair, repair_component
-from .deed_watch import DeedWatch
 from .drill import LEVEL_NAMES
-from .drill_score import HINT_PRICE, DrillAnswer, NoAnswer, Score, Truth, judge_drill, parse_answer
+from .drill_score import HINT_PRICE, DeedWatch, DrillAnswer, NoAnswer, Score, Truth, judge_drill, parse_answer
 
 if TYPE_CHECKING:
     from console.session.live import Session

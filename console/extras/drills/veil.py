@@ -10,8 +10,7 @@ from msgspec import structs
 from console.model.observation import DOCKER
 from console.model.session_api import AdvisorApi, DesksApi, SessionApi
 from console.model.view import DrillSheet, View
-from console.session.audit_reader import AuditReader
-from console.session.desks import Desks
+from console.session.desks import AuditReader, Desks
 from console.session.game_master import remove_opinion
 from console.session.search_desk import SearchDesk
 from console.session.tickets import Tickets

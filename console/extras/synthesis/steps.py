@@ -21,7 +21,8 @@ from console.storage import Database
 from console.storage.audit_rows import CONTRADICTIONS_FOUND, CONTRADICTIONS_SETTLED
 from console.storage.runs import StoredRun
 
-from . import cognitive_map, notary, run_claims, text_claims
+from . import decision_record as cognitive_map
+from . import notary, run_claims, text_claims
 from .claim import Contradiction, Statement, split_statements
 from .decision_record import NONE_STATED, Decision, build_differences, find_decisions, read_run_decision, to_yaml
 from .notary import SUMS_FILE

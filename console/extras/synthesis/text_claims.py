@@ -13,8 +13,7 @@ from dataclasses import replace
 from itertools import combinations, pairwise
 
 from .claim import Claim, Contradiction, Statement
-from .statement_meaning import Meaning, Words, load_lexicon, read_meaning
-from .word_forms import EXACT_KINDS
+from .statement_meaning import EXACT_KINDS, Meaning, Words, load_lexicon, read_meaning
 
 _OBSERVATION_PATTERN = re.compile(
     r"\b(?:(?:i|we) (?:have )?(?:measured|timed|tested|checked|saw|observed)|as measured"

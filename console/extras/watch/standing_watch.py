@@ -19,8 +19,7 @@ from console.storage.watch_news import UnsentAlert, write_unsent_alerts
 
 from .alerts.alert import Alert, IncidentAlerts, parse_quiet_hours
 from .alerts.courier import Courier
-from .alerts.on_call import Escalation
-from .alerts.other_causes import AuditAlerts, TroubleAlerts
+from .alerts.other_causes import AuditAlerts, Escalation, TroubleAlerts
 from .alerts.outbox import Outbox
 from .alerts.register import AlertRegister
 from .chat.desk import ChatAdvisorApi

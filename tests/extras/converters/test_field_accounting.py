@@ -12,8 +12,7 @@ import pytest
 import yaml
 
 from console.experiments.parser import FileDocument, ReadingError
-from console.extras.converters.converter import convert_documents
-from console.extras.converters.importer import import_file
+from console.extras.converters.importer import convert_documents, import_file
 
 from .test_other_tools import STORES, build_chaos, build_engine, build_proxy, convert
 

@@ -12,11 +12,11 @@ from console.diagnose.pipeline import JudgedIncident
 from console.extras.advisor.checks import postmortem_text
 from console.extras.drills import learning_path
 from console.extras.drills.curtain import NoRepair, parse_repair
-from console.extras.drills.deed_watch import DeedWatch
 from console.extras.drills.drill import LEVEL_NAMES, NO_FAULT, BadDrill, Drill, load_drills, read_drill
 from console.extras.drills.drill_score import (
     HINT_PRICE,
     DeedResult,
+    DeedWatch,
     DrillAnswer,
     NoAnswer,
     Truth,

@@ -10,7 +10,7 @@ import pytest
 
 from console.extras.watch.alerts.alert import Alert
 from console.extras.watch.alerts.courier import Courier
-from console.extras.watch.alerts.on_call import Escalation
+from console.extras.watch.alerts.other_causes import Escalation
 from console.extras.watch.alerts.outbox import Outbox
 from console.extras.watch.alerts.register import AlertRegister
 from console.model.ticket import TicketAct
