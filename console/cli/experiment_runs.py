@@ -38,7 +38,7 @@ def compare(first: str, second: str, as_json: bool) -> int:
 @click.option("--json", "as_json", is_flag=True, help="A JSON list.")
 def runs(as_json: bool) -> int:
     """List the runs on this machine, newest first. INTERRUPTED: its process ended before the run did."""
-    ended, unfinished = run_async(list_stored_runs()), run_async(_list_unfinished_runs())
+    ended, unfinished = run_async(list_stored_runs()), run_async(query_database(runs_begun.list_unfinished_runs))
     rows: list[StoredRun | BegunRun] = sorted([*ended, *unfinished], key=lambda r: -r.began_wall)
     if as_json:
         emit_json([_convert_begun_run(r) if isinstance(r, BegunRun) else _convert_stored_run(r) for r in rows])
@@ -66,10 +66,6 @@ def _convert_begun_run(run: BegunRun) -> dict[str, Any]:
         "project": run.place.project, "mode": run.place.mode, "began_wall": run.began_wall, "folder": folder,
         "record": run.place.record,
     }  # fmt: skip
-
-
-async def _list_unfinished_runs() -> list[BegunRun]:
-    return await query_database(runs_begun.list_unfinished_runs)
 
 
 async def list_stored_runs(since: float = 0.0, until: float = 1e12) -> list[StoredRun]:

@@ -13,7 +13,7 @@ from console.extras import load_extra
 from console.model.listed_rows import AuditEntry, Kpi, ServiceStatus
 from console.model.session_api import TrialsApi
 from console.model.text import clean_line, clean_lines, format_utc, pluralize
-from console.settings import Settings
+from console.settings import Settings, get_state_dir
 from console.storage import Database, StorageError, audit
 from console.storage.audit_rows import find_related, format_brief, parse_data
 
@@ -164,7 +164,6 @@ class Desks:
         """Ask the services around the console for their present state; a record asks none."""
         if self._settings is None:
             return ()
-        from console.settings import get_state_dir
 
         from .service_checks import ServiceChecks
 

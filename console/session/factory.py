@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import datetime
 import getpass
 import os
 import socket
@@ -152,8 +153,6 @@ def _start_recording(options: Options, mode: Mode, project: str, clock: Clock) -
 
 
 def _format_time(wall: float) -> str:
-    import datetime
-
     return datetime.datetime.fromtimestamp(wall, datetime.UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 

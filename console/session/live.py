@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 from console.boundary import caps
 from console.diagnose.pipeline import JudgedIncident
@@ -18,7 +18,7 @@ from console.model.fault import Injection, Revert
 from console.model.incident import Incident
 from console.model.observation import Observation
 from console.model.platform import PlatformError
-from console.model.session_api import Demo
+from console.model.session_api import AdvisorApi, Demo, SessionApi
 from console.model.session_events import Noted, SessionEvent
 from console.model.text import clean_line, clean_structure
 from console.model.view import Chapter, ComponentDetails, View
@@ -42,9 +42,6 @@ from .timeline import Timeline
 from .verdict import find_earlier_start
 from .watch_diary import WatchDiary
 from .watch_feeds import RepositoryFeed, UnsentAlertFeed
-
-if TYPE_CHECKING:
-    from console.model.session_api import AdvisorApi, SessionApi
 
 MAX_NAME_LENGTH = 300  # characters of an observation's source and kind
 MAX_START_S = 10.0  # after this time without any data, the session reports that there is no cluster

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from console.model.listed_rows import Comparison, ReportEntry
 from console.model.text import clean_line
-from console.storage import Database, StorageError
+from console.storage import Database, StorageError, runs
 
 if TYPE_CHECKING:
     from console.storage.campaigns import StoredCampaign
@@ -46,7 +46,6 @@ class Reports:
         """Return the lines of a run's or campaign's report (Markdown), cleaned; or why there is none."""
         if self._db is None:
             return ("a record holds no reports",)
-        from console.storage import runs
 
         try:
             stored_run = await runs.find_run(self._db, run)
@@ -83,7 +82,6 @@ class Reports:
         if self._db is None:
             return "a record holds no reports"
         from console.reports.run_comparison import compare_runs
-        from console.storage import runs
 
         try:
             one, two = await runs.find_run(self._db, first), await runs.find_run(self._db, second)

@@ -12,7 +12,7 @@ from console.model.listed_rows import FoundIn, SearchResult
 from console.model.text import clean_lines, format_utc
 from console.sim.scenarios import BadScenario, load_scenarios
 from console.storage import Database, StorageError, advice, tickets, watch_news
-from console.storage.search import split_words
+from console.storage.search import search_texts, split_words
 
 from .run_reports import Reports
 
@@ -77,8 +77,6 @@ class SearchDesk:
 
     async def find(self, question: str, *, logs: bool = False) -> tuple[SearchResult, ...] | str:
         """Return the results in stored data, then those in the console's texts; or one line why the search failed."""
-        from console.storage.search import search_texts
-
         try:
             kept = await search_texts(self._db, question) if self._db is not None else []
         except StorageError as error:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from statistics import fmean, median
-from typing import TYPE_CHECKING
 
 from console.cluster.workload import MIN_USUAL_INTERVALS, USUAL_INTERVALS
 from console.faults.load_generator import MAX_STUCK_SHARE, MIN_STUCK_S, limit_to_average
@@ -18,9 +17,8 @@ from console.model.component_health import judge_components
 from console.model.session_events import FaultRemoved, Injected, Noted, SessionEvent
 from console.model.vocabulary import Complaint
 
-if TYPE_CHECKING:
-    from .components import Components
-    from .operations import Operations
+from .components import Components
+from .operations import Operations
 
 CHECK_PERIOD_S = 5.0
 JUDGED_S = 20.0  # a client works well until the leaders return to the store that it cannot reach

@@ -12,7 +12,6 @@ import os
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 
 from console.diagnose.pipeline import JudgedIncident
 from console.model.cluster_level import judge_level
@@ -35,12 +34,10 @@ from console.storage import StorageError, tickets
 from console.storage.fault_times import link_to_faults
 from console.storage.leases import CONSOLE_LEASE, TICKET_LEASE_PREFIX, acquire_lease, find_holder, release_lease
 
+from .components import Components
 from .diagnoser import RULES_AUTHOR
 from .tickets import Tickets
 from .verdict import find_judged_incident
-
-if TYPE_CHECKING:
-    from .components import Components
 
 LOG = logging.getLogger(__name__)
 BEAT_S = 1.0  # while an incident is open or a change is unwritten

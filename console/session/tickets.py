@@ -12,14 +12,16 @@ from typing import TYPE_CHECKING
 from console.model.data_folder import make_private_folder, refuse_link
 from console.model.ticket import Ticket, TicketAct, TicketEntry
 from console.model.view import Mode
+from console.observe.record import RecordError, read_record
 from console.storage import Database, StorageError
 from console.storage import tickets as stored
 from console.storage.fault_times import SIMULATED_PLACES
 
+from .components import Components
+
 if TYPE_CHECKING:
     from console.reports.incident_course import IncidentReport
 
-    from .components import Components
 
 POSTMORTEM_FOLDER = "postmortems"
 NO_TICKETS = "tickets need a database; a record and a session with --pd have none"
@@ -45,7 +47,6 @@ async def write_postmortem(db: Database, who: str, ticket: str, to: Path | None 
 
 
 def _read_incident(ticket: Ticket) -> IncidentReport | str:
-    from console.observe.record import RecordError, read_record
     from console.reports.incident_course import build_incident_report
 
     if not ticket.record:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from typing import TYPE_CHECKING
 
 from console.diagnose.pipeline import JudgedIncident
 from console.model.diagnosis import Diagnosis
@@ -22,10 +21,8 @@ from console.model.vocabulary import (
 from console.storage import StorageError, tickets
 from console.storage.leases import CONSOLE_LEASE, find_holder
 
+from .components import Components
 from .game_master import HIDDEN_NAME
-
-if TYPE_CHECKING:
-    from .components import Components
 
 CLOCK_TOLERANCE_S = 1.0  # the time of an engine event may lie a little before the console's own call
 ONSET_TOLERANCE_S = (

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import uuid
-from typing import TYPE_CHECKING
 
 from console.model.cluster import Cluster
 from console.model.cluster_level import is_unobservable
@@ -26,8 +25,7 @@ from console.storage.diary import (
     record_watched_time,
 )
 
-if TYPE_CHECKING:
-    from .components import Components
+from .components import Components
 
 LOG = logging.getLogger(__name__)
 WRITE_PERIOD_S = 60.0  # shorter sessions leave no entry

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from console.diagnose.pipeline import JudgedIncident
 from console.model.own_process import calculate_beat_delay
@@ -13,8 +12,7 @@ from console.model.session_events import REPOSITORY_SOURCE, Noted, SessionEvent
 from console.storage import StorageError, watch_news
 from console.storage.watch_news import UnsentAlert, read_unsent_alerts
 
-if TYPE_CHECKING:
-    from .components import Components
+from .components import Components
 
 LOG = logging.getLogger(__name__)
 CHECK_PERIOD_S = 4.0

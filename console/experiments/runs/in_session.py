@@ -7,24 +7,21 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from console.experiments.run_state import RunState
 from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run
 from console.model.fault import Outcome
 from console.model.measures import SAMPLED_MEASURES, Measure
 from console.model.run_behaviour import find_phase_median
 from console.model.text import clean_line
 from console.model.view import ExperimentEntry, ExperimentRun, Gauge
-from console.storage import Database, StorageError
+from console.session.live import Session
+from console.storage import Database, StorageError, audit
 
 from ..analysis import measure_run
 from ..budget import calculate_min_seconds
 from ..gates import judge_mandatory_gates
 from ..run_state import RunState
-
-if TYPE_CHECKING:
-    from console.experiments.run_state import RunState
-    from console.session.live import Session
 
 ReportSender = Callable[[Run], Sequence[str]]  # blocks, and returns messages for the timeline
 
@@ -115,7 +112,6 @@ class LibraryExperiments:
 
     async def confirm_rollback(self) -> str:
         """Confirm the rollback of the last run in the audit log; return an empty text, or one line why not."""
-        from console.storage import audit
 
         from .verification import check_cluster
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from console.experiments import criteria
@@ -150,8 +150,6 @@ class Rehearsal:
 
 
 def _replace_fields(planned: RehearsedStep, **changes: Any) -> RehearsedStep:
-    from dataclasses import replace
-
     return replace(planned, **changes)
 
 

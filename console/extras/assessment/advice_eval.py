@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 import tempfile
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -82,13 +82,11 @@ def score_advisor(
     worlds: Sequence[AskedWorld],
     settings: Settings,
     scripted: ScriptedAnswer | None = None,
-    progress: Callable[[AskedWorld], None] = lambda _: None,
 ) -> list[ScoredAnswer]:
     """Ask every question of these worlds. With a key a model answers: the one of `settings`, or `scripted`.
     It runs its own event loops, so it cannot be called within one."""
     scored: list[ScoredAnswer] = []
     for world in worlds:
-        progress(world)
         scored += asyncio.run(_score_world(world, simulate_world(world), settings, scripted))
     return scored
 

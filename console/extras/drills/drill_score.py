@@ -15,7 +15,6 @@ from console.model.view import View
 from console.model.vocabulary import FaultWord, is_correct_diagnosis
 from console.storage.drill_attempts import PASSING_POINTS
 
-from . import drill_score
 from .drill import NO_FAULT, Deed, Drill
 
 _AGO_PATTERN = re.compile(r"(\d+(?:\.\d+)?)\s*(s|sec|seconds|min|minutes)?(?: ago)?")
@@ -176,7 +175,7 @@ class DeedWatch:
         self._running = False  # whether a fault was injected when the deed became due
         self._checked_at = 0.0
         self.due: float | None = None  # second of the session clock from which the deed is due
-        self.result: drill_score.DeedResult | None = None
+        self.result: DeedResult | None = None
 
     def start(self, view: View) -> None:
         """Start the time limit of the deed."""
@@ -200,12 +199,12 @@ class DeedWatch:
         }
         self.result = judges[self._deed.does](view)
         if self.result is None and late:
-            self.result = drill_score.DeedResult(0.0, f"not done within {self._deed.within:.0f} s")
+            self.result = DeedResult(0.0, f"not done within {self._deed.within:.0f} s")
 
     def _format_duration(self, view: View) -> str:
         return f"after {view.now - (self.due or view.now):.0f} s"
 
-    def _judge_repair(self, view: View) -> drill_score.DeedResult | None:
+    def _judge_repair(self, view: View) -> DeedResult | None:
         if list_failing(view.cluster) or is_load_stalled(view.cluster) or view.now - (self.due or 0.0) < MIN_HEALTHY_S:
             self._well_since = None
             return None
@@ -214,24 +213,22 @@ class DeedWatch:
             return None
         restarted = [n for n, box in view.cluster.containers.items() if box.started > self._started.get(n, 0)]
         if restarted:
-            return drill_score.DeedResult(0.25, f"healthy again, but {', '.join(restarted)} was restarted needlessly")
-        return drill_score.DeedResult(1.0, f"healthy again {self._format_duration(view)}, and nothing was restarted")
+            return DeedResult(0.25, f"healthy again, but {', '.join(restarted)} was restarted needlessly")
+        return DeedResult(1.0, f"healthy again {self._format_duration(view)}, and nothing was restarted")
 
-    def _judge_abort(self, view: View) -> drill_score.DeedResult | None:
+    def _judge_abort(self, view: View) -> DeedResult | None:
         if not self._running:
             return (
-                drill_score.DeedResult(EARLY_ABORT_SHARE, "it was aborted before there was a reason")
-                if view.injections
-                else None
+                DeedResult(EARLY_ABORT_SHARE, "it was aborted before there was a reason") if view.injections else None
             )
         if view.active:
             return None
-        return drill_score.DeedResult(1.0, f"everything was reverted {self._format_duration(view)}")
+        return DeedResult(1.0, f"everything was reverted {self._format_duration(view)}")
 
     def _list_new_injections(self, view: View) -> list[Injection]:
         return [i for i in view.injections if i.id not in self._earlier_ids]
 
-    def _judge_injection(self, view: View) -> drill_score.DeedResult | None:
+    def _judge_injection(self, view: View) -> DeedResult | None:
         """Judge the injections only after their revert, because a fault that stays is not a small one."""
         injections = self._list_new_injections(view)
         if not injections or any(i.state.live for i in injections):
@@ -244,12 +241,12 @@ class DeedWatch:
             mistakes += [f"it could have lasted {duration_s:.0f} s"] if duration_s > self._deed.seconds + 1 else []
         mistakes += [f"{len(injections)} injections, one suffices"] if len(injections) > 1 else []
         share = max(0.0, 1.0 - 0.5 * len(mistakes))
-        return drill_score.DeedResult(share, "; ".join(mistakes) or "one target, a short time, and reverted")
+        return DeedResult(share, "; ".join(mistakes) or "one target, a short time, and reverted")
 
-    def _judge_refutation(self, view: View) -> drill_score.DeedResult | None:
+    def _judge_refutation(self, view: View) -> DeedResult | None:
         live = [i for i in self._list_new_injections(view) if i.state.live and i.called is not None]
         if self._refuted and not view.active:
-            return drill_score.DeedResult(1.0, f"refuted and reverted {self._format_duration(view)}")
+            return DeedResult(1.0, f"refuted and reverted {self._format_duration(view)}")
         since = min((view.now - (i.called or view.now) for i in live), default=0.0)
         now = MEASURES_BY_NAME["throughput"].read_cluster(view.cluster)
         is_low = since > HYPOTHESIS_RECOVERY_S and now is not None and now < HYPOTHESIS_SHARE * self._usual

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import bisect
+import datetime
 import time
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 from console.detect.detection import MAX_DETECTOR_WAIT_S
 from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident
@@ -19,6 +20,7 @@ from console.model.component_health import is_load_running
 from console.model.diagnosis import DiagnosisRun, DiagnosisStatus
 from console.model.fault import Revert
 from console.model.observation import LAB, YCSB, Observation
+from console.model.session_api import AdvisorApi
 from console.model.text import clean_line
 from console.model.view import ComponentDetails, Mode, Playback, TimelineEvent, Timer, View
 from console.observe.record import FlightRecord
@@ -28,9 +30,6 @@ from console.session.timeline import Timeline
 
 from ..desks import Desks
 from .judge import find_truth
-
-if TYPE_CHECKING:
-    from console.model.session_api import AdvisorApi
 
 FRAME_PERIOD_S = 0.25
 SLICE_S = 0.008  # of the event loop at a time, while the frames are built
@@ -357,8 +356,6 @@ def _build_diagnosis_run(frame: _Frame) -> DiagnosisRun | None:
 
 
 def _read_start_time(header: Mapping[str, Any]) -> float:
-    import datetime
-
     try:
         return datetime.datetime.fromisoformat(str(header.get("started_at")).replace("Z", "+00:00")).timestamp()
     except (ValueError, OverflowError, OSError):
