@@ -10,7 +10,6 @@ from functools import cache
 from console.faults.platform import load_platform
 from console.model.listed_rows import FoundIn, SearchResult
 from console.model.text import clean_lines, format_utc
-from console.sim.scenarios import BadScenario, load_scenarios
 from console.storage import Database, StorageError, advice, tickets, watch_news
 from console.storage.search import search_texts, split_words
 
@@ -28,6 +27,8 @@ def load_texts() -> dict[tuple[FoundIn, str], tuple[str, str]]:
 
 
 def _iterate_texts() -> Iterator[tuple[tuple[FoundIn, str], tuple[str, str]]]:
+    from console.sim.scenarios import BadScenario, load_scenarios  # a session begins without them
+
     for name, kind in load_platform().kinds.items():
         spec = kind.spec
         parts = (spec.help, f"How: {spec.mechanism}", f"Looks like: {spec.signature}")

@@ -8,7 +8,6 @@ from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
 
-from console.experiments.run_state import RunState
 from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run
 from console.model.fault import Outcome
 from console.model.measures import SAMPLED_MEASURES, Measure
