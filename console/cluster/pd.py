@@ -364,7 +364,7 @@ def fold_etcd(cluster: Cluster, obs: Observation) -> Cluster:
         return cluster
     member, term = _get_member(cluster, obs.src), _read_int(answer.body.get("term"))
     if term is not None and term != member.term:
-        member = replace(member, term=term, term_since=obs.t if member.term is not None else None)
+        member = replace(member, term=term)
     return _add_member(cluster, member)
 
 

@@ -190,7 +190,6 @@ class Member(Struct, frozen=True):
     leader: str | None = None  # the PD leader according to this member
     etcd_leader: str | None = None
     term: int | None = None
-    term_since: float | None = None
     health: Mapping[str, bool] = EMPTY_MAPPING  # its view of every member
     health_since: Mapping[str, float] = EMPTY_MAPPING
     error_code: int | None = None  # HTTP status of the latest leader-served answer when it was an error

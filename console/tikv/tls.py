@@ -10,7 +10,7 @@ import ssl
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
 from functools import cache
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from .address import get_host
 
@@ -48,10 +48,6 @@ class TlsAccess:
         if not url.startswith("https://"):
             return None
         return self.context or _load_system_trust()
-
-    def build_extensions(self, url: str, name: str) -> dict[str, Any] | None:
-        """Return the extensions of an httpx request, so that the certificate is checked against `name`."""
-        return {"sni_hostname": name} if url.startswith("https://") else None
 
     def add_names(self, url: str, names: Iterable[str]) -> None:
         """Accept certificates for these names too at a URL: a certificate seldom names a published port or a

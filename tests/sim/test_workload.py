@@ -86,8 +86,6 @@ def test_histogram_gives_back_what_it_was_given() -> None:
     histogram.add_one(40_000_000)
     assert round_up_to_hdr(histogram.largest) >= 40_000_000
     assert histogram.get_percentiles([100])[0] >= 39_000_000
-    both = histogram.merge_with(histogram)
-    assert both.count == 2 * histogram.count
     assert SUMMARY_LINE.match(format_summary("TOTAL", 12.3, histogram))
 
 

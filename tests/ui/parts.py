@@ -175,7 +175,7 @@ def build_cluster(stores: int = 3) -> Cluster:
     return Cluster(
         t=NOW,
         stores={n: build_store(n, i) for i, n in enumerate(names)},
-        members={n: Member(n, "pd0", "pd0", 7, 2.0, dict.fromkeys(members, True)) for n in members},
+        members={n: Member(n, "pd0", "pd0", 7, dict.fromkeys(members, True)) for n in members},
         probes={n: build_probes(n) for n in (*names, *members)},
         containers={n: build_container(n, n=i) for i, n in enumerate(services)},
         regions=Regions(

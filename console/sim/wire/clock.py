@@ -22,7 +22,6 @@ class SimClock:
             raise ValueError("speed: above 0")
         self.world = world
         self.speed = speed
-        self.slipped = 0.0  # world seconds that the physics could not keep up with
         self._base = world.now
         self._began = time.monotonic()
         self._woken = asyncio.Event()
@@ -40,7 +39,6 @@ class SimClock:
                 behind = (
                     self.get_target_time() - self.world.now
                 )  # physics is too slow for this speed, so the world runs late
-                self.slipped += behind
                 self._base -= behind
                 break
         return self.world.now

@@ -140,15 +140,6 @@ class Histogram:
         self.total_us += us
         self.largest, self.smallest = max(self.largest, us), min(self.smallest, us)
 
-    def merge_with(self, other: Histogram) -> Histogram:
-        """Return a new histogram of both."""
-        out = Histogram()
-        out.counts = [a + b for a, b in zip(self.counts, other.counts, strict=True)]
-        out.count, out.total_us = self.count + other.count, self.total_us + other.total_us
-        out.smallest, out.largest = min(self.smallest, other.smallest), max(self.largest, other.largest)
-        out.low, out.high = min(self.low, other.low), max(self.high, other.high)
-        return out
-
     def get_percentiles(self, percents: Sequence[float]) -> list[int]:
         """Return the microseconds at each of these percentiles (ascending, 0-100), as HDR reports them."""
         out: list[int] = []

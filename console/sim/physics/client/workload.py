@@ -153,7 +153,6 @@ class SimWorkload:
         self.served_ops: dict[int, float] = {}  # store -> ops/s over the last whole second
         self._ops_this_second: dict[int, float] = {}
         self.foreign_ops = 0.0  # ops/s of other clients over the last whole second
-        self.total_ops = 0.0
         self._rate = 0.0
         self._caught_up_at = 0.0
         self._pause_left = 0.0
@@ -230,7 +229,6 @@ class SimWorkload:
         ops = self.threads.run_operations(seconds - lost, self._rate)
         if ops <= 0:
             return
-        self.total_ops += ops
         usable = sum(share for share, _ in self._stores.values()) or 1.0
         for store, (share, service) in self._stores.items():
             part = ops * share / usable
@@ -394,7 +392,6 @@ class SimWorkload:
             self._log_failure(region, error)
         for name in (f"{op}_ERROR",) if error else (op, "TOTAL"):
             self.run.get_histogram(name, now).add_one(latency * 1e6)
-        self.total_ops += 0 if error else 1
 
     def _log_failure(self, region: int, error: bool) -> None:
         self._write_log(format_exhausted_backoff(region))

@@ -45,7 +45,6 @@ class EventBus:
 
 
 SIGKILL_NUMBER = 9
-SIGTERM_NUMBER = 15
 # Measured on a 20.10.24 engine beside this project: after a die, the network disconnect event comes 40-100 ms later,
 # and a restart by policy 60-170 ms after that, doubling from 100 ms.
 NETWORK_EXIT_S = (0.05, 0.1)

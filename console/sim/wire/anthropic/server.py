@@ -116,12 +116,11 @@ _ERROR_BY_SCENARIO = {
 
 @dataclass(slots=True)
 class RecordedRequest:
-    """A received request, and how it ended. `event_count`: events written."""
+    """A received request, and how it ended."""
 
     scenario: str
     headers: dict[str, str]
     body: dict[str, Any]
-    event_count: int = 0
     hung_up: bool = False
     done: bool = False
 
@@ -223,7 +222,6 @@ class ModelEndpoint:
                 await response.write("".join(f"data: {d}\n\n" for d in _to_chat_events(event, record.body)).encode())
             else:
                 await response.write(f"event: {event['type']}\ndata: {json.dumps(event)}\n\n".encode())
-            record.event_count += 1
         record.done = True
         return response
 

@@ -18,8 +18,6 @@ from .logs import parse_log_query, stream_logs
 from .stats import build_stats
 from .stream import RawStream, build_frame, wait_until_ended
 
-STATS_S = 1.0
-
 
 class OutputApi(ApiPart):
     """Logs, statistics, wait and attach."""

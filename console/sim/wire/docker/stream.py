@@ -11,10 +11,6 @@ MAX_QUEUED = 10_000  # items; a client that lets more accumulate is disconnected
 WRITE_DEADLINE_S = 20.0  # real: a client that reads nothing for so long is disconnected
 
 
-class ReaderDropped(ConnectionError):
-    """The client did not keep up."""
-
-
 class Pipe:
     """A queue of items from the world's callbacks to one client. It never blocks the world."""
 
