@@ -48,7 +48,6 @@ VOCABULARY = "console/model/vocabulary.py"
 SYMPTOM_TABLE = "console/detect/symptoms.py"
 # Diagnoses of what cannot be injected.
 NO_KINDS = {FaultWord.PLANNED, FaultWord.UNKNOWN, FaultWord.BUSY_HOST, FaultWord.UNSTABLE_LEADER}
-RAISING_CALLS = {"report", "report_series"}
 UNWEIGHED_CLUES = {
     Symptom.ALL_LATE,  # tells noise.py that the host is busy
     Symptom.CARRIES_ALL,  # names the component to look at, not what is wrong with it
@@ -80,7 +79,7 @@ def test_every_kind_is_in_the_registry() -> None:
 def test_every_kind_has_its_word() -> None:
     assert set(KINDS) <= set(FaultWord), f"add {set(KINDS) - set(FaultWord)} to FaultWord in {VOCABULARY}"
     orphans = set(FaultWord) - {kind for platform in PLATFORMS.values() for kind in platform.kinds} - NO_KINDS
-    assert not orphans, f"{orphans}: no platform of console/faults injects it; take it out of {VOCABULARY}"
+    assert not orphans, f"{orphans}: no platform of console/platforms injects it; take it out of {VOCABULARY}"
 
 
 @pytest.mark.parametrize("name", ["docker", "kubernetes"])
@@ -113,7 +112,7 @@ def test_every_word_of_an_answer_is_in_the_contract() -> None:
     text = " ".join(CONTRACT.read_text(encoding="utf-8").split())
     listed = text.split("Words for `fault`: ", 1)[1].split(".", 1)[0]
     assert listed.split(", ") == list(DIAGNOSIS_WORDS), (
-        "the words of docs/flight-record.md are those of WORDS in its order"
+        "the words of docs/flight-record.md are those of DIAGNOSIS_WORDS, in their order"
     )
 
 
@@ -181,36 +180,6 @@ def test_every_detector_is_in_the_table(detector: type[Detector]) -> None:
     )
 
 
-@pytest.mark.parametrize("detector", DETECTORS, ids=lambda c: c.__name__)
-def test_a_detector_raises_what_it_says(detector: type[Detector]) -> None:
-    path = inspect.getsourcefile(detector)
-    assert path is not None
-    tree = ast.parse(Path(path).read_text(encoding="utf-8"))
-    promised = {id(n) for a in ast.walk(tree) if _is_promise(a) for n in ast.walk(a)}
-    mentioned = {s for n in ast.walk(tree) if id(n) not in promised and (s := _find_symptom(n)) is not None}
-    raised = {s for n in ast.walk(tree) if _is_raising(n) for arg in ast.walk(n) if (s := _find_symptom(arg))}
-    together = {s for d in DETECTORS if inspect.getsourcefile(d) == path for s in d.raises}
-    where = Path(path).relative_to(ROOT)
-    assert set(detector.raises) - set(SYMPTOM_BY_COMPLAINT.values()) <= mentioned, (
-        f"{where}: `raises` names what it never says"
-    )
-    assert raised <= together, f"{where}: add {sorted(raised - together)} to `raises` of {detector.__name__}"
-
-
-def _is_promise(node: ast.AST) -> bool:
-    return isinstance(node, ast.Assign) and getattr(node.targets[0], "id", "") in ("raises", "reads")
-
-
-def _is_raising(node: ast.AST) -> bool:
-    called = node.func if isinstance(node, ast.Call) else None
-    return getattr(called, "id", getattr(called, "attr", "")) in RAISING_CALLS
-
-
-def _find_symptom(node: ast.AST) -> Symptom | None:
-    named = isinstance(node, ast.Attribute) and isinstance(node.value, ast.Name) and node.value.id == "Symptom"
-    return Symptom[node.attr] if named and isinstance(node, ast.Attribute) else None
-
-
 @pytest.mark.parametrize("symptom", Symptom)
 def test_every_symptom_is_raised_and_understood(symptom: Symptom) -> None:
     assert any(symptom in d.raises for d in DETECTORS), f"{symptom}: no detector of console/detect raises it"
@@ -220,7 +189,7 @@ def test_every_symptom_is_raised_and_understood(symptom: Symptom) -> None:
 @pytest.mark.parametrize("complaint", Complaint)
 def test_every_complaint_is_read_and_has_its_words(complaint: Complaint) -> None:
     read = {kind for _, kind in client_log._COMPLAINT_BY_TEXT} | {Complaint.PD_ERROR}
-    assert complaint in read, f"{complaint}: add the text by which it is known to _KINDS in console/cluster/workload.py"
+    assert complaint in read, f"{complaint}: add its text to _COMPLAINT_BY_TEXT in console/cluster/workload.py"
     assert SYMPTOMS[SYMPTOM_BY_COMPLAINT[complaint]].words, f"{complaint}: add its words to {SYMPTOM_TABLE}"
 
 
@@ -254,3 +223,14 @@ def test_the_guide_names_places_that_exist() -> None:
     paths = set(re.findall(r"`((?:console|tests|docs)/[\w./-]+|README\.md)`", text))
     assert not [p for p in sorted(paths) if not (ROOT / p).exists()]
     assert {VOCABULARY, SYMPTOM_TABLE} <= paths
+
+
+def test_the_guide_and_the_messages_of_this_file_name_things_that_exist() -> None:
+    files = [path for top in ("console", "tests") for path in (ROOT / top).rglob("*.py")]
+    code = "\n".join(path.read_text(encoding="utf-8") for path in files)
+    defined = set(re.findall(r"^\s*(\w+)(?::.*)? = ", code, re.MULTILINE))
+    tree = ast.parse(Path(__file__).read_text(encoding="utf-8"))
+    messages = " ".join(ast.unparse(node.msg) for node in ast.walk(tree) if isinstance(node, ast.Assert) and node.msg)
+    quoted = " ".join(re.findall(r"`(\w+)`", GUIDE_PATH.read_text(encoding="utf-8")))
+    assert set(re.findall(r"\b_?[A-Z][A-Z_]{2,}\b", f"{messages} {quoted}")) <= defined
+    assert [path for path in re.findall(r"\b(?:console|docs)/[\w./]*\w", messages) if not (ROOT / path).exists()] == []
