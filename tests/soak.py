@@ -21,8 +21,8 @@ from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from console.demo.tape.staged_session import open_staged_session
-from console.demo.tape.virtual_time import run_in_virtual_time as run_at_once
+from console.demo.tape.virtual_session import open_virtual_session
+from console.demo.tape.virtual_session import run_in_virtual_time as run_at_once
 from console.model.fault import InjectionRequest, Refusal
 from console.session.factory import open_session
 from console.session.flight_recorder import Recording
@@ -123,7 +123,7 @@ def _count_objects() -> collections.Counter[str]:
 
 
 async def _run_staged(home: Path, hours: float, figures: ResourceTable, cluster: ClusterSpec, why: bool) -> None:
-    async with open_staged_session(cluster.seed, cluster=cluster) as session:
+    async with open_virtual_session(cluster.seed, cluster=cluster) as session:
         session.components.recording = Recording(home / "records", "soak", {}, megabytes=8)
         await _run_session(session, hours, figures, cluster.seed, why)
         session.components.recording.close()

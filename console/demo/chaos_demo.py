@@ -22,7 +22,7 @@ from .demo_run import DemoRun, store_demo_run
 from .guided_demo import GuidedDemo, start_stopped_lab
 from .script import Script, find_script
 from .stage import DETECTION_TIMEOUT_S, PlayOptions
-from .tape.staged_session import PlayedDemo, play_demo
+from .tape.virtual_session import PlayedDemo, play_demo
 
 ReportUnsaved = Callable[[Exception], None]
 

@@ -26,10 +26,11 @@ if TYPE_CHECKING:
     from console.demo.script import Script
     from console.demo.stage import PlayOptions
     from console.demo.tape.recording import ProgressListener, TapeFormat
-    from console.demo.tape.staged_session import PlayedDemo
     from console.model.session_api import SessionApi
     from console.model.view import Chapter
     from console.observe.record import FlightRecord
+
+    from .tape.virtual_session import PlayedDemo
 
 
 @click.command()
@@ -182,8 +183,9 @@ class _LinePrinter:
 def _play_simulated(script: Script, target: str, timeout: float, **given: Any) -> int:
     """Play the demo on a simulated cluster without waiting: the same seed prints the same lines."""
     from console.demo.chaos_demo import store_simulated_demo
-    from console.demo.tape.staged_session import play_demo
     from console.storage import StorageError
+
+    from .tape.virtual_session import play_demo
 
     played = play_demo(script, given["seed"] or 1, target=target, blind=given["blind"], detect_s=timeout)
     click.echo("SIMULATED cluster, played without waiting")
@@ -274,7 +276,8 @@ def _follow_notes() -> int:
 
 def _record_tape(path: Path, script: Script, size: str, version: str, target: str, timeout: float, **given: Any) -> int:
     from console.demo.tape.recording import record_demo
-    from console.demo.tape.staged_session import play_demo
+
+    from .tape.virtual_session import play_demo
 
     if given["sim"] is False or any(given[name] for name in ("project", "pd", "docker_host", "engines")):
         reason = "a demo is recorded on a simulated cluster only"

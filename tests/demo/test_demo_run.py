@@ -7,7 +7,7 @@ from pathlib import Path
 from console.demo import ChaosDemo
 from console.demo.demo_run import DemoEnd, DemoRun, store_demo_run
 from console.demo.script import load_scripts
-from console.demo.tape.staged_session import play_demo
+from console.demo.tape.virtual_session import play_demo
 from console.model.experiment import Status
 from console.model.fault import Outcome
 from console.storage import Database, runs

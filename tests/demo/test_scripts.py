@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from console.demo.script import BadScript, ChapterAct, load_scripts, read_script
-from console.demo.tape.staged_session import play_demo
+from console.demo.tape.virtual_session import play_demo
 from console.session.game_master import GAME_MASTER as GAME_MASTER
 from tests.faults.fixtures import KINDS
 

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from console.demo.tape.staged_session import open_staged_session
-from console.demo.tape.virtual_time import run_in_virtual_time
+from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.demo.tutorial import TUTORIAL_STEPS, Tutorial
 from console.model.fault import InjectionRequest, Refusal
 from console.session.live import Session
@@ -27,7 +26,7 @@ async def _inject(session: Session, kind: str) -> None:
 
 
 async def _finish_lesson() -> list[str]:
-    async with open_staged_session(3) as session:
+    async with open_virtual_session(3) as session:
         tutorial = Tutorial(session)
         lesson = asyncio.create_task(tutorial.run())
         await _wait_for_step(session, 1)
@@ -58,7 +57,7 @@ def test_every_step_is_over_when_it_has_happened() -> None:
 
 
 async def _skip_steps() -> list[str]:
-    async with open_staged_session(3) as session:
+    async with open_virtual_session(3) as session:
         tutorial = Tutorial(session)
         lesson = asyncio.create_task(tutorial.run())
         await _wait_for_step(session, 1)

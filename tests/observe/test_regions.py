@@ -9,8 +9,7 @@ import pytest
 
 from console.boundary import caps
 from console.cluster.fold import fold, fold_all
-from console.demo.tape.staged_session import open_staged_session
-from console.demo.tape.virtual_time import run_in_virtual_time
+from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.model.cluster import REGION_LIST_KIND, Cluster, RegionChange
 from console.model.fault import InjectionRequest
 from console.model.observation import Observation
@@ -98,7 +97,7 @@ async def test_of_thousands_the_troubled_ones_are_listed() -> None:
 
 def test_elections_are_seen_and_pd_is_left_alone_afterwards() -> None:
     async def watch_kill() -> None:
-        async with open_staged_session(1) as session:
+        async with open_virtual_session(1) as session:
             await asyncio.sleep(15)
             assert session.view().cluster.region_list.at is None
             session.watch_regions(True)

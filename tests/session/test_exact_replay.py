@@ -11,8 +11,7 @@ from unittest import mock
 from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
-from console.demo.tape.staged_session import open_staged_session
-from console.demo.tape.virtual_time import run_in_virtual_time
+from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.model.fault import InjectionRequest
 from console.observe.record import read_record
 from console.reports.incident_course import judge_record
@@ -27,7 +26,7 @@ FAULTS = st.tuples(st.sampled_from(KINDS), st.sampled_from(["tikv0", "tikv2", "p
 @given(st.integers(0, 1000), st.booleans(), st.lists(FAULTS, min_size=1, max_size=2))
 def test_a_replay_finds_what_its_session_found(seed: int, blind: bool, faults: list[tuple[str, str, float]]) -> None:
     async def run_session(recording: Recording) -> object:
-        async with open_staged_session(seed, blind=blind) as session:
+        async with open_virtual_session(seed, blind=blind) as session:
             for kind, target, seconds in [*faults, ("kill", "tikv1", 5.0)]:
                 await asyncio.sleep(15)
                 await session.operations.inject(InjectionRequest(kind, target, allow_quorum_loss=True))
@@ -38,7 +37,7 @@ def test_a_replay_finds_what_its_session_found(seed: int, blind: bool, faults: l
 
     with tempfile.TemporaryDirectory() as folder:
         recording = Recording(Path(folder), "lab", {}, megabytes=32)
-        with mock.patch("console.demo.tape.staged_session.Components", partial(Components, recording=recording)):
+        with mock.patch("console.demo.tape.virtual_session.Components", partial(Components, recording=recording)):
             judged = run_in_virtual_time(run_session(recording))
         assert judged
         assert judge_record(read_record(recording.path), blind=blind).judged == judged

@@ -7,8 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from console.demo.tape.staged_session import open_staged_session
-from console.demo.tape.virtual_time import run_in_virtual_time
+from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.diagnose.pipeline import JudgedIncident
 from console.model.diagnosis import Diagnosis
 from console.model.fault import Injection, InjectionRequest, Outcome, Revert, Target
@@ -103,7 +102,7 @@ def test_of_two_faults_the_shown_diagnosis_is_compared_with_its_own() -> None:
     """The pane shows the pause, which is worse; the timer follows the limit, which is newer."""
 
     async def reveal_pause() -> str:
-        async with open_staged_session(seed=2, limit=2) as session:
+        async with open_virtual_session(seed=2, limit=2) as session:
             for kind, target in (("pause", "tikv1"), ("cpu", "pd1")):
                 await asyncio.sleep(10)
                 await session.operations.inject(InjectionRequest(kind, target))

@@ -15,7 +15,7 @@ from console.session.replay.playback import ReplaySession
 from . import output_file
 from .camera import END_SEQUENCE, draw_pictures
 from .output_file import TapeEvent, format_tape
-from .staged_session import PICTURE_PERIOD_S, PlayedDemo
+from .virtual_session import PICTURE_PERIOD_S, PlayedDemo
 
 MIN_SIZE, MAX_SIZE = (40, 10), (400, 120)
 LAST_PICTURE_S = 3.0  # how long the last picture stays

@@ -10,8 +10,7 @@ from random import Random
 from typing import cast
 
 from console.demo.tape.staged_actor import StagedActor
-from console.demo.tape.staged_session import open_staged_session
-from console.demo.tape.virtual_time import run_in_virtual_time
+from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.experiments import library
 from console.experiments.parser import read_document
 from console.experiments.validation import check_experiment
@@ -46,7 +45,7 @@ def simulate_world(world: AskedWorld) -> Moment:
 
 
 async def _simulate_world(world: AskedWorld) -> Moment:
-    async with open_staged_session(world.seed) as session:
+    async with open_virtual_session(world.seed) as session:
         actor = cast("StagedActor", session.components.actor)
         hit: list[str] = []
         for event in sorted(world.event, key=lambda e: e.at):

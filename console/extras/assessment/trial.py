@@ -178,14 +178,15 @@ def run_check(scenario: str, seed: int) -> SpecialCheckResult:
     """Stage a failure mode and check it. It runs its own event loop, so it cannot be called within one."""
     if scenario in ATTACKS:
         return SpecialCheckResult(*asyncio.run(ATTACKS[scenario]()))
+    from console.demo.tape.virtual_session import run_in_virtual_time
 
     return run_in_virtual_time(_run_check(scenario, seed))
 
 
 async def _run_check(scenario: str, seed: int) -> SpecialCheckResult:
-    from console.demo.tape.staged_session import open_staged_session
+    from console.demo.tape.virtual_session import open_virtual_session
 
-    async with open_staged_session(seed) as session:
+    async with open_virtual_session(seed) as session:
         world = cast("StagedActor", session.components.actor).world
         stage = _Stage(session, world, Random(f"{scenario}/{seed}"))
         await stage.wait(SETTLE_S)

@@ -9,8 +9,7 @@ from dataclasses import dataclass
 from typing import Any, cast
 
 from console.demo.tape.staged_actor import StagedActor
-from console.demo.tape.staged_session import open_staged_session
-from console.demo.tape.virtual_time import run_in_virtual_time
+from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.extras.drills.curtain import HiddenEvents
 from console.extras.drills.drill import NO_FAULT, Drill
 from console.extras.drills.drill_score import Score
@@ -66,7 +65,7 @@ async def _call_directly(work: Callable[..., None], *arguments: Any) -> None:
 async def _play_drill(
     drill: Drill, seed: int, right: bool, answer: AnswerFunction | None, answer_delay_s: float
 ) -> Score:
-    async with open_staged_session(seed, blind=drill.blind, limit=drill.limit) as session:
+    async with open_virtual_session(seed, blind=drill.blind, limit=drill.limit) as session:
         actor = cast("StagedActor", session.components.actor)
 
         def run_in_world(work: Callable[[Any], Any]) -> Any:

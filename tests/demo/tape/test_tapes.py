@@ -15,7 +15,7 @@ import pytest
 
 from console.demo.script import load_scripts
 from console.demo.tape.recording import BadSize, TapeFormat, parse_size, record_demo, record_replay
-from console.demo.tape.staged_session import play_demo
+from console.demo.tape.virtual_session import play_demo
 from console.observe.record import read_record
 from tests.conftest import RECORDS
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+import selectors
+from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from typing import Any, TypeVar
 
 from console.demo.guided_demo import GuidedDemo
 from console.demo.script import Script
@@ -27,7 +29,47 @@ from console.sim.physics.world import World
 
 from .staged_actor import StagedActor
 from .staged_pd import StagedPd
-from .virtual_time import run_in_virtual_time
+
+T = TypeVar("T")
+ReadyKeys = list[tuple[selectors.SelectorKey, int]]
+
+
+class _InstantSelector(selectors.DefaultSelector):
+    """A selector that reports the time to wait instead of waiting."""
+
+    def __init__(self, advance: Callable[[float], None]) -> None:
+        super().__init__()
+        self._advance = advance
+
+    def select(self, timeout: float | None = None) -> ReadyKeys:
+        ready = super().select(0)
+        if not ready:
+            if timeout is None:
+                raise RuntimeError("deadlock: all tasks wait, and no timer is set")
+            self._advance(timeout)
+        return ready
+
+
+class VirtualLoop(asyncio.SelectorEventLoop):
+    """An event loop for work that needs neither threads nor the network."""
+
+    def __init__(self) -> None:
+        self._time_s = 0.0
+        super().__init__(_InstantSelector(self._advance))
+
+    def _advance(self, seconds: float) -> None:
+        self._time_s += seconds
+
+    def time(self) -> float:
+        """Return the virtual seconds since the loop was created."""
+        return self._time_s
+
+
+def run_in_virtual_time(work: Coroutine[Any, Any, T]) -> T:
+    """Run a coroutine like `asyncio.run`, but without waiting."""
+    with asyncio.Runner(loop_factory=VirtualLoop) as runner:
+        return runner.run(work)
+
 
 SETTLE_S = 40.0  # simulated before the session begins, so that the cluster has settled
 WORLD_STEP_S = 0.05
@@ -70,7 +112,7 @@ def play_demo(
 
 
 @asynccontextmanager
-async def open_staged_session(
+async def open_virtual_session(
     seed: int, *, limit: int = 1, blind: bool = False, cluster: ClusterSpec | None = None
 ) -> AsyncIterator[Session]:
     """Open a session over a settled cluster, in an event loop with virtual time; `limit`: its blast radius."""
@@ -102,7 +144,7 @@ async def open_staged_session(
 
 
 async def _play_demo(script: Script, seed: int, target: str, blind: bool, detect_s: float) -> PlayedDemo:
-    async with open_staged_session(seed, limit=script.blast_radius, blind=blind) as session:
+    async with open_virtual_session(seed, limit=script.blast_radius, blind=blind) as session:
         lines: list[tuple[float, Chapter, str]] = []
         options = PlayOptions(
             lambda chapter, line: lines.append((session.now(), chapter, line)), True, target, detect_s
