@@ -64,7 +64,7 @@ async def read_row(view: View) -> str:
 
 async def test_on_docker_it_is_shown_probed_killed_diagnosed_and_reverted(tmp_path: Path) -> None:
     with SimServer() as sim:
-        session = await open_session(Options(home=tmp_path, docker_host=sim.addresses.docker_host, record=False))
+        session = await open_session(Options(home=tmp_path, address=sim.addresses.docker_host, record=False))
 
         async def wait_for(reach: Reach, is_done: Callable[[View], object]) -> View:
             def is_seen(view: View) -> object:

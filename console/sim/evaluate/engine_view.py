@@ -98,6 +98,7 @@ class EngineView:
             "Type": event.kind,
             "Action": event.action,
             "Actor": {"ID": event.actor, "Attributes": dict(event.attributes)},
+            "time": self.world.kernel.get_wall_time_ns() // 10**9,
             "timeNano": self.world.kernel.get_wall_time_ns(),
         }
         self._call_later(self._noise.uniform(*EVENT_DELAY_S), lambda: self._emit(DOCKER, "event", data))

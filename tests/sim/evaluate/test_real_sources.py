@@ -1,0 +1,75 @@
+"""Hold the simulated observer against the real sources: on the same world they emit the same, and lead to the same
+diagnosis."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Callable, Iterable
+from pathlib import Path
+
+import pytest
+
+from console.model.cluster import Cluster
+from console.diagnose.pipeline import DiagnosisPipeline
+from console.model.observation import CONSOLE, LAB, Observation, Reach
+from console.observe.record import read_record
+from console.session.factory import open_session
+from console.session.options import Options
+from console.sim.evaluate.simulated_observer import SimObserver
+from console.sim.evaluate.staged_faults import ACT_BY_NAME
+from console.sim.server import SimServer
+
+TARGET, DEADLINE_S = "tikv1", 120
+MIN_HEARD_S = 20  # by then every question has been asked
+KERNEL_FIELDS = {"path_ms", "resent"}  # not every system measures them
+Shapes = dict[tuple[str, str], set[str]]
+
+
+def list_shapes(stream: Iterable[Observation]) -> Shapes:
+    """Return the fields of the good answers, by the family of their source and their kind."""
+    shapes: KERNEL_FIELDS = {"path_ms", "resent"}  # not every system measures them
+Shapes = defaultdict(set)
+    for obs in stream:
+        data = obs.data[0] if isinstance(obs.data, list) and obs.data else obs.data
+        if obs.src not in (CONSOLE, LAB) and isinstance(data, dict) and "error" not in data and obs.kind != "tcp":
+            kind = "stats" if obs.kind.startswith("stats/") else obs.kind
+            shapes[obs.src.rstrip("0123456789"), kind] |= set(data) - KERNEL_FIELDS
+    return dict(shapes)
+
+
+def judge(stream: Iterable[Observation]) -> tuple[Reach, set[str]]:
+    """Return how the target's port answers in the end, and the faults that are diagnosed there."""
+    pipeline = DiagnosisPipeline()
+    for obs in stream:
+        pipeline.feed(obs)
+    faults = {j.diagnosis.fault for j in pipeline.judged if j.incident.component == TARGET}
+    return pipeline.cluster.get_port_probe(TARGET).reach, faults
+
+
+@pytest.mark.parametrize(("fault", "reach"), [("kill", Reach.REFUSED), ("pause", Reach.SILENT)])
+async def test_the_copy_emits_what_the_real_sources_emit(tmp_path: Path, fault: str, reach: Reach) -> None:
+    copied: list[Observation] = []
+    with SimServer() as sim:
+        sim.call(lambda world: SimObserver(world, copied.append, stalls=False))
+        session = await open_session(Options(home=tmp_path, address=sim.addresses.docker_host))
+
+        async def wait_until(is_seen: Callable[[], bool]) -> None:
+            async with asyncio.timeout(DEADLINE_S):
+                while not is_seen():  # noqa: ASYNC110 - a stream has no event
+                    await asyncio.sleep(0.5)
+
+        def has_heard_all(cluster: Cluster) -> bool:
+            has_figures = all(s.metrics and cluster.containers[n].stats for n, s in cluster.stores.items())
+            return cluster.t > MIN_HEARD_S and has_figures and "rules" in cluster.config
+
+        try:
+            await session.start()
+            await wait_until(lambda: has_heard_all(session.view().cluster))
+            sim.call(lambda world: ACT_BY_NAME[fault](world, [world.find_container(TARGET)], 1.0))
+            await wait_until(lambda: judge(copied)[0] is session.view().cluster.get_port_probe(TARGET).reach is reach)
+        finally:
+            await session.close("over")
+    real = list(read_record(session.components.recording.path).observations)
+    assert list_shapes(copied) == list_shapes(real)
+    assert judge(copied) == judge(real) == (reach, {fault})
