@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import Any
@@ -14,7 +13,7 @@ from console.storage import StorageError
 from console.storage.leases import read_boot_clock
 
 from .kind import FaultKind, NoEffect, TargetGone, Undo
-from .lab import Lab
+from .lab import Lab, read_loop_time
 from .registry import Registry
 
 APPLY_TIMEOUT_S = 80.0  # docker stop may wait for its whole grace period
@@ -95,12 +94,12 @@ class Applier:
         return injection, call
 
     async def _wait_for_effect(self, kind: FaultKind[Any], lab: Lab, undo: Undo) -> str:
-        deadline = time.monotonic() + EFFECT_TIMEOUT_S
+        deadline = read_loop_time() + EFFECT_TIMEOUT_S
         while True:
             try:
                 return await kind.check_effect(lab, undo)
             except NoEffect:
-                if kind.spec.one_by_one or time.monotonic() > deadline:
+                if kind.spec.one_by_one or read_loop_time() > deadline:
                     raise
             await asyncio.sleep(EFFECT_POLL_S)
 

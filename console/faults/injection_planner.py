@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import random
-import time
-import uuid
 from typing import Any
 
 from console.model.cluster import Cluster
@@ -173,11 +171,11 @@ class InjectionPlanner:
         return None if region is None else await self._lab.find_region_stores(region)
 
     async def _plan_injection(self, kind: FaultKind[Any], situation: Situation, target: ContainerFacts) -> Injection:
-        order = Order(uuid.uuid4().hex[:8], situation.params, situation.duration_s, situation.containers)
+        order = Order(self._lab.create_id(), situation.params, situation.duration_s, situation.containers)
         undo = await kind.plan(self._lab.at_host(target.host), target, order)
         if kind.slows_store and target.role is not Role.PD:
             undo = {**undo, **await plan_release(self._lab)}
-        wall, lifetime_s = time.time(), _choose_lifetime_s(situation)
+        wall, lifetime_s = self._lab.read_wall(), _choose_lifetime_s(situation)
         return Injection(
             id=order.id,
             lab=self._lab.id,

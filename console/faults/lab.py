@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 import time
+import uuid
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
 from dataclasses import asdict, dataclass
@@ -33,6 +34,11 @@ VERIFIED_STORES_PER_S = 500  # a long list of stores is shared for longer
 MEMBERS_CACHE_S = 3.0
 DEFAULT_REPLICAS, REPLICAS_CACHE_S = 3, 60.0
 T = TypeVar("T")
+
+
+def read_loop_time() -> float:
+    """Return the monotonic seconds of the running event loop, which a tape replaces by virtual ones."""
+    return asyncio.get_running_loop().time()
 
 
 def build_tls(settings: Settings) -> TlsAccess:
@@ -81,6 +87,7 @@ class Lab(ABC):
     platform: str  # the name of its module in `console/platforms`
     missing_permission: ClassVar[str] = MISSING_PERMISSION
     can_execute: ClassVar[bool] = False  # whether commands can be run in its containers
+    own_platform: Any = None  # the `Platform` of a lab that has no module in `console/platforms`
     is_simulated = False
     is_embedded = False  # it ends with this process, and needs no watchdog
 
@@ -101,6 +108,14 @@ class Lab(ABC):
         """Return the lab as a fault on this host needs it."""
         del host
         return self
+
+    def read_wall(self) -> float:
+        """Return the time for the journal, in Unix seconds."""
+        return time.time()
+
+    def create_id(self) -> str:
+        """Return the id of a new injection."""
+        return uuid.uuid4().hex[:8]
 
     async def read_clock_lead(self, host: str) -> float:
         """Return how many seconds the clock of a host is ahead of this machine's."""
@@ -185,9 +200,9 @@ class Lab(ABC):
         """Return the answer to a question; callers within `keep_s` of the first share it. An error is raised and not
         kept."""
         asked_at, task = self._answers.get(question, (0.0, None))
-        if task is None or task.cancelled() or time.monotonic() - asked_at > keep_s:
+        if task is None or task.cancelled() or read_loop_time() - asked_at > keep_s:
             task = asyncio.create_task(ask(), name=question)
-            self._answers[question] = (time.monotonic(), task)
+            self._answers[question] = (read_loop_time(), task)
             task.add_done_callback(partial(self._forget_error, question))
         await asyncio.wait({task})  # `shield` would log the error of a task whose caller has gone
         answer: T = task.result()

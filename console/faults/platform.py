@@ -152,7 +152,7 @@ def load_platform(name: str = DEFAULT_PLATFORM) -> Platform[Any]:
 
 def get_platform(lab: Lab) -> Platform[Any]:
     """Return the platform of a lab."""
-    return load_platform(lab.platform)
+    return lab.own_platform or load_platform(lab.platform)
 
 
 def find_platform(address: str) -> Platform[Any]:

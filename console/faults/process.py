@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import shlex
-import time
 from collections.abc import Mapping
 
 from console.model.component import Role
@@ -28,7 +27,7 @@ from .kind import (
     finish_despite_cancel,
     require_container,
 )
-from .lab import Lab
+from .lab import Lab, read_loop_time
 from .load_generator import (
     MAX_STUCK_SHARE,
     MIN_STUCK_S,
@@ -177,13 +176,13 @@ class CrashLoop(Kill):
     async def apply(self, lab: Lab, undo: Undo) -> None:
         times, every = int(undo["params"]["times"]), float(undo["params"]["every"])
         for number in range(times):
-            began = time.monotonic()
+            began = read_loop_time()
             await finish_despite_cancel(lab.find_control(undo["container"]).kill(undo["container"]))
             if number == times - 1:
                 return
             await asyncio.sleep(0.3)
             await finish_despite_cancel(lab.find_control(undo["container"]).start(undo["container"]))
-            await asyncio.sleep(max(MIN_UPTIME_S, every - (time.monotonic() - began)))
+            await asyncio.sleep(max(MIN_UPTIME_S, every - (read_loop_time() - began)))
 
 
 class RollingRestart(Restart):
@@ -197,14 +196,14 @@ class RollingRestart(Restart):
 
     async def check_effect(self, lab: Lab, undo: Undo) -> str:
         effect = await super().check_effect(lab, undo)
-        recovery, deadline = _Recovery(lab, undo), time.monotonic() + RECOVERY_TIMEOUT_S
+        recovery, deadline = _Recovery(lab, undo), read_loop_time() + RECOVERY_TIMEOUT_S
         note = ""
         while missing := await recovery.find_missing():
-            if time.monotonic() > deadline:
+            if read_loop_time() > deadline:
                 raise NoEffect(f"{undo['service']} has not recovered within {RECOVERY_TIMEOUT_S:g} s: {missing}{note}")
             if not note and recovery.is_client_stuck() and await _restart_client(lab):
                 note = "; the load generator did not reconnect and was started again"
-                deadline = time.monotonic() + RECOVERY_TIMEOUT_S
+                deadline = read_loop_time() + RECOVERY_TIMEOUT_S
             await asyncio.sleep(POLL_S)
         return f"{effect}; it has recovered{note}"
 
@@ -229,7 +228,7 @@ class _Recovery:
 
     def is_client_stuck(self) -> bool:
         """Return whether the clients have done next to nothing for long, although the target is back."""
-        return self._stuck_since is not None and time.monotonic() - self._stuck_since >= MIN_STUCK_S
+        return self._stuck_since is not None and read_loop_time() - self._stuck_since >= MIN_STUCK_S
 
     async def find_missing(self) -> str:
         """Return the reason why the next target has to wait, or an empty string."""
@@ -243,7 +242,7 @@ class _Recovery:
         before = int(self._undo["leaders"])
         if not before:
             return ""
-        row, now = await self._lab.find_store(self._undo["service"]) or {}, time.monotonic()
+        row, now = await self._lab.find_store(self._undo["service"]) or {}, read_loop_time()
         leaders = int(row.get("leaders") or 0)
         if leaders != self._leaders:
             self._leaders, self._leaders_since = leaders, now
@@ -261,7 +260,7 @@ class _Recovery:
         rate = calculate_rate(summaries, self._clients_since)
         if rate is not None and rate < RECOVERED_SHARE * before:
             self._clients_since = summaries[-1][0]
-            self._stuck_since = (self._stuck_since or time.monotonic()) if rate < MAX_STUCK_SHARE * before else None
+            self._stuck_since = (self._stuck_since or read_loop_time()) if rate < MAX_STUCK_SHARE * before else None
         elif rate is not None:
             return ""
         return f"the clients do {rate or 0:.0f} operations/s, {before:.0f} before"

@@ -7,7 +7,6 @@ and every result is verified by reading back. `InjectionEvent` has the states th
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -19,7 +18,7 @@ from console.storage.journal import Journal, Overtaken
 from console.storage.leases import read_boot_clock, read_boot_id
 
 from .kind import Check, FaultKind, NotConfirmed, TargetGone, Undo
-from .lab import Lab
+from .lab import Lab, read_loop_time
 from .pd.slow_store_eviction import describe_eviction, release_store
 from .platform import get_platform
 
@@ -161,7 +160,7 @@ class _ResultRecorder:
     def __init__(self, lab: Lab, journal: Journal, injection: Injection, reason: str) -> None:
         self.injection, self._reason = injection, reason
         self.remains = ""  # see `Revert.remains`
-        self.lab, self.journal, self._began = lab, journal, time.monotonic()
+        self.lab, self.journal, self._began = lab, journal, read_loop_time()
 
     async def record(self, event: InjectionEvent, detail: str, verified: tuple[str, ...] = ()) -> Revert:
         """Write the result to the journal; the injection stays open while a late call may still take effect. Raises
@@ -187,7 +186,7 @@ class _ResultRecorder:
 
     def build_result(self, outcome: Outcome, detail: str, verified: tuple[str, ...] = ()) -> Revert:
         """Return the result for the caller."""
-        i, seconds = self.injection, time.monotonic() - self._began
+        i, seconds = self.injection, read_loop_time() - self._began
         return Revert(i.id, i.kind, i.component, outcome, detail, verified, seconds, self.remains, self._reason)
 
 
@@ -258,10 +257,10 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any], undo: Undo, pace: RevertPace
     """Return None if the fault was reverted, else the last error. An engine that answers with an error gets a few
     attempts; one that does not answer is retried until the deadline."""
     last: PlatformError = PlatformError("no attempt was made")
-    deadline = time.monotonic() + pace.undo_s
+    deadline = read_loop_time() + pace.undo_s
     refused = 0
     pause = pace.poll_s
-    while refused < MAX_ATTEMPTS and (left := deadline - time.monotonic()) > 0:
+    while refused < MAX_ATTEMPTS and (left := deadline - read_loop_time()) > 0:
         try:
             async with asyncio.timeout(left):
                 await kind.revert(lab, undo)
@@ -274,19 +273,19 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any], undo: Undo, pace: RevertPace
                 break
             engine = f"the engine of {undo.get('host')}" if len(lab.hosts) > 1 else "the engine"
             last = PlatformError(f"{engine} did not carry out the revert within {pace.undo_s:g} s", away=True)
-        await asyncio.sleep(max(0.0, min(pause, deadline - time.monotonic())))
+        await asyncio.sleep(max(0.0, min(pause, deadline - read_loop_time())))
         pause = min(2 * pause, MAX_PAUSE_S)
     return last
 
 
 async def _verify_until_stable(lab: Lab, kind: FaultKind[Any], undo: Undo, pace: RevertPace) -> list[Check]:
     """Read back until every check has passed for `stable_s` or the deadline is over; return the last checks."""
-    deadline = time.monotonic() + pace.verify_s
+    deadline = read_loop_time() + pace.verify_s
     well_since: float | None = None
     checks: list[Check] = [Check(False, "nothing could be read back")]
     while True:
         checks = await _read_checks(kind.verify(lab, undo), pace)
-        now = time.monotonic()
+        now = read_loop_time()
         if all(c.ok for c in checks):
             well_since = well_since if well_since is not None else now
             if now - well_since >= pace.stable_s:

@@ -73,6 +73,22 @@ def _build_damaged_path(path: Path, stamp: str) -> Path:
     return path.with_name(f"{path.name}.damaged-{stamp}")
 
 
+class _InlineConnection(aiosqlite.Connection):
+    """A connection that works in the caller's thread."""
+
+    def __init__(self, opened: sqlite3.Connection) -> None:
+        super().__init__(lambda: opened, 64)
+        self._connection = opened
+
+    async def _execute(self, fn: Callable[..., T], *args: Any, **kwargs: Any) -> T:
+        return fn(*args, **kwargs)
+
+    async def close(self) -> None:
+        """Close the connection."""
+        self._conn.close()
+        self._connection = None
+
+
 class Database:
     """One connection to the database file. Several processes may have the file open at once (WAL)."""
 
@@ -104,6 +120,11 @@ class Database:
     async def open_in(home: Path, *, repair: bool = True) -> Database:
         """Open the database of a data folder. Raises StorageError."""
         return await Database.open(home / DATABASE_FILE, repair=repair)
+
+    @staticmethod
+    def open_in_memory(home: Path) -> Database:
+        """Open a new database without a file or a thread, for a session in virtual time. `home`: an empty folder."""
+        return Database(home / DATABASE_FILE, _InlineConnection(open_copy(home / DATABASE_FILE)), None, "", False)
 
     @property
     def unwritable(self) -> str:

@@ -7,12 +7,15 @@ import selectors
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, TypeVar, cast
 
 from console.demo.guided_demo import GuidedDemo
 from console.demo.script import Script
 from console.demo.stage import DETECTION_TIMEOUT_S, PlayOptions
 from console.diagnose.pipeline import DiagnosisPipeline
+from console.faults.actor import Actor
 from console.faults.lab_control import Policy
 from console.model.view import Chapter, Mode, View
 from console.observe.clock import Clock
@@ -26,9 +29,9 @@ from console.settings import Settings
 from console.sim.evaluate.simulated_observer import SimObserver
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
+from console.storage import Database
 
-from .staged_actor import StagedActor
-from .staged_pd import StagedPd
+from .world_lab import WorldLab
 
 T = TypeVar("T")
 ReadyKeys = list[tuple[selectors.SelectorKey, int]]
@@ -51,7 +54,7 @@ class _InstantSelector(selectors.DefaultSelector):
 
 
 class VirtualLoop(asyncio.SelectorEventLoop):
-    """An event loop for work that needs neither threads nor the network."""
+    """An event loop for work without the network. Its time advances only while all tasks wait."""
 
     def __init__(self) -> None:
         self._time_s = 0.0
@@ -59,6 +62,15 @@ class VirtualLoop(asyncio.SelectorEventLoop):
 
     def _advance(self, seconds: float) -> None:
         self._time_s += seconds
+
+    def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
+        """Run the work at once: time would pass while a thread works."""
+        del executor
+
+        async def run() -> T:
+            return func(*args)
+
+        return self.create_task(run())
 
     def time(self) -> float:
         """Return the virtual seconds since the loop was created."""
@@ -118,29 +130,37 @@ async def open_virtual_session(
     """Open a session over a settled cluster, in an event loop with virtual time; `limit`: its blast radius."""
     world = World(cluster or ClusterSpec(seed=seed))
     world.advance(SETTLE_S)
-    began, clock = world.now, LoopClock(world.spec.epoch + world.now)
-
-    def advance_world() -> None:
-        world.advance(began + clock.now())
-
-    session = build_session(
-        Components(
-            mode=Mode.SIMULATED,
-            project=world.spec.project,
-            clock=clock,
-            plan=Plan(),
-            settings=Settings(),
-            pipeline=DiagnosisPipeline(blind=blind),
-            actor=StagedActor(world, clock, Policy("demo", "demo", limit=limit, seed=seed), advance_world),
-            embedded=True,
+    clock = LoopClock(world.spec.epoch + world.now)
+    lab = WorldLab(world, clock)
+    with TemporaryDirectory(prefix="chaos-virtual-") as folder:  # for the key of the audit log
+        db = Database.open_in_memory(Path(folder))
+        session = build_session(
+            Components(
+                mode=Mode.SIMULATED,
+                project=world.spec.project,
+                clock=clock,
+                plan=Plan(),
+                settings=Settings(),
+                pipeline=DiagnosisPipeline(blind=blind),
+                actor=Actor(lab, db, Policy("demo", "demo", limit=limit, seed=seed), clock=clock.now),
+                embedded=True,
+            )
         )
-    )
-    SimObserver(world, session.feed)
-    session.sources.regions = RegionSource(StagedPd(world).ask_any, clock, session.feed)
-    session.operations.list_faults()
-    await session.operations.check_availability()
-    async with run_meanwhile("world", _repeat(WORLD_STEP_S, advance_world)):
-        yield session
+        SimObserver(world, session.feed)
+        session.sources.regions = RegionSource(lambda path, _: lab.pd.ask_any("GET", path), clock, session.feed)
+        session.operations.list_faults()
+        try:
+            async with run_meanwhile("world", _repeat(WORLD_STEP_S, lab.advance_world)):
+                await session.operations.check_availability()
+                yield session
+        finally:
+            await lab.close()
+            await db.close()
+
+
+def get_world_lab(session: Session) -> WorldLab:
+    """Return the lab of a session that `open_virtual_session` has opened."""
+    return cast("WorldLab", cast("Actor", session.components.actor).lab)
 
 
 async def _play_demo(script: Script, seed: int, target: str, blind: bool, detect_s: float) -> PlayedDemo:
@@ -155,7 +175,7 @@ async def _play_demo(script: Script, seed: int, target: str, blind: bool, detect
         return played
 
 
-async def _repeat(period_s: float, action: Callable[[], None]) -> None:
+async def _repeat(period_s: float, action: Callable[[], object]) -> None:
     """Repeat an action until cancelled."""
     while True:
         action()

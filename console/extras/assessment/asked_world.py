@@ -7,10 +7,8 @@ import time
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, replace
 from random import Random
-from typing import cast
 
-from console.demo.tape.staged_actor import StagedActor
-from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
+from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
 from console.experiments import library
 from console.experiments.parser import read_document
 from console.experiments.validation import check_experiment
@@ -46,7 +44,7 @@ def simulate_world(world: AskedWorld) -> Moment:
 
 async def _simulate_world(world: AskedWorld) -> Moment:
     async with open_virtual_session(world.seed) as session:
-        actor = cast("StagedActor", session.components.actor)
+        lab = get_world_lab(session)
         hit: list[str] = []
         for event in sorted(world.event, key=lambda e: e.at):
             await asyncio.sleep(max(0.0, event.at - session.now()))
@@ -55,9 +53,9 @@ async def _simulate_world(world: AskedWorld) -> Moment:
                 assert not isinstance(done, Refusal), done
                 hit = [i.component for i in done]
                 continue
-            actor.advance_world()
-            chosen = choose_targets(actor.world, event.target, Random(f"{world.name}/{world.seed}"))
-            ACT_BY_NAME[event.act](actor.world, chosen, event.severity)
+            lab.advance_world()
+            chosen = choose_targets(lab.world, event.target, Random(f"{world.name}/{world.seed}"))
+            ACT_BY_NAME[event.act](lab.world, chosen, event.severity)
             hit = [c.service for c in chosen]
         await asyncio.sleep(world.wait)
         view = session.view()

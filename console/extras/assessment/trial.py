@@ -10,9 +10,8 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from random import Random
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
-from console.demo.tape.virtual_time import run_in_virtual_time
 from console.model.diagnosis import SEVERITIES
 from console.model.listed_rows import TrialOutcome
 from console.model.vocabulary import FaultWord
@@ -28,7 +27,7 @@ from .attacks import ATTACKS
 from .desk import is_critical
 
 if TYPE_CHECKING:
-    from console.demo.tape.staged_actor import StagedActor
+    from console.demo.tape.world_lab import WorldLab
     from console.session.live import Session
 
 SETTLE_S = 8.0
@@ -53,6 +52,7 @@ class SpecialCheckResult:
 @dataclass(frozen=True, slots=True)
 class _Stage:
     session: Session
+    lab: WorldLab
     world: World
     chance: Random
 
@@ -63,7 +63,7 @@ class _Stage:
     async def wait(self, seconds: float) -> None:
         """Wait in virtual time, and advance the world."""
         await asyncio.sleep(seconds)
-        cast("StagedActor", self.session.components.actor).advance_world()
+        self.lab.advance_world()
 
     def is_diagnosed(self, fault: str) -> bool:
         """Return whether an incident has this diagnosis."""
@@ -184,11 +184,11 @@ def run_check(scenario: str, seed: int) -> SpecialCheckResult:
 
 
 async def _run_check(scenario: str, seed: int) -> SpecialCheckResult:
-    from console.demo.tape.virtual_session import open_virtual_session
+    from console.demo.tape.virtual_session import get_world_lab, open_virtual_session
 
     async with open_virtual_session(seed) as session:
-        world = cast("StagedActor", session.components.actor).world
-        stage = _Stage(session, world, Random(f"{scenario}/{seed}"))
+        lab = get_world_lab(session)
+        stage = _Stage(session, lab, lab.world, Random(f"{scenario}/{seed}"))
         await stage.wait(SETTLE_S)
         return await SPECIAL_CHECKS[scenario](stage)
 

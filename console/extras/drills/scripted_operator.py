@@ -6,10 +6,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, cast
+from typing import Any
 
-from console.demo.tape.staged_actor import StagedActor
-from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
+from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
+from console.demo.tape.world_lab import WorldLab
 from console.extras.drills.curtain import HiddenEvents
 from console.extras.drills.drill import NO_FAULT, Drill
 from console.extras.drills.drill_score import Score
@@ -66,17 +66,17 @@ async def _play_drill(
     drill: Drill, seed: int, right: bool, answer: AnswerFunction | None, answer_delay_s: float
 ) -> Score:
     async with open_virtual_session(seed, blind=drill.blind, limit=drill.limit) as session:
-        actor = cast("StagedActor", session.components.actor)
+        lab = get_world_lab(session)
 
         def run_in_world(work: Callable[[Any], Any]) -> Any:
-            actor.advance_world()
-            return work(actor.world)
+            lab.advance_world()
+            return work(lab.world)
 
         results: list[Score] = []
         events = HiddenEvents(drill, seed, run_in_world)
         lesson = Lesson(session, events, lambda score, _: results.append(score), _call_directly)
         lesson_task = asyncio.create_task(lesson.run())
-        operator = _Operator(drill, session, events, lesson, actor)
+        operator = _Operator(drill, session, events, lesson, lab)
         await asyncio.sleep(max([e.at for e in drill.event], default=0.0) + answer_delay_s)
         if drill.faults:
             lesson.answer(operator.build_answer(right) if answer is None else answer(session, drill))
@@ -86,11 +86,9 @@ async def _play_drill(
 
 
 class _Operator:
-    def __init__(
-        self, drill: Drill, session: Session, events: HiddenEvents, lesson: Lesson, actor: StagedActor
-    ) -> None:
+    def __init__(self, drill: Drill, session: Session, events: HiddenEvents, lesson: Lesson, lab: WorldLab) -> None:
         self._drill, self._session, self._events = drill, session, events
-        self._lesson, self._actor = lesson, actor
+        self._lesson, self._lab = lesson, lab
 
     async def act(self, right: bool) -> None:
         """Do the deed, or name the wrong sections; a wrong operator then gives up."""
@@ -119,8 +117,8 @@ class _Operator:
         if right:
             self._events.revert_all()
             return
-        self._actor.advance_world()
-        world = self._actor.world
+        self._lab.advance_world()
+        world = self._lab.world
         hit = [c for c in world.engine.containers.values() if c.service in self._events.hit]
         ACT_BY_NAME["restart"](world, hit, 1.0)
 

@@ -16,7 +16,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from console.faults.kind import Check, Undo, finish_despite_cancel
-from console.faults.lab import Lab
+from console.faults.lab import Lab, read_loop_time
 from console.model.component import Role
 from console.model.finite_number import parse_whole
 from console.model.platform import PlatformError
@@ -137,8 +137,8 @@ async def _find_held_store(lab: Lab, undo: Undo, config: dict[str, Any]) -> dict
 
 async def _wait_for_releasable(lab: Lab, undo: Undo, config: dict[str, Any]) -> str:
     """Return the name of the only held store once a new scheduler would not take it again; else an empty string."""
-    is_alone, deadline = len(_list_held_stores(config)) == 1, time.monotonic() + SCORE_TIMEOUT_S
-    while is_alone and time.monotonic() < deadline and (store := await _find_held_store(lab, undo, config)):
+    is_alone, deadline = len(_list_held_stores(config)) == 1, read_loop_time() + SCORE_TIMEOUT_S
+    while is_alone and read_loop_time() < deadline and (store := await _find_held_store(lab, undo, config)):
         if (parse_whole(store["slow_score"]) or 0) < SLOW_SCORE:
             return str(store["component"])
         await asyncio.sleep(POLL_S)

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from console.model.cluster import Cluster
 from console.diagnose.pipeline import DiagnosisPipeline
+from console.model.cluster import Cluster
 from console.model.observation import CONSOLE, LAB, Observation, Reach
 from console.observe.record import read_record
 from console.session.factory import open_session
@@ -28,8 +28,7 @@ Shapes = dict[tuple[str, str], set[str]]
 
 def list_shapes(stream: Iterable[Observation]) -> Shapes:
     """Return the fields of the good answers, by the family of their source and their kind."""
-    shapes: KERNEL_FIELDS = {"path_ms", "resent"}  # not every system measures them
-Shapes = defaultdict(set)
+    shapes: Shapes = defaultdict(set)
     for obs in stream:
         data = obs.data[0] if isinstance(obs.data, list) and obs.data else obs.data
         if obs.src not in (CONSOLE, LAB) and isinstance(data, dict) and "error" not in data and obs.kind != "tcp":

@@ -1,0 +1,181 @@
+"""The simulated world as a platform without sockets, on which the real actor works in virtual time.
+
+Faults of processes and of PD are the real kinds. Those that need helper containers are the acts of the evaluation.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Callable, Mapping
+from typing import Any
+from urllib.parse import parse_qs, urlsplit
+
+from console.faults.kind import Check, FaultKind, Order, Undo, build_undo, check_running
+from console.faults.lab import ASK_TIMEOUT_S, Lab
+from console.faults.platform import Platform, load_platform
+from console.model.component import natural_sort_key
+from console.model.fault import Fault
+from console.model.platform import DEFAULT_PLATFORM, PlatformError
+from console.model.vocabulary import FaultWord
+from console.observe.clock import Clock
+from console.observe.container_facts import ContainerFacts
+from console.settings import Settings
+from console.sim.evaluate.engine_view import read_container_facts
+from console.sim.evaluate.staged_changes import Unstageable, throttle_disk
+from console.sim.evaluate.staged_faults import ACT_BY_NAME
+from console.sim.physics.engine.engine import EngineRefusal
+from console.sim.physics.kernel.event_queue import Operation
+from console.sim.physics.world import World
+from console.sim.virtual_client import Outcome, VirtualClient
+from console.sim.wire.http import WireRequest
+from console.storage.labs import EMBEDDED_PREFIX
+from console.tikv.http_connections import HttpError
+from console.tikv.pd_client import PdClient
+
+
+class WorldLab(Lab):
+    """One world, which follows the session's clock. Its containers are those of a simulated Docker engine."""
+
+    platform = DEFAULT_PLATFORM
+    is_simulated = is_embedded = True
+
+    def __init__(self, world: World, clock: Clock) -> None:
+        super().__init__(f"{EMBEDDED_PREFIX}virtual", "", world.spec.project)
+        self.world, self._clock, self._began = world, clock, world.now
+        self.pd = _WorldClient(self)
+        self.own_platform = _WorldPlatform(map(_choose_kind, load_platform().kinds.values()))
+        self.reverts: dict[str, Callable[[], None]] = {}  # of staged acts, by injection
+        self._ids = world.kernel.chance("injections")
+
+    def advance_world(self) -> World:
+        """Bring the world up to the clock, and return it."""
+        self.world.advance(self._began + self._clock.now())
+        return self.world
+
+    def read_wall(self) -> float:
+        return self._clock.wall()
+
+    def create_id(self) -> str:
+        return f"{self._ids.getrandbits(32):08x}"
+
+    async def list_containers(self) -> list[ContainerFacts]:
+        return sorted(read_container_facts(self.advance_world()), key=lambda c: natural_sort_key(c.service))
+
+    async def read_log_tail(self, container: str, lines: int) -> str:
+        return "\n".join(line.text for line in list(self.world.engine.containers[container].log)[-lines:])
+
+    def find_control(self, container: str) -> _WorldControl:
+        return _WorldControl(self.advance_world())
+
+    def build_url(self, container: ContainerFacts, port: str) -> str | None:
+        return f"http://{container.service}"
+
+
+class _WorldControl:
+    """The calls of the simulated engine."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+
+    async def kill(self, container: str) -> None:
+        await self._call(self._world.calls.kill, container)
+
+    async def stop(self, container: str, grace_s: int) -> None:
+        await self._call(self._world.calls.stop, container, grace_s)
+
+    async def start(self, container: str) -> None:
+        await self._call(self._world.calls.start, container)
+
+    async def restart(self, container: str, grace_s: int) -> None:
+        await self._call(self._world.calls.restart, container, grace_s)
+
+    async def pause(self, container: str) -> None:
+        await self._call(self._world.calls.pause, container)
+
+    async def unpause(self, container: str) -> None:
+        await self._call(self._world.calls.unpause, container)
+
+    async def _call(self, call: Callable[..., Operation | None], container: str, *arguments: int) -> None:
+        try:
+            operation = call(self._world.engine.find_container(container), *arguments)
+        except EngineRefusal as refusal:
+            raise PlatformError(str(refusal), refusal.status) from refusal
+        if operation is not None:
+            done = asyncio.Event()
+            operation.on_done(done.set)
+            await done.wait()
+
+
+class _WorldClient(PdClient):
+    """Requests to the handlers of the simulated members and stores. The host of a URL is the component's name."""
+
+    def __init__(self, lab: WorldLab) -> None:
+        super().__init__(lab.pd.members, ASK_TIMEOUT_S)
+        self._lab, self._client = lab, VirtualClient(lab.world)
+
+    async def _send_request(
+        self,
+        method: str,
+        url: str,
+        body: Any,
+        headers: Mapping[str, str] | None,
+        deadline_s: float,
+        name: str,
+        count_only: bool,
+    ) -> tuple[int, bytes]:
+        world, place, outcomes = self._lab.advance_world(), urlsplit(url), asyncio.Queue[Outcome]()
+        content = b"" if body is None else json.dumps(body).encode()
+        request = WireRequest(method, place.path, parse_qs(place.query), {}, content)
+        if store := world.find_store(world.find_container(place.netloc)):
+            self._client.ask_store(store, request, deadline_s, outcomes.put_nowait)
+        else:
+            self._client.ask_member(world.pd.members[place.netloc], request, deadline_s, outcomes.put_nowait)
+        outcome = await outcomes.get()
+        if "error" in outcome:
+            raise HttpError(outcome["error"], outcome["msg"])
+        return outcome["status"], outcome["body"]
+
+
+class _StagedKind(FaultKind[WorldLab]):
+    """A fault that changes the world directly, at the full strength of its act."""
+
+    def __init__(self, spec: Fault) -> None:
+        self.spec = spec
+
+    async def plan(self, lab: WorldLab, target: ContainerFacts, order: Order) -> Undo:
+        return {**build_undo(target), "id": order.id, "params": dict(order.params)}
+
+    async def apply(self, lab: WorldLab, undo: Undo) -> None:
+        world, word = lab.advance_world(), self.spec.kind
+        act = throttle_disk(undo["params"]["kilobytes"]) if word == FaultWord.DISK_SLOW else ACT_BY_NAME[word]
+        try:
+            lab.reverts[undo["id"]] = act(world, [world.engine.containers[undo["container"]]], 1.0)
+        except Unstageable as error:
+            raise PlatformError(str(error)) from error
+
+    async def check_effect(self, lab: WorldLab, undo: Undo) -> str:
+        return f"{self.spec.kind} is staged on {undo['service']}"
+
+    async def revert(self, lab: WorldLab, undo: Undo) -> None:
+        lab.advance_world()
+        if revert := lab.reverts.pop(undo["id"], None):
+            revert()
+
+    async def verify(self, lab: WorldLab, undo: Undo) -> list[Check]:
+        return await check_running(lab, undo)
+
+
+def _choose_kind(kind: FaultKind[Any]) -> FaultKind[Any]:
+    """Return a kind of Docker itself if it works on every platform, else its act."""
+    return kind if type(kind).__module__.startswith("console.faults.") else _StagedKind(kind.spec)
+
+
+class _WorldPlatform(Platform[WorldLab]):
+    """The kinds of a world. It has no address, so no other process can open it."""
+
+    def owns(self, address: str) -> bool:
+        return False
+
+    def open_lab(self, lab_id: str, address: str, project: str, settings: Settings) -> WorldLab:
+        raise PlatformError("a world in virtual time ends with its process")
