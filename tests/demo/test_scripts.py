@@ -20,7 +20,7 @@ EXPECTED_LINES = {
     "pd-leader-pause": "rules: pause of pd",
     "slow-disk": "rules: disk-slow of tikv",
     "refused": "refused, as expected (QUORUM)",
-    "rolling-restart": "the diagnosis compared with the truth: kind ✓ (shows as restart) component ✓",
+    "rolling-restart": "rolling-restart on tikv0",
     "game-master": "hidden on hidden",
 }
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from itertools import count
 from typing import Any, Literal
 
@@ -185,32 +186,23 @@ class SimObserver:
         self._ask_repeatedly(
             member, lambda: self._pace.get_period(RepeatedQuestion.PD_MEMBER), _build_questions(pd.LOCAL_QUESTIONS)
         )
-        self._ask_repeatedly(
-            member,
-            lambda: self._pace.get_period(RepeatedQuestion.PD_STORES, unit_s=POLL_PERIOD_S),
-            _build_questions(pd.STORE_QUESTIONS),
-        )
-        self._ask_repeatedly(
-            member,
-            lambda: self._pace.get_period(RepeatedQuestion.PD_STORES, unit_s=POLL_PERIOD_S),
-            _build_questions(pd.VIEW_QUESTIONS),
-        )
-        self._ask_repeatedly(
-            member,
-            lambda: self._pace.get_period(RepeatedQuestion.PD_DETAILS, unit_s=POLL_PERIOD_S),
-            _build_questions(pd.SLOW_QUESTIONS),
-            leader_only=True,
-        )
+        for question, asks in (
+            (RepeatedQuestion.PD_STORES, pd.STORE_QUESTIONS),
+            (RepeatedQuestion.PD_STORES, pd.VIEW_QUESTIONS),
+            (RepeatedQuestion.PD_DETAILS, pd.SLOW_QUESTIONS),
+        ):
+            period_s = partial(self._pace.get_period, question, unit_s=POLL_PERIOD_S)
+            self._ask_repeatedly(member, period_s, _build_questions(asks), leader_only=asks is pd.SLOW_QUESTIONS)
 
     def _watch_store(self, node: StoreNode) -> None:
-        session = self.style != "recorder"
-        deadline = tikv.DEADLINE_S if session else RECORDER_DEADLINE_S
-        self._probe_repeatedly(node, deadline)
-        if session:
-            self._probe_directly(node)
-            first = self._noise.uniform(0, PERIODS[RepeatedQuestion.STORE_METRICS].full * self._pace.get_share())
-            self._call_later(first, lambda: self._read_metrics(node))
-            _IdleConnectionWatch(self, node.container, STATUS_PORT, lambda answered: self._ask_status(node, answered))
+        if self.style == "recorder":
+            self._probe_repeatedly(node, "status", RECORDER_DEADLINE_S, RECORDER_PERIOD_S)
+            return
+        self._probe_repeatedly(node, "status", tikv.DEADLINE_S, PERIODS[RepeatedQuestion.PUBLISHED_PORT].full)
+        self._probe_repeatedly(node, "direct", tikv.DEADLINE_S, PERIODS[RepeatedQuestion.OWN_ADDRESS].full)
+        first = self._noise.uniform(0, PERIODS[RepeatedQuestion.STORE_METRICS].full * self._pace.get_share())
+        self._call_later(first, lambda: self._read_metrics(node))
+        _IdleConnectionWatch(self, node.container, STATUS_PORT, lambda answered: self._ask_status(node, answered))
 
     def _ask_repeatedly(
         self,
@@ -254,23 +246,27 @@ class SimObserver:
 
         self._call_later(self._noise.uniform(0, period_s()), ask_first)
 
-    def _probe_repeatedly(self, node: StoreNode, deadline: float) -> None:
+    def _probe_repeatedly(self, node: StoreNode, kind: str, deadline: float, first_s: float) -> None:
+        """Ask a store again and again: `status` at its published port, `direct` at its own address."""
+        is_direct = kind == "direct"
+        client = self._direct_client if is_direct else self._client
+        get_period = self._get_own_address_period if is_direct else self._get_probe_period
+
         def ask_status() -> None:
             began = self.world.now
 
             def handle_outcome(outcome: Outcome) -> None:
                 if "status" in outcome:
                     outcome["body"] = ""
-                self.emit(node.name, "status", outcome)
+                self.emit(node.name, kind, outcome)
                 self._repeated.note_answer(node.name, outcome)
-                self._repeated.schedule_next(began, lambda: self._get_probe_period(node.name), ask_status)
+                self._repeated.schedule_next(began, lambda: get_period(node.name), ask_status)
 
-            self._client.ask_store(
+            client.ask_store(
                 node, _STATUS_REQUEST, deadline, lambda o: self._delay_by_stall(deadline, o, handle_outcome)
             )
 
-        first = RECORDER_PERIOD_S if self.style == "recorder" else PERIODS[RepeatedQuestion.PUBLISHED_PORT].full
-        self._call_later(self._noise.uniform(0, first * self._pace.get_share()), ask_status)
+        self._call_later(self._noise.uniform(0, first_s * self._pace.get_share()), ask_status)
 
     def _get_probe_period(self, name: str) -> float:
         if self.style == "recorder":
@@ -279,28 +275,6 @@ class SimObserver:
 
     def _get_own_address_period(self, name: str) -> float:
         return self._pace.get_period(RepeatedQuestion.OWN_ADDRESS, share=self._pace.get_share(name))
-
-    def _probe_directly(self, node: StoreNode) -> None:
-        def ask_status() -> None:
-            began = self.world.now
-
-            def handle_outcome(outcome: Outcome) -> None:
-                if "status" in outcome:
-                    outcome["body"] = ""
-                self.emit(node.name, "direct", outcome)
-                self._repeated.note_answer(node.name, outcome)
-                self._repeated.schedule_next(began, lambda: self._get_own_address_period(node.name), ask_status)
-
-            self._direct_client.ask_store(
-                node,
-                _STATUS_REQUEST,
-                tikv.DEADLINE_S,
-                lambda o: self._delay_by_stall(tikv.DEADLINE_S, o, handle_outcome),
-            )
-
-        self._call_later(
-            self._noise.uniform(0, PERIODS[RepeatedQuestion.OWN_ADDRESS].full * self._pace.get_share()), ask_status
-        )
 
     def _read_metrics(self, node: StoreNode) -> None:
         def handle_outcome(outcome: Outcome) -> None:

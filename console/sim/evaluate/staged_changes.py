@@ -235,21 +235,18 @@ def build_load_act(threads: int, hot: bool) -> Act:
 
     def act(world: World, _targets: Sequence[SimContainer], severity: float) -> Undo:
         wanted = threads if severity >= 1 else threads // 2
-        world.workload.foreign_loads.by_container["evaluation"] = ForeignLoad(wanted, 0.0, hot)
-        world.kernel.note_change()
-
-        def undo() -> None:
-            world.workload.foreign_loads.by_container.pop("evaluation", None)
-            world.kernel.note_change()
-
-        return undo
+        return _add_load(world, ForeignLoad(wanted, 0.0, hot))
 
     return act
 
 
 def add_moderate_load(world: World, _targets: Sequence[SimContainer], severity: float) -> Undo:
     """Add foreign load that is well within the cluster's capacity: nothing is wrong."""
-    world.workload.foreign_loads.by_container["evaluation"] = ForeignLoad(64, 1500.0 + 1500.0 * severity, False)
+    return _add_load(world, ForeignLoad(64, 1500.0 + 1500.0 * severity, False))
+
+
+def _add_load(world: World, load: ForeignLoad) -> Undo:
+    world.workload.foreign_loads.by_container["evaluation"] = load
     world.kernel.note_change()
 
     def undo() -> None:

@@ -33,7 +33,8 @@ def list_shapes(stream: Iterable[Observation]) -> Shapes:
         data = obs.data[0] if isinstance(obs.data, list) and obs.data else obs.data
         if obs.src not in (CONSOLE, LAB) and isinstance(data, dict) and "error" not in data and obs.kind != "tcp":
             kind = "stats" if obs.kind.startswith("stats/") else obs.kind
-            shapes[obs.src.rstrip("0123456789"), kind] |= set(data) - KERNEL_FIELDS
+            fields = set() if kind == "metrics" else set(data) - KERNEL_FIELDS  # series appear with their first event
+            shapes[obs.src.rstrip("0123456789"), kind] |= fields
     return dict(shapes)
 
 

@@ -1,4 +1,4 @@
-"""What `kubectl` asks the simulated API server first: its resources, and the rights of the user."""
+"""The first answers of the simulated API server to `kubectl`: its resources, and the rights of the user."""
 
 from __future__ import annotations
 
