@@ -63,10 +63,10 @@ async def main() -> int:
     """Take the pictures of a running console."""
     await _take_preview(WIDE_SIZE)
     await _take_experiment(WIDE_SIZE)
-    await _take_detection("kubernetes", WIDE_SIZE, docker_host="kube:///", sim=True)
+    await _take_detection("kubernetes", WIDE_SIZE, address="kube:///", sim=True)
     with SimServer(seed=SEED, hosts=3) as server:
         where = server.addresses
-        await _take_detection("several-hosts", WIDE_SIZE, docker_host=where.docker_host, project=where.project)
+        await _take_detection("several-hosts", WIDE_SIZE, address=where.docker_host, project=where.project)
     return 0
 
 

@@ -233,4 +233,4 @@ def test_the_guide_and_the_messages_of_this_file_name_things_that_exist() -> Non
     messages = " ".join(ast.unparse(node.msg) for node in ast.walk(tree) if isinstance(node, ast.Assert) and node.msg)
     quoted = " ".join(re.findall(r"`(\w+)`", GUIDE_PATH.read_text(encoding="utf-8")))
     assert set(re.findall(r"\b_?[A-Z][A-Z_]{2,}\b", f"{messages} {quoted}")) <= defined
-    assert [path for path in re.findall(r"\b(?:console|docs)/[\w./]*\w", messages) if not (ROOT / path).exists()] == []
+    assert [path for path in re.findall(r"\b(?:console|docs)/[\w./-]*\w", messages) if not (ROOT / path).exists()] == []

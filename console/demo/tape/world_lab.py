@@ -15,7 +15,7 @@ from console.faults.kind import Check, FaultKind, Order, Undo, build_undo, check
 from console.faults.lab import ASK_TIMEOUT_S, Lab
 from console.faults.platform import Platform, load_platform
 from console.model.component import natural_sort_key
-from console.model.fault import Fault
+from console.model.fault import Availability, Fault
 from console.model.platform import DEFAULT_PLATFORM, PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.clock import Clock
@@ -142,6 +142,10 @@ class _StagedKind(FaultKind[WorldLab]):
 
     def __init__(self, spec: Fault) -> None:
         self.spec = spec
+
+    async def check_availability(self, lab: WorldLab) -> Availability:
+        is_staged = self.spec.kind in ACT_BY_NAME
+        return Availability(True) if is_staged else Availability(False, "it cannot be staged without an engine")
 
     async def plan(self, lab: WorldLab, target: ContainerFacts, order: Order) -> Undo:
         return {**build_undo(target), "id": order.id, "params": dict(order.params)}
