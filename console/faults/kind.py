@@ -10,10 +10,12 @@ from datetime import UTC, datetime
 from typing import Any, ClassVar, Generic, TypeVar
 
 from console.model.cluster import Cluster
+from console.model.component import Role
 from console.model.fault import Availability, Fault
 from console.model.finite_number import parse_whole
 from console.model.platform import PlatformError
 from console.model.store_return import StoreSigns, find_missing_sign
+from console.model.vocabulary import FaultWord
 from console.observe.container_facts import ContainerFacts
 
 from .lab import Lab
@@ -22,6 +24,7 @@ from .pd.admin import find_leader
 Undo = dict[str, Any]
 T = TypeVar("T")
 LabT = TypeVar("LabT", bound=Lab)
+_ROLE_BY_CUT: Mapping[str, Role] = {FaultWord.ISOLATE_PD: Role.PD, FaultWord.ISOLATE_CLIENTS: Role.LOAD}
 
 
 class NotConfirmed(PlatformError):
@@ -72,9 +75,13 @@ class FaultKind(ABC, Generic[LabT]):
     outlives_container: ClassVar[bool] = False  # the fault outlives its container, because PD stores it
     ends_by_itself: ClassVar[bool] = False  # soon after its time is up, even if no console can reach the platform
 
+    def __init__(self, spec: Fault | None = None) -> None:
+        """`spec`: for a class that serves several faults."""
+        if spec is not None:
+            self.spec = spec
+
     async def check_availability(self, lab: LabT) -> Availability:
         """Return whether this kind can work in this lab."""
-        del lab
         return Availability(True)
 
     @abstractmethod
@@ -100,22 +107,25 @@ class FaultKind(ABC, Generic[LabT]):
     async def find_end(self, lab: LabT, undo: Undo) -> str:
         """Return why a fault that was in force no longer is; empty while it is, or if that cannot be told. It is asked
         every few seconds, so it has to be cheap. Raises PlatformError, TargetGone."""
-        del lab, undo
         return ""
 
     def choose_duration(self, targets: Sequence[ContainerFacts]) -> float:
         """Return how long the fault lasts if nobody said so."""
-        del targets
         return self.spec.default_duration_s
 
     def predict_signs(self, cluster: Cluster, targets: Sequence[str], params: Mapping[str, float]) -> str:
         """Return what observers of these targets should see. `cluster`: its present state."""
-        del cluster, targets, params
         return self.spec.signature
 
     def describe_revert(self, undo: Undo) -> str:
         """Return one line about how the fault will be reverted."""
         return f"revert of: {self.spec.mechanism} on {undo.get('name', 'the target')}"
+
+
+def list_cut_off(word: str, target: ContainerFacts, order: Order) -> list[ContainerFacts]:
+    """Return the containers that a partial cut parts its target from: PD, the clients, or the others of its role."""
+    role = _ROLE_BY_CUT.get(word, target.role)
+    return [other for other in order.others if other.role is role and other.id != target.id]
 
 
 def build_undo(target: ContainerFacts) -> Undo:

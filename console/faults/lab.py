@@ -106,7 +106,6 @@ class Lab(ABC):
 
     def at_host(self, host: str) -> Lab:
         """Return the lab as a fault on this host needs it."""
-        del host
         return self
 
     def read_wall(self) -> float:
@@ -119,7 +118,6 @@ class Lab(ABC):
 
     async def read_clock_lead(self, host: str) -> float:
         """Return how many seconds the clock of a host is ahead of this machine's."""
-        del host
         return 0.0
 
     async def count_cores(self) -> int | None:

@@ -48,7 +48,8 @@ class ProcessKind(FaultKind[Lab]):
     """The base of these kinds. It has been reverted when its target runs and answers."""
 
     def __init__(self, spec: Fault, platform: str) -> None:
-        self.spec, self._platform = spec, platform
+        super().__init__(spec)
+        self._platform = platform
 
     async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
         return {**build_undo(target), "params": dict(order.params)}

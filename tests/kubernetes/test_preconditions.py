@@ -11,8 +11,7 @@ import pytest_asyncio
 
 from console.faults.kind import Order
 from console.model.platform import PlatformError
-from console.platforms.kubernetes.checks import NEEDED_RIGHTS, PROXY_RIGHTS, Right, check_all
-from console.platforms.kubernetes.faults.kinds import CHAOS_KINDS
+from console.platforms.kubernetes.checks import NEEDED_RIGHTS, OBJECT_KINDS, PROXY_RIGHTS, Right, check_all
 from console.platforms.kubernetes.lab import KubeLab
 from console.platforms.kubernetes.namespace import KubePods
 from console.platforms.kubernetes.platform import KubePlatform
@@ -34,7 +33,7 @@ async def test_nothing_is_missing(lab: KubeLab) -> None:
     found = await check_all(lab)
     assert not [p for p in found if p.ok is False]
     (accepted,) = [p.message for p in found if p.name == "faults"]
-    assert accepted.count(",") == len(CHAOS_KINDS) - 1
+    assert accepted.count(",") == len(OBJECT_KINDS) - 1
 
 
 @pytest.mark.parametrize("right", [*NEEDED_RIGHTS, *PROXY_RIGHTS], ids=lambda r: f"{r.verb} {r.resource}")

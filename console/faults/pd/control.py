@@ -86,7 +86,6 @@ class Eviction(_ControlPlaneFault):
     spec = FAULTS[FaultWord.EVICTION].done_by(f"POST /schedulers {_EVICT_SCHEDULER}")
 
     async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
-        del order
         number = await lab.find_store_id(target.service)
         if number in await list_evicted_stores(lab):
             raise PlatformError(f"the leaders of {target.service} are being evicted already, not by this console")

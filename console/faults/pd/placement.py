@@ -93,7 +93,6 @@ class MissingLabel(_PlacementFault):
     )
 
     async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
-        del order
         labels = (await lab.read_store_labels()).get(target.service) or {}
         key = next((name for name in (*await lab.read_location_labels(), *sorted(labels)) if name in labels), None)
         if key is None:

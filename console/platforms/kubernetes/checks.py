@@ -16,9 +16,9 @@ from console.observe.container_facts import ALLOW_LABEL, ContainerFacts
 from console.platforms.kubernetes.pods import ZONE_LABEL, to_kube_label
 from console.tikv.command_line import read_flags
 
-from .faults.chaos_kinds import ChaosFault
+from .faults.chaos_kinds import CHAOS_KINDS, ChaosFault
 from .faults.chaos_objects import FILTER_ANNOTATION, POD_RESOURCE_BY_KIND, RESOURCE_BY_KIND
-from .faults.kinds import CHAOS_KINDS
+from .faults.clock_skew import PodClockSkew
 from .lab import KubeLab
 
 REVIEWS_PATH = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
@@ -39,7 +39,8 @@ class Right:
     group: str = ""
 
 
-_USED_CHAOS = sorted({RESOURCE_BY_KIND[kind.object_kind] for kind in CHAOS_KINDS})
+OBJECT_KINDS = (*CHAOS_KINDS, PodClockSkew())
+_USED_CHAOS = sorted({RESOURCE_BY_KIND[kind.object_kind] for kind in OBJECT_KINDS})
 NEEDED_RIGHTS: tuple[Right, ...] = (
     *(Right(verb, "pods", "nothing is seen") for verb in ("get", "list", "watch")),
     Right("delete", "pods", "no stop"),
@@ -163,7 +164,7 @@ async def _check_kinds(lab: KubeLab, pods: Sequence[ContainerFacts]) -> list[Doc
             return _NO_WEBHOOK if "failed calling webhook" in str(error) else str(error)
         return ""
 
-    errors = dict(zip(CHAOS_KINDS, await asyncio.gather(*(try_kind(k) for k in CHAOS_KINDS)), strict=True))
+    errors = dict(zip(OBJECT_KINDS, await asyncio.gather(*(try_kind(k) for k in OBJECT_KINDS)), strict=True))
     fine = [kind.spec.kind for kind, why in errors.items() if not why]
     found = [DoctorCheck("faults", True, f"accepted in a dry run: {', '.join(fine)}")] if fine else []
     reasons: dict[str, list[str]] = {}

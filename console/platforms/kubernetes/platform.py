@@ -25,8 +25,8 @@ from .api.config import load_access
 from .api.login import log_in_ahead
 from .checks import check_all
 from .faults import chaos_objects
-from .faults.chaos_kinds import OPERATOR_2_LABEL
-from .faults.kinds import CHAOS_KINDS
+from .faults.chaos_kinds import CHAOS_KINDS, OPERATOR_2_LABEL
+from .faults.clock_skew import PodClockSkew
 from .faults.pod_end import PodEnd
 from .lab import KubeLab
 from .namespace import KubePods, parse_kube_address
@@ -72,7 +72,7 @@ MISSING_KINDS: Mapping[str, str] = {
 
 SIMULATED_API = "-simulated"  # in the version that `chaos-console sim --kube` reports
 _ALL_KINDS: tuple[FaultKind[Any], ...] = (
-    PodEnd(), *CHAOS_KINDS, *CONTROL_PLANE_KINDS, *PLACEMENT_KINDS, PodEviction(), PodMissingLabel(),
+    PodEnd(), *CHAOS_KINDS, PodClockSkew(), *CONTROL_PLANE_KINDS, *PLACEMENT_KINDS, PodEviction(), PodMissingLabel(),
 )  # fmt: skip
 
 

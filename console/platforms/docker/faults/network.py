@@ -31,7 +31,6 @@ class Partition(FaultKind[DockerLab]):
     spec = FAULTS[FaultWord.PARTITION].done_by("docker network disconnect, from every network it is on")
 
     async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
-        del order
         # Podman does not say which addresses were fixed, and gives a new one to who comes back without.
         keeps_address = await lab.engine.is_podman()
         return {

@@ -50,7 +50,6 @@ class CpuQuota(_LimitFault):
     spec = FAULTS[FaultWord.CPU].done_by("docker update: CPU quota of the container")
 
     async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
-        del lab
         share = order.params["percent"] / 100
         if target.limits.get("NanoCpus"):  # the engine accepts only one of the two limits, the one that was set first
             wanted, before = {"NanoCpus": int(share * NANO_CPUS_PER_CORE)}, {"NanoCpus": target.limits["NanoCpus"]}
@@ -115,7 +114,6 @@ class MemoryLimit(_LimitFault):
     spec = FAULTS[FaultWord.MEMORY].done_by("docker update: memory limit of the container")
 
     async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
-        del lab
         before = target.limits.get("Memory", 0)
         if before <= 0:
             raise EngineError(f"{target.service} has no memory limit, and an engine cannot remove a limit that was set")

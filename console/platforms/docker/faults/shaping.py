@@ -14,10 +14,10 @@ from console.faults.kind import (
     Undo,
     build_undo,
     find_restart,
+    list_cut_off,
     require_container,
 )
 from console.model.cluster import Cluster
-from console.model.component import Role
 from console.model.fault import Availability
 from console.model.vocabulary import FaultWord
 from console.observe.container_facts import ContainerFacts
@@ -29,6 +29,7 @@ from ..lab import DockerLab
 from . import held_fault, helper
 from .held_fault import HeldFault
 
+_DROP = "iptables DROP to and from {}, in the target's namespace"
 _DIRECTION_WORDS = ("in", "out", "both")
 
 
@@ -131,61 +132,12 @@ def _list_reached(target: ContainerFacts, other: ContainerFacts) -> set[str]:
     return {h for h in hosts if is_ip_address(h) and h not in ("127.0.0.1", "0.0.0.0", "::1", "::")}  # noqa: S104
 
 
-class _Isolate(NamespaceFault):
-    """The base of kinds that cut the target off from one group of containers, by their addresses, in both
-    directions."""
-
-    def list_isolated_from(self, target: ContainerFacts, order: Order) -> tuple[ContainerFacts, ...]:
-        """Return the containers to cut the target off from."""
-        raise NotImplementedError
+class Cut(NamespaceFault):
+    """A cut between the target and one group of containers, by their addresses."""
 
     async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
-        del lab
-        return ["drop", "both", list_addresses(target, self.list_isolated_from(target, order), order)]
-
-
-class IsolatePd(_Isolate):
-    """A cut between a store and PD: the store still serves, but its heartbeats do not arrive."""
-
-    spec = FAULTS[FaultWord.ISOLATE_PD].done_by("iptables DROP to and from every PD address, in the target's namespace")
-
-    def list_isolated_from(self, target: ContainerFacts, order: Order) -> tuple[ContainerFacts, ...]:
-        del target
-        return tuple(o for o in order.others if o.role is Role.PD)
-
-
-class IsolatePeers(_Isolate):
-    """A cut between the target and members of its own kind: a store from stores, a PD member from PD members."""
-
-    spec = FAULTS[FaultWord.ISOLATE_PEERS].done_by(
-        "iptables DROP to and from the other stores (or PD members), in the target's namespace"
-    )
-
-    def list_isolated_from(self, target: ContainerFacts, order: Order) -> tuple[ContainerFacts, ...]:
-        return tuple(o for o in order.others if o.role is target.role)
-
-
-class IsolateClients(_Isolate):
-    """A cut between the target and the load generator only."""
-
-    spec = FAULTS[FaultWord.ISOLATE_CLIENTS].done_by(
-        "iptables DROP to and from the load generator, in the target's namespace"
-    )
-
-    def list_isolated_from(self, target: ContainerFacts, order: Order) -> tuple[ContainerFacts, ...]:
-        del target
-        return tuple(o for o in order.others if o.role is Role.LOAD)
-
-
-class OneWay(NamespaceFault):
-    """A cut in one direction between the target and its peers; TCP needs both directions."""
-
-    spec = FAULTS[FaultWord.ONE_WAY].done_by("iptables DROP of one direction between the target and its peers")
-
-    async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
-        del lab
-        peers = tuple(o for o in order.others if o.role is target.role)
-        return ["drop", _get_direction(order), list_addresses(target, peers, order)]
+        direction = _get_direction(order) if self.spec.kind == FaultWord.ONE_WAY else "both"
+        return ["drop", direction, list_addresses(target, list_cut_off(self.spec.kind, target, order), order)]
 
 
 class PacketLoss(NamespaceFault):
@@ -195,7 +147,6 @@ class PacketLoss(NamespaceFault):
     spec = FAULTS[FaultWord.LOSS].done_by("iptables statistic match, DROP of a random share")
 
     async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
-        del lab, target
         return ["loss", _get_direction(order), f"{order.params['percent']:g}"]
 
 
@@ -208,7 +159,6 @@ class Latency(NamespaceFault):
     )
 
     async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
-        del target
         delay, jitter = order.params["delay"], order.params["jitter"]
         if await _has_netem(lab):
             return ["netem", "delay", f"{delay:g}ms", f"{jitter:g}ms"]
@@ -224,36 +174,19 @@ class Reorder(NamespaceFault):
     )
 
     async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
-        del target
         percent, delay = order.params["percent"], order.params["delay"]
         if await _has_netem(lab):
             return ["netem", "delay", f"{delay:g}ms", "reorder", f"{percent:g}%", "50%"]
         return ["delay", f"{delay:g}", "0", f"{percent:g}"]
 
 
-class _NetemOnly(NamespaceFault):
-    """The base of kinds that only the kernel's own network emulator (netem) supports."""
+class NetemOnly(NamespaceFault):
+    """A fault of a share of packets that only the kernel's own network emulator (netem) supports, by the same word."""
 
     needs: ClassVar[tuple[tuple[str, ...], ...]] = (("netem",),)
-    netem_word: ClassVar[str]
 
     async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
-        del lab, target
-        return ["netem", self.netem_word, f"{order.params['percent']:g}%"]
-
-
-class Duplicate(_NetemOnly):
-    """A fault that sends a share of packets twice."""
-
-    netem_word: ClassVar[str] = "duplicate"
-    spec = FAULTS[FaultWord.DUPLICATE].done_by("tc netem duplicate")
-
-
-class Corrupt(_NetemOnly):
-    """A fault that flips a bit in a share of packets; TCP's checksum detects most of them."""
-
-    netem_word: ClassVar[str] = "corrupt"
-    spec = FAULTS[FaultWord.CORRUPT].done_by("tc netem corrupt")
+        return ["netem", str(self.spec.kind), f"{order.params['percent']:g}%"]
 
 
 class Bandwidth(NamespaceFault):
@@ -263,7 +196,6 @@ class Bandwidth(NamespaceFault):
     spec = FAULTS[FaultWord.BANDWIDTH].done_by("tc tbf at the target's interface, on the way out")
 
     async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
-        del lab, target
         return ["rate", f"{int(order.params['rate'])}"]
 
     def predict_signs(self, cluster: Cluster, targets: Sequence[str], params: Mapping[str, float]) -> str:
@@ -281,7 +213,6 @@ class DnsFailure(NamespaceFault):
     spec = FAULTS[FaultWord.DNS].done_by("iptables DROP to the engine's resolver and to port 53")
 
     async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
-        del lab, target, order
         return ["dns"]
 
 
@@ -291,7 +222,6 @@ class Flapping(NamespaceFault):
     spec = FAULTS[FaultWord.FLAPPING].done_by("iptables DROP of everything, on and off in turn, by the helper")
 
     async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
-        del lab, target
         return ["flap", f"{int(order.params['on'])}", f"{int(order.params['off'])}"]
 
 
@@ -301,15 +231,15 @@ async def _has_netem(lab: DockerLab) -> bool:
 
 
 SHAPING_KINDS: tuple[NamespaceFault, ...] = (
-    IsolatePd(),
-    IsolatePeers(),
-    IsolateClients(),
-    OneWay(),
+    Cut(FAULTS[FaultWord.ISOLATE_PD].done_by(_DROP.format("every PD address"))),
+    Cut(FAULTS[FaultWord.ISOLATE_PEERS].done_by(_DROP.format("the other stores (or PD members)"))),
+    Cut(FAULTS[FaultWord.ISOLATE_CLIENTS].done_by(_DROP.format("the load generator"))),
+    Cut(FAULTS[FaultWord.ONE_WAY].done_by("iptables DROP of one direction between the target and its peers")),
     PacketLoss(),
     Latency(),
     Reorder(),
-    Duplicate(),
-    Corrupt(),
+    NetemOnly(FAULTS[FaultWord.DUPLICATE].done_by("tc netem duplicate")),
+    NetemOnly(FAULTS[FaultWord.CORRUPT].done_by("tc netem corrupt")),
     Bandwidth(),
     DnsFailure(),
     Flapping(),

@@ -9,7 +9,17 @@ from typing import Any, ClassVar
 
 from console.boundary.shapes import read_list, read_mapping
 from console.faults.fault_catalogue import DISK_RATE_TIMES_DELAY, FAULTS
-from console.faults.kind import Check, FaultKind, NoEffect, Order, TargetGone, Undo, build_undo, check_running
+from console.faults.kind import (
+    Check,
+    FaultKind,
+    NoEffect,
+    Order,
+    TargetGone,
+    Undo,
+    build_undo,
+    check_running,
+    list_cut_off,
+)
 from console.model.component import Role
 from console.model.fault import Availability
 from console.model.platform import PlatformError
@@ -166,125 +176,32 @@ class ContainerKill(_PodFault):
         return await check_ended(lab, undo)
 
 
-class _Cut(ChaosFault):
-    """The base of cuts: from everybody, or from the pods that `list_others` returns."""
+class PodCut(ChaosFault):
+    """A cut between the target and everybody, or one group of pods."""
 
     def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
-        others = self.list_others(target, order)
-        cut: dict[str, Any] = {"action": "partition", "direction": "both"}
-        return cut if others is None else {**cut, "target": {"mode": "all", "selector": select_pods(lab, others)}}
-
-    def list_others(self, target: ContainerFacts, order: Order) -> list[ContainerFacts] | None:
-        """Return the pods to cut the target off from; None for everybody."""
-        del target, order
-        return None
+        direction = ("from", "to")[int(order.params["direction"])] if self.spec.kind == FaultWord.ONE_WAY else "both"
+        cut = {"action": "partition", "direction": direction}
+        if self.spec.kind == FaultWord.PARTITION:
+            return cut
+        others = select_pods(lab, list_cut_off(self.spec.kind, target, order))
+        return {**cut, "target": {"mode": "all", "selector": others}}
 
 
-class PodPartition(_Cut):
-    """A pod that nobody reaches."""
-
-    spec = FAULTS[FaultWord.PARTITION].done_by(
-        "Chaos Mesh partition, from everybody",
-        signs="the pod runs and keeps its address, but answers nobody; PD reports it after 10-20 s",
-        about="The pod's packets are dropped; the rules are removed on revert.",
-    )
-
-
-class PodIsolatePd(_Cut):
-    """A cut between a store and PD."""
-
-    spec = FAULTS[FaultWord.ISOLATE_PD].done_by("Chaos Mesh partition, from the PD members")
-
-    def list_others(self, target: ContainerFacts, order: Order) -> list[ContainerFacts] | None:
-        return [o for o in order.others if o.role is Role.PD]
-
-
-class PodIsolatePeers(_Cut):
-    """A cut between the target and the others of its kind."""
-
-    spec = FAULTS[FaultWord.ISOLATE_PEERS].done_by("Chaos Mesh partition, from the others of its kind")
-
-    def list_others(self, target: ContainerFacts, order: Order) -> list[ContainerFacts] | None:
-        return [o for o in order.others if o.role is target.role and o.id != target.id]
-
-
-class PodIsolateClients(_Cut):
-    """A cut between the target and the load generators in the namespace."""
-
-    spec = FAULTS[FaultWord.ISOLATE_CLIENTS].done_by("Chaos Mesh partition, from the load generators")
-
-    def list_others(self, target: ContainerFacts, order: Order) -> list[ContainerFacts] | None:
-        return [o for o in order.others if o.role is Role.LOAD]
-
-
-class PodOneWay(PodIsolatePeers):
-    """A cut in one direction between the target and the others of its kind."""
-
-    spec = FAULTS[FaultWord.ONE_WAY].done_by("Chaos Mesh partition in one direction")
+class PodNetem(ChaosFault):
+    """A fault of the kernel's network emulator on the node, for packets that leave the pod."""
 
     def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
-        return {**super().build_spec(lab, target, order), "direction": ("from", "to")[int(order.params["direction"])]}
-
-
-class _Netem(ChaosFault):
-    """The base of faults of the kernel's network emulator on the node, for packets that leave the pod."""
-
-    def build_emulation(self, order: Order) -> dict[str, Any]:
-        """Return the blocks of the emulation. Chaos Mesh accepts an action without its block, and never ends it."""
-        raise NotImplementedError
-
-    def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
-        return {"action": "netem", "direction": "to", **self.build_emulation(order)}
-
-
-class PodLoss(_Netem):
-    """A random share of packets is lost."""
-
-    spec = FAULTS[FaultWord.LOSS].done_by("Chaos Mesh netem: loss, on the way out")
-
-    def build_emulation(self, order: Order) -> dict[str, Any]:
-        return {"loss": {"loss": f"{order.params['percent']:g}"}}
-
-
-class PodLatency(_Netem):
-    """Every packet leaves late."""
-
-    spec = FAULTS[FaultWord.LATENCY].done_by(
-        "Chaos Mesh netem: delay",
-        signs=f"{FAULTS[FaultWord.LATENCY].signature}; under load also loss, because the queue holds 1,000 packets",
-        about="Packets leave late, with jitter.",
-    )
-
-    def build_emulation(self, order: Order) -> dict[str, Any]:
-        return {"delay": {"latency": f"{order.params['delay']:g}ms", "jitter": f"{order.params['jitter']:g}ms"}}
-
-
-class PodReorder(_Netem):
-    """A share of packets overtakes the others."""
-
-    spec = FAULTS[FaultWord.REORDER].done_by("Chaos Mesh netem: delay with reordering")
-
-    def build_emulation(self, order: Order) -> dict[str, Any]:
-        reorder = {"reorder": f"{order.params['percent']:g}", "gap": 5}
-        return {"delay": {"latency": f"{order.params['delay']:g}ms", "reorder": reorder}}
-
-
-class PodDuplicate(_Netem):
-    """A share of packets is sent twice."""
-
-    spec = FAULTS[FaultWord.DUPLICATE].done_by("Chaos Mesh netem: duplicate")
-
-    def build_emulation(self, order: Order) -> dict[str, Any]:
-        return {"duplicate": {"duplicate": f"{order.params['percent']:g}"}}
-
-
-class PodCorrupt(_Netem):
-    """A bit of a share of packets is flipped."""
-
-    spec = FAULTS[FaultWord.CORRUPT].done_by("Chaos Mesh netem: corrupt")
-
-    def build_emulation(self, order: Order) -> dict[str, Any]:
-        return {"corrupt": {"corrupt": f"{order.params['percent']:g}"}}
+        """Chaos Mesh accepts an action without its block, and never ends it."""
+        word, given = str(self.spec.kind), {name: f"{value:g}" for name, value in order.params.items()}
+        blocks: dict[str, Any]
+        if word == FaultWord.LATENCY:
+            blocks = {"delay": {"latency": f"{given['delay']}ms", "jitter": f"{given['jitter']}ms"}}
+        elif word == FaultWord.REORDER:
+            blocks = {"delay": {"latency": f"{given['delay']}ms", "reorder": {"reorder": given["percent"], "gap": 5}}}
+        else:
+            blocks = {word: {word: given["percent"]}}
+        return {"action": "netem", "direction": "to", **blocks}
 
 
 class PodBandwidth(ChaosFault):
@@ -389,3 +306,36 @@ class PodDnsFailure(ChaosFault):
 
     def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
         return {"action": "error", "containerNames": [get_container_name(lab.pods.get_pod(target.id))]}
+
+
+CHAOS_KINDS: tuple[ChaosFault, ...] = (
+    PodFailure(),
+    ContainerKill(),
+    PodCut(
+        FAULTS[FaultWord.PARTITION].done_by(
+            "Chaos Mesh partition, from everybody",
+            signs="the pod runs and keeps its address, but answers nobody; PD reports it after 10-20 s",
+            about="The pod's packets are dropped; the rules are removed on revert.",
+        )
+    ),
+    PodCut(FAULTS[FaultWord.ISOLATE_PD].done_by("Chaos Mesh partition, from the PD members")),
+    PodCut(FAULTS[FaultWord.ISOLATE_PEERS].done_by("Chaos Mesh partition, from the others of its kind")),
+    PodCut(FAULTS[FaultWord.ISOLATE_CLIENTS].done_by("Chaos Mesh partition, from the load generators")),
+    PodCut(FAULTS[FaultWord.ONE_WAY].done_by("Chaos Mesh partition in one direction")),
+    PodNetem(FAULTS[FaultWord.LOSS].done_by("Chaos Mesh netem: loss, on the way out")),
+    PodNetem(
+        FAULTS[FaultWord.LATENCY].done_by(
+            "Chaos Mesh netem: delay",
+            signs=f"{FAULTS[FaultWord.LATENCY].signature}; under load also loss, because the queue holds 1,000 packets",
+            about="Packets leave late, with jitter.",
+        )
+    ),
+    PodNetem(FAULTS[FaultWord.REORDER].done_by("Chaos Mesh netem: delay with reordering")),
+    PodNetem(FAULTS[FaultWord.DUPLICATE].done_by("Chaos Mesh netem: duplicate")),
+    PodNetem(FAULTS[FaultWord.CORRUPT].done_by("Chaos Mesh netem: corrupt")),
+    PodBandwidth(),
+    PodDnsFailure(),
+    PodCpuStress(),
+    PodDiskSlow(),
+    PodDiskFull(),
+)
