@@ -65,7 +65,7 @@ class ComponentHealth:
         return self.condition in (Condition.LOST, Condition.ILL)
 
 
-_UNHEARD = (Condition.UNKNOWN, "nothing was heard of it")
+_NEVER_HEARD = (Condition.UNKNOWN, "nothing was heard of it")
 
 
 def judge_store(cluster: Cluster, name: str) -> ComponentHealth:
@@ -77,7 +77,7 @@ def judge_store(cluster: Cluster, name: str) -> ComponentHealth:
     port = _judge_store_port(cluster, store)
     if port is None and name not in cluster.containers:
         port = _judge_by_heartbeats(store.pd)
-    condition, why = _judge_container(cluster, name) or _judge_unobservable(cluster, name, port) or port or _UNHEARD
+    condition, why = _judge_container(cluster, name) or _judge_unobservable(cluster, name, port) or port or _NEVER_HEARD
     if condition is Condition.LOST:
         return ComponentHealth(name, Role.STORE, condition, why)
     if state is None:  # a port that answers does not make a store that serves
@@ -104,7 +104,7 @@ def judge_member(cluster: Cluster, name: str) -> ComponentHealth:
     """Judge one PD member by its container, its own port and the other members' views of it."""
     port = _judge_port(_choose_probe(cluster, name))
     container = _judge_container(cluster, name) or _judge_unobservable(cluster, name, port)
-    condition, why = container or port or _judge_by_others(cluster, name) or _UNHEARD
+    condition, why = container or port or _judge_by_others(cluster, name) or _NEVER_HEARD
     if condition is Condition.WELL and _never_answered_as_pd(cluster.get_probes(name)):
         return ComponentHealth(name, Role.PD, Condition.UNKNOWN, "its port answers, and not as PD does")
     if condition is not Condition.LOST and (doubting := _list_doubting(cluster, name)):
@@ -119,7 +119,7 @@ def judge_component(cluster: Cluster, name: str, role: Role) -> ComponentHealth:
     if role is Role.PD:
         return judge_member(cluster, name)
     port = _judge_port(_choose_probe(cluster, name))
-    judged = _judge_container(cluster, name) or _judge_unobservable(cluster, name, port) or port or _UNHEARD
+    judged = _judge_container(cluster, name) or _judge_unobservable(cluster, name, port) or port or _NEVER_HEARD
     return ComponentHealth(name, role, *judged)
 
 

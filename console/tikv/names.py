@@ -57,7 +57,7 @@ def is_open_selector(text: str) -> bool:
     )
 
 
-_SEPARATOR = re.compile(r"[-_]")
+_SEPARATOR_PATTERN = re.compile(r"[-_]")
 _NUMBERED_SERVICE = re.compile(rf"^({'|'.join(ROLE_BY_FAMILY)})\d+$")
 _FAMILY_SERVICE = re.compile(rf"^({'|'.join(ROLE_BY_FAMILY)})[-_]?\d*$")
 _LOAD_SERVICE = re.compile(r"^(go)?ycsb\d*$")
@@ -70,7 +70,7 @@ def extract_service_name(container: str) -> str:
     because the names of members have a number. A name without such a part is returned without its leading slash.
     """
     name = container.lstrip("/")
-    parts = _SEPARATOR.split(name)
+    parts = _SEPARATOR_PATTERN.split(name)
     for part in reversed(parts):
         if _NUMBERED_SERVICE.match(part) or _LOAD_SERVICE.match(part):
             return part

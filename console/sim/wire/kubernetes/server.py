@@ -75,10 +75,10 @@ async def carry_bytes(request: web.BaseRequest, port: int, local_port: int) -> w
     return tunnel
 
 
-_NAMED = rf"/api/v1/namespaces/{NAMESPACE}/pods"
-_CHAOS = rf"/apis/{CHAOS_VERSION}/namespaces/{NAMESPACE}/(\w+)"
+_NAMED_PATTERN = rf"/api/v1/namespaces/{NAMESPACE}/pods"
+_CHAOS_PATTERN = rf"/apis/{CHAOS_VERSION}/namespaces/{NAMESPACE}/(\w+)"
 _POD_WISHES = rf"/apis/{CHAOS_VERSION}/namespaces/{NAMESPACE}/(podnetworkchaos|podiochaos)/([\w-]+)"
-_RIGHTS = rf"/apis/{RIGHTS_VERSION}/namespaces/{NAMESPACE}/({'|'.join(RIGHTS_KINDS)})"
+_RIGHTS_PATTERN = rf"/apis/{RIGHTS_VERSION}/namespaces/{NAMESPACE}/({'|'.join(RIGHTS_KINDS)})"
 Handler = Callable[[web.BaseRequest, WireRequest, tuple[str, ...]], Awaitable[web.StreamResponse]]
 
 
@@ -102,25 +102,25 @@ class KubeServer:
             ("GET", r"/api/v1/namespaces", self._list_namespaces),
             ("GET", r"/api/v1/namespaces/([\w-]+)", self._answer_namespace),
             ("PATCH", r"/api/v1/namespaces/([\w-]+)", self._patch_namespace),
-            ("POST", _RIGHTS, self._create_right),
-            ("GET", _RIGHTS + r"/([\w-]+)", self._read_object),
-            ("PATCH", _RIGHTS + r"/([\w-]+)", self._patch_right),
+            ("POST", _RIGHTS_PATTERN, self._create_right),
+            ("GET", _RIGHTS_PATTERN + r"/([\w-]+)", self._read_object),
+            ("PATCH", _RIGHTS_PATTERN + r"/([\w-]+)", self._patch_right),
             ("POST", r"/apis/authorization\.k8s\.io/v1/selfsubjectaccessreviews", self._answer_review),
             ("GET", r"/api/v1/namespaces/\w+/events", self._answer_events),
-            ("GET", _NAMED, self._list_pods),
+            ("GET", _NAMED_PATTERN, self._list_pods),
             ("GET", r"/api/v1/namespaces/[\w-]+/pods", self._answer_empty_list),
-            ("GET", _NAMED + r"/([\w-]+)", self._read_pod),
-            ("DELETE", _NAMED + r"/([\w-]+)", self._delete_pod),
-            ("GET", _NAMED + r"/([\w-]+)/log", self._read_log),
-            ("*", _NAMED + r"/([\w-]+):(\d+)/proxy(/.*)?", self._pass_on),
-            ("GET", _NAMED + r"/([\w-]+)/portforward", self._forward_port),
+            ("GET", _NAMED_PATTERN + r"/([\w-]+)", self._read_pod),
+            ("DELETE", _NAMED_PATTERN + r"/([\w-]+)", self._delete_pod),
+            ("GET", _NAMED_PATTERN + r"/([\w-]+)/log", self._read_log),
+            ("*", _NAMED_PATTERN + r"/([\w-]+):(\d+)/proxy(/.*)?", self._pass_on),
+            ("GET", _NAMED_PATTERN + r"/([\w-]+)/portforward", self._forward_port),
             ("GET", _POD_WISHES, self._read_object),
             ("PATCH", _POD_WISHES, self._patch_wishes),
-            ("GET", _CHAOS, self._list_chaos),
-            ("POST", _CHAOS, self._create_chaos),
-            ("GET", _CHAOS + r"/([\w-]+)", self._read_chaos),
-            ("PATCH", _CHAOS + r"/([\w-]+)", self._patch_chaos),
-            ("DELETE", _CHAOS + r"/([\w-]+)", self._delete_chaos),
+            ("GET", _CHAOS_PATTERN, self._list_chaos),
+            ("POST", _CHAOS_PATTERN, self._create_chaos),
+            ("GET", _CHAOS_PATTERN + r"/([\w-]+)", self._read_chaos),
+            ("PATCH", _CHAOS_PATTERN + r"/([\w-]+)", self._patch_chaos),
+            ("DELETE", _CHAOS_PATTERN + r"/([\w-]+)", self._delete_chaos),
         )
         self._routes = tuple((method, re.compile(path), handler) for method, path, handler in routes)
 
