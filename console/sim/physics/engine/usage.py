@@ -6,7 +6,7 @@ import math
 from dataclasses import dataclass
 
 from console.sim.physics.kernel.event_queue import Meters, SimTimer
-from console.sim.physics.kernel.kernel import SimKernel
+from console.sim.physics.kernel.kernel import MIB, SimKernel
 
 from .containers import SimContainer
 
@@ -29,7 +29,6 @@ class UsageProfile:
     write: float = 0.0
 
 
-MIB = 1 << 20
 # tests/records/steady_with_stats, idle stores and followers: cores, bytes/s, resident memory.
 PROFILE_BY_KIND = {
     "pd": UsageProfile(0.023, 42e3, 41e3, 38 * MIB, 75 * MIB, 300, 10, write=6e3),

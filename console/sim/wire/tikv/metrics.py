@@ -10,9 +10,9 @@ from console.sim.physics.store.store import StoreNode
 from console.sim.physics.world import World
 from console.sim.wire.http import MetricsPage
 
-_PRIORITIES = ("high", "low", "medium", "unknown")
+_REQUEST_PRIORITIES = ("high", "low", "medium", "unknown")
 # The types of TiKV 8.5, without those that the simulated clients use.
-_TYPES = (
+_REQUEST_TYPES = (
     *("batch_commands", "broadcast_txn_status", "check_leader", "check_lock_observer", "coprocessor"),
     *("coprocessor_stream", "get_health_feedback", "invalid", "kv_batch_get", "kv_batch_get_command"),
     *("kv_batch_rollback", "kv_buffer_batch_get", "kv_check_secondary_locks", "kv_check_txn_status", "kv_cleanup"),
@@ -29,8 +29,8 @@ _TYPES = (
 def render_idle_requests(name: str, bounds: tuple[float, ...]) -> str:
     """Return the empty histograms of a metric with these bounds."""
     page, zeros = MetricsPage(), (0,) * len(bounds)
-    for priority in _PRIORITIES:
-        for kind in _TYPES:
+    for priority in _REQUEST_PRIORITIES:
+        for kind in _REQUEST_TYPES:
             page.add_histogram(name, {"priority": priority, "type": kind}, bounds, zeros, 0, 0)
     return page.render().rstrip("\n")
 
