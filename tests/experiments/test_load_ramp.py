@@ -82,8 +82,8 @@ class LoadedWorld(FakeWorld):
         at, n = self.told
         values = {"process_start_time_seconds": self.starts, **({"grpc_n": n / 3} if self.served else {})}
         stores = {k: replace(s, metrics=StoreMetrics(at, values, {})) for k, s in found.stores.items()}
-        stores["tikv1"] = replace(stores["tikv1"], status=stores["tikv0"].status)
-        return replace(found, stores=stores, workload=replace(found.workload, intervals=steps))
+        probes = {**found.probes, "tikv1": found.probes["tikv0"]}
+        return replace(found, stores=stores, probes=probes, workload=replace(found.workload, intervals=steps))
 
     async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:
         done = await super().inject(request)

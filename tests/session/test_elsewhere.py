@@ -62,7 +62,7 @@ class LocalSession:
 @pytest.fixture
 async def here(tmp_path: Path) -> AsyncIterator[LocalSession]:
     ours, theirs = [await Database.open_in(tmp_path) for _ in range(2)]
-    lab = cast(DockerLab, SimpleNamespace(id=LAB_ID, platform="docker"))
+    lab = cast(DockerLab, SimpleNamespace(id=LAB_ID, platform="docker", own_platform=None))
     actor = Actor(lab, ours, Policy("tester", "console a"), clock=lambda: NOW)
     recording = Recording(tmp_path / "records", "lab", {"started_at": "x"}, megabytes=1)
     told, timing = EventSink(), DetectionTiming()

@@ -34,7 +34,7 @@ def build_injection(id_: str, owner: str) -> Injection:
 
 
 def build_lab() -> Any:
-    lab = SimpleNamespace(id=LAB_ID, platform="docker", hosts=("",))
+    lab = SimpleNamespace(id=LAB_ID, platform="docker", own_platform=None, hosts=("",))
     lab.at_host = lambda host: lab
     return lab
 

@@ -72,7 +72,7 @@ def stand_in(world: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
             self.url = where.url
 
     class Lab:
-        platform, hosts = "docker", ("",)
+        platform, hosts, own_platform = "docker", ("",), None
 
         def __init__(self, lab: str, engine: Engine, project: str) -> None:
             self.id, self.engine, self.project = lab, engine, project

@@ -88,7 +88,7 @@ async def test_a_session_on_pd_writes_its_password_nowhere(url: str, tmp_path: P
     await session.start()
     assert await session.wait_until(lambda: bool(session.view().cluster.operators), 20), session.view().cluster.sources
     view = session.view()
-    assert view.cluster.members["pd0"].probes["ping"].reach.value == "ok", "the probe has the credentials too"
+    assert view.cluster.get_probe("pd0", "ping").reach.value == "ok", "the probe has the credentials too"
     session.note(f"somebody typed {PASSWORD}")
     shown = [view.project, *(e.text for e in session.view().timeline)]
     await session.close("over")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster
-from console.model.observation import DOCKER, KUBE
 from console.model.view import ComponentDetails
 from console.ui.screens.dashboard import Dashboard
 from console.ui.screens.details import DetailsScreen
@@ -101,8 +100,7 @@ async def test_incidents_newest_first_with_their_findings() -> None:
 
 async def test_incidents_on_kubernetes_are_seen_by_the_pods() -> None:
     view = fakes.build_detected()
-    sources = {**view.cluster.sources, KUBE: view.cluster.sources[DOCKER]}
-    async with open_app(view=replace(view, cluster=replace(view.cluster, sources=sources)), size=(160, 48)) as d:
+    async with open_app(view=replace(view, cluster=replace(view.cluster, platform="kubernetes")), size=(160, 48)) as d:
         await d.press("i")
         assert "PODS" in d.read_text("#incidents")
         assert "pods" in d.read_text("#findings")
