@@ -95,7 +95,7 @@ def split_earlier(episode: Episode, cause: Cause, _t: float) -> Verdict | None:
     was_seen_before = finding.seen < first.finding.onset - (slack_s if finding.alone else 0.0) and not is_same_outage
     # A short episode may be a first turn of an inferred cause. A long one that ends as this cause begins had another.
     gap_s = MOMENT_S if first.row.timing.is_exact else SHORT_S if episode.is_short else -MOMENT_S
-    was_over = episode.end < first.finding.onset - gap_s
+    was_over = episode.end < first.finding.onset - gap_s - first.row.timing.unseen_s
     return Verdict.SPLIT if was_seen_before or was_over or early_s > max(slack_s, episode.row.timing.slack_s) else None
 
 

@@ -85,6 +85,7 @@ class Timing:
     late_s: float = 0.0
     needs_s: float = 3.5
     is_exact: bool = True
+    unseen_s: float = 0.0  # its cause may have been there for so long before its witness looked
 
 
 MOMENT_S = 3.0  # two witnesses of one event report it within this time
@@ -102,7 +103,7 @@ _BY_ELECTION = Timing(15.0, 15.0, needs_s=0.0)
 _BY_COMPLAINT = Timing(15.0, MOMENT_S)
 _AS_FELT = Timing(MOMENT_S, MOMENT_S)
 _BY_TREND = Timing(10.0, MOMENT_S, needs_s=15.0, is_exact=False)
-_BY_THE_MINUTE = Timing(70.0, is_exact=False)  # a store looks at its disk once a minute
+_BY_THE_MINUTE = Timing(70.0, is_exact=False, unseen_s=60.0)  # a store looks at its disk once a minute
 
 _NO_KIND = Kind(0)
 _PROCESS_KINDS = Kind.OUTAGE | Kind.PATH | Kind.CPU | Kind.MEMORY  # these affect all that a process does

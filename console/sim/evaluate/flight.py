@@ -10,6 +10,7 @@ from random import Random
 from console.diagnose.llm.bundle import Bundle, CalmHistory, build_bundle
 from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident
 from console.model.observation import Observation
+from console.model.vocabulary import FaultWord
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.world import World
 
@@ -138,7 +139,9 @@ def run_flight(case: EvalCase, modes: Sequence[str] = DETECTION_MODES) -> Flight
         case=case,
         target=component,
         views={
-            m: ModeResult(tuple(_build_incident(j, fault_t) for j in w.judged), live[m])
+            m: ModeResult(
+                tuple(_build_incident(j, fault_t) for j in w.judged if not is_hold_of_pd(j, flight.world)), live[m]
+            )
             for m, w in flight.watches.items()
         },
         baselines={name: b.get_guess() for name, b in flight.baselines.items()},
@@ -146,6 +149,12 @@ def run_flight(case: EvalCase, modes: Sequence[str] = DETECTION_MODES) -> Flight
         took_s=time.perf_counter() - started,
         bundle=bundle,
     )
+
+
+def is_hold_of_pd(judged: JudgedIncident, world: World) -> bool:
+    """Return whether an incident truly says that PD keeps a slow store without leaders, which no act did."""
+    held = world.stores.get(world.pd.schedule.slow_hold.store or 0)
+    return held is not None and (judged.diagnosis.fault, judged.diagnosis.component) == (FaultWord.EVICTION, held.name)
 
 
 def _build_bundle(watch: DiagnosisPipeline, fault_t: float, calm: CalmHistory) -> Bundle | None:

@@ -22,7 +22,7 @@ from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
 from console.tikv.names import WHOLE_PD
 
-from .flight import AFTER_REVERT_S, BEFORE_FAULT_S, WARMUP_S
+from .flight import AFTER_REVERT_S, BEFORE_FAULT_S, WARMUP_S, is_hold_of_pd
 from .simulated_observer import SimObserver
 from .staged_faults import ACT_BY_NAME
 
@@ -159,9 +159,7 @@ def run_sequence(seed: int) -> SequenceResult:
         counts.update((kind, f"{kind}_right") if is_right else (kind,))
         if not is_right and kind != "unfelt":
             mistakes.append(f"{step}: {_describe_incident(told) if told else 'no incident'}")
-    if (held := run.world.pd.schedule.slow_hold.store) is not None:  # PD keeps a store that was slow without leaders
-        eviction = FaultWord.EVICTION, run.world.stores[held].name
-        left = [j for j in left if (j.diagnosis.fault, j.diagnosis.component) != eviction]
+    left = [j for j in left if not is_hold_of_pd(j, run.world)]
     renamed = [names for names in run.sure_names.values() if len(names) > 1]
     counts.update(without_cause=len(left), renamed=len(renamed))
     mistakes += [f"without a cause: {_describe_incident(j)}" for j in left]
