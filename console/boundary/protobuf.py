@@ -1,0 +1,34 @@
+"""Protobuf messages from a short schema, without generated code. Fields that a schema leaves out are skipped."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
+
+_Field = descriptor_pb2.FieldDescriptorProto
+_SCALARS = {
+    "bool": _Field.TYPE_BOOL,
+    "bytes": _Field.TYPE_BYTES,
+    "string": _Field.TYPE_STRING,
+    "uint64": _Field.TYPE_UINT64,
+}
+
+
+def build_messages(schema: Mapping[str, str]) -> dict[str, Any]:
+    """Return a class for each message. Its fields are `NUMBER NAME TYPE`, joined by commas; `TYPE[]` is repeated, and a
+    type is a scalar or another message of the schema."""
+    file = descriptor_pb2.FileDescriptorProto(name="schema.proto", syntax="proto3")
+    for message_name, fields in schema.items():
+        message = file.message_type.add(name=message_name)
+        for number, name, written in (field.split() for field in fields.split(",") if field.strip()):
+            kind = written.removesuffix("[]")
+            label = _Field.LABEL_OPTIONAL if kind == written else _Field.LABEL_REPEATED
+            field = message.field.add(name=name, number=int(number), label=label)
+            field.type = _SCALARS.get(kind, _Field.TYPE_MESSAGE)
+            if kind not in _SCALARS:
+                field.type_name = f".{kind}"
+    pool = descriptor_pool.DescriptorPool()
+    pool.Add(file)
+    return {name: message_factory.GetMessageClass(pool.FindMessageTypeByName(name)) for name in schema}

@@ -1,0 +1,170 @@
+"""The consistency check as data: operations of clients, the verdict on them, and the state of a running check."""
+
+from __future__ import annotations
+
+import math
+from enum import StrEnum
+from typing import Any
+
+from msgspec import Struct
+
+from .text import pluralize
+
+CLIENTS = 9
+KEY_PREFIX = "chaos-console-check."
+CHECKED_COMPONENT = "data"  # the component of a violation's incident
+MIN_TESTED_OPERATIONS = 20  # that have to meet a fault before the check says anything about it
+CELLS_PER_TICK = 4
+# A cell of a lane. Done: read, write, compare-and-swap, add. Then not done, unknown, waiting for an answer, and idle.
+CELL_BY_FUNCTION = {"read": "r", "write": "w", "cas": "c", "add": "a"}
+FAILED_CELL, UNKNOWN_CELL, WAITING_CELL, IDLE_CELL = "x", "?", "-", " "
+EVIDENCE_CELL = "!"
+_RANK_BY_CELL = {IDLE_CELL: -1, WAITING_CELL: 1, FAILED_CELL: 2, UNKNOWN_CELL: 3, EVIDENCE_CELL: 4}  # done: 0
+
+
+class Ending(StrEnum):
+    """The three outcomes of an operation, in Jepsen's words."""
+
+    DONE = "ok"
+    NOT_DONE = "fail"
+    UNKNOWN = "info"  # it may take effect at any time after it began, or never
+
+
+class Model(StrEnum):
+    """The promise that a key is held to."""
+
+    REGISTER = "register"  # read, write and cas are linearizable; it is None at first
+    SET = "set"  # a read has every element whose add was acknowledged before, and none that was never added
+
+
+class Operation(Struct, frozen=True, omit_defaults=True):
+    """One request of a client. Times are seconds on one clock: before sending, and after the answer or the deadline.
+
+    `value`: that of a write or add, `(expected, new)` of a cas, or the answer of a read: a list, for a set.
+    `found`: the value, as a tuple of one, that a cas which was not done has met instead; else empty.
+    """
+
+    client: int | str
+    function: str  # read, write, cas, add
+    value: Any
+    ending: Ending
+    began: float
+    ended: float
+    key: int | str | None = None
+    node: str = ""  # the store that was asked
+    found: tuple[Any, ...] = ()
+
+
+class Verdict(StrEnum):
+    """The answers of the checker."""
+
+    VALID = "valid"
+    VIOLATED = "violated"
+    UNKNOWN = "unknown"  # out of budget
+    NOT_TESTED = "not tested"
+
+
+class Judgement(Struct, frozen=True):
+    """A verdict with its reason in a sentence. `evidence`: the few operations that contradict each other, by their
+    beginning. `checked`: operations that were done; `unknown`: writes whose outcome nobody knows."""
+
+    verdict: Verdict = Verdict.NOT_TESTED
+    reason: str = ""
+    evidence: tuple[Operation, ...] = ()
+    checked: int = 0
+    unknown: int = 0
+
+
+class CheckPhase(StrEnum):
+    """The course of a check."""
+
+    STARTING = "starting"
+    RECORDING = "recording"
+    FINISHING = "finishing"  # it reads every key once more, and removes it
+    ENDED = "ended"
+
+
+class CheckTick(Struct, frozen=True):
+    """The time from `began` to `ended`. `lanes`: `CELLS_PER_TICK` cells for each client. `sent`: the requests that
+    each store was sent; `tested`: the operations that ended in it."""
+
+    began: float
+    ended: float
+    lanes: tuple[str, ...] = ()
+    sent: dict[str, int] = {}
+    tested: int = 0
+
+
+class CheckState(Struct, frozen=True):
+    """A check that runs or has ended. Times are on the session clock. An observation holds only the newest tick.
+
+    `longest_gap_s`: the longest time in which one of its key ranges took no write. `trouble`: why it could not go on,
+    or why keys remain. `history`: the path of its history.
+    """
+
+    run: str
+    phase: CheckPhase = CheckPhase.STARTING
+    began: float = 0.0
+    judgement: Judgement = Judgement()
+    violated_at: float | None = None
+    not_done: int = 0
+    longest_gap_s: float = 0.0
+    stale_reads: bool = False
+    ticks: tuple[CheckTick, ...] = ()
+    history: str = ""
+    trouble: str = ""
+
+    @property
+    def is_running(self) -> bool:
+        """Whether its process is still at work."""
+        return self.phase is not CheckPhase.ENDED
+
+    def draw_lanes(self, began: float, cell_s: float, cells: int) -> list[str]:
+        """Return a lane for each client from `began` on. A cell shows the worst that happened in it."""
+        lanes = [[IDLE_CELL] * cells for _ in range(CLIENTS)]
+
+        def mark(client: int | str, start: float, end: float, cell: str) -> None:
+            lane = lanes[client] if isinstance(client, int) and 0 <= client < CLIENTS else []
+            for n in range(
+                max(0, math.floor((start - began) / cell_s)), min(len(lane), math.ceil((end - began) / cell_s))
+            ):
+                lane[n] = max(cell, lane[n], key=lambda c: _RANK_BY_CELL.get(c, 0))
+
+        for tick in (tick for tick in self.ticks if tick.ended > began and tick.began < began + cells * cell_s):
+            step_s = (tick.ended - tick.began) / CELLS_PER_TICK
+            for client, lane in enumerate(tick.lanes):
+                for n, cell in enumerate(lane):
+                    mark(client, tick.began + n * step_s, tick.began + (n + 1) * step_s, cell)
+        for operation in self.judgement.evidence:
+            mark(operation.client, operation.began, operation.ended, EVIDENCE_CELL)
+        return ["".join(lane) for lane in lanes]
+
+    def judge_window(self, began: float, ended: float) -> Judgement:
+        """Return the verdict on a fault that lasted from `began` to `ended`: valid only if enough operations met it."""
+        met = sum(tick.tested for tick in self.ticks if tick.ended > began and tick.began < ended)
+        if self.judgement.verdict is not Verdict.VALID or met >= MIN_TESTED_OPERATIONS:
+            return self.judgement
+        reason = f"{pluralize(met, 'operation')} met the fault, and {MIN_TESTED_OPERATIONS} are needed"
+        return Judgement(Verdict.NOT_TESTED, reason, (), self.judgement.checked, self.judgement.unknown)
+
+
+class CheckRequest(Struct, frozen=True):
+    """`is_raw`: the operator says that the cluster holds no transactional data. `stale_reads`: reads go to followers,
+    which may answer from their own data; a healthy TiKV then fails the check, without harm."""
+
+    is_raw: bool = False
+    stale_reads: bool = False
+
+
+class CheckPreview(Struct, frozen=True):
+    """The consequences of starting a check, as label and text. `refusal`: why it cannot start; empty if it can."""
+
+    rows: tuple[tuple[str, str], ...] = ()
+    refusal: str = ""
+
+
+def format_counts(judgement: Judgement) -> str:
+    """Return `4,812 operations checked, 7 unknown, no violation`."""
+    words = {Verdict.VALID: "no violation", Verdict.VIOLATED: "VIOLATED", Verdict.UNKNOWN: "undecided"}
+    operations = f"{judgement.checked:,} operation{'' if judgement.checked == 1 else 's'}"
+    return f"{operations} checked, {judgement.unknown:,} unknown, {words.get(judgement.verdict, judgement.verdict)}"

@@ -1,0 +1,308 @@
+"""A client of TiKV's raw API that never repeats a request, and says of each whether it was done.
+
+The fields are those of pingcap/kvproto (`kvrpcpb`, `errorpb`, `metapb`). Routes come from PD's HTTP API. For a write,
+"unknown" is always safe, so only refusals that a store gives before it proposes the write count as "not done".
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ssl
+import time
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from typing import Any
+from urllib.parse import quote
+
+from google.protobuf.message import DecodeError
+from grpclib.client import Channel, UnaryUnaryMethod
+from grpclib.config import Configuration
+from grpclib.exceptions import GRPCError, ProtocolError, StreamTerminatedError
+from h2.exceptions import H2Error
+
+from console.boundary.protobuf import build_messages
+from console.boundary.shapes import read_list, read_mapping
+from console.model.consistency import Ending
+from console.model.finite_number import parse_whole
+from console.model.platform import PlatformError
+
+from .pd_client import PdClient
+
+DEADLINE_S = 2.0
+ROUTE_PERIOD_S = 1.0  # between two questions to PD about one key
+SCAN_LIMIT = 1024
+# Before a write is proposed. `region_not_found` and `stale_command` also answer proposals that may yet be applied.
+_REFUSALS = ("not_leader", "key_not_in_region", "epoch_not_match", "store_not_match")
+_ANSWER = "1 region_error Error, 2 error string"
+_MESSAGES = build_messages({
+    "Empty": "",
+    "Epoch": "1 conf_ver uint64, 2 version uint64",
+    "Peer": "1 id uint64, 2 store_id uint64",
+    "NotLeader": "2 leader Peer",
+    "Error": "1 message string, 2 not_leader NotLeader, 4 key_not_in_region Empty, 5 epoch_not_match Empty,"
+             "8 store_not_match Empty",
+    "Context": "1 region_id uint64, 2 region_epoch Epoch, 3 peer Peer, 17 stale_read bool",
+    "Pair": "2 key bytes, 3 value bytes",
+    "RawGet": "1 context Context, 2 key bytes",
+    "RawGetAnswer": f"{_ANSWER}, 3 value bytes, 4 not_found bool",
+    "RawPut": "1 context Context, 2 key bytes, 3 value bytes, 6 for_cas bool",
+    "RawPutAnswer": _ANSWER,
+    "RawCompareAndSwap": "1 context Context, 2 key bytes, 3 value bytes, 4 previous_not_exist bool,"
+                         "5 previous_value bytes",
+    "RawCompareAndSwapAnswer": f"{_ANSWER}, 3 succeed bool, 4 previous_not_exist bool, 5 previous_value bytes",
+    "RawScan": "1 context Context, 2 start_key bytes, 3 limit uint64, 4 key_only bool, 7 end_key bytes",
+    "RawScanAnswer": "1 region_error Error, 2 kvs Pair[]",
+    "RawBatchDelete": "1 context Context, 2 keys bytes[], 4 for_cas bool",
+    "RawBatchDeleteAnswer": _ANSWER,
+})  # fmt: skip
+
+
+@dataclass(frozen=True, slots=True)
+class StoreEndpoint:
+    """The place where this machine reaches a store. `server_name`: the name in its certificate."""
+
+    component: str
+    host: str
+    port: int
+    server_name: str
+
+
+@dataclass(frozen=True, slots=True)
+class RawResult:
+    """The outcome of one request. `found`: the value of a read or the one that a refused swap met, or the keys of a
+    scan, as a tuple of one. `error`: why there was no proper answer."""
+
+    ending: Ending
+    store: str = ""
+    found: tuple[Any, ...] = ()
+    error: str = ""
+
+
+@dataclass(slots=True)
+class Region:
+    """A region as PD described it last. `peers`: peer id by store id; `leader`: the store that is asked next."""
+
+    id: int
+    start: bytes
+    end: bytes
+    epoch: dict[str, int]
+    peers: dict[int, int]
+    leader: int
+    read_at: float = field(default_factory=time.monotonic)
+    is_doubted: bool = False
+    served_by: int | None = None  # the store that last answered as its leader
+    former: int | None = None  # the one before, until it says that it leads no more
+
+    def note_leader(self, store: int) -> None:
+        """Note that a store has answered as its leader."""
+        self.is_doubted = False
+        if store != self.served_by:
+            self.former, self.served_by = self.served_by, store
+
+    def holds(self, key: bytes) -> bool:
+        """Return whether the key is in its range."""
+        return self.start <= key and (not self.end or key < self.end)
+
+
+class RawClient:
+    """`find_endpoint`: returns the endpoint of a store by its id, or raises PlatformError. `tls`: a context that only
+    this client uses. `sent`: counts the requests by store."""
+
+    def __init__(
+        self, pd: PdClient, find_endpoint: Callable[[int], Awaitable[StoreEndpoint]], tls: ssl.SSLContext | None = None
+    ) -> None:
+        self._pd, self._find_endpoint, self._tls = pd, find_endpoint, tls
+        if tls is not None:
+            tls.set_alpn_protocols(["h2"])
+        self._regions: list[Region] = []
+        self._channels: dict[int, tuple[str, Channel]] = {}
+        self._locks: dict[int, asyncio.Lock] = {}
+        self._refreshes: set[asyncio.Task[Region | None]] = set()
+        self.sent = Counter[str]()
+
+    def list_stores(self, key: bytes) -> list[int]:
+        """Return the stores that are known to hold a key."""
+        return next((list(r.peers) for r in self._regions if r.holds(key)), [])
+
+    def find_former_leader(self, key: bytes) -> int | None:
+        """Return a store that has led the region of a key, and has not yet denied that it still does."""
+        return next((r.former for r in self._regions if r.holds(key)), None)
+
+    async def get(self, key: bytes, store: int | None = None, *, is_stale: bool = False) -> RawResult:
+        """Read a key from its leader, or from this store. `is_stale`: it may answer from its own data."""
+        result, answer = await self._call("RawGet", key, {"key": key}, store=store, is_stale=is_stale)
+        if answer is None:
+            return result
+        return RawResult(Ending.DONE, result.store, (None if answer.not_found else answer.value,))
+
+    async def put(self, key: bytes, value: bytes) -> RawResult:
+        """Write a key. A swap is atomic only if every write of its key sets `for_cas`."""
+        return (await self._call("RawPut", key, {"key": key, "value": value, "for_cas": True}))[0]
+
+    async def swap(self, key: bytes, expected: bytes | None, value: bytes) -> RawResult:
+        """Write a key if it has the expected value."""
+        fields = {"key": key, "value": value, "previous_not_exist": expected is None, "previous_value": expected or b""}
+        result, answer = await self._call("RawCompareAndSwap", key, fields)
+        if answer is None or answer.succeed:
+            return result
+        return RawResult(Ending.NOT_DONE, result.store, (None if answer.previous_not_exist else answer.previous_value,))
+
+    async def scan(self, prefix: bytes, most: int) -> RawResult:
+        """List the keys that have a prefix, region by region; it ends with the answer that brings `most` together."""
+        start, end, keys = prefix, prefix + b"\xff", list[bytes]()
+        while True:
+            region = await self.find_region(start)
+            stop = min(end, region.end) if region is not None and region.end else end
+            fields = {"start_key": start, "end_key": stop, "limit": SCAN_LIMIT, "key_only": True}
+            result, answer = await self._call("RawScan", start, fields, region=region)
+            if answer is None:
+                return result
+            keys += (pair.key for pair in answer.kvs if start <= pair.key < stop)
+            start = keys[-1] + b"\0" if keys and len(answer.kvs) >= SCAN_LIMIT and keys[-1] >= start else stop
+            if start >= end or len(keys) >= most:
+                return RawResult(Ending.DONE, result.store, (keys,))
+
+    async def delete(self, keys: list[bytes]) -> RawResult:
+        """Delete those of the sorted keys that are in the region of the first."""
+        region = await self.find_region(keys[0])
+        inside = [key for key in keys if region is not None and region.holds(key)]
+        return (await self._call("RawBatchDelete", keys[0], {"keys": inside, "for_cas": True}, region=region))[0]
+
+    async def close(self) -> None:
+        """Close all connections."""
+        for task in self._refreshes:
+            task.cancel()
+        await asyncio.gather(*self._refreshes, return_exceptions=True)
+        while self._channels:
+            self._channels.popitem()[1][1].close()
+
+    async def find_region(self, key: bytes) -> Region | None:
+        """Return the region of a key; None if PD has never told it. One in doubt is used while PD is asked again."""
+        region = next((r for r in self._regions if r.holds(key)), None)
+        if region is None:
+            return await self.read_region(key)
+        if region.is_doubted and time.monotonic() - region.read_at >= ROUTE_PERIOD_S:
+            region.read_at = time.monotonic()
+            task = asyncio.create_task(self.read_region(key))
+            self._refreshes.add(task)
+            task.add_done_callback(self._refreshes.discard)
+        return region
+
+    async def read_region(self, key: bytes) -> Region | None:
+        """Ask PD for the region of a key; None if it does not tell."""
+        region = await ask_region(self._pd, key)
+        if region is None:
+            return None
+        known = next((r for r in self._regions if (r.id, r.epoch) == (region.id, region.epoch)), None)
+        if known is not None:  # the stores know their leader sooner than PD
+            return known
+        self._regions = [region, *(r for r in self._regions if not (r.holds(region.start) or region.holds(r.start)))]
+        return region
+
+    async def _call(
+        self,
+        method: str,
+        key: bytes,
+        fields: dict[str, Any],
+        region: Region | None = None,
+        store: int | None = None,
+        is_stale: bool = False,
+    ) -> tuple[RawResult, Any]:
+        """Send one request, once. Returns its outcome, and the answer if it was served."""
+        region = region or await self.find_region(key)
+        if region is None:
+            return RawResult(Ending.NOT_DONE, error="PD does not say where the key is"), None
+        is_to_leader = store is None or store not in region.peers
+        store = region.leader if store is None or is_to_leader else store
+        peer = {"id": region.peers[store], "store_id": store}
+        context = {"region_id": region.id, "region_epoch": region.epoch, "peer": peer, "stale_read": is_stale}
+        try:
+            name, channel = await self.connect(store)
+        except PlatformError as error:
+            _try_next_peer(region, store)
+            return RawResult(Ending.NOT_DONE, error=str(error)), None
+        self.sent[name] += 1
+        request, reply = _MESSAGES[method], _MESSAGES[f"{method}Answer"]
+        try:
+            async with asyncio.timeout(DEADLINE_S):
+                call = UnaryUnaryMethod(channel, f"/tikvpb.Tikv/{method}", request, reply)
+                answer = await call(request(context=context, **fields))
+        except (OSError, GRPCError, ProtocolError, StreamTerminatedError, H2Error, DecodeError) as error:
+            if self._channels.get(store, ("", None))[1] is channel:  # the store may come back at another port
+                self._channels.pop(store)[1].close()
+            _try_next_peer(region, store)
+            return RawResult(Ending.UNKNOWN, name, error=f"{name}: {_describe_error(error)}"), None
+        if answer.HasField("region_error"):
+            return _read_refusal(answer.region_error, region, store, name), None
+        if text := getattr(answer, "error", ""):
+            return RawResult(Ending.UNKNOWN, name, error=f"{name}: {text[:200]}"), None
+        if is_to_leader:
+            region.note_leader(store)
+        return RawResult(Ending.DONE, name), answer
+
+    async def connect(self, store: int) -> tuple[str, Channel]:
+        """Return a store's name and an open connection. Raises PlatformError, and nothing was sent then."""
+        place = f"store {store}"
+        try:
+            async with asyncio.timeout(DEADLINE_S), self._locks.setdefault(store, asyncio.Lock()):
+                if store not in self._channels:
+                    end = await self._find_endpoint(store)
+                    place = f"{end.component} at {end.host}:{end.port}"
+                    config = Configuration(ssl_target_name_override=end.server_name if self._tls else None)
+                    channel = Channel(end.host, end.port, ssl=self._tls, config=config)
+                    await channel.__connect__()
+                    self._channels[store] = end.component, channel
+                return self._channels[store]
+        except OSError as error:
+            raise PlatformError(f"{place}: {_describe_error(error)}", away=True) from error
+
+
+async def ask_region(pd: PdClient, key: bytes) -> Region | None:
+    """Return the region of a key as PD describes it now; None if it does not tell."""
+    try:
+        answer = await pd.ask_any("GET", f"/region/key/{quote(key, safe='')}")
+    except PlatformError:
+        return None
+    region = _parse_region(answer.body) if answer.ok else None
+    return region if region is not None and region.holds(key) else None
+
+
+def _read_refusal(refusal: Any, region: Region, store: int, name: str) -> RawResult:
+    if region.former == store:
+        region.former = None
+    if (hinted := refusal.not_leader.leader.store_id) in region.peers and hinted != store:
+        region.leader = hinted
+    else:
+        _try_next_peer(region, store)
+    ending = Ending.NOT_DONE if any(map(refusal.HasField, _REFUSALS)) else Ending.UNKNOWN
+    return RawResult(ending, name, error=f"{name}: {refusal.message[:200] or 'a region error'}")
+
+
+def _try_next_peer(region: Region, failed: int) -> None:
+    region.is_doubted = True
+    if region.leader == failed:
+        stores = list(region.peers)
+        region.leader = stores[(stores.index(failed) + 1) % len(stores)]
+
+
+def _describe_error(error: Exception) -> str:
+    return "no answer in time" if isinstance(error, TimeoutError) else (str(error) or type(error).__name__)[:200]
+
+
+def _parse_region(body: Any) -> Region | None:
+    row = read_mapping(body)
+    listed = ((p.get("store_id"), p.get("id")) for p in map(read_mapping, read_list(row.get("peers"))))
+    peers: dict[Any, Any] = {store: peer for store, peer in listed if _is_id(store) and _is_id(peer)}
+    epoch = {name: read_mapping(row.get("epoch")).get(name, 0) for name in ("conf_ver", "version")}
+    leader = parse_whole(read_mapping(row.get("leader")).get("store_id")) or 0
+    with contextlib.suppress(ValueError):
+        start, end = (bytes.fromhex(str(row.get(name) or "")) for name in ("start_key", "end_key"))
+        if peers and all(map(_is_id, (row.get("id"), *epoch.values()))):
+            return Region(row["id"], start, end, epoch, peers, leader if leader in peers else next(iter(peers)))
+    return None
+
+
+def _is_id(value: Any) -> bool:
+    return isinstance(value, int) and 0 <= value < 2**64
