@@ -119,19 +119,19 @@ services:
     environment: { NAME: tikv0, TIKV_TOML: *tikv-toml }
     depends_on: [pd0, pd1, pd2]
     volumes: ["tikv0:/data"]
-    ports: ["127.0.0.1:${TIKV0_STATUS_PORT:-20180}:20180"]
+    ports: ["127.0.0.1:${TIKV0_STATUS_PORT:-20180}:20180", "127.0.0.1::20160"]
   tikv1:
     <<: *tikv
     environment: { NAME: tikv1, TIKV_TOML: *tikv-toml }
     depends_on: [pd0, pd1, pd2]
     volumes: ["tikv1:/data"]
-    ports: ["127.0.0.1:${TIKV1_STATUS_PORT:-21180}:20180"]
+    ports: ["127.0.0.1:${TIKV1_STATUS_PORT:-21180}:20180", "127.0.0.1::20160"]
   tikv2:
     <<: *tikv
     environment: { NAME: tikv2, TIKV_TOML: *tikv-toml }
     depends_on: [pd0, pd1, pd2]
     volumes: ["tikv2:/data"]
-    ports: ["127.0.0.1:${TIKV2_STATUS_PORT:-22180}:20180"]
+    ports: ["127.0.0.1:${TIKV2_STATUS_PORT:-22180}:20180", "127.0.0.1::20160"]
 
   ycsb:
     # The one image without a version tag upstream; YCSB_IMAGE pins it to a digest of your own.

@@ -44,11 +44,13 @@ class ObserveSettings(msgspec.Struct, forbid_unknown_fields=True):
 class SafetySettings(msgspec.Struct, forbid_unknown_fields=True):
     """`limit`: maximum number of targets with a fault; `abort_if`: abort conditions for every injection; `read_only`:
     nothing is injected from here, by any command; `ask_person`: an experiment that needs an approval runs only if
-    a person gives it at the terminal or the screen."""
+    a person gives it at the terminal or the screen; `raw`: the clusters hold no transactional data, so the
+    consistency check may write raw keys."""
 
     limit: int = 1
     read_only: bool = False
     ask_person: bool = False
+    raw: bool = False
     abort_if: list[str] = msgspec.field(default_factory=lambda: ["stale > 20 s"])
 
 

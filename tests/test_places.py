@@ -47,7 +47,13 @@ CONTRACT = ROOT / "docs/flight-record.md"
 VOCABULARY = "console/model/vocabulary.py"
 SYMPTOM_TABLE = "console/detect/symptoms.py"
 # Diagnoses of what cannot be injected.
-NO_KINDS = {FaultWord.PLANNED, FaultWord.UNKNOWN, FaultWord.BUSY_HOST, FaultWord.UNSTABLE_LEADER}
+NO_KINDS = {
+    FaultWord.PLANNED,
+    FaultWord.UNKNOWN,
+    FaultWord.BUSY_HOST,
+    FaultWord.UNSTABLE_LEADER,
+    FaultWord.INCONSISTENCY,
+}
 UNWEIGHED_CLUES = {
     Symptom.ALL_LATE,  # tells noise.py that the host is busy
     Symptom.CARRIES_ALL,  # names the component to look at, not what is wrong with it

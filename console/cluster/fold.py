@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 
+import msgspec
 from msgspec.structs import replace
 
 from console.model.cluster import BUSY_MEMORY_S, BUSY_PRESSURE, REGION_LIST_KIND, Cluster, SourceHealth, Store
 from console.model.component import PLAIN_ROLES, Role
 from console.model.component_health import is_stranger
+from console.model.consistency import CheckState
 from console.model.finite_number import read_finite
-from console.model.observation import CONSOLE, LAB, PLATFORM_SOURCES, YCSB, HttpAnswer, Observation
+from console.model.observation import CHECK, CONSOLE, LAB, PLATFORM_SOURCES, YCSB, HttpAnswer, Observation
 from console.model.platform import PLATFORM_BY_SOURCE
 from console.tikv.names import find_role
 
@@ -18,6 +20,7 @@ from . import engine, pd, servers, workload
 from .servers import add_answer, add_store
 
 SICK_LAG_MS = 200.0  # docs/facts/diagnosis.md 3.1: a longer lag means that the console itself is stalled
+MAX_CHECK_TICKS = 3600  # one a second
 SICK_FOR_S = 3.0
 _Folder = Callable[[Cluster, Observation], Cluster]
 
@@ -70,6 +73,15 @@ def _fold_source(cluster: Cluster, obs: Observation) -> Cluster:
     return replace(cluster, sources={**cluster.sources, name: health}, platform=platform)
 
 
+def _fold_check(cluster: Cluster, obs: Observation) -> Cluster:
+    try:
+        state, before = msgspec.convert(obs.data, CheckState), cluster.consistency
+    except msgspec.ValidationError:
+        return cluster
+    earlier = before.ticks if before is not None and before.run == state.run else ()
+    return replace(cluster, consistency=replace(state, ticks=(*earlier, *state.ticks)[-MAX_CHECK_TICKS:]))
+
+
 def _fold_platform(cluster: Cluster, obs: Observation) -> Cluster:
     return replace(cluster, platform=obs.data) if isinstance(obs.data, str) else cluster
 
@@ -97,6 +109,7 @@ _FOLDERS_OF_PLATFORMS: dict[str, _Folder] = {
 }
 _FOLDERS_BY_SOURCE: dict[str, dict[str, _Folder]] = {
     **dict.fromkeys(PLATFORM_SOURCES, _FOLDERS_OF_PLATFORMS),
+    CHECK: {"state": _fold_check},
     YCSB: {"line": workload.fold_line, "suppressed": workload.fold_suppressed},
     CONSOLE: {"tick": _fold_tick, "host": _fold_host, "source/": _fold_source, "platform": _fold_platform},
 }

@@ -159,6 +159,7 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.SCHEDULING_STOPPED: _fact(Witness.PD, Kind.SETTING, "PD's {other}"),
     Symptom.UNPLACED: _fact(
         Witness.PD, Kind.SETTING, "the rules [ask|asked] for {value} replicas of every region on {usual} stores"),
+    Symptom.VIOLATION: _fact(Witness.CLIENT, _NO_KIND, "{other}"),
 
     Symptom.FOREIGN_LOAD: SymptomRow(
         Standing.LOAD, Witness.REQUESTS, _AFTER_RETRIES, Kind.LOAD, _NO_KIND,

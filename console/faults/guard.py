@@ -85,18 +85,21 @@ def _check_any_target(s: Situation) -> str | None:
     return None if s.targets else f"{s.selector!r} selects nothing in this project; there are: {there or 'none'}"
 
 
+def describe_forbidden(containers: Sequence[ContainerFacts], targets: Sequence[ContainerFacts], missing: str) -> str:
+    """Return why labels forbid to touch these targets; empty if they allow it. `missing`: why one has no permission."""
+    for container in containers:
+        if container.labels.get(ENVIRONMENT_LABEL, "").strip().lower() in ("production", "prod"):
+            return f"{container.service} is labelled {ENVIRONMENT_LABEL}=production; nothing is ever injected there"
+    unlabelled = [t.service for t in targets if t.labels.get(ALLOW_LABEL, "").strip().lower() != "true"]
+    return f"{', '.join(unlabelled)}: {missing}" if unlabelled else ""
+
+
 def _check_environment(s: Situation) -> str | None:
-    production = [
-        c for c in s.containers if c.labels.get(ENVIRONMENT_LABEL, "").strip().lower() in ("production", "prod")
-    ]
-    if production:
-        return f"{production[0].service} is labelled {ENVIRONMENT_LABEL}=production; nothing is ever injected there"
-    return None
+    return describe_forbidden(s.containers, (), "") or None
 
 
 def _check_allow_label(s: Situation) -> str | None:
-    unlabelled = [t.service for t in s.targets if t.labels.get(ALLOW_LABEL, "").strip().lower() != "true"]
-    return f"{', '.join(unlabelled)}: {s.missing_permission}" if unlabelled else None
+    return describe_forbidden((), s.targets, s.missing_permission) or None
 
 
 def _check_target_role(s: Situation) -> str | None:

@@ -89,6 +89,7 @@ class Lab(ABC):
     can_execute: ClassVar[bool] = False  # whether commands can be run in its containers
     own_platform: Any = None  # the `Platform` of a lab that has no module in `console/platforms`
     is_simulated = False
+    simulated_at = ""  # the address at which another process opens a simulation of this one
     is_embedded = False  # it ends with this process, and needs no watchdog
 
     def __init__(self, lab_id: str, address: str, project: str, tls: TlsAccess = NO_TLS) -> None:
@@ -145,6 +146,16 @@ class Lab(ABC):
     async def observe(self, outlet: SourceOutlet) -> None:
         """Emit the states and events of the containers and write down their addresses, until cancelled."""
         await poll_containers(self.list_reachable, outlet)
+
+    async def open_port(self, container: ContainerFacts, port: int) -> tuple[str, int]:
+        """Return the host and port at which this machine reaches a TCP port of a container."""
+        if (published := container.published.get(f"{port}/tcp")) is not None:
+            return published
+        if container.network_mode == "host" and container.published:
+            return next(iter(container.published.values()))[0], port
+        if container.own_addresses:
+            return container.own_addresses[0], port
+        raise PlatformError(f"{container.service} neither publishes its port {port} nor has an address here")
 
     async def describe_container(self, container: str) -> tuple[ContainerFacts, Mapping[str, Any]]:
         """Return the facts of a container, and the platform's whole description of it."""

@@ -12,6 +12,7 @@ from typing import Any
 from msgspec import Struct
 
 from .component import Role
+from .consistency import CheckState
 from .observation import DOCKER, PLATFORM_SOURCES, Reach
 from .platform import DEFAULT_PLATFORM, Traits, load_traits
 from .vocabulary import Complaint
@@ -347,6 +348,7 @@ class Cluster(Struct, frozen=True):
     sources: Mapping[str, SourceHealth] = EMPTY_MAPPING
     observer: Observer = Observer()
     platform: str = DEFAULT_PLATFORM
+    consistency: CheckState | None = None  # the check that runs, or the last one
     leader: str | None = None  # PD leader according to the most recent good answer
     member_names: Mapping[str, str] = EMPTY_MAPPING  # PD's name of a member -> component
     member_count: int = 0  # in PD's list; a member that has never started has no name there

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from .cluster import Cluster, Store
 from .component import SERVER_ROLES, VOTING_ROLES, Role, natural_sort_key
 from .component_health import Condition, is_load_running, judge_components, list_failing
+from .consistency import CHECKED_COMPONENT
 from .finite_number import parse_whole
 from .incident import Incident
 from .standing_trouble import Trouble, find_troubles
@@ -90,9 +91,9 @@ def judge_level(cluster: Cluster, incidents: Sequence[Incident]) -> Level:
     """Return the level of the cluster while these incidents are known."""
     if is_unobservable(cluster):
         return Level.BLIND
-    if find_lost_majority(cluster) is not None:
-        return Level.RED
     confirmed = list_open(incidents)
+    if find_lost_majority(cluster) is not None or any(CHECKED_COMPONENT in i.components for i in confirmed):
+        return Level.RED
     if not confirmed:
         if is_load_stalled(cluster):
             return Level.ORANGE

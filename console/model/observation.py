@@ -31,11 +31,14 @@ PROXY_FORBIDS, PROXY_AWAY = 407, 599
 NOT_ASKED = (PROXY_FORBIDS, PROXY_AWAY)
 YCSB = "ycsb"
 LAB = "lab"
+CHECK = "consistency check"  # no component has a blank in its name
 CONSOLE = "console"
 
 
 def is_urgent(obs: Observation) -> bool:
     """Return whether it needs a look at once: a client summary or complaint, an engine event, or a failed request."""
+    if obs.src == CHECK:
+        return False
     if obs.src == YCSB:
         return isinstance(obs.data, str) and ("TOTAL" in obs.data or "error" in obs.data)
     if obs.src in PLATFORM_SOURCES:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator
 from typing import Protocol
 
+from .consistency import CheckPreview, CheckRequest, CheckState
 from .diagnosis import Advice, AttachedFile
 from .fault import Injection, InjectionRequest, Preview, Refusal, Revert
 from .listed_rows import AuditEntry, Comparison, Kpi, ReportEntry, SearchResult, ServiceStatus, TrialEntry
@@ -134,6 +135,22 @@ class DesksApi(Protocol):
         ...
 
 
+class ConsistencyApi(Protocol):
+    """The consistency check; `Cluster.consistency` holds its state."""
+
+    async def preview(self, request: CheckRequest) -> CheckPreview:
+        """Return what a check would do, and why it cannot start; the cluster is not touched."""
+
+    async def start(self, request: CheckRequest) -> str:
+        """Start a check, and wait until it records. Returns an empty text, or one line why it does not."""
+
+    def set_stale_reads(self, on: bool) -> bool:
+        """Let reads go to followers, or to leaders again. Returns False if no check runs."""
+
+    async def stop(self) -> CheckState | None:
+        """End the check, wait until it has read and removed its keys, and return its last state."""
+
+
 class Live(Protocol):
     """Acting on a live cluster. The guard judges every injection anew."""
 
@@ -155,6 +172,11 @@ class Live(Protocol):
     async def detach(self) -> tuple[bool, str]:
         """Let the injected faults outlive this session: the watchdog reverts each at the end of its duration. Returns
         whether that is so, and one line for the operator."""
+
+    @property
+    def consistency(self) -> ConsistencyApi:
+        """The consistency check."""
+        ...
 
     async def toggle_load(self) -> str:
         """Start or stop the workload; return one line for the operator."""

@@ -64,7 +64,7 @@ class Level(StrEnum):
     GREEN = "GREEN"  # no problem is seen
     YELLOW = "YELLOW"  # one incident; every majority holds and clients are served
     ORANGE = "ORANGE"  # clients are served worse than usual, or there are several incidents
-    RED = "RED"  # a majority is lost
+    RED = "RED"  # a majority is lost, or the consistency check has found a violation
     BLIND = "BLIND"  # the console cannot observe the cluster
 
 
@@ -139,6 +139,7 @@ class Sight(StrEnum):
     TIMER = "timer"
     DIAGNOSIS = "diagnosis"
     REGIONS = "regions"
+    CONSISTENCY = "consistency"
 
 
 @dataclass(frozen=True, slots=True)

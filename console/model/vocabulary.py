@@ -93,6 +93,7 @@ class Symptom(StrEnum):
     FALLEN = "fallen"
     CLIENT_SLOW = "client-slow"
     NO_LINES = "no-lines"  # the client prints nothing: missing data, not a throughput of zero
+    VIOLATION = "violation"  # the consistency check has found operations that contradict each other
     CLIENT_REFUSED = "client-refused"
     CLIENT_RESET = "client-reset"
     CLIENT_NO_SUCH_HOST = "client-no-such-host"
@@ -143,6 +144,7 @@ class FaultWord(StrEnum):
     PLACEMENT_CONFLICT = "placement-conflict"
     BUSY_HOST = "busy-host"  # the machine that all components share is short of CPU or disk time: no fault of theirs
     UNSTABLE_LEADER = "unstable-leader"  # PD's leader keeps changing
+    INCONSISTENCY = "inconsistency"  # a write was lost, or a read was stale
     # These can be injected, but no diagnosis uses them: SAME_AS names the word that a correct diagnosis uses instead.
     CORRUPT = "corrupt"
     DUPLICATE = "duplicate"

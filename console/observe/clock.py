@@ -16,12 +16,12 @@ class Clock:
             time.monotonic() % QUESTION_PERIOD_S
         )  # the clock starts on the common beat, so its periods stay on that beat
         self.speed = speed
-        self._zero = time.monotonic() - early
+        self.zero = time.monotonic() - early  # other processes of this machine share that clock
         self._wall = time.time() - early
 
     def now(self) -> float:
         """Return the seconds since the session began, on the cluster's time scale."""
-        return (time.monotonic() - self._zero) * self.speed
+        return (time.monotonic() - self.zero) * self.speed
 
     def wall(self) -> float:
         """Return the Unix time, for display and records."""

@@ -206,17 +206,18 @@ async def _open_simulated(platform: Platform[Any], options: Options, why: str) -
     seed, kube = options.seed if options.seed is not None else 1, options.address.startswith(KUBE_SCHEME)
     server = SimServer(seed=seed, speed=options.speed, engine="27.5", kube=kube)
     addresses = await asyncio.to_thread(server.start)
+    address = addresses.kubeconfig or addresses.docker_host
     lab_id = f"{EMBEDDED_PREFIX}{uuid.uuid4().hex[:12]}/{addresses.project}"
 
     async def stop_server() -> None:
         await asyncio.to_thread(server.close)
 
     try:
-        lab = platform.open_simulated(lab_id, addresses.kubeconfig or addresses.docker_host, addresses.project)
+        lab = platform.open_simulated(lab_id, address, addresses.project)
     except OpenError:
         await stop_server()
         raise
-    lab.is_simulated = lab.is_embedded = True
+    lab.is_simulated, lab.is_embedded, lab.simulated_at = True, True, address
     settings = remove_cluster_settings(options.settings)  # it has its own ports, without TLS
     session = await open_on_lab(replace(options, settings=settings), lab, Clock(options.speed), stop_server)
     if why:

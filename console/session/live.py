@@ -26,6 +26,7 @@ from console.observe.plan import Sources
 from console.observe.record import TIME_DIGITS
 from console.observe.supervised_source import Tasks
 
+from .check_desk import CheckDesk
 from .components import Components
 from .container_details import ComponentInspector, UsageHistory
 from .contests import DecidingTests
@@ -65,6 +66,7 @@ class Session:
     diagnoser: Diagnoser
     operations: Operations
     stuck_client: StuckClientCare
+    consistency: CheckDesk
     repositories: RepositoryFeed
     unsent_alerts: UnsentAlertFeed
     tools: ModelTools
@@ -94,6 +96,7 @@ class Session:
             self.tasks.start(
                 "begun", self.components.actor.record_action("session", **self.components.build_audit_data())
             )
+            self.tasks.start("abandoned keys", self.consistency.remove_abandoned_keys())
             self.tasks.start("stuck client", self.stuck_client.run())
             self.tasks.start("preflight", self.operations.check_availability())  # it may start a helper container
         if self.components.db is not None and self.components.keeps_history:
@@ -127,6 +130,7 @@ class Session:
         results: tuple[Revert, ...] = ()
         if components.owns_injections and not self.operations.detached:
             results = await self.operations.revert_all(reason, disarm=False)
+        await self.consistency.close()
         await self.policy.close()
         await self.tasks.close(CLEANUP_TIMEOUT_S)
         await self.sources.close()

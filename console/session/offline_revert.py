@@ -8,6 +8,7 @@ import subprocess
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 
+from console.consistency.order import remove_abandoned_keys
 from console.faults import revert_procedure
 from console.faults.lab import Lab
 from console.faults.platform import describe_sweep, find_platform, get_platform
@@ -20,6 +21,7 @@ from console.model.text import clean_line
 from console.settings import Settings, SettingsError, get_state_dir, load_settings
 from console.storage import Database, StorageError
 from console.storage.audit import AuditTrail
+from console.storage.check_keys import forget_keys
 from console.storage.database import open_database
 from console.storage.fault_times import end_reverted_tickets
 from console.storage.journal import Journal, acknowledge_damages, list_unacknowledged_damages
@@ -178,7 +180,8 @@ async def _sweep_labs(db: Database, project: str | None, reverts: RevertReport) 
             async with _open_lab(db, known, _load_settings(reverts)) as lab:
                 targets = {t.container_id for i in live for t in i.targets}
                 platform = get_platform(lab)
-                for sentence, failed in describe_sweep(await platform.sweep(lab, {i.id for i in live}, targets)):
+                messages = describe_sweep(await platform.sweep(lab, {i.id for i in live}, targets))
+                for sentence, failed in (*messages, *await remove_abandoned_keys(lab, db, _load_settings(reverts))):
                     (reverts.failed if failed else reverts.swept).append(f"{known.project}: {sentence}")
                 reverts.damages += [
                     f"{known.project}: {text}" for text in (await platform.find_drift(lab) if damaged else [])
@@ -198,6 +201,9 @@ async def close_removed_lab(project: str, *, with_data: bool) -> list[Injection]
                 async with _open_lab(db, known, Settings()) as lab:
                     await revert_procedure.close_removed(lab, journal, await journal.list_live(), with_data=with_data)
                 left += await journal.list_live()
+        for known in await list_labs(db) if with_data else ():
+            if _is_of(known.project, project):
+                await forget_keys(db, known.id)
     return left
 
 

@@ -37,6 +37,7 @@ from console.model.view import ExperimentEntry, FaultEntry, RevertProgress
 from console.storage import StorageError
 
 from . import game_master
+from .check_desk import CheckDesk
 from .components import Components
 from .detection_timer import DetectionTiming
 from .diagnoser import Diagnoser
@@ -62,12 +63,13 @@ class Operations:
         components: Components,
         timing: DetectionTiming,
         diagnoser: Diagnoser,
+        consistency: CheckDesk,
         tell: Callable[[SessionEvent], None],
         changed: Callable[[], None],
     ) -> None:
         self._components, self._timing, self._diagnoser = components, timing, diagnoser
         self._tell, self._changed, self._now = tell, changed, components.clock.now
-        self.actor = components.actor
+        self.actor, self.consistency = components.actor, consistency
         self.progress: RevertProgress | None = None
         self.detached = False  # True once the injected faults are to outlive this session
         self.master = game_master.GameMaster(self.actor.policy.seed if self.actor is not None else None)

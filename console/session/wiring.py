@@ -9,6 +9,7 @@ from console.observe.plan import Sources
 from console.observe.supervised_source import Tasks
 from console.settings import get_state_dir
 
+from .check_desk import CheckDesk
 from .components import Components
 from .container_details import ComponentInspector, UsageHistory
 from .contests import DecidingTests
@@ -61,7 +62,8 @@ def build_session(components: Components) -> Session:
 
     timing = DetectionTiming()
     diagnoser = Diagnoser(clock.now, changes.note_change, report_diagnosis)
-    operations = Operations(components, timing, diagnoser, sinks.tell, changes.note_change)
+    consistency = CheckDesk(components, feed, sinks.tell)
+    operations = Operations(components, timing, diagnoser, consistency, sinks.tell, changes.note_change)
 
     stuck_client = StuckClientCare(components, operations, sinks.tell)
     sinks.add_sink(stuck_client)
@@ -104,6 +106,7 @@ def build_session(components: Components) -> Session:
         diagnoser=diagnoser,
         operations=operations,
         stuck_client=stuck_client,
+        consistency=consistency,
         repositories=repositories,
         unsent_alerts=unsent_alerts,
         tools=tools,

@@ -21,6 +21,7 @@ EXPORTED_TABLES = (
     "lever",
     "injections",
     "steps",
+    "check_keys",
     "audit",
     "runs",
     "runs_begun",

@@ -277,4 +277,15 @@ MIGRATION_STEPS: tuple[str, ...] = (
     ) STRICT;
     CREATE INDEX answer_times_by_time ON answer_times (at_wall);
     """,
+    """
+    CREATE TABLE check_keys (
+        lab TEXT NOT NULL,
+        run TEXT NOT NULL,
+        parts INTEGER NOT NULL,
+        pid INTEGER NOT NULL,
+        process TEXT NOT NULL,
+        boot TEXT NOT NULL,
+        PRIMARY KEY (lab, run)
+    ) STRICT;
+    """,
 )

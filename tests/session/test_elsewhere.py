@@ -75,6 +75,7 @@ async def here(tmp_path: Path) -> AsyncIterator[LocalSession]:
         cast(Components, components),
         timing,
         Diagnoser(lambda: NOW, lambda: None, lambda _: None),
+        None,
         Sinks(told, RecordSink(recording)).tell,
         lambda: None,
     )

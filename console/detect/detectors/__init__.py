@@ -2,7 +2,7 @@
 
 from console.detect.ledger import Detector
 
-from .clients import ClientLatencyDetector, ClientLogDetector, ThroughputDetector
+from .clients import ClientLatencyDetector, ClientLogDetector, ThroughputDetector, ViolationDetector
 from .containers import ContainerDetector, LimitDetector
 from .load import CarrierDetector, ForeignLoadDetector
 from .metrics import MetricsDetector
@@ -21,7 +21,7 @@ DETECTORS: tuple[type[Detector], ...] = (
     *(MetricsDetector, StoreLinksDetector, SlowScoreDetector),
     *(PdConfigDetector, PdMemberDetector, PdLeaderDetector, PdStoreDetector, PdPeersDetector),
     *(ThroughputDetector, ClientLatencyDetector, ClientLogDetector, CarrierDetector, ForeignLoadDetector),
-    SlowHoldDetector,
+    *(SlowHoldDetector, ViolationDetector),
 )
 # These do not look at every store, so they run at every tick in a cluster of any size.
 PROMPT_DETECTORS = (PdMemberDetector, PdLeaderDetector, ThroughputDetector, ClientLatencyDetector, ClientLogDetector)

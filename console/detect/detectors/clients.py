@@ -11,8 +11,9 @@ from console.detect.ledger import Detector, Ledger
 from console.detect.symptoms import Witness
 from console.model.cluster import Cluster, Interval, Workload
 from console.model.component import SERVER_ROLES, Role
+from console.model.consistency import CHECKED_COMPONENT
 from console.model.observation import name_engine_source
-from console.model.vocabulary import SYMPTOM_BY_COMPLAINT, Complaint, Symptom
+from console.model.vocabulary import SYMPTOM_BY_COMPLAINT, Complaint, FaultWord, Symptom
 from console.tikv.names import find_role
 
 THROUGHPUT_TUNING = Tuning(ratio=0.55, run=5, warm_up=8, window=120, adapts=True)
@@ -156,3 +157,24 @@ def _judge_silence(last_summary: float, cluster: Cluster, ledger: Ledger) -> Non
     is_heard = (source is None or source.ok) and (engine is None or (engine.last_ok or 0.0) >= last + 2 * period_s)
     if is_heard and not ledger.noise.is_void(Witness.PACE):
         ledger.report(Symptom.NO_LINES, name, last_summary + period_s / 2)
+
+
+class ViolationDetector(Detector):
+    """Detector of a violation that the consistency check has found. Nothing mends one; it ends with the check."""
+
+    raises = (Symptom.VIOLATION,)
+
+    def __init__(self) -> None:
+        self._reported = ""  # the check
+
+    def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
+        """Report the violation of each check once, also if only its last read has found it."""
+        check = cluster.consistency
+        if check is not None and check.violated_at is not None and check.run != self._reported:
+            self._reported, sentence = check.run, check.judgement.reason.removesuffix(".")
+            ledger.clear(Symptom.VIOLATION, CHECKED_COMPONENT, cluster.t)
+            ledger.report(
+                Symptom.VIOLATION, CHECKED_COMPONENT, check.violated_at, other=sentence, fault=FaultWord.INCONSISTENCY
+            )
+        elif check is None or not check.is_running or check.run != self._reported:
+            ledger.clear(Symptom.VIOLATION, CHECKED_COMPONENT, cluster.t)

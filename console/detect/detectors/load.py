@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict, deque
 from collections.abc import Mapping
 from dataclasses import dataclass
+from itertools import takewhile
 from statistics import median
 
 from console.detect.baseline import Baseline, Tuning
@@ -12,6 +13,7 @@ from console.detect.ledger import WITHDRAWN, Detector, Ledger
 from console.detect.symptoms import MOMENT_S, Witness
 from console.model.cluster import Cluster
 from console.model.component import Role
+from console.model.consistency import CheckPhase
 from console.model.vocabulary import Symptom
 
 from .clients import find_newer_intervals
@@ -102,13 +104,17 @@ class ForeignLoadDetector(Detector):
     raises = (Symptom.FOREIGN_LOAD, Symptom.ALL_BUSY, Symptom.ONE_BUSY)
 
     def __init__(self) -> None:
-        self._run: int | None = None
+        self._run: object = None
         self._meters: tuple[_Meter, ...] = ()
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Judge each measure once every store has been sampled again."""
-        if cluster.workload.counters.restarts != self._run:
-            self._run = cluster.workload.counters.restarts
+        check = cluster.consistency
+        # The consistency check adds a load of its own, which is steady only while it records.
+        is_unsteady = check is not None and check.phase in (CheckPhase.STARTING, CheckPhase.FINISHING)
+        run = cluster.workload.counters.restarts, check and (check.run, check.phase), is_unsteady and cluster.t
+        if run != self._run:
+            self._run = run
             self._meters = _Meter(Witness.REQUESTS, REQUESTS_PER_OP), _Meter(Witness.TRAFFIC, BYTES_PER_BYTE)
             ledger.clear_all(self.raises)
         for meter, read_round in zip(self._meters, (_read_requests, _read_bytes), strict=True):
@@ -138,8 +144,17 @@ def _read_requests(cluster: Cluster, after: float) -> _Round | None:
         return None
     # The scrapes may cover only the client's faster seconds.
     own = (sum(i.count for i in intervals) / seconds + max(i.ops for i in intervals)) / 2
-    served = {name: m.rates["grpc_n"] for name, m in scrapes.items()}
+    served = {name: max(0.0, m.rates["grpc_n"] - _rate_own_requests(cluster, name)) for name, m in scrapes.items()}
     return _Round(find_middle(scrapes[max(served, key=served.__getitem__)]), ended, own, served)
+
+
+def _rate_own_requests(cluster: Cluster, store: str) -> float:
+    """Return the requests a second that the consistency check sent to a store between its last two scrapes."""
+    metrics, ticks = cluster.stores[store].metrics, cluster.consistency.ticks if cluster.consistency else ()
+    if metrics is None or not metrics.seconds:
+        return 0.0
+    recent = takewhile(lambda tick: tick.ended > metrics.at - metrics.seconds, reversed(ticks))
+    return sum(tick.sent.get(store, 0) for tick in recent if tick.ended <= metrics.at) / metrics.seconds
 
 
 def _read_bytes(cluster: Cluster, after: float) -> _Round | None:
@@ -147,6 +162,8 @@ def _read_bytes(cluster: Cluster, after: float) -> _Round | None:
     client = next((c.stats for c in cluster.containers.values() if c.role is Role.LOAD and c.stats), None)
     if client is None or client.at <= after or not client.tx_rate:
         return None
+    if cluster.consistency is not None and cluster.consistency.is_running:
+        return None  # the bytes of its requests are not counted apart
     received = {n: c.stats.rx_rate or 0.0 for n, c in cluster.containers.items() if c.role is Role.STORE and c.stats}
     return _Round(client.at - 1.0, client.at, client.tx_rate, received) if received else None
 

@@ -55,6 +55,9 @@ class KubeLab(Lab):
     async def observe(self, outlet: SourceOutlet) -> None:
         await PodSource(self.pods, outlet).run()
 
+    async def open_port(self, container: ContainerFacts, port: int) -> tuple[str, int]:
+        return "127.0.0.1", await self.pods.bridge.forward(f"{self.pods.path}/{container.name}", port)
+
     async def describe_container(self, container: str) -> tuple[ContainerFacts, Mapping[str, Any]]:
         inspected = await self.pods.inspect(container)
         return parse_pod(inspected, self.pods.permissions), inspected

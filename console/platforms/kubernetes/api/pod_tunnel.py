@@ -1,4 +1,4 @@
-"""One HTTPS connection to a pod's port, inside a port-forward of the API server.
+"""Connections to a pod's port inside a port-forward of the API server: one of HTTPS, or one of any bytes.
 
 Each message begins with the number of its channel: 0 for data, 1 for an error. The first message on a channel names the
 port.
@@ -9,11 +9,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ssl
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING
 
 import h11
 
+from console.boundary.signed_request import is_foreign_user
 from console.model.platform import PlatformError
 
 from .client import KubeApi
@@ -116,26 +117,9 @@ class PodTunnel:
         try:
             async with api.connect(f"{pod_path}/portforward", {"ports": str(port)}, TUNNEL_PROTOCOL) as self._socket:
                 self._pieces.put_nowait(b"")
-                self._set_end(await self._receive_messages(self._socket))
+                self._set_end(await _receive_messages(self._socket, self._pieces.put, self._host))
         except PlatformError as error:
             self._set_end(error)
-
-    async def _receive_messages(self, socket: aiohttp.ClientWebSocketResponse) -> Exception:
-        """Queue the pod's bytes, and return why no more come."""
-        opened: set[int] = set()
-        async for message in socket:
-            if not isinstance(message.data, bytes) or not message.data:
-                continue
-            channel, piece = message.data[0], message.data[1:]
-            if channel not in opened:
-                opened.add(channel)
-            elif channel == DATA_CHANNEL:
-                await self._pieces.put(piece)
-            elif channel == ERROR_CHANNEL:
-                return ConnectionResetError(piece[:200].decode("utf-8", "replace"))
-        if opened and socket.close_code == _CLOSED_BY_SERVER:
-            return ConnectionResetError("the pod closed the connection")
-        return PlatformError(f"the port-forward to {self._host} was cut", away=True)
 
     def _set_end(self, reason: Exception) -> None:
         self._end = self._end or reason
@@ -148,6 +132,50 @@ class PodTunnel:
         if not self._carrier.cancelling():
             self._carrier.cancel()
         return self._carrier
+
+
+async def _receive_messages(
+    socket: aiohttp.ClientWebSocketResponse, take: Callable[[bytes], Awaitable[None]], host: str
+) -> Exception:
+    """Pass on the pod's bytes, and return why no more come."""
+    opened: set[int] = set()
+    async for message in socket:
+        if not isinstance(message.data, bytes) or not message.data:
+            continue
+        channel, piece = message.data[0], message.data[1:]
+        if channel not in opened:
+            opened.add(channel)
+        elif channel == DATA_CHANNEL:
+            await take(piece)
+        elif channel == ERROR_CHANNEL:
+            return ConnectionResetError(piece[:200].decode("utf-8", "replace"))
+    if opened and socket.close_code == _CLOSED_BY_SERVER:
+        return ConnectionResetError("the pod closed the connection")
+    return PlatformError(f"the port-forward to {host} was cut", away=True)
+
+
+async def forward_connection(
+    api: KubeApi, pod_path: str, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+) -> None:
+    """Carry the bytes of a local connection to a pod's port and back, until either side ends. It lends the console's
+    credentials, so it serves no other user."""
+
+    async def write_piece(piece: bytes) -> None:
+        writer.write(piece)
+        await writer.drain()
+
+    with contextlib.closing(writer), contextlib.suppress(PlatformError, OSError):
+        if is_foreign_user(writer.get_extra_info("socket")):
+            return
+        async with api.connect(f"{pod_path}/portforward", {"ports": str(port)}, TUNNEL_PROTOCOL) as socket:
+            receiving = asyncio.create_task(_receive_messages(socket, write_piece, pod_path))
+            receiving.add_done_callback(lambda _: writer.close())
+            try:
+                while piece := await reader.read(PIECE_SIZE):
+                    await socket.send_bytes(bytes([DATA_CHANNEL]) + piece)
+            finally:
+                receiving.cancel()
+                await asyncio.gather(receiving, return_exceptions=True)
 
 
 async def is_tls_port(api: KubeApi, pod_path: str, port: int) -> bool:

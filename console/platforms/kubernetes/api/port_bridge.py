@@ -25,7 +25,7 @@ from console.tikv.tls import NO_TLS, PLAIN_TO_TLS
 
 from .client import FORBIDDEN_STATUS, TOO_MANY_REQUESTS, KubeApi
 from .failures import read_status_message
-from .pod_tunnel import is_tls_port
+from .pod_tunnel import TUNNEL_PROTOCOL, forward_connection, is_tls_port
 from .tunnel_pool import NO_POD_STATUSES, TunnelPool
 
 if TYPE_CHECKING:
@@ -50,6 +50,7 @@ class PortBridge:
     def __init__(self, api: KubeApi) -> None:
         self._api, self.tls = api, NO_TLS
         self._servers: dict[tuple[str, int], tuple[int, web.Server, asyncio.Server]] = {}
+        self._forwards: dict[tuple[str, int], asyncio.Server] = {}
         self._ways: list[TunnelPool | _ProxyWay] = []
 
     async def open(self, pod_path: str, port: int, names: Iterable[str] = ()) -> int:
@@ -68,6 +69,16 @@ class PortBridge:
                 listener.close()  # another caller was faster
         return self._servers[pod_path, port][0]
 
+    async def forward(self, pod_path: str, port: int) -> int:
+        """Return a local port whose connections are passed on as they are, each by a port-forward. Raises
+        PlatformError if the API server gives none."""
+        async with self._api.connect(f"{pod_path}/portforward", {"ports": str(port)}, TUNNEL_PROTOCOL):
+            pass  # a client would only see a connection that is closed
+        if (pod_path, port) not in self._forwards:
+            carry = partial(forward_connection, self._api, pod_path, port)
+            self._forwards[pod_path, port] = await asyncio.start_server(carry, "127.0.0.1", 0)
+        return int(self._forwards[pod_path, port].sockets[0].getsockname()[1])
+
     def _choose_way(self, pod_path: str, port: int, url: str) -> PassOn:
         if self.tls.context is None:
             self._ways.append(way := _ProxyWay(self._api, pod_path, port))
@@ -83,6 +94,8 @@ class PortBridge:
                 async with asyncio.timeout(1):
                     await server.shutdown(timeout=0.1)
         self._servers.clear()
+        while self._forwards:
+            self._forwards.popitem()[1].close()
         ways, self._ways = self._ways, []
         await asyncio.gather(*(way.close() for way in ways))
 

@@ -1,0 +1,66 @@
+"""Whether the recorder may write to a cluster, and what it will do there.
+
+Raw and transactional requests must not share a cluster under API V1 (pingcap/kvproto, `APIVersion`): a raw key in a
+transactional cluster makes TiDB's scans and backups fail.
+"""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Sequence
+
+from console.boundary.shapes import read_list, read_mapping
+from console.faults.guard import describe_forbidden
+from console.faults.lab import Lab
+from console.model.component import Role
+from console.model.consistency import CLIENTS, KEY_PREFIX, CheckPreview, CheckRequest
+from console.observe.container_facts import ContainerFacts
+from console.tikv.command_line import read_ycsb_properties
+
+MIN_RANGES, MAX_RANGES = 3, 30
+# In PD's etcd: a running TiDB announces itself under the first, and every one that ever ran has left the second.
+_TIDB_PREFIXES = (b"/topology/tidb/", b"/tidb/")
+_SAY_RAW = "if it holds raw data only, say so: `:check raw`, `--raw`, or `raw = true` under [safety]"
+
+
+def count_ranges(containers: Sequence[ContainerFacts]) -> int:
+    """Return the number of key ranges: one for each store."""
+    return min(max(sum(c.role is Role.STORE for c in containers), MIN_RANGES), MAX_RANGES)
+
+
+async def preview_check(lab: Lab, containers: Sequence[ContainerFacts], request: CheckRequest) -> CheckPreview:
+    """Return what a check would do, and why it must not. Changes nothing."""
+    stores, ranges = [c for c in containers if c.role is Role.STORE], count_ranges(containers)
+    reads = (
+        "also from followers, which may be stale: the check is meant to fail" if request.stale_reads else "from leaders"
+    )
+    rows = (
+        ("clients", f"{CLIENTS}, about 100 operations a second, on registers and sets"),
+        ("reads", reads),
+        ("keys", f"raw keys that begin with {KEY_PREFIX}; they are removed afterwards, also after a crash"),
+        (
+            "splits",
+            f"regions at {KEY_PREFIX}00 to .{ranges:02}, so that {ranges} stores lead some; PD merges them later",
+        ),
+    )
+    refusal = describe_forbidden(containers, stores, lab.missing_permission) if stores else "no store is known"
+    return CheckPreview(rows, refusal or await _find_tidb(lab) or _check_clients(containers, request.is_raw))
+
+
+async def _find_tidb(lab: Lab) -> str:
+    for prefix in _TIDB_PREFIXES:
+        key, end = (base64.b64encode(bound).decode() for bound in (prefix, prefix + b"\xff"))
+        answer = await lab.pd.ask_any("POST", "/v3/kv/range", {"key": key, "range_end": end, "limit": 1}, api="")
+        if not answer.ok or "header" not in read_mapping(answer.body):
+            return f"PD does not say whether a TiDB has registered ({answer.failure})"
+        if read_list(answer.body.get("kvs")):
+            return "a TiDB has registered with PD, and raw writes would damage its transactional data"
+    return ""
+
+
+def _check_clients(containers: Sequence[ContainerFacts], is_raw: bool) -> str:
+    """go-ycsb's driver `tikv` is raw unless its properties say otherwise; those in a file cannot be read."""
+    types = {c.service: read_ycsb_properties(c.command).get("tikv.type") for c in containers if c.role is Role.LOAD}
+    if transactional := next((name for name, kind in types.items() if kind == "txn"), None):
+        return f"{transactional} uses transactions, and raw writes would damage their data"
+    return "" if is_raw or "raw" in types.values() else f"the cluster is not known to be raw; {_SAY_RAW}"

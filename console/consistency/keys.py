@@ -1,0 +1,85 @@
+"""The keys of a check: their ranges, one for each store to lead, and their removal.
+
+All checks use the same ranges, so that a cluster is split once. Within a range each check has a prefix of its own.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Sequence
+
+from console.model.consistency import KEY_PREFIX, Ending
+from console.model.platform import PlatformError
+from console.tikv.pd_client import PdClient
+from console.tikv.raw_client import SCAN_LIMIT, RawClient, ask_region
+
+SPLIT_DEADLINE_S = 20.0
+RETRY_S = 0.25
+SETTLE_S = 2.0  # a write whose answer never came may still be applied, so keys have to stay away for so long
+
+
+def format_range_start(part: int) -> bytes:
+    """Return the first key of a range."""
+    return f"{KEY_PREFIX}{part:02}".encode()
+
+
+def format_prefix(part: int, run: str) -> bytes:
+    """Return the common beginning of the keys of one check in one range."""
+    return format_range_start(part) + f".{run}.".encode()
+
+
+async def split_ranges(pd: PdClient, parts: int) -> None:
+    """Make each range a region of its own. Raises PlatformError."""
+    deadline, failure = time.monotonic() + SPLIT_DEADLINE_S, "no answer"
+    while time.monotonic() < deadline:
+        starts = [format_range_start(part) for part in range(parts + 1)]
+        regions = [await ask_region(pd, key) for key in starts]
+        missing = [key.hex() for key, region in zip(starts, regions, strict=True) if not region or region.start != key]
+        if not missing:
+            return
+        answer = await pd.ask_any("POST", "/regions/split", {"split_keys": missing}, deadline_s=SPLIT_DEADLINE_S / 2)
+        failure = "they are still in one region" if answer.ok else answer.failure
+        await asyncio.sleep(RETRY_S)
+    raise PlatformError(f"PD did not split the key ranges ({failure})")
+
+
+async def spread_leaders(pd: PdClient, parts: int, stores: Sequence[int]) -> bool:
+    """Ask PD for the next step towards a leader on each store. Returns whether nothing is left to do."""
+    is_spread = True
+    for part in range(parts if stores else 0):
+        region, store = await ask_region(pd, format_range_start(part)), stores[part % len(stores)]
+        if region is not None and region.leader != store and region.start == format_range_start(part):
+            is_spread, follower = False, next((s for s in region.peers if s != region.leader), region.leader)
+            step = (
+                {"name": "transfer-leader"}
+                if store in region.peers
+                else {"name": "transfer-peer", "from_store_id": follower}
+            )
+            await pd.ask_any("POST", "/operators", {**step, "region_id": region.id, "to_store_id": store})
+    return is_spread
+
+
+async def remove_keys(client: RawClient, run: str, parts: int, timeout_s: float) -> str:
+    """Delete the keys of a check, and read back that they stay away. Returns why some may remain, or an empty text."""
+    deadline, clean_since, failure = time.monotonic() + timeout_s, None, "no answer in time"
+    while time.monotonic() < deadline:
+        results = await asyncio.gather(*(_remove_some(client, format_prefix(part, run)) for part in range(parts)))
+        if any(results):
+            clean_since, failure = None, next(filter(None, results))
+        elif clean_since is None:
+            clean_since = time.monotonic()
+        elif time.monotonic() - clean_since >= SETTLE_S:
+            return ""
+        await asyncio.sleep(RETRY_S)
+    return failure
+
+
+async def _remove_some(client: RawClient, prefix: bytes) -> str:
+    """Delete keys until none is left. Returns an empty text only if there was none at all."""
+    outcome = ""
+    while (listed := await client.scan(prefix, SCAN_LIMIT)).ending is Ending.DONE and listed.found[0]:
+        if (deleted := await client.delete(listed.found[0])).ending is not Ending.DONE:
+            return deleted.error
+        outcome = "keys keep appearing"
+    return listed.error or outcome

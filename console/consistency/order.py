@@ -1,0 +1,114 @@
+"""The order for the recorder's process, and the start of that process.
+
+It is a process of its own, so that neither the screen nor the end of the console disturbs it. It reads its order from
+its first line of input, and writes a `CheckState` a second. When its input ends, it reads and removes its keys.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import subprocess
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import msgspec
+
+from console.faults.lab import Lab
+from console.faults.watchdog_process import open_log
+from console.model.consistency import CheckState
+from console.model.own_process import build_own_command, build_own_environment
+from console.settings import Settings
+from console.storage import Database
+from console.storage.check_keys import list_abandoned_keys
+
+HISTORY_FOLDER = "histories"
+MAX_LINE_BYTES = 1 << 20
+REMOVE_TIMEOUT_S = 60.0
+
+
+class CheckOrder(msgspec.Struct, frozen=True):
+    """`simulated_at`: the address of a simulation that ends with the console. `zero` and `speed`: of the session clock.
+    `only_removes`: it removes the keys of an earlier check."""
+
+    run: str
+    parts: int
+    lab: str
+    platform: str
+    address: str
+    project: str
+    database: str
+    settings: Settings
+    simulated_at: str = ""
+    zero: float = 0.0
+    speed: float = 1.0
+    stale_reads: bool = False
+    only_removes: bool = False
+
+
+def build_order(lab: Lab, database: Path, settings: Settings, run: str, parts: int) -> CheckOrder:
+    """Return the order for a check of a lab."""
+    needed = Settings(tls=settings.tls, map=settings.map)
+    return CheckOrder(
+        run, parts, lab.id, lab.platform, lab.address, lab.project, str(database), needed, lab.simulated_at
+    )
+
+
+class RecorderProcess:
+    """The process, in a session of its own: neither a signal to the console's terminal nor the console's end stops it
+    before it has removed its keys. Raises OSError."""
+
+    def __init__(self, order: CheckOrder) -> None:
+        with open(open_log(Path(order.database)), "ab") as log:
+            self._process = subprocess.Popen(
+                build_own_command("console.consistency.process"),
+                bufsize=0,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=log,
+                env=build_own_environment(),
+                start_new_session=True,
+            )
+        self.send_line(msgspec.json.encode(order))
+
+    def send_line(self, line: bytes) -> bool:
+        """Return False if the process takes no more input."""
+        assert self._process.stdin is not None
+        try:
+            return bool(self._process.stdin.write(line + b"\n"))
+        except (OSError, ValueError):
+            return False
+
+    def stop(self) -> None:
+        """End its input, and so its check."""
+        assert self._process.stdin is not None
+        self._process.stdin.close()
+
+    def kill(self) -> None:
+        """End it at once, and leave its keys."""
+        self._process.kill()
+        self._process.wait()
+
+    async def follow_states(self) -> AsyncIterator[CheckState]:
+        """Yield its states until it has ended."""
+        lines, loop = asyncio.StreamReader(MAX_LINE_BYTES), asyncio.get_running_loop()
+        pipe, _ = await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), self._process.stdout)
+        try:
+            async for line in lines:
+                if line.endswith(b"\n"):
+                    yield msgspec.json.decode(line, type=CheckState)
+            await asyncio.to_thread(self._process.wait)
+        finally:
+            pipe.close()
+            self.stop()
+
+
+async def remove_abandoned_keys(lab: Lab, db: Database, settings: Settings) -> list[tuple[str, bool]]:
+    """Remove the keys of checks whose recorder has died. Returns a message for each, and whether keys remain. Raises
+    StorageError, OSError."""
+    messages = []
+    for run, parts in await list_abandoned_keys(db, lab.id):
+        order = msgspec.structs.replace(build_order(lab, db.path, settings, run, parts), only_removes=True)
+        states = [state async for state in (await asyncio.to_thread(RecorderProcess, order)).follow_states()]
+        trouble = states[-1].trouble if states and not states[-1].is_running else "the recorder could not remove them"
+        messages.append((f"found the keys of the consistency check {run}; {trouble or 'removed'}", bool(trouble)))
+    return messages

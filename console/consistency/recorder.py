@@ -1,0 +1,246 @@
+"""Clients that read and write registers and sets, and the verdict on what they saw so far.
+
+Every value is unique and no write is repeated. Three clients share a key range and send at the same moments, so that
+their requests overlap, and a range that is away stalls no other. A key retires while its history is short.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import time
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from random import Random
+from typing import Any, Protocol
+
+from msgspec.structs import replace
+
+from console.model import consistency
+from console.model.consistency import CLIENTS, CheckTick, Ending, Judgement, Model, Operation, Verdict
+from console.tikv.raw_client import RawClient, RawResult
+
+from .checker import check_history
+from .keys import RETRY_S, format_prefix
+
+GROUPS = 3  # of clients; each works on every third range
+BEAT_S = CLIENTS / 100  # between two requests of a client
+MAX_JITTER_S = 0.004
+MAX_OPERATIONS = 500_000  # of one check, which keeps them all
+REGISTER_OPERATIONS, REGISTER_UNKNOWN, SET_ELEMENTS = 100, 3, 30  # after so many a key retires
+SHARE_BY_STEP = {"read": 25, "write": 20, "cas": 20, "add": 20, "read set": 5, "read retired": 10}
+REVISIT_PERIOD_S = 1.0  # between two reads from a store that led before: a deposed leader must not answer
+
+
+class HistorySink(Protocol):
+    """The place where operations are kept, as two events each."""
+
+    def add_invocation(self, operation: Operation) -> None:
+        """Take an operation that is about to be sent."""
+
+    def add_completion(self, operation: Operation) -> None:
+        """Take an operation that has ended."""
+
+
+@dataclass(eq=False, slots=True)
+class _Key:
+    """A register, or a set, whose elements are keys below `stored`."""
+
+    name: str
+    stored: bytes
+    model: Model
+    operations: list[Operation] = field(default_factory=list)
+    writes: int = 0
+    unknown: int = 0
+    seen: int | None = None  # the newest value that a client knows of
+
+    @property
+    def is_full(self) -> bool:
+        if self.model is Model.SET:
+            return self.writes >= SET_ELEMENTS
+        return len(self.operations) >= REGISTER_OPERATIONS or self.unknown >= REGISTER_UNKNOWN
+
+
+@dataclass(eq=False, slots=True)
+class _Range:
+    prefix: bytes
+    written_at: float
+    keys: list[_Key] = field(default_factory=list)
+    present: dict[Model, _Key] = field(default_factory=dict)
+    is_away: bool = False  # only reads are sent until one succeeds, for each lost write weakens the check
+    revisited_at: float = 0.0
+
+
+class Recorder:
+    """`now`: the clock of all operations. `sinks`: for the history of each workload."""
+
+    def __init__(
+        self, client: RawClient, run: str, parts: int, now: Callable[[], float], sinks: dict[Model, HistorySink]
+    ) -> None:
+        self._client, self._now, self._sinks, self._random = client, now, sinks, Random(run)
+        self._ranges = [_Range(format_prefix(part, run), now()) for part in range(parts)]
+        self._numbers, self._key_numbers = itertools.count(1), itertools.count(1)
+        self._waiting: dict[int, tuple[_Key, Operation]] = {}  # by client
+        self._changed: set[_Key] = set()
+        self._undecided: dict[_Key, Judgement] = {}
+        self._violation: Judgement | None = None
+        self._recent: list[Operation] = []
+        self._ticked_at = now()
+        self._is_stopping = False
+        self.endings = Counter[Ending]()
+        self.longest_gap_s = 0.0
+        self.stale_reads = False
+
+    async def record(self) -> None:
+        """Send requests until `stop` is called, or the history is as long as it may be."""
+        async with asyncio.TaskGroup() as group:
+            for client in range(CLIENTS):
+                group.create_task(self._run_client(client))
+        self._note_gaps()
+        self._is_stopping = True
+
+    def stop(self) -> None:
+        """Let each client end after its present request."""
+        self._note_gaps()
+        self._is_stopping = True
+
+    async def read_all(self, timeout_s: float) -> int:
+        """Read every key once more from its leader. Returns how many could not be read in time."""
+        left, deadline = [(part, key) for part in self._ranges for key in part.keys], time.monotonic() + timeout_s
+
+        async def read_some(client: int) -> None:
+            while left and time.monotonic() < deadline:
+                part, key = left.pop()
+                if not await self._read(client, part, key, is_final=True):
+                    left.insert(0, (part, key))
+                    await asyncio.sleep(RETRY_S)
+
+        await asyncio.gather(*map(read_some, range(CLIENTS)))
+        return len(left)
+
+    def judge(self) -> Judgement:
+        """Check the keys that have changed. A write that still waits for its answer counts as unknown."""
+        for key in self._changed if self._violation is None else ():
+            waiting = (op for its_key, op in self._waiting.values() if its_key is key and op.function != "read")
+            judgement = check_history([*key.operations, *waiting], key.model)
+            self._undecided.pop(key, None)
+            if judgement.verdict is Verdict.UNKNOWN:
+                self._undecided[key] = judgement
+            elif judgement.verdict is Verdict.VIOLATED:
+                self._violation = judgement
+                break
+        self._changed.clear()
+        checked = self.endings[Ending.DONE]
+        plain = Judgement(Verdict.VALID) if checked else Judgement(reason="no operation was done")
+        worst = self._violation or next(iter(self._undecided.values()), plain)
+        return replace(worst, checked=checked, unknown=self.endings[Ending.UNKNOWN])
+
+    def take_tick(self) -> CheckTick:
+        """Return what happened since the last call."""
+        began, self._ticked_at = self._ticked_at, self._now()
+        self._note_gaps()
+        cell_s = max(self._ticked_at - began, 1e-6) / consistency.CELLS_PER_TICK
+        lanes = [[consistency.IDLE_CELL] * consistency.CELLS_PER_TICK for _ in range(CLIENTS)]
+        waiting = [(replace(op, ended=self._ticked_at), consistency.WAITING_CELL) for _, op in self._waiting.values()]
+        # A cell shows the worst that happened in it.
+        ordered = sorted(self._recent, key=lambda op: list(Ending).index(op.ending))
+        for op, mark in [*waiting, *((op, _choose_mark(op)) for op in ordered)]:
+            first, last = (min(max(0, int((t - began) / cell_s)), len(lanes[0]) - 1) for t in (op.began, op.ended))
+            lanes[int(op.client)][first : last + 1] = consistency.WAITING_CELL * (last - first) + mark
+        sent, tested, self._recent = dict(self._client.sent), len(self._recent), []
+        self._client.sent.clear()
+        return CheckTick(round(began, 3), round(self._ticked_at, 3), tuple(map("".join, lanes)), sent, tested)
+
+    def _note_gaps(self) -> None:
+        if not self._is_stopping:
+            self.longest_gap_s = max(self.longest_gap_s, self._now() - min(part.written_at for part in self._ranges))
+
+    async def _run_client(self, client: int) -> None:
+        ranges = self._ranges[client % GROUPS :: GROUPS]
+        while not self._is_stopping and self.endings.total() < MAX_OPERATIONS:
+            await asyncio.sleep(BEAT_S - time.monotonic() % BEAT_S + self._random.uniform(0, MAX_JITTER_S))
+            part = ranges[int(time.monotonic() / BEAT_S) % len(ranges)]
+            (step,) = ["read"] if part.is_away else self._random.choices([*SHARE_BY_STEP], [*SHARE_BY_STEP.values()])
+            key = self._find_key(part, Model.SET if step in ("add", "read set") else Model.REGISTER)
+            if step.startswith("read"):
+                await self._read(client, part, self._random.choice(part.keys) if step == "read retired" else key)
+            else:
+                await self._write(client, part, key, step)
+
+    def _find_key(self, part: _Range, model: Model) -> _Key:
+        if model not in part.present or part.present[model].is_full:
+            name = f"{model[0]}{next(self._key_numbers)}"
+            part.present[model] = _Key(name, part.prefix + f"{name}.".encode(), model)
+            part.keys.append(part.present[model])
+        return part.present[model]
+
+    async def _read(self, client: int, part: _Range, key: _Key, *, is_final: bool = False) -> bool:
+        operation = self._begin(client, key, "read", None)
+        is_stale = self.stale_reads and not is_final
+        revisits = not (is_final or is_stale) and client < GROUPS and time.monotonic() > part.revisited_at
+        if key.model is Model.SET:
+            result = await self._client.scan(key.stored, SET_ELEMENTS * CLIENTS)
+            value: Any = [_decode(k.removeprefix(key.stored)) for k in result.found[0]] if result.found else None
+        else:
+            former = self._client.find_former_leader(key.stored) if revisits else None
+            peer = self._random.choice(self._client.list_stores(key.stored) or [None]) if is_stale else former
+            result = await self._client.get(key.stored, peer, is_stale=is_stale)
+            value = _decode(result.found[0]) if result.found else None
+            if former is not None:
+                part.revisited_at = time.monotonic() + REVISIT_PERIOD_S
+            if peer is None and result.found:
+                key.seen = value if isinstance(value, int) else None
+        if result.ending is Ending.DONE:
+            part.is_away = False
+        # A read changes nothing, so one without an answer was not done.
+        ending = Ending.DONE if result.ending is Ending.DONE else Ending.NOT_DONE
+        self._end(key, replace(operation, value=value, ending=ending, node=result.store))
+        return ending is Ending.DONE
+
+    async def _write(self, client: int, part: _Range, key: _Key, function: str) -> None:
+        number, expected = next(self._numbers), key.seen
+        operation = self._begin(client, key, function, (expected, number) if function == "cas" else number)
+        key.writes += 1
+        result: RawResult
+        if function == "cas":
+            result = await self._client.swap(key.stored, None if expected is None else b"%d" % expected, b"%d" % number)
+        else:
+            stored = key.stored + b"%d" % number if function == "add" else key.stored
+            result = await self._client.put(stored, b"%d" % number)
+        if result.ending is Ending.DONE:
+            self._note_gaps()
+            part.written_at, key.seen = self._now(), number
+        key.unknown += result.ending is Ending.UNKNOWN
+        part.is_away = bool(result.error)
+        found = tuple(map(_decode, result.found))
+        self._end(key, replace(operation, ending=result.ending, node=result.store, found=found))
+
+    def _begin(self, client: int, key: _Key, function: str, value: Any) -> Operation:
+        began = self._now()
+        operation = Operation(client, function, value, Ending.UNKNOWN, began, began, key.name)
+        self._waiting[client] = key, operation
+        self._sinks[key.model].add_invocation(operation)
+        return operation
+
+    def _end(self, key: _Key, operation: Operation) -> None:
+        operation = replace(operation, ended=self._now())
+        del self._waiting[int(operation.client)]
+        key.operations.append(operation)
+        self._recent.append(operation)
+        self._changed.add(key)
+        self.endings[Ending.DONE if operation.found else operation.ending] += 1  # a refused swap has read its key
+        self._sinks[key.model].add_completion(operation)
+
+
+def _choose_mark(operation: Operation) -> str:
+    if operation.ending is Ending.DONE or operation.found:
+        return consistency.CELL_BY_FUNCTION[operation.function]
+    return consistency.FAILED_CELL if operation.ending is Ending.NOT_DONE else consistency.UNKNOWN_CELL
+
+
+def _decode(stored: bytes | None) -> int | str | None:
+    """Return the number that a client wrote. Anything else becomes a text, which no client ever wrote."""
+    if stored is None:
+        return None
+    return int(stored) if stored.isdigit() and len(stored) < 19 and stored[:1] != b"0" else repr(stored[:40])

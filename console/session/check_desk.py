@@ -1,0 +1,156 @@
+"""The consistency check of a session: it starts the recorder's process, and passes on what that reports."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+import uuid
+from collections.abc import Callable
+
+import msgspec
+from msgspec.structs import replace
+
+from console.consistency.consent import count_ranges, preview_check
+from console.consistency.order import RecorderProcess, build_order, remove_abandoned_keys
+from console.faults.watchdog_process import LOG_NAME
+from console.model.consistency import CheckPhase, CheckPreview, CheckRequest, CheckState, Verdict, format_counts
+from console.model.observation import CHECK, Observation
+from console.model.platform import PlatformError
+from console.model.session_events import Noted, SessionEvent
+from console.observe.supervised_source import Emit
+from console.storage import StorageError
+
+from .components import Components
+
+CLOSE_TIMEOUT_S = 10.0  # the console waits so long for the recorder, which goes on removing its keys without it
+ALREADY_RUNNING = "a consistency check is running already"
+
+
+class CheckDesk:
+    """Implements `ConsistencyApi`. The state of the check is `Cluster.consistency`."""
+
+    def __init__(self, components: Components, feed: Emit, tell: Callable[[SessionEvent], None]) -> None:
+        self._components, self._feed, self._tell = components, feed, tell
+        self._process: RecorderProcess | None = None
+        self._following: asyncio.Task[None] | None = None
+        self._has_begun, self._starting = asyncio.Event(), asyncio.Lock()
+
+    @property
+    def state(self) -> CheckState | None:
+        """The check that runs, or the last one."""
+        return self._components.pipeline.cluster.consistency
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the recorder's process runs."""
+        return self._following is not None and not self._following.done()
+
+    async def preview(self, request: CheckRequest) -> CheckPreview:
+        """Return what a check would do, and why it cannot start."""
+        actor, is_raw = self._components.actor, request.is_raw or self._components.settings.safety.raw
+        if actor is None or self._components.read_only:
+            return CheckPreview(refusal=f"this console is read-only: {self._components.read_only}")
+        if actor.disarmed or self.is_running:
+            return CheckPreview(
+                refusal=f"the console is disarmed: {actor.disarmed}" if actor.disarmed else ALREADY_RUNNING
+            )
+        try:
+            return await preview_check(actor.lab, await actor.lab.list_containers(), replace(request, is_raw=is_raw))
+        except PlatformError as error:
+            return CheckPreview(refusal=str(error))
+
+    async def start(self, request: CheckRequest) -> str:
+        """Start a check and wait until it records. Returns why it does not, or an empty text."""
+        async with self._starting:
+            refusal = (await self.preview(request)).refusal or await self._start_process(request)
+        if refusal:
+            if self._components.actor is not None:
+                await self._components.actor.record_action("refused", kind="check", code="CHECK", why=refusal)
+            return refusal
+        await self._has_begun.wait()
+        state = self.state
+        return "" if state is None or state.is_running else state.trouble or "the check was stopped"
+
+    async def _start_process(self, request: CheckRequest) -> str:
+        components, actor = self._components, self._components.actor
+        assert actor is not None
+        run, clock = f"{time.strftime('%Y%m%d-%H%M%S', time.gmtime())}-{uuid.uuid4().hex[:6]}", components.clock
+        try:
+            parts = count_ranges(await actor.lab.list_containers())
+            order = build_order(actor.lab, actor.db.path, components.settings, run, parts)
+            order = replace(order, zero=clock.zero, speed=clock.speed, stale_reads=request.stale_reads)
+            await actor.record_action("check", id=run, ranges=parts, **msgspec.structs.asdict(request))
+            self._process = await asyncio.to_thread(RecorderProcess, order)
+        except (PlatformError, OSError) as error:
+            return f"the recorder did not start: {error}"
+        self._has_begun.clear()
+        self._pass_on(CheckState(run, began=clock.now(), stale_reads=request.stale_reads))
+        self._following = asyncio.create_task(self._follow(self._process), name="consistency check")
+        return ""
+
+    async def _follow(self, process: RecorderProcess) -> None:
+        try:
+            async for state in process.follow_states():
+                self._pass_on(state)
+            if self.state is not None and self.state.is_running:
+                self._pass_on(_build_broken_state(self.state))
+                await self.remove_abandoned_keys()
+        finally:
+            self._has_begun.set()
+
+    async def remove_abandoned_keys(self) -> None:
+        """Remove the keys of checks whose recorder has died."""
+        actor, now = self._components.actor, self._components.clock.now
+        if actor is None or self._components.read_only:
+            return
+        try:
+            messages = await remove_abandoned_keys(actor.lab, actor.db, self._components.settings)
+        except (StorageError, OSError) as error:
+            messages = [(f"keys of an earlier consistency check may remain: {error}", True)]
+        for message, failed in messages:
+            self._tell(Noted(now(), "revert", message, "bad" if failed else "warn"))
+
+    def _pass_on(self, state: CheckState) -> None:
+        now, before = self._components.clock.now(), self.state
+        self._feed(Observation(now, CHECK, "state", msgspec.json.decode(msgspec.json.encode(state))))
+        if state.phase is CheckPhase.RECORDING and not self._has_begun.is_set():
+            self._tell(Noted(now, "check", "the consistency check has begun", "act"))
+            self._has_begun.set()
+        elif before is not None and before.run == state.run and before.stale_reads != state.stale_reads:
+            self._tell(Noted(now, "check", f"stale reads are {'on' if state.stale_reads else 'off'}", "act"))
+        if not state.is_running:
+            text = "; ".join(filter(None, (format_counts(state.judgement), state.judgement.reason, state.trouble)))
+            is_good = state.judgement.verdict is Verdict.VALID and not state.trouble
+            self._tell(Noted(now, "check", f"the consistency check has ended: {text}", "good" if is_good else "bad"))
+
+    def set_stale_reads(self, on: bool) -> bool:
+        """Let reads go to followers, or to leaders again. Returns False if no check is recording."""
+        return self._process is not None and self._process.send_line(b"stale" if on else b"fresh")
+
+    async def stop(self) -> CheckState | None:
+        """End the check, wait until it has read and removed its keys, and return its last state."""
+        if self._process is not None and self._following is not None:
+            self._process.stop()
+            await asyncio.wait({self._following})
+        return self.state
+
+    async def close(self) -> None:
+        """End the check with the session. A simulated cluster takes its keys along."""
+        if self._process is None or self._following is None or not self.is_running:
+            return
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(0 if self._components.embedded else CLOSE_TIMEOUT_S):
+                await self.stop()
+        self._following.cancel()
+        if self._components.embedded:
+            await asyncio.to_thread(self._process.kill)
+
+
+def _build_broken_state(state: CheckState) -> CheckState:
+    """Without the last read of all keys, a check that saw no violation has not tested that nothing was lost."""
+    judgement = state.judgement
+    if judgement.verdict is Verdict.VALID:
+        judgement = replace(judgement, verdict=Verdict.NOT_TESTED, reason="the keys were not read at the end")
+    trouble = f"the recorder has died; see {LOG_NAME} in the data folder"
+    return replace(state, phase=CheckPhase.ENDED, judgement=judgement, trouble=trouble, ticks=())

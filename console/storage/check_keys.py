@@ -1,0 +1,23 @@
+"""The journal of the keys that consistency checks write: a row from before the first write until all are removed."""
+
+from __future__ import annotations
+
+from .database import Database
+from .leases import ProcessIdentity, identify_this_process
+
+
+async def add_keys(db: Database, lab: str, run: str, parts: int) -> None:
+    """Note that this process is about to write keys in so many ranges. Raises StorageError, as all these do."""
+    me = identify_this_process()
+    await db.execute("INSERT INTO check_keys VALUES (?, ?, ?, ?, ?, ?)", (lab, run, parts, me.pid, me.start, me.boot))
+
+
+async def forget_keys(db: Database, lab: str, run: str | None = None) -> None:
+    """Note that the keys of one check are gone, or those of all."""
+    await db.execute("DELETE FROM check_keys WHERE lab=? AND run=COALESCE(?, run)", (lab, run))
+
+
+async def list_abandoned_keys(db: Database, lab: str) -> list[tuple[str, int]]:
+    """Return the checks whose process has ended before its keys were removed, each with its number of ranges."""
+    rows = await db.fetch_rows("SELECT run, parts, pid, process, boot FROM check_keys WHERE lab=?", (lab,))
+    return [(row["run"], row["parts"]) for row in rows if not ProcessIdentity(*row[2:]).alive]
