@@ -47,6 +47,7 @@ CORE_SCREENS = {
     "incidents": "incidents:IncidentsScreen",
     "timeline": "timeline:TimelineScreen",
     "regions": "regions:RegionsScreen",
+    "consistency": "consistency:ConsistencyScreen",
     "experiments": "experiments:ExperimentsScreen",
     "reports": "reports:ReportsScreen",
     "audit": "audit:AuditScreen",

@@ -102,6 +102,7 @@ _COMMAND_HANDLERS: dict[str, CommandHandler] = {
     "revert": lambda app, command: app.operator.revert_named(command.text),
     "kill-switch": lambda app, _: app.operator.pull_kill_switch(),
     "arm": _arm_console,
+    "check": lambda app, command: app.operator.control_check(command.text),
     "theme": _select_theme,
     "note": _add_note,
     "details": lambda app, command: app.show_details(command.target),

@@ -19,6 +19,7 @@ from console.ui.overlays.inject import list_targets
 from .keys import Key, list_command_keys
 
 MAX_SUGGESTIONS = 8
+WORDS_BY_VERB = {"theme": THEME_NAMES, "check": ("start", "raw", "stale", "fresh", "stop")}
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,8 +83,8 @@ def parse_command(text: str, view: View) -> Command | Problem:
         return _parse_injection(rest, view)
     if verb in ("seek", "speed"):
         return _parse_number(verb, after, key)
-    if verb == "theme" and after not in THEME_NAMES:
-        return Command(verb) if not after else Problem(f"no theme {after}: {', '.join(THEME_NAMES)}")
+    if after and after not in WORDS_BY_VERB.get(verb, (after,)):
+        return Problem(f"no {verb} {after}: {', '.join(WORDS_BY_VERB[verb])}")
     if verb in ("details", "logs"):
         return _parse_component(verb, after, view)
     if verb in ("note", "arm") and not after:
@@ -192,8 +193,8 @@ def _list_arguments(verb: str, before: Sequence[str], view: View) -> list[tuple[
         return _list_advisor_modes()
     if verb in ("details", "logs"):
         return [(n, "") for n in list_targets(view) if n in view.cluster.containers or n in _list_components(view)]
-    if verb == "theme":
-        return [(n, "") for n in THEME_NAMES]
+    if verb in WORDS_BY_VERB:
+        return [(word, "") for word in WORDS_BY_VERB[verb]]
     if verb == "revert":
         return [(i.component, f"{i.kind}, {i.state.value}") for i in view.active]
     return []

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Protocol
 
 from console.model.cluster import Cluster
+from console.model.consistency import CheckRequest
 from console.model.session_api import Capabilities, SessionApi
 from console.model.view import DrillEntry, Mode, View
 
@@ -36,6 +37,12 @@ class OperatorActions(Protocol):
 
     def toggle_load(self) -> None:
         """Start or stop the workload."""
+
+    def control_check(self, word: str) -> None:
+        """Act on the consistency check by a word of `:check`; without one, show it, or offer to start it."""
+
+    def start_check(self, request: CheckRequest) -> None:
+        """Start the consistency check."""
 
     def diagnose(self, incident: str = "") -> None:
         """Request a diagnosis now."""

@@ -12,6 +12,7 @@ from typing import Any, Protocol, TypeVar
 
 from textual.worker import Worker
 
+from console.model.consistency import CheckRequest
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal, Revert
 from console.model.session_api import Demo, Live, SessionApi
 
@@ -255,6 +256,44 @@ class IntentRunner:
     async def _arm_console(self, live: Live, reason: str) -> None:
         refusal = await live.arm(reason)
         self._app.show_notice(*(("armed", "good") if refusal is None else (f"refused: {refusal.reason}", "warn")))
+
+    # the consistency check
+
+    def control_check(self, word: str) -> None:
+        """Act on the consistency check by a word of `:check`; without one, show it, or offer to start it."""
+        check = self._app.view.cluster.consistency
+        is_running = check is not None and check.is_running
+        if not word and (check is not None or self._app.transport is not None):
+            self._app.show_screen("consistency")
+        elif (live := self._find_live()) is None:
+            return
+        elif word in ("stop", "fresh") and not is_running:
+            self._app.show_notice("no consistency check is running", "warn")
+        elif word == "stop":
+            self._start_worker(self._stop_check(live), "stop check")
+        elif word in ("stale", "fresh") and is_running:
+            live.consistency.set_stale_reads(word == "stale")
+        else:
+            self._start_worker(self._preview_check(live, CheckRequest(word == "raw", word == "stale")), "preview check")
+
+    async def _preview_check(self, live: Live, request: CheckRequest) -> None:
+        from console.ui.screens.consistency import CheckDialog
+
+        dialog = CheckDialog(request)
+        await self._app.current.open_overlay(dialog)
+        dialog.show_preview(await live.consistency.preview(request))
+
+    def start_check(self, request: CheckRequest) -> None:
+        """Start the consistency check; the session judges the request anew."""
+        if (live := self._find_live()) is not None:
+            self._start_worker(self._start_check(live, request), "start check")
+
+    async def _start_check(self, live: Live, request: CheckRequest) -> None:
+        if refusal := await live.consistency.start(request):
+            self._app.show_notice(f"refused: {refusal}", "warn")
+
+    async def _stop_check(self, live: Live) -> None:
+        await live.consistency.stop()
 
     # tickets, load, diagnosis, demo
 

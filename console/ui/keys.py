@@ -22,6 +22,7 @@ class Where(StrEnum):
     DIAGNOSIS = "Diagnosis"
     DETAILS = "Details"
     REGIONS = "Regions"
+    CHECK = "Consistency"
     EVENTS = "Timeline screen"
     INCIDENTS = "Incidents"
     EXPERIMENTS = "Experiments"
@@ -98,6 +99,8 @@ KEY_TABLE: tuple[Key, ...] = (
     Key("diagnose", "d", "diagnose", "diagnose this incident, or the newest", _W.SCREEN, show=70, verb="diagnose"),
     Key("cancel", "", "cancel", "cancel the streaming diagnosis", _W.SCREEN, verb="cancel"),
     Key("load", "y", "load", "start or stop the workload", _W.SCREEN, show=66, fault=True, verb="load"),
+    Key("check", "C", "check", "check whether data is lost; once it runs: its clients' operations", _W.SCREEN, show=67,
+        verb="check", usage="[start|raw|stale|fresh|stop]"),
     Key("incidents", "i", "incidents", "incidents with their detection times, and earlier tickets", _W.SCREEN, show=40,
         verb="incidents"),
     Key("timeline", "t", "timeline", "the whole event timeline", _W.SCREEN, show=44, verb="timeline"),
@@ -174,6 +177,11 @@ KEY_TABLE: tuple[Key, ...] = (
     Key("copy", "c", "copy", "copy what is marked to the terminal's clipboard, and to a file", _W.DETAILS, show=58),
     Key("reload", "r", "reload", "load the data again", _W.DETAILS, show=94),
     Key("choose", "enter", "details", "peers, range and running operator of the selected region", _W.REGIONS, show=96),
+    Key("stop-check", "x", "stop", "end the check: read all its keys, then remove them", _W.CHECK, show=96, fault=True),
+    Key("stale-reads", "S", "stale reads", "let followers answer from their own data, which fails the check; and back",
+        _W.CHECK, show=95, fault=True),
+    Key("scale(-1)", "right_square_bracket,plus", "closer", "less time in a cell", _W.CHECK, show=80),
+    Key("scale(1)", "left_square_bracket,minus", "wider", "more time in a cell", _W.CHECK, show=81),
     Key("hold", "space", "pause", "pause the timeline, or follow it again", _W.EVENTS, show=95),
     Key("mark", "v", "mark", "mark the last event; ↑ and ↓ mark more, the mouse any part", _W.EVENTS, show=59),
     Key("copy", "c", "copy", "copy what is marked to the terminal's clipboard, and to a file", _W.EVENTS, show=58),

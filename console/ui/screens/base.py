@@ -267,6 +267,9 @@ class ConsoleScreen(Screen[None], inherit_bindings=False):
     def action_load(self) -> None:
         self.console.operator.toggle_load()
 
+    def action_check(self) -> None:
+        self.console.operator.control_check("")
+
     async def action_arm(self) -> None:
         from console.ui.overlays.revert import ArmPrompt
 

@@ -107,8 +107,8 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
     def _open_sight(self) -> None:
         """Open the pane or screen that a chapter talks about; under a dialog, once that closes."""
         sight = self.view.sight
-        if sight is Sight.REGIONS and self.is_current:
-            self.action_regions()
+        if sight is not None and sight in (Sight.REGIONS, Sight.CONSISTENCY) and self.is_current:
+            self.console.show_screen(sight)
         elif (pane := next((p for p in self.panes if p.id == sight), None)) is not None:
             self.focus_behind_overlay(pane)
 

@@ -1,4 +1,4 @@
-"""The bars of a screen: disarmed, an unsent alert, a demo's caption, a replay's position, and the footer with keys."""
+"""The bars of a screen: disarmed, an unsent alert, the check, a demo's caption, a replay's position, the footer."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from textual.reactive import reactive
 
+from console.model.consistency import CheckPhase, CheckState, Verdict, format_counts
 from console.model.view import Chapter, Playback, View
 from console.ui.formatting import format_clock_tenths
 from console.ui.host import BLANK_VIEW
@@ -99,6 +100,25 @@ def build_unsent_bar(message: str, columns: int) -> list[Line]:
     return [pad((*head, *fit_words(message, columns - measure_width(head) - 1, "alarm")), columns, "alarm")]
 
 
+def build_check_bar(check: CheckState, columns: int) -> list[Line]:
+    """Return the counts of the consistency check, its longest time without a write, and the sentence of a violation."""
+    judgement = check.judgement
+    tone = {Verdict.VALID: "ok", Verdict.VIOLATED: "bad"}.get(judgement.verdict, "warn" if check.history else "info")
+    word = "CHECK" if check.phase is CheckPhase.RECORDING else f"CHECK {check.phase.upper()}"
+    head, tail = line((f" {word} ", f"chip-{tone}"), " "), line(("C", "key"), (" lanes ", "dim"))
+    gap = f"{check.longest_gap_s:.1f} s"
+    parts = [
+        line((format_counts(judgement), "bad" if tone == "bad" else "strong")),
+        line(("longest without a write " if columns >= 100 else "no write ", "dim"), gap),
+        *([line(("stale reads", "warn"))] if check.stale_reads and check.is_running else ()),
+    ]
+    shown = join_parts(parts if check.history else (), columns - measure_width(head))
+    is_roomy = measure_width(head) + measure_width(shown) + measure_width(tail) < columns
+    reason = check.trouble or (judgement.reason if judgement.evidence or not check.is_running else "")
+    under = [line(" ", *fit_words(reason, columns - 2, "bad" if tone == "bad" else "warn"))] if reason else []
+    return [join_ends(line(*head, *shown), tail if is_roomy else EMPTY_LINE, columns), *under]
+
+
 def build_chapter_bar(chapter: Chapter, columns: int, now: float = 0.0) -> list[Line]:
     """Return the chapter, as `3/7 Fault`, with its caption: beside it in up to two lines, otherwise under it."""
     goes_on = f" {chapter.following.lower()} " if chapter.following and columns >= 100 else " continues "
@@ -176,6 +196,8 @@ def build_bars(view: View, columns: int) -> list[Line]:
         out += build_disarmed_bar(view.disarmed, columns)
     if view.unsent_alert:
         out += build_unsent_bar(view.unsent_alert, columns)
+    if view.cluster.consistency is not None:
+        out += build_check_bar(view.cluster.consistency, columns)
     if view.chapter is not None:
         out += build_chapter_bar(view.chapter, columns, view.now)
     if view.playback is not None:

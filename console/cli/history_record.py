@@ -1,0 +1,63 @@
+"""The command `history record`: the consistency check without a screen."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+import msgspec
+
+from console.model.consistency import CheckRequest, CheckState, Verdict, format_counts
+from console.model.exit_codes import ExitCode
+from console.session.options import Options
+
+from .common import Failure, Seconds, build_options, cluster_options, emit_json, run_async, run_session
+
+EXIT_CODE_BY_VERDICT = {Verdict.VALID: ExitCode.OK, Verdict.VIOLATED: ExitCode.CHECK_FAILED}
+
+
+@click.command()
+@cluster_options
+@click.option("--for", "seconds", type=Seconds(1, 3600), default=60.0, help="How long to record; 60 s by default.")
+@click.option("--raw", "is_raw", is_flag=True, help="Say that the cluster holds no transactional data.")
+@click.option("--stale-reads", is_flag=True, help="Let followers answer from their own data; the check then fails.")
+@click.option("--dry-run", is_flag=True, help="Print what it would do.")
+@click.option("--json", "as_json", is_flag=True, help="One JSON object.")
+def record(seconds: float, is_raw: bool, stale_reads: bool, dry_run: bool, as_json: bool, **given: Any) -> int:
+    """Read and write keys of our own, and check that nothing is lost; inject faults meanwhile from another terminal.
+    Exit 0: valid, 1: violated, 3: refused, 6: unknown or not tested.
+
+    \b
+    Examples:
+      chaos-console history record --for 2m
+      chaos-console history record --stale-reads --json
+    """
+    options = build_options(**given, detached=True, record=False)
+    state = run_async(_record_history(options, CheckRequest(is_raw, stale_reads), 0 if dry_run else seconds, as_json))
+    if state is None:
+        return ExitCode.OK
+    judgement = state.judgement
+    if as_json:
+        figures = {name: getattr(state, name) for name in ("run", "not_done", "longest_gap_s", "history", "trouble")}
+        emit_json({**msgspec.to_builtins(judgement), **figures})
+    else:
+        lines = (format_counts(judgement), judgement.reason, f"longest without a write: {state.longest_gap_s:.1f} s")
+        click.echo("\n".join(filter(None, (*lines, f"history: {state.history}", state.trouble))))
+    return EXIT_CODE_BY_VERDICT.get(judgement.verdict, ExitCode.NOT_RUN)
+
+
+async def _record_history(options: Options, request: CheckRequest, seconds: float, as_json: bool) -> CheckState | None:
+    """Print the preview, and record for so many seconds unless that is 0. Raises Failure."""
+    async with run_session(options, "the history was recorded") as session:
+        desk = session.consistency
+        preview = await desk.preview(request)
+        if as_json and not seconds:
+            emit_json({**dict(preview.rows), "refused": preview.refusal or None})
+        for label, text in () if as_json else preview.rows:
+            click.echo(f"{label:<8} {text}", err=bool(seconds))
+        if refusal := await desk.start(request) if seconds else preview.refusal:
+            raise Failure(f"refused: {refusal}", ExitCode.REFUSED if preview.refusal else ExitCode.UNREACHABLE)
+        if not seconds:
+            return None
+        await session.wait_until(lambda: not desk.is_running, session.components.clock.to_real_seconds(seconds))
+        return await desk.stop()

@@ -1,0 +1,209 @@
+"""The consistency check on the screen: its preview, and its clients' operations in lanes under the faults."""
+
+from __future__ import annotations
+
+from itertools import groupby
+
+from textual.app import ComposeResult
+from textual.reactive import reactive
+
+from console.model import consistency
+from console.model.consistency import CheckPreview, CheckRequest, CheckState, Ending, Operation, format_counts
+from console.model.view import Sight, View
+from console.ui.formatting import format_clock
+from console.ui.host import BLANK_VIEW
+from console.ui.keys import Where, build_bindings
+from console.ui.overlays.base import Overlay
+from console.ui.styled_text import EMPTY_LINE, Line, clip, join_parts, line, pad, wrap
+from console.ui.widgets.listing import Listing, Row
+
+from .base import ConsoleScreen
+from .kinds import PlayableScreen
+
+LABEL_WIDTH = 10
+SECONDS_PER_CELL = (0.25, 0.5, 1.0, 2.0, 5.0, 15.0, 60.0)
+AXIS_STEP = 20  # cells between two times
+# The glyph, the style and the word of each cell that is not plainly done.
+_LOOK_BY_CELL = {
+    consistency.WAITING_CELL: ("─", "dim", "waiting"),
+    consistency.FAILED_CELL: ("x", "warn", "not done"),
+    consistency.UNKNOWN_CELL: ("?", "act", "unknown"),
+    consistency.EVIDENCE_CELL: ("!", "alarm", "contradiction"),
+    consistency.IDLE_CELL: (" ", "t", ""),
+}
+_DONE_LOOK = ("▪", "ok", "done")
+
+
+class CheckDialog(Overlay):
+    """The preview of a check; `enter` starts it."""
+
+    columns = 84
+
+    def __init__(self, request: CheckRequest) -> None:
+        super().__init__()
+        self._request, self._preview = request, CheckPreview((("", "asking the cluster…"),))
+
+    def show_preview(self, preview: CheckPreview) -> None:
+        """Show the session's answer."""
+        self._preview = preview
+        self.refresh_content()
+
+    def get_title(self) -> str:
+        return "Check whether data is lost"
+
+    def build_rows(self, columns: int) -> list[Row]:
+        refusal = [("✖ refused", self._preview.refusal)] if self._preview.refusal else []
+        return [
+            Row(
+                line(
+                    *pad(line(("" if n else label, "dim")), LABEL_WIDTH),
+                    (part, "bad" if refusal == [(label, text)] else "t"),
+                )
+            )
+            for label, text in (*self._preview.rows, *refusal)
+            for n, part in enumerate(wrap(text, columns - LABEL_WIDTH))
+        ]
+
+    def build_footer(self) -> Line:
+        start = EMPTY_LINE if self._preview.refusal else line(("enter", "key"), (" start · ", "dim"))
+        return line(*start, ("esc", "key"), (" back", "dim"))
+
+    async def accept(self) -> None:
+        if not self._preview.refusal:
+            self.console.operator.start_check(self._request)
+            self.host.close_overlay()
+
+
+def _label(text: str) -> Line:
+    return pad(line((text, "dim")), LABEL_WIDTH)
+
+
+def draw_lanes(view: View, check: CheckState, cell_s: float, columns: int) -> list[Line]:
+    """Return the times, the faults, a lane for each client, and the legend."""
+    cells, end = columns - LABEL_WIDTH, check.ticks[-1].ended if check.ticks else check.began
+    began = max(check.began, end - cells * cell_s) // cell_s * cell_s + cell_s
+    times = "".join(f"╷{format_clock(began + n * cell_s)}".ljust(AXIS_STEP) for n in range(0, cells - 6, AXIS_STEP))
+    rows = [line(*_label(""), (times[:cells], "dim")), line(*_label("faults"), *_draw_faults(view, began, end, cell_s))]
+    for client, lane in enumerate(check.draw_lanes(began, cell_s, cells)):
+        looks = groupby(_LOOK_BY_CELL.get(cell, _DONE_LOOK) for cell in lane)
+        rows.append(line(*_label(f"client {client}"), *((look[0] * len(list(run)), look[1]) for look, run in looks)))
+    legend = (line((g, style), (f" {word}", "dim")) for g, style, word in (_DONE_LOOK, *_LOOK_BY_CELL.values()) if word)
+    return [*rows, line(*_label(""), *join_parts(legend, cells, ("  ", "t")))]
+
+
+def _draw_faults(view: View, began: float, end: float, cell_s: float) -> Line:
+    """Return a band for the time in which any fault was in force, with the names of its injections."""
+    row, depth, since = EMPTY_LINE, 0, 0.0
+    marks = sorted(mark for mark in view.marks if mark[1] in ("fault", "reverted") and mark[0] <= end)
+    for t, mark in (*marks, *[(end, "reverted")] * len(marks)):
+        if mark == "fault":
+            depth, since = depth + 1, since if depth else t
+        elif depth and not (depth := depth - 1) and t > began:
+            first, last = (int((max(at, began) - began) / cell_s) for at in (since, t))
+            inside = (i for i in view.injections if i.called is not None and since <= i.called <= t)
+            names = ", ".join(f"{i.kind} on {i.component}" for i in inside) or "fault"
+            row = (
+                *pad(row, first),
+                *pad(line((clip(f" {names}", last - first + 1), "chip-act")), last - first + 1, "chip-act"),
+            )
+    return row
+
+
+def draw_evidence(evidence: tuple[Operation, ...], columns: int) -> list[Line]:
+    """Return each operation as a bar from beginning to end. Only their order counts, so the times are ranked."""
+    times = sorted({t for op in evidence for t in (op.began, op.ended)})
+    texts = [_describe_operation(op) for op in evidence]
+    step = max(1, min(8, (columns - LABEL_WIDTH - max(map(len, texts)) - 2) // len(times)))
+    rows = []
+    for op, text in zip(evidence, texts, strict=True):
+        first, last = times.index(op.began) * step, times.index(op.ended) * step
+        bar = line(" " * first, ("├" + "─" * (last - first - 1) + "┤", "bad" if op.ending is Ending.DONE else "act"))
+        rows.append(line(*_label(f"client {op.client}"), *pad(bar, (len(times) - 1) * step + 3), text))
+    return rows
+
+
+def _describe_operation(op: Operation) -> str:
+    value = op.found[0] if op.found else op.value
+    if op.function == "cas" and not op.found and isinstance(value, list | tuple):
+        value = " → ".join("nothing" if part is None else str(part) for part in value)
+    shown = f"{len(value)} elements" if isinstance(value, list | tuple) else "nothing" if value is None else value
+    ending = {Ending.DONE: "", Ending.NOT_DONE: ", not done", Ending.UNKNOWN: ", unknown"}[op.ending]
+    what = f"{op.function} found {shown}" if op.found else f"{op.function} {shown}"
+    return f"{what}{f' at {op.node}' if op.node else ''}{ending}, {op.began:.3f} to {op.ended:.3f} s"
+
+
+class Lanes(Listing):
+    """The lanes, and under them the contradiction."""
+
+    view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
+    zoom = 1  # in `SECONDS_PER_CELL`
+
+    def watch_view(self) -> None:
+        self.rebuild()
+
+    def build_heading(self) -> Line:
+        return line(("Consistency", "title-focus"))
+
+    def build_status(self) -> Line:
+        return line((f"{SECONDS_PER_CELL[self.zoom]:g} s a cell", "dim"))
+
+    def build_rows(self, columns: int) -> list[Row]:
+        check = self.view.cluster.consistency
+        if check is None:
+            return [Row(line(("No consistency check has run.", "dim")))]
+        judgement = check.judgement
+        rows = [*draw_lanes(self.view, check, SECONDS_PER_CELL[self.zoom], columns), EMPTY_LINE]
+        rows += (line((part, "bad" if judgement.evidence else "t")) for part in wrap(judgement.reason, columns) if part)
+        rows += [*draw_evidence(judgement.evidence, columns), EMPTY_LINE] if judgement.evidence else ()
+        facts = (
+            ("result", f"{format_counts(judgement)}; {check.not_done:,} not done"),
+            ("writes", f"one of the key ranges took none for {check.longest_gap_s:.1f} s at most"),
+            ("trouble", check.trouble),
+            ("history", check.history),
+        )
+        for label, text in facts:
+            rows += (
+                line(*_label("" if n else label), part)
+                for n, part in enumerate(wrap(text, columns - LABEL_WIDTH))
+                if part
+            )
+        return [Row(row) for row in rows]
+
+
+class ConsistencyScreen(PlayableScreen, inherit_bindings=False):
+    """The screen for `C`, once a check has begun."""
+
+    MAIN_LIST = Lanes
+    BINDINGS = [
+        binding for where in (Where.DEMO, Where.REPLAY, Where.CHECK, Where.SCREEN) for binding in build_bindings(where)
+    ]
+
+    def compose_body(self) -> ComposeResult:
+        yield Lanes().data_bind(ConsoleScreen.view)
+
+    def list_places(self) -> tuple[Where, ...]:
+        return (*self.list_playing_places(), Where.CHECK, Where.OVER, Where.SCREEN)
+
+    def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
+        """Let `esc` go back to the dashboard in a demo too."""
+        return action != "abort" and super().check_action(action, parameters)
+
+    def watch_view(self, old: View, new: View) -> None:
+        super().watch_view(old, new)
+        if old.sight is Sight.CONSISTENCY and new.sight is not Sight.CONSISTENCY and self.is_current:
+            self.dismiss()
+
+    def action_check(self) -> None:
+        self.console.operator.control_check("start")
+
+    def action_stop_check(self) -> None:
+        self.console.operator.control_check("stop")
+
+    def action_stale_reads(self) -> None:
+        check = self.view.cluster.consistency
+        self.console.operator.control_check("fresh" if check is not None and check.stale_reads else "stale")
+
+    def action_scale(self, steps: int) -> None:
+        lanes = self.query_one(Lanes)
+        lanes.zoom = min(max(lanes.zoom + steps, 0), len(SECONDS_PER_CELL) - 1)
+        lanes.rebuild()
