@@ -58,6 +58,9 @@ OWN_FILE = Cap(
     32_000_000, 2_000_000
 )  # a report, notes, a theme: written by the console, but anybody may have changed it
 LOG_FILE = Cap(10_000_000_000)  # unpacked; it is read in blocks, so this limits only the time
+HISTORY_FILE = Cap(2_000_000_000, 10_000_000)  # unpacked, and its events; a check writes 720,000 in an hour
+HISTORY_EVENT = Cap(16_000_000)  # the read of a set with a million elements
+HISTORY_VALUES = Cap(HISTORY_FILE.most_bytes, 50_000_000)  # the items of all lists in the values of a history
 COMMAND_OUTPUT = Cap(1_000_000)  # the output of a command in a container, mostly of the console's own helper
 MAX_LINE_LENGTH = 64_000  # characters of one line of a log
 MAX_TEXT_LENGTH = 16_000  # characters of one text in an observation; go-ycsb prints all operations as one JSON list

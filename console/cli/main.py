@@ -57,6 +57,7 @@ COMMANDS_BY_SECTION = {
         "report": ("cli.period_report:report", "Print the report of a period, as Markdown."),
         "kpi": ("cli.period_report:kpi", "Print key figures."),
         "audit": ("cli.audit:audit", "Read the audit log."),
+        "history": ("cli.history:history", "Check what clients read and wrote: was any data lost?"),
         "synth": (IN_EXTRA, "Sum up a run or a discussion: contradictions and decision."),
     },
     "Run as a service": {

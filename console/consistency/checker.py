@@ -10,25 +10,32 @@ from __future__ import annotations
 
 import json
 from bisect import bisect_left
-from collections.abc import Callable, Iterable, Sequence
-from itertools import accumulate
+from collections.abc import Callable, Collection, Iterator, Sequence
+from itertools import chain
 from math import inf
-from operator import attrgetter
+from operator import attrgetter, itemgetter
 from typing import Any, NamedTuple
 
 from console.model.consistency import Ending, Judgement, Model, Operation, Verdict
-from console.model.text import pluralize
+from console.model.text import clean_line, join_words, pluralize
 
 from .search import NOTHING, Budget, OutOfBudget, find_effect, search_contradiction
 
 DEFAULT_BUDGET = 40_000_000  # steps of the search; unique values and sets need none
 MAX_SHOWN_LENGTH = 40  # of a value or a name in a sentence
 _BEGAN = attrgetter("began")
+MomentWording = Callable[[Collection[float]], dict[float, str]]
+
+
+def word_seconds(moments: Collection[float]) -> dict[float, str]:
+    """Return `at 12.4 s` for each moment, with the fewest digits that tell them apart."""
+    digits = next((n for n in range(1, 9) if len({round(each, n) for each in moments}) == len(set(moments))), 9)
+    return {moment: f"at {moment:.{digits}f} s" for moment in moments}
 
 
 class _Violation(NamedTuple):
     """`culprit` does not fit, although `witnesses` had ended. `context` is evidence that the sentence leaves out.
-    `objection` follows the witnesses, with `{}` for the beginning of the first context. `act`: what a set's reader did."""
+    `objection` follows the witnesses, with `{}` for the beginning of the first context. `act` replaces the usual."""
 
     culprit: Operation
     witnesses: Sequence[Operation] = ()
@@ -41,11 +48,11 @@ def check_history(
     operations: Sequence[Operation],
     model: Model,
     budget: int = DEFAULT_BUDGET,
-    name_moment: Callable[[float], str] | None = None,
+    word_moments: MomentWording = word_seconds,
 ) -> Judgement:
     """Judge each key by itself; a violation on any key wins. Values of registers and elements must be hashable.
 
-    `name_moment` words a time for the sentence, such as `in line 7`; by default it is seconds.
+    A history may mix registers and sets: `model` is that of a key whose operations do not tell.
     """
     by_key: dict[int | str | None, list[Operation]] = {}
     for operation in operations:
@@ -58,13 +65,13 @@ def check_history(
         for of_key in keys:
             steps = Budget(share)
             try:
-                violation = _check_set(of_key) if model is Model.SET else _check_register(of_key, steps)
+                violation = _check_set(of_key) if _is_set(of_key, model) else _check_register(of_key, steps)
             except OutOfBudget:
                 violation = None
                 undecided.append(of_key)
             if violation:
                 evidence = {id(each): each for each in (*violation.context, *violation.witnesses, violation.culprit)}
-                reason = _describe_violation(violation, name_moment)
+                reason = _describe_violation(violation, word_moments)
                 return Judgement(
                     Verdict.VIOLATED, reason, tuple(sorted(evidence.values(), key=_BEGAN)), checked, unknown
                 )
@@ -74,9 +81,17 @@ def check_history(
         return Judgement(Verdict.UNKNOWN, reason, (), checked, unknown)
     if not checked:
         return Judgement(Verdict.NOT_TESTED, "No operation was done.", (), checked, unknown)
-    if model is Model.SET and any(_is_unread(of_key) for of_key in by_key.values()):
+    if any(_is_unread(of_key) for of_key in by_key.values()):
         return Judgement(Verdict.NOT_TESTED, "A set was never read.", (), checked, unknown)
     return Judgement(Verdict.VALID, "", (), checked, unknown)
+
+
+def _is_set(operations: list[Operation], model: Model) -> bool:
+    if write := next((each for each in operations if each.function != "read"), None):
+        return write.function == "add"
+    answers = [each.value for each in operations if each.ending is Ending.DONE and each.value is not None]
+    is_expected = model is Model.SET or operations[0].key is not None
+    return is_expected and all(isinstance(answer, list | tuple) for answer in answers)
 
 
 def _is_unread(operations: list[Operation]) -> bool:
@@ -137,12 +152,15 @@ def _check_register(operations: list[Operation], budget: Budget) -> _Violation |
         if saw is not NOTHING and saw is not None and saw not in writers and each.ending is not Ending.UNKNOWN:
             return _blame_missing_write(each, operations)
     if is_unique:
-        return _check_chains(operations, writers, readers)
+        return _Chains(operations, writers, readers).find_violation()
     evidence = search_contradiction(operations, budget)
     if not evidence:
         return None
-    witnesses = sorted(evidence[1:], key=_find_end)
-    return _Violation(evidence[0], witnesses, objection="no order of the writes explains that")
+    culprit, witnesses = evidence[0], sorted(evidence[1:], key=_find_end)
+    objection = f"no write of {_show(find_effect(culprit)[0])} fits {'in between' if witnesses else 'before'}"
+    if len(witnesses) > 1 or any(each.ended >= culprit.began for each in witnesses) or find_effect(culprit)[0] is None:
+        objection = "no order of the writes explains that"
+    return _Violation(culprit, witnesses, objection=objection)
 
 
 def _blame_missing_write(reader: Operation, operations: list[Operation]) -> _Violation:
@@ -152,66 +170,86 @@ def _blame_missing_write(reader: Operation, operations: list[Operation]) -> _Vio
     return _blame_source(reader, next(refused, None))
 
 
-def _check_chains(
-    operations: list[Operation], writers: dict[Any, Operation], readers: dict[Any, list[Operation]]
-) -> _Violation | None:
-    # An unknown write has happened if its value was seen, also by a swap that has happened. The others are left out.
-    swaps: dict[Any, Operation] = {}  # by the value that each replaced
-    heads: list[Any] = [None]
-    for value, writer in writers.items():
-        has_happened = writer.ending is Ending.DONE or value in readers
-        while has_happened and writer.function == "cas":
-            value = writer.value[0]
-            if (rival := swaps.setdefault(value, writer)) is not writer:
-                first, second = sorted((rival, writer), key=_BEGAN)
-                return _Violation(second, [first], [writers[value]] if value in writers else [])
-            if value is not None and value not in writers:
-                return _blame_missing_write(writer, operations)
-            writer = writers.get(value, writer)
-            has_happened = value is not None and writer.ending is Ending.UNKNOWN and value not in readers
-        if has_happened:
-            heads.append(value)
+class _Chains:
+    """The check of a register whose values are unique. A chain is named by its first value."""
 
-    def list_chain(value: Any) -> Iterable[Sequence[Operation]]:
+    def __init__(
+        self, operations: list[Operation], writers: dict[Any, Operation], readers: dict[Any, list[Operation]]
+    ) -> None:
+        self._operations, self._writers, self._readers = operations, writers, readers
+        self._heads: list[Any] = [None]
+        self._swaps: dict[Any, Operation] = {}  # by the value that each replaced
+        self._zones: list[tuple[float, float, Any]] = []  # the first end, the last beginning and the head of a chain
+
+    def find_violation(self) -> _Violation | None:
+        return self._link_swaps() or self._measure_zones() or self._compare_zones()
+
+    def _link_swaps(self) -> _Violation | None:
+        # An unknown write has happened if its value was seen, also by a swap that has happened. The rest is left out.
+        happened = [value for value, each in self._writers.items() if self._is_proven(value, each)]
+        for value in happened:  # which grows
+            writer = self._writers[value]
+            if writer.function != "cas":
+                self._heads.append(value)
+                continue
+            replaced = writer.value[0]
+            source = self._writers.get(replaced)
+            if replaced is not None and source is None:
+                return _blame_missing_write(writer, self._operations)
+            if (rival := self._swaps.setdefault(replaced, writer)) is not writer:
+                first, second = sorted((rival, writer), key=_BEGAN)
+                proofs = [read for each in (first, second) for read in self._list_proof(each)]
+                return _Violation(second, [first], [*filter(None, [source]), *proofs])
+            if source and not self._is_proven(replaced, source):
+                happened.append(replaced)
+        return None
+
+    def _is_proven(self, value: Any, writer: Operation) -> bool:
+        return writer.ending is Ending.DONE or value in self._readers
+
+    def _list_proof(self, swap: Operation) -> list[Operation]:
+        return self._readers.get(swap.value[1], [])[:1] if swap.ending is Ending.UNKNOWN else []
+
+    def _list_steps(self, value: Any) -> Iterator[Sequence[Operation]]:
         """Yield the operations of a chain in their only order; the reads of one value have none among them."""
         if value is not None:
-            yield (writers[value],)
-        yield readers.get(value, ())
-        while swap := swaps.get(value):
+            yield (self._writers[value],)
+        yield self._readers.get(value, ())
+        while swap := self._swaps.get(value):
             value = swap.value[1]
             yield (swap,)
-            yield readers.get(value, ())
+            yield self._readers.get(value, ())
 
-    zones: list[tuple[float, float, Any]] = []  # the first end and the last beginning in each chain
-    unreached = set(swaps)
-    for head in heads:
-        first_end, last_beginning, latest = -inf if head is None else inf, -inf, None
-        for step in list_chain(head):
-            for each in step:
-                end = _find_end(each)
-                if latest and end < last_beginning:
-                    return _blame_order(latest, each, writers)
-                if end < first_end:
-                    first_end = end
-            for each in step:
-                if each.began > last_beginning:
-                    last_beginning, latest = each.began, each
-                if each.function == "cas" and each.ending is not Ending.NOT_DONE:
-                    unreached.discard(each.value[0])
-        zones.append((first_end, last_beginning, head))
-    if unreached:
-        swap = next(each for value, each in swaps.items() if value in unreached)
-        return _Violation(swap, (), [writers[swap.value[0]]], "that value can only follow from this very swap")
-    zones.sort(key=lambda zone: zone[0])
-    ends = [zone[0] for zone in zones]
-    widest = list(accumulate(zones, lambda wide, zone: zone if zone[1] > wide[1] else wide))
-    for index, (first_end, last_beginning, head) in enumerate(zones):
-        before = bisect_left(ends, last_beginning, 0, index)
-        if before and widest[before - 1][1] > first_end:
-            older_end, _, older_head = widest[before - 1]
-            older, newer = ([each for step in list_chain(value) for each in step] for value in (older_head, head))
-            return _blame_overlap(older, older_end, newer, writers)
-    return None
+    def _measure_zones(self) -> _Violation | None:
+        unreached = dict(self._swaps)
+        for head in self._heads:
+            first_end, last_beginning, latest = -inf if head is None else inf, -inf, None
+            for step in self._list_steps(head):
+                for each in step:
+                    end = _find_end(each)
+                    if latest and end < last_beginning:
+                        return _blame_order(latest, each, self._writers)
+                    first_end = min(first_end, end)
+                for each in step:
+                    if each.began > last_beginning:
+                        last_beginning, latest = each.began, each
+                    if each.function == "cas" and each.ending is not Ending.NOT_DONE:
+                        unreached.pop(each.value[0], None)
+            self._zones.append((first_end, last_beginning, head))
+        for value, swap in unreached.items():  # swaps in a circle
+            return _Violation(swap, (), [self._writers[value]], "that value can only follow from this very swap")
+        return None
+
+    def _compare_zones(self) -> _Violation | None:
+        self._zones.sort(key=itemgetter(0))
+        widest: list[tuple[float, float, Any]] = []  # of the zones up to each, the one with the last beginning
+        for index, zone in enumerate(self._zones):
+            before = bisect_left(self._zones, zone[1], 0, index, key=itemgetter(0))
+            if before and (rival := widest[before - 1])[1] > zone[0]:
+                older, newer = (list(chain(*self._list_steps(head))) for head in (rival[2], zone[2]))
+                return _blame_overlap(older, rival[0], newer, self._writers)
+            widest.append(widest[-1] if widest and widest[-1][1] > zone[1] else zone)
+        return None
 
 
 def _blame_order(earlier: Operation, later: Operation, writers: dict[Any, Operation]) -> _Violation:
@@ -240,32 +278,25 @@ def _blame_overlap(
     return _Violation(stale, [replacing], [*context, following])
 
 
-def _describe_violation(violation: _Violation, name_moment: Callable[[float], str] | None) -> str:
+def _describe_violation(violation: _Violation, word_moments: MomentWording) -> str:
     culprit, witnesses, context, objection, act = violation
     moments = {culprit.began, *(each.ended for each in witnesses), *(each.began for each in context[:1] if objection)}
-    name_moment = name_moment or choose_time_wording(moments)
+    when = word_moments(moments)
     clauses = []
     for each in witnesses:
         if each.ending is Ending.UNKNOWN:
             clauses.append(f"{_name_write(each)} took effect")
         elif each.function == "read" or each.found:
             saw = "it" if act else _show(find_effect(each)[0])
-            clauses.append(f"client {_show_name(each.client)} had read {saw} {name_moment(each.ended)}")
+            clauses.append(f"client {_show_name(each.client)} had read {saw} {when[each.ended]}")
         else:
             outcome = "acknowledged" if each.ending is Ending.DONE else "refused"
-            clauses.append(f"{_name_write(each)} was {outcome} {name_moment(each.ended)}")
+            clauses.append(f"{_name_write(each)} was {outcome} {when[each.ended]}")
     if objection:
-        clauses.append(objection.replace("{}", name_moment(context[0].began)) if context else objection)
+        clauses.append(objection.replace("{}", when[context[0].began]) if context else objection)
     node = f" {'from' if culprit.function == 'read' else 'on'} {_show_name(culprit.node)}" if culprit.node else ""
-    listed = ", ".join(clauses[:-1]) + " and " * (len(clauses) > 1) + clauses[-1]
     act = act or describe_act(culprit)
-    return f"Client {_show_name(culprit.client)} {act}{node} {name_moment(culprit.began)}, although {listed}."
-
-
-def choose_time_wording(moments: set[float]) -> Callable[[float], str]:
-    """Return a function that words seconds with the fewest digits that tell these moments apart."""
-    digits = next((n for n in (1, 2, 3, 4) if len({round(moment, n) for moment in moments}) == len(moments)), 6)
-    return lambda moment: f"at {moment:.{digits}f} s"
+    return f"Client {_show_name(culprit.client)} {act}{node} {when[culprit.began]}, although {join_words(clauses)}."
 
 
 def describe_act(operation: Operation) -> str:
@@ -288,5 +319,4 @@ def _show(value: Any) -> str:
 
 
 def _show_name(name: int | str) -> str:
-    text = json.dumps(str(name))[1:-1] if not str(name).isprintable() else str(name)
-    return text if len(text) <= MAX_SHOWN_LENGTH else text[: MAX_SHOWN_LENGTH - 1] + "…"
+    return clean_line(name, MAX_SHOWN_LENGTH)

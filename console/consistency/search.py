@@ -1,8 +1,8 @@
 """The general check of one register, for histories in which values repeat.
 
-It is the search of Wing and Gong with Lowe's memory of visited states, as in Porcupine: place an operation that may come
-next, and go back when stuck. Three shortcuts keep it small. A read that fits is placed at once. Of equal writes with an
-unknown outcome only the oldest unused one is tried. A state is skipped if it was reached before with fewer of those.
+It is the search of Wing and Gong with Lowe's memory of visited states, as in Porcupine: place an operation that may
+come next, and go back when stuck. Three shortcuts keep it small. A read that fits is placed at once. Of equal unknown
+writes only the oldest unused one is tried. A state is skipped if it was reached before with fewer unknown writes.
 """
 
 from __future__ import annotations

@@ -1,0 +1,83 @@
+"""The command `history`: judge what clients read and wrote."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import click
+
+from console.consistency.checker import describe_act
+from console.consistency.history import History, HistoryError
+from console.model.consistency import Model, Operation, format_counts
+from console.model.exit_codes import ExitCode
+from console.model.own_process import pause_garbage_collection
+
+from .common import Failure, emit_json, print_table
+from .history_record import EXIT_CODE_BY_VERDICT, record
+
+MAX_SHOWN_ELEMENTS = 1_000  # of a set in the evidence
+
+
+@click.group()
+def history() -> None:
+    """Check what clients read and wrote: was any data lost?"""
+
+
+history.add_command(record)
+
+
+@history.command("check")
+@click.argument("file", type=click.Path(path_type=Path))
+@click.option(
+    "--model",
+    type=click.Choice([model.value for model in Model]),
+    default=Model.REGISTER.value,
+    show_default=True,
+    help="register: read, write and cas are linearizable. set: no added element is lost.",
+)
+@click.option("--json", "as_json", is_flag=True, help="JSON.")
+def check_file(file: Path, model: str, as_json: bool) -> int:
+    """Judge the history in FILE: Jepsen's events as a JSON list or one a line, up to 2 GB and 10 million events.
+
+    Exit 0 valid, 1 violated, 2 the file cannot be read, 6 unknown or not tested.
+    """
+    with pause_garbage_collection():  # it would walk through millions of operations again and again
+        try:
+            recorded = History(file, Model(model))
+        except (OSError, HistoryError) as error:
+            raise Failure(f"{file}: {getattr(error, 'strerror', None) or error}", ExitCode.USAGE) from error
+        judgement = recorded.judge()
+    if as_json:
+        counts = {"operations": len(recorded.operations), "checked": judgement.checked, "unknown": judgement.unknown}
+        evidence = [_to_data(each, recorded) for each in judgement.evidence]
+        emit_json({"verdict": judgement.verdict.value, "reason": judgement.reason, **counts, "evidence": evidence})
+    else:
+        click.echo(f"{judgement.verdict}: {format_counts(judgement).rpartition(', ')[0]}")
+        if judgement.reason:
+            click.echo(judgement.reason)
+        if judgement.evidence:
+            click.echo()
+            rows = [_to_row(each, recorded) for each in judgement.evidence]
+            print_table(rows, ("client", "key", "operation", "outcome", "began", "ended"))
+    return EXIT_CODE_BY_VERDICT.get(judgement.verdict, ExitCode.NOT_RUN)
+
+
+def _to_row(operation: Operation, recorded: History) -> tuple[object, ...]:
+    moments = []
+    for moment in (operation.began, operation.ended):
+        seconds = recorded.locate(moment)[1]
+        moments.append(recorded.name_place(moment) + ("" if seconds is None else f", {seconds:.3f} s"))
+    key = "-" if operation.key is None else operation.key
+    return operation.client, key, describe_act(operation), operation.ending, *moments
+
+
+def _to_data(operation: Operation, recorded: History) -> dict[str, Any]:
+    data = {name: getattr(operation, name) for name in ("client", "key", "node", "function", "value", "found")}
+    if isinstance(operation.value, tuple):
+        data["value"] = operation.value[:MAX_SHOWN_ELEMENTS]
+    data["ending"] = operation.ending.value
+    for name, moment in (("began", operation.began), ("ended", operation.ended)):
+        line, seconds = recorded.locate(moment)
+        data[name] = {"event": int(moment) + 1, "line": line, "seconds": seconds}
+    return data
