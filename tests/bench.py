@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.benchmark.by_pane import count_bytes_by_pane, find_pane_regions
+from tests.benchmark.checker import measure_checker
 from tests.benchmark.kill_switch import measure_kill_switch
 from tests.benchmark.other_programs import install_programs
 from tests.benchmark.pty_probe import WatchedProgram
@@ -54,7 +55,7 @@ def main() -> int:
         with _run_cluster(env) as where:
             rows["console"] = _measure_console([*console, *where], env)
         rows["with its cluster"] = _measure_console([*console, "--sim", "--seed", SEED], env)
-        code = _measure_inject(env) | _measure_code() | measure_kill_switch() | measure_search()
+        code = _measure_inject(env) | _measure_code() | measure_kill_switch() | measure_search() | measure_checker()
     machine = f"{platform.machine()}, {os.cpu_count()} cores"
     result = {"machine": machine, "size": list(TERMINAL_SIZE), "rows": rows, "code": code}
     result["ratios"] = _calculate_ratios(rows)

@@ -31,6 +31,7 @@ _GAP = re.compile(r"[\s,]*")
 _NOT_TEXT = re.compile("[\udc80-\udcff\0]")
 _FUNCTIONS = {colon + name: name for name in ("read", "write", "cas", "add") for colon in ("", ":")}
 _ENDINGS = {colon + ending.value: ending for ending in Ending for colon in ("", ":")}
+_NEMESES = ("nemesis", ":nemesis", -1)  # the process that causes the faults
 _PLAIN_TYPES = frozenset((int, str, float, type(None)))
 
 
@@ -152,7 +153,7 @@ class History:
         number = len(self._lines)
         self._lines.append(line)
         HISTORY_FILE.check_count(number + 1, "events")
-        if type(data) is dict and data.get("process") in ("nemesis", ":nemesis"):
+        if type(data) is dict and data.get("process") in _NEMESES:
             if len(self._times) == number:
                 self._times.append(self._times[-1] if number else float("-inf"))
             return
@@ -230,9 +231,8 @@ class History:
                 return
             if each.function == "cas" and not _is_pair(each.value[1]):
                 return
-            is_certain = (
-                is_certain or each.function == "cas" or (each.function == "read" and type(each.value[1]) is tuple)
-            )
+            is_keyed_read = each.function == "read" and isinstance(each.value[1], tuple | None)
+            is_certain = is_certain or is_keyed_read or each.function == "cas"
         for index, each in enumerate(self.operations if is_certain else ()):
             if each.value is not None:
                 self.operations[index] = replace(each, key=each.value[0], value=each.value[1])

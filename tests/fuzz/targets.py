@@ -20,6 +20,7 @@ from hypothesis import strategies as st
 
 from console.boundary import caps, json_text
 from console.boundary.signed_request import Forbidden
+from console.consistency.history import History, HistoryError
 from console.diagnose.llm.answer import parse_answer
 from console.diagnose.llm.message import DiagnosisFailed, Message
 from console.experiments import campaign_file, library, parser, validation
@@ -28,6 +29,7 @@ from console.extras.converters.importer import convert_documents
 from console.extras.watch.chat.desk import LateAnswers
 from console.extras.watch.chat.discord import Discord
 from console.extras.watch.github import webhook as github
+from console.model.consistency import Model
 from console.model.text import clean_line
 from console.observe.pd import LOCAL_QUESTIONS, SLOW_QUESTIONS, STORE_QUESTIONS, VIEW_QUESTIONS, reduce_answer
 from console.observe.record import RecordError, read_record
@@ -49,6 +51,7 @@ from console.tikv import region_answers
 from console.tikv.pd_answers import BadAnswer
 from console.tikv.pd_client import decode_answer
 from tests.conftest import RECORDS
+from tests.consistency.histories import format_lines, generate_case
 from tests.diagnose.test_model_boundary import KILL_BUNDLE, build_answer
 from tests.extras.converters.test_other_tools import FILES_OF_OTHER_TOOLS
 from tests.extras.watch.chat.bench import DISCORD_SETTINGS, Bench, sign_discord_request
@@ -206,6 +209,25 @@ def load_settings_text(text: str) -> None:
             load_settings(path)
 
 
+def judge_history_text(text: str) -> None:
+    """Judge a history by both models."""
+    with TemporaryDirectory() as folder:
+        path = Path(folder, "history.json")
+        path.write_bytes(text.encode(errors="surrogatepass"))
+        for model in Model:
+            with contextlib.suppress(HistoryError):
+                reason = History(path, model).judge().reason
+                assert reason == clean_line(reason, len(reason))
+
+
+def _history_text() -> st.SearchStrategy[str]:
+    histories = [generate_case(seed, 6) for seed in range(6)]
+    histories.append(
+        [{"process": 0, "type": t, "f": f, "value": [1, [2]]} for f in ("add", "read") for t in ("invoke", "ok")]
+    )
+    return change_text(list(map(format_lines, histories))) | change_structure(histories).map(json.dumps)
+
+
 def read_model_answer(given: list[Any]) -> None:
     """Read an answer of the model and an event of its stream."""
     said, event = given
@@ -289,6 +311,7 @@ TARGETS: dict[str, Target] = {
     "other tools": Target(lambda: change_structure(FILES_OF_OTHER_TOOLS), convert_other_tools_file),
     "campaign": Target(lambda: _change_files(library.list_campaign_files()), check_campaign_text),
     "settings": Target(lambda: change_text([SETTINGS_TEXT]), load_settings_text),
+    "history": Target(_history_text, judge_history_text),
     "model": Target(
         lambda: st.tuples(change_structure([build_answer()]), change_structure([MODEL_EVENT]) | values).map(list),
         read_model_answer,

@@ -1,0 +1,123 @@
+"""Test the checker against known verdicts and two other judges, and its evidence, budget and `not tested`."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from collections import Counter
+from pathlib import Path
+from random import Random
+from typing import Any
+
+import pytest
+
+from console.consistency.checker import check_history
+from console.consistency.history import History
+from console.model.consistency import Ending, Model, Operation, Verdict
+
+from .histories import END_OF_HISTORY, build_porcupine, format_lines, generate_case, generate_events, has_order
+
+KNOWN_HISTORIES = Path(__file__).parents[3] / "shared" / "histories"
+DONE, NOT_DONE, UNKNOWN = Ending
+
+
+def read_events(events: Any, folder: Path) -> History:
+    (folder / "history.jsonl").write_text(format_lines(events))
+    return History(folder / "history.jsonl", Model.REGISTER)
+
+
+@pytest.mark.skipif(not KNOWN_HISTORIES.is_dir(), reason="others' histories are not in ../shared/histories")
+def test_jepsens_histories_of_etcd_get_their_known_verdicts() -> None:
+    known = json.loads((KNOWN_HISTORIES / "verdicts.json").read_text())
+    verdicts = {name: History(KNOWN_HISTORIES / name, Model.REGISTER).judge().verdict for name in known}
+    assert len(verdicts) == 102
+    assert verdicts == {name: Verdict.VALID if is_valid else Verdict.VIOLATED for name, is_valid in known.items()}
+
+
+def test_it_agrees_with_trying_every_order(tmp_path: Path) -> None:
+    verdicts = Counter[Verdict]()
+    for seed in range(1000):
+        history = read_events(generate_case(seed, 8), tmp_path)
+        judgement = history.judge()
+        verdicts[judgement.verdict] += 1
+        assert (judgement.verdict is not Verdict.VIOLATED) == has_order(history.operations), seed
+        assert not judgement.evidence or not has_order(judgement.evidence), seed
+    assert min(verdicts[Verdict.VALID], verdicts[Verdict.VIOLATED]) > 200
+    assert not verdicts[Verdict.UNKNOWN]
+
+
+def test_it_agrees_with_porcupine(tmp_path: Path) -> None:
+    if (porcupine := build_porcupine(tmp_path)) is None:
+        pytest.skip("Porcupine needs Go and its module")
+    cases = [generate_case(seed, 40) for seed in range(2000)]
+    text = "".join(format_lines(events) + END_OF_HISTORY for events in cases)
+    answers = subprocess.run([porcupine], input=text, capture_output=True, text=True, check=True).stdout.split()
+    for seed, (events, answer) in enumerate(zip(cases, answers, strict=True)):
+        judgement = read_events(events, tmp_path).judge()
+        expected = (Verdict.VALID, Verdict.NOT_TESTED) if answer == "true" else (Verdict.VIOLATED,)
+        assert judgement.verdict in expected, seed
+        assert len(judgement.evidence) <= 8, seed
+    assert min(Counter(answers).values()) > 600
+
+
+def build_operations(*rows: tuple[str, Any] | tuple[str, Any, Ending]) -> list[Operation]:
+    """Return operations that follow each other, one a second, each of another client."""
+    return [Operation(n, row[0], row[1], (*row, DONE)[2], n, n + 0.5) for n, row in enumerate(rows, 1)]
+
+
+def test_a_stale_read_is_cut_down_to_three_operations_and_told_in_a_sentence() -> None:
+    noise = [Operation(0, "write", 100 + n, DONE, n / 10, n / 10 + 0.05) for n in range(100)]
+    evidence = (
+        Operation(1, "write", 41, DONE, 11.0, 11.1),
+        Operation(2, "write", 44, DONE, 11.8, 11.9),
+        Operation(3, "read", 41, DONE, 12.4, 12.5, node="tikv2"),
+    )
+    judgement = check_history([*noise, *evidence, Operation(4, "read", 44, DONE, 13, 14)], Model.REGISTER)
+    assert judgement.evidence == evidence
+    assert judgement.reason == (
+        "Client 3 read 41 from tikv2 at 12.4 s, although the write of 44 was acknowledged at 11.9 s."
+    )
+
+
+@pytest.mark.parametrize(
+    ("rows", "reason"),
+    [
+        ([("write", 1), ("read", None)], "read nothing at 2.0 s, although the write of 1 was acknowledged at 1.5 s"),
+        ([("write", 1), ("read", 7)], "read 7 at 2.0 s, although no client wrote it"),
+        ([("write", 1, NOT_DONE), ("read", 1)], "although the write of 1 was refused"),
+        ([("read", 1), ("write", 1)], "although the write of 1 began only at 2.0 s"),
+        ([("write", 1), ("cas", (1, 2)), ("cas", (1, 3))], "swapped 1 for 3 at 3.0 s, although the swap of 1 for 2"),
+        ([("write", 1), ("write", 1), ("write", 2), ("read", 1)], "no write of 1 fits in between"),
+        ([("add", 1), ("add", 2), ("read", (2,))], "without 1 at 3.0 s, although the add of 1 was acknowledged"),
+        ([("add", 1, UNKNOWN), ("read", (1,)), ("read", ())], "although client 2 had read it"),
+        ([("add", 1, NOT_DONE), ("read", (1,))], "with 1 at 2.0 s, although the add of 1 was refused"),
+        ([("add", 1), ("read", (1, 9))], "although no client added it"),
+    ],
+)
+def test_each_kind_of_violation_has_its_sentence(rows: list[Any], reason: str) -> None:
+    judgement = check_history(build_operations(*rows), Model.REGISTER)
+    assert judgement.verdict is Verdict.VIOLATED
+    assert reason in judgement.reason
+
+
+@pytest.mark.parametrize(
+    ("rows", "verdict"),
+    [
+        ([("write", 1, UNKNOWN), ("write", 2), ("read", 2), ("read", 1)], Verdict.VALID),
+        ([("add", 1, UNKNOWN), ("add", 2, UNKNOWN), ("read", ()), ("read", (2,))], Verdict.VALID),
+        ([], Verdict.NOT_TESTED),
+        ([("write", 1, UNKNOWN), ("read", None, NOT_DONE)], Verdict.NOT_TESTED),
+        ([("add", 1), ("read", None, NOT_DONE)], Verdict.NOT_TESTED),
+    ],
+)
+def test_an_unknown_write_may_happen_late_and_nothing_is_valid_by_default(rows: list[Any], verdict: Verdict) -> None:
+    assert check_history(build_operations(*rows), Model.REGISTER).verdict is verdict
+
+
+def test_only_repeated_values_need_the_budget(tmp_path: Path) -> None:
+    repeated, unique = (read_events(generate_events(Random(1), 300, 5, n), tmp_path).operations for n in (3, 0))
+    assert check_history(repeated, Model.REGISTER).verdict is Verdict.VALID
+    assert check_history(repeated, Model.REGISTER, budget=500).verdict is Verdict.UNKNOWN
+    assert check_history(unique, Model.REGISTER, budget=0).verdict is Verdict.VALID
+    lost = [Operation(1, "read", 5, DONE, 0, 1, key="other")]
+    assert check_history([*repeated, *lost], Model.REGISTER, budget=500).verdict is Verdict.VIOLATED
