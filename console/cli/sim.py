@@ -38,6 +38,11 @@ MOST_WARM_STORES = 200  # more stores than that have less of a past
     "--hosts", type=click.IntRange(1, 20), default=1, show_default=True, help="Machines, with an engine each."
 )
 @click.option("--kube", is_flag=True, help="Serve it as pods, by a simulated Kubernetes API with Chaos Mesh.")
+@click.option(
+    "--bug",
+    type=click.Choice(["lost-write", "deposed-read", "double-swap"]),
+    help="Plant a bug in the stores, for the consistency check to find.",
+)
 def sim(
     seed: int,
     speed: float,
@@ -48,8 +53,10 @@ def sim(
     engine: str,
     hosts: int,
     kube: bool,
+    bug: str | None,
 ) -> None:
     """Serve a simulated TiKV cluster until interrupted. It prints the addresses, one NAME=VALUE a line."""
+    from console.sim.physics.kernel.kernel import PlantedBug
     from console.sim.server import SimServer
 
     stop = threading.Event()
@@ -62,6 +69,7 @@ def sim(
         "engine": engine,
         "hosts": hosts,
         "kube": kube,
+        "bug": PlantedBug(bug) if bug else None,
     }
     warmup = 60.0 * min(1.0, MOST_WARM_STORES / stores)  # it costs CPU for each store
     server = SimServer(seed=seed, speed=speed, stores=stores, warmup=warmup, **server_options)

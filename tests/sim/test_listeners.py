@@ -87,9 +87,7 @@ def test_the_grpc_port_accepts_and_holds(sim: SimServer) -> None:
     address = sim.addresses.direct["tikv1"]
     with socket.create_connection((address, 20160), timeout=5) as held:
         held.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
-        held.settimeout(0.2)
-        with pytest.raises(TimeoutError):
-            held.recv(10)
+        assert held.recv(10)[3] == 4  # a SETTINGS frame of HTTP/2
     host, port = split_url(sim.addresses.status["tikv1"])
     with socket.create_connection((host, port), timeout=5) as status:
         status.sendall(b"PUT /pause_grpc HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n")

@@ -25,13 +25,14 @@ from console.sim.physics.programs.commands import build_standard_programs
 from console.sim.physics.programs.helper import HelperProcess
 from console.sim.physics.programs.program import Program
 from console.sim.physics.store.raft import Raft
+from console.sim.physics.store.raw_data import RawData
 from console.sim.physics.store.region import Region
 from console.sim.physics.store.service import ServiceModel
 from console.sim.physics.store.statistics import Inspections
 from console.sim.physics.store.store import HEARTBEAT_PERIOD_S, StoreNode
 
 from .kernel.kernel import ClusterSpec
-from .store.numbers import STATUS_PORT
+from .store.numbers import STATUS_PORT, STORE_PORT
 from .store.region import find_split_keys
 
 MAX_PROMPT_STORES = 100  # with more, the figures of the load are updated once a second
@@ -52,6 +53,7 @@ class World:
         self.fabric = Fabric(self.engine)
         self.stores: dict[int, StoreNode] = {}
         self.raft = Raft(self.kernel, self.fabric, self.stores)
+        self.raw = RawData(self.kernel, self.raft)
         self.pd = PdCluster(self.kernel, self.engine, self.fabric, self.raft)
         self.usages: dict[str, ContainerUsage] = {}
         self.programs: dict[str, Program] = {**build_standard_programs(), "chx": run_chx}
@@ -399,7 +401,7 @@ def _add_stores(world: World, network: Network, next_address: Callable[[], str])
             f"--advertise-status-addr={name}:20180", "--data-dir=/data", f"--pd-endpoints={endpoints}",
             f"--labels=host={name}",
         )  # fmt: skip
-        container.ports[STATUS_PORT] = 0
+        container.ports[STATUS_PORT] = container.ports[STORE_PORT] = 0
         _mount_volume(world, container, name)
         container.stop_grace = 30.0
         node.on_join.append(lambda joined: world.inspections.reset_store(joined.id, world.now))

@@ -100,6 +100,11 @@ class PortListener:
         if transport is None or transport.is_closing():
             raise ConnectionResetError("hung up")
 
+    async def wait_for_opening(self) -> None:
+        """Wait until the port is open, in a task that is cancelled with its connection."""
+        while self.state is not PortState.OPEN:
+            await self._state_changed.wait()
+
     def close(self) -> None:
         """Release the port and close every connection."""
         self.set_state(PortState.REFUSED)

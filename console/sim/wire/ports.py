@@ -7,6 +7,7 @@ import errno
 import logging
 import ssl
 from collections.abc import Awaitable, Callable
+from functools import cache
 from random import SystemRandom
 
 from aiohttp import web
@@ -56,11 +57,20 @@ def _try_bind(host: str, port: int) -> None:
         probe.bind((host, port))
 
 
-class _SilentProtocol(asyncio.Protocol):
-    """Accepts connections and never answers: a TCP prober cannot distinguish it from the gRPC port."""
+class _WaitingProtocol(asyncio.Protocol):
+    """Hands a connection to gRPC at its first bytes, so that a TCP prober does not cause the import of grpclib."""
+
+    def __init__(self, build_protocol: Callable[[], asyncio.Protocol]) -> None:
+        self._build_protocol = build_protocol
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = transport
 
     def data_received(self, data: bytes) -> None:
-        """Ignore the received bytes."""
+        protocol = self._build_protocol()
+        self._transport.set_protocol(protocol)
+        protocol.connection_made(self._transport)
+        protocol.data_received(data)
 
 
 class Ports:
@@ -75,7 +85,7 @@ class Ports:
 
     def open_all(self) -> None:
         """Open all ports. Raises OSError if one is not available."""
-        allow_files_for(len(self.world.stores))
+        allow_files_for(3 * len(self.world.stores))  # up to four ports of two sockets each, and their connections
         for member in self.world.pd.members.values():
             self._open_member_ports(member)
         for node in self.world.stores.values():
@@ -94,10 +104,21 @@ class Ports:
         container = node.container
         published = self._open_http_port(handle, container, STATUS_PORT, "127.0.0.1", 0)
         container.ports[STATUS_PORT] = published.port
+        container.ports[STORE_PORT] = self._open_grpc_port(node, "127.0.0.1", 0).port
         if self._direct:
             self._open_http_port(handle, container, STATUS_PORT, container.address, STATUS_PORT)
-            listener = PortListener(_SilentProtocol, container.address, STORE_PORT)
-            self.updater.add_port(listener, container, STORE_PORT, published=False)
+            self._open_grpc_port(node, container.address, STORE_PORT)
+
+    def _open_grpc_port(self, node: StoreNode, host: str, port: int) -> PortListener:
+        @cache
+        def load_service() -> Callable[[], asyncio.Protocol]:
+            from console.sim.wire.tikv.raw_service import RawService
+
+            return RawService(self.clock, node, listener).build_protocol
+
+        listener = PortListener(lambda: _WaitingProtocol(lambda: load_service()()), host, port, self._tls)
+        self.updater.add_port(listener, node.container, STORE_PORT, published=host == "127.0.0.1")
+        return listener
 
     def _open_http_port(
         self, handle: RequestHandler, container: SimContainer, inner: int, host: str, port: int

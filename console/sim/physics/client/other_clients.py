@@ -54,7 +54,7 @@ def parse_foreign_load(argv: Sequence[str]) -> ForeignLoad | None:
 def find_hot_region(raft: Raft) -> int:
     """Return the region of record 0, or 0 if there is none."""
     key = build_key(0).encode()
-    return next((r.id for r in raft.regions.values() if r.start <= key and (not r.end or key < r.end)), 0)
+    return next((r.id for r in raft.regions.values() if r.holds(key)), 0)
 
 
 class ForeignLoads:

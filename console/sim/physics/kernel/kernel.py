@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from enum import StrEnum
 from typing import Literal
 
 from .event_queue import Action, SimTimeline, SimTimer
@@ -13,6 +14,14 @@ from .noise import HostStrain, RandomStreams
 
 MIB = 1 << 20
 GIB = 1 << 30
+
+
+class PlantedBug(StrEnum):
+    """A defect of the simulated stores, for the consistency check to find."""
+
+    LOST_WRITE = "lost-write"  # a leader acknowledges a write before its followers have it
+    DEPOSED_READ = "deposed-read"  # a leader that was cut off goes on answering reads after the election
+    DOUBLE_SWAP = "double-swap"  # some swaps are applied twice
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +57,7 @@ class ClusterSpec:
     host_cores: int = 4
     host_memory: int = 24 * GIB
     balanced: bool = True  # False: every leader starts on the first store, as with one unsplit region
+    bug: PlantedBug | None = None
 
     def __post_init__(self) -> None:
         """Refuse impossible sizes, and name the field."""

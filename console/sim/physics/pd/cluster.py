@@ -35,6 +35,7 @@ class PdCluster:
         self.repair = ReplicaRepair(kernel, raft, self.stores, self.config, self.schedule)
         self.bootstrapped_wall = kernel.get_wall_time()
         self.rate_limits: dict[str, dict[str, float]] = {}
+        self.registered: dict[bytes, bytes] = {}  # in etcd, by other programs such as TiDB
         raft.on_leader.append(lambda region, _old: self._receive_region_report(region))
         raft.on_report.append(self._receive_region_report)
         self.elections.on_leader.append(self._handle_new_leader)
@@ -78,6 +79,18 @@ class PdCluster:
     def count_regions(self, store: int) -> int:
         """Return how many regions are known to have a peer on this store."""
         return self.stores.region_counts[store]
+
+    def split_regions(self, keys: list[bytes]) -> list[int]:
+        """Split at each key whose region can commit; return the ids of the new regions."""
+        created = []
+        with self.kernel.change():
+            for key in sorted(keys):
+                region = next(region for region in self.raft.regions.values() if region.holds(key))
+                if region.start != key and region.healthy:
+                    left = self.raft.split_region(region, key)
+                    self.stores.add_region(left)
+                    created.append(left.id)
+        return created
 
     # -- reports --------------------------------------------------------------------------------------------------
 

@@ -77,9 +77,13 @@ class ReplicaRepair:
                 self.schedule.transfer_leader(region, candidates[0], "replace-offline-leader-replica")
             return
         reason = "offline" if bad.state is StoreState.OFFLINE else "down"
+        self.move_peer(region, bad, target, f"replace-rule-{reason}-peer", "replica,region")
+
+    def move_peer(self, region: Region, source: StoreMeta, target: StoreMeta, desc: str, kind: str) -> None:
+        """Start an operator that moves a follower from one store to another."""
         op = self.schedule.open_operator(
-            region, f"replace-rule-{reason}-peer", "replica,region",
-            f"mv peer: store [{bad.id}] to [{target.id}]",
+            region, desc, kind,
+            f"mv peer: store [{source.id}] to [{target.id}]",
             f"add learner peer on store {target.id}",
         )  # fmt: skip
         self._added.setdefault(target.id, []).append(self.kernel.now)
@@ -87,12 +91,13 @@ class ReplicaRepair:
         def finish_move() -> None:
             ok = (
                 region.healthy
-                and bad.id in region.peers
+                and source.id in region.peers
+                and source.id != region.leader
                 and target.id not in region.peers
                 and self.raft.is_up(target.id)
             )
             if ok:
-                self._swap_peer(region, bad.id, target.id)
+                self._swap_peer(region, source.id, target.id)
             self.schedule.close_operator(op, ok)
 
         self.kernel.call_later(self.kernel.chance("repair").uniform(*PEER_MOVE_S), finish_move)

@@ -69,6 +69,7 @@ HEARTBEAT_S = 2.0
 # docs/facts/tikv.md 2.2: an idle region hibernates. Its followers wake when the leader's store becomes unreachable: at
 # once for a broken connection, after the raft connection's keepalive (10 s + 3 s) for a silent one.
 RAFT_KEEPALIVE_S = 13.0
+FIRST_SPLIT_ID = 5_000_000  # above the ids of all regions and peers that exist from the beginning
 TRANSFER_S = (0.02, 0.15)
 CATCH_UP_DURATION_S = (
     0.5,
@@ -91,6 +92,7 @@ class Raft:
         self._links: dict[tuple[int, int], bool] = {}
         self._version = -1
         self._was_calm = False
+        self._last_id = FIRST_SPLIT_ID
 
     # -- links -------------------------------------------------------------------------------------------------------
 
@@ -185,7 +187,7 @@ class Raft:
         """Draw the seconds until the first follower that lost its leader calls an election."""
         followers = [s for s in region.peers if s != region.leader and self.is_up(s)]
         draws = [self._draw_delay(ELECTION_S) for _ in followers] or [self._draw_delay(ELECTION_S)]
-        if region.weight > 0:
+        if region.is_awake(self.kernel.now):
             return min(draws) - self._draw_delay((0.0, HEARTBEAT_S))
         old = self.stores.get(region.leader)
         silent = old is not None and old.container.alive
@@ -255,6 +257,18 @@ class Raft:
         self.regions[region.id] = region
         region.leader = region.reported = leader
         self.leaders[leader] += 1
+
+    def split_region(self, region: Region, key: bytes) -> Region:
+        """Give the keys before `key` to a new region with the same leader, and return it. The load stays with the old
+        one, which keeps its id as in TiKV."""
+        self._last_id += len(region.peers) + 1
+        peers = {store: self._last_id - n for n, store in enumerate(region.peers, 1)}
+        left = Region(self._last_id, region.start, key, peers)
+        region.start, region.version = key, region.version + 1
+        left.version, left.conf_ver, left.pending = region.version, region.conf_ver, set(region.pending)
+        left.size, left.keys = 1, 0
+        self.add_region(left, region.leader)
+        return left
 
     def list_led_regions(self, store: int) -> Iterable[Region]:
         """List the regions that this store leads."""

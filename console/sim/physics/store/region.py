@@ -52,6 +52,7 @@ class Region:
     """A region. `leader`: store id, 0 if there is none; `reported`: the leader that PD was last told of."""
 
     __slots__ = (
+        "awake_until",
         "conf_ver",
         "election",
         "end",
@@ -82,6 +83,7 @@ class Region:
         self.conf_ver = 2 * len(peers) - 1
         self.version = 1
         self.weight = 0.0  # share of the workload's operations
+        self.awake_until = 0.0  # by raw requests, which are no part of the workload
         self.size = 20  # MiB, as PD approximates
         self.keys = 10_000
         self.healthy = True  # whether its leader can commit
@@ -89,6 +91,14 @@ class Region:
         self.election: SimTimer | None = None
         self.pending: set[int] = set()
         self.reported_pending: frozenset[int] = frozenset()
+
+    def holds(self, key: bytes) -> bool:
+        """Return whether the key is in its range."""
+        return self.start <= key and (not self.end or key < self.end)
+
+    def is_awake(self, now: float) -> bool:
+        """Return whether requests keep it from hibernating."""
+        return self.weight > 0 or now < self.awake_until
 
     @property
     def majority(self) -> int:

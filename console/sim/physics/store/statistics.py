@@ -40,8 +40,8 @@ def _collect_gauges(node: Peer, raft: Raft, pd_regions: int, spec: ClusterSpec) 
         "leader_missing": float(sum(1 for r in own_regions if not r.leader)),
         "cores": node.container.limits.calculate_cores(spec.host_cores),
         "memory_quota": float(node.container.limits.memory or spec.host_memory),
-        "awake": float(sum(1 for r in own_regions if r.weight > 0 or not r.healthy)),
-        "hibernated": float(sum(1 for r in own_regions if r.weight <= 0 and r.healthy)),
+        "awake": float(sum(1 for r in own_regions if r.is_awake(raft.kernel.now) or not r.healthy)),
+        "hibernated": float(sum(1 for r in own_regions if not r.is_awake(raft.kernel.now) and r.healthy)),
     }
 
 

@@ -13,6 +13,7 @@ from console.sim.physics.world import World
 from console.sim.wire.http import WireAnswer, WireRequest, answer_pretty
 
 NO_OPERATOR = "[PD:operator:ErrOperatorNotFound]operator not found"
+HAS_OPERATOR = "[PD:schedule:ErrAddOperator]failed to add operator, maybe already have one"
 
 
 def parse_body(asked: WireRequest) -> dict[str, Any] | WireAnswer:
@@ -145,6 +146,8 @@ def add_operator(world: World, asked: WireRequest) -> WireAnswer:
     region = world.raft.regions.get(int(region_id))
     if name == "transfer-leader":
         return _transfer_leader(world, region, order, int(region_id))
+    if name == "transfer-peer" and region is not None:
+        return _transfer_peer(world, region, order)
     if name in ("add-peer", "remove-peer", "transfer-peer", "split-region", "scatter-region", "merge-region"):
         if region is None:
             return answer_pretty(f"[PD:core:ErrRegionNotFound]region {int(region_id)} not found", 500)
@@ -163,8 +166,21 @@ def _transfer_leader(world: World, region: Region | None, order: dict[str, Any],
     if int(to) not in region.peers:
         return answer_pretty(f"region has no voter in store {int(to)}", 500)
     if region.id in world.pd.schedule.operators:
-        return answer_pretty("[PD:schedule:ErrAddOperator]failed to add operator, maybe already have one", 500)
+        return answer_pretty(HAS_OPERATOR, 500)
     world.pd.schedule.transfer_leader(region, int(to), "admin-transfer-leader")
+    return answer_pretty("The operator is created.")
+
+
+def _transfer_peer(world: World, region: Region, order: dict[str, Any]) -> WireAnswer:
+    ids = order.get("from_store_id"), order.get("to_store_id")
+    source, target = (world.pd.stores.metas.get(store) if isinstance(store, int) else None for store in ids)
+    if source is None or target is None:
+        return answer_pretty("invalid store id to transfer peer", 400)
+    if source.id not in region.peers:
+        return answer_pretty(f"region has no peer in store {source.id}", 500)
+    if region.id in world.pd.schedule.operators:
+        return answer_pretty(HAS_OPERATOR, 500)
+    world.pd.repair.move_peer(region, source, target, "admin-move-peer", "admin,region")
     return answer_pretty("The operator is created.")
 
 

@@ -167,14 +167,20 @@ def set_checker(q: PdCall) -> WireAnswer:
 
 
 def split_regions(q: PdCall) -> WireAnswer:
-    """`POST /regions/split`: accepted without effect, because simulated regions do not split."""
+    """`POST /regions/split`, with keys in hexadecimal."""
     order = admin.parse_body(q.wire_request)
     if isinstance(order, WireAnswer):
         return order
     keys = order.get("split_keys")
     if not isinstance(keys, list) or not keys:
         return answer_pretty("split_keys should be provided.", 400)
-    return answer_pretty({"processed-percentage": 100, "regions-id": []})
+    try:
+        decoded = {bytes.fromhex(str(key)) for key in keys}
+    except ValueError:
+        return answer_pretty("encoding/hex: invalid byte", 400)
+    created = q.world.pd.split_regions(list(decoded))
+    done = decoded & {region.start for region in q.world.raft.regions.values()}
+    return answer_pretty({"processed-percentage": 100 * len(done) // len(decoded), "regions-id": created})
 
 
 def scatter_regions(q: PdCall) -> WireAnswer:

@@ -84,10 +84,11 @@ def build_config(world: World, member: PdMember) -> dict[str, Any]:
 
 
 def answer_etcd_range(world: World, asked: Mapping[str, Any]) -> WireAnswer:
-    """`POST /v3/kv/range`: the keys from `key` up to `range_end`. Only PD's temporary configuration is kept there."""
+    """`POST /v3/kv/range`: the keys from `key` up to `range_end`. It has PD's temporary configuration, and TiDBs."""
     first, beyond = (base64.b64decode(str(asked.get(name) or "")) for name in ("key", "range_end"))
     held = {f"/config/ttl/{k}".encode(): v for k, v in world.pd.config.list_temporary_values(world.now).items()}
-    found = {k: str(v).encode() for k, v in sorted(held.items()) if first <= k < beyond}
+    pairs = {k: str(v).encode() for k, v in held.items()} | world.pd.registered
+    found = {k: v for k, v in sorted(pairs.items()) if first <= k < beyond}
     rows = [{"key": base64.b64encode(k).decode(), "value": base64.b64encode(v).decode()} for k, v in found.items()]
     answer = {"header": {"cluster_id": str(world.pd.id)}, **({"kvs": rows, "count": str(len(rows))} if rows else {})}
     return WireAnswer(200, json.dumps(answer, separators=(",", ":")).encode(), "application/json")

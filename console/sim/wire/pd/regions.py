@@ -85,10 +85,7 @@ def build_regions(world: World, regions: Iterable[Region]) -> dict[str, Any]:
 
 def find_region(world: World, key: bytes) -> Region | None:
     """Find the region that contains a key."""
-    for region in world.raft.regions.values():
-        if region.start <= key and (not region.end or key < region.end):
-            return region
-    return None
+    return next((region for region in world.raft.regions.values() if region.holds(key)), None)
 
 
 def list_regions_in_range(world: World, key: bytes, end: bytes, limit: int) -> list[Region]:

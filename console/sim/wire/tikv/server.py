@@ -147,7 +147,7 @@ class StatusPort:
         role = "Leader" if leads else "Follower" if heard else "PreCandidate"
         return {
             "id": region.id,
-            "group_state": "Idle" if region.weight <= 0 and region.healthy else "Ordered",
+            "group_state": "Idle" if not region.is_awake(self.world.now) and region.healthy else "Ordered",
             "region_state": {
                 "region": {
                     "id": region.id,

@@ -1,0 +1,200 @@
+"""The keys of TiKV's raw API: what a majority has committed, what each follower still lacks, and planted bugs."""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+
+from console.sim.physics.kernel.kernel import PlantedBug, SimKernel
+
+from .raft import Raft
+from .region import Region
+
+LEASE_S = 9.0  # raft-store-max-leader-lease: a leader without followers answers reads for so long
+AWAKE_S = 20.0  # a region hibernates so long after its last request
+RETRY_S = 0.25  # between two attempts to commit
+SERVICE_S = 0.0002  # of a request inside a healthy store
+LATE_COPY_S = 1.0  # lost-write: followers get a write so long after its acknowledgement
+DOUBLED_SHARE = 0.05  # double-swap: of all swaps
+
+
+class RegionError(StrEnum):
+    """The fields of `errorpb.Error` that a simulated store sets."""
+
+    NOT_LEADER = "not_leader"
+    REGION_NOT_FOUND = "region_not_found"
+    KEY_NOT_IN_REGION = "key_not_in_region"
+    EPOCH_NOT_MATCH = "epoch_not_match"
+    STALE_COMMAND = "stale_command"
+    STORE_NOT_MATCH = "store_not_match"
+    DISK_FULL = "disk_full"
+
+
+@dataclass(frozen=True, slots=True)
+class RawRequest:
+    """A read of the keys from `start` up to `end`, or a write of `changes`, in which None deletes. `expected`: the
+    value that a swap needs at `start`, as a tuple of one. `store`: the one that the client believes it has reached."""
+
+    region: int
+    version: int
+    store: int
+    start: bytes
+    end: bytes = b""
+    changes: Mapping[bytes, bytes | None] | None = None
+    expected: tuple[bytes | None, ...] = ()
+    is_stale: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class RawAnswer:
+    """`found`: the pairs that a read found, or that a swap met. `leader`: store id and peer id, if they are known."""
+
+    error: RegionError | None = None
+    found: dict[bytes, bytes] = field(default_factory=dict)
+    leader: tuple[int, int] | None = None
+
+
+class RawData:
+    """Serves raw requests. It has no work, and draws no chance, until the first one arrives."""
+
+    def __init__(self, kernel: SimKernel, raft: Raft) -> None:
+        self.kernel, self.raft, self.bug = kernel, raft, kernel.spec.bug
+        self.committed: dict[bytes, bytes] = {}
+        self._outdated: dict[int, dict[bytes, bytes | None]] = defaultdict(dict)  # by store: its own older values
+        self._deposed: dict[int, int] = {}  # by region: the leader before, if it has not heard of the election
+        self._uncopied: dict[int, deque[tuple[float, bytes, bytes | None]]] = defaultdict(deque)  # time, key, old value
+        raft.on_leader.append(self._handle_new_leader)
+
+    def serve(self, store: int, request: RawRequest, reply: Callable[[RawAnswer], None]) -> None:
+        """Serve a request that has reached a store. `reply` is called once, now or later; a write that was proposed
+        takes its course whether or not anybody still waits."""
+        counters = self.raft.stores[store].counters
+        (counters.get if request.changes is None else counters.put).add(1, SERVICE_S)
+        if (error := self._check_route(store, request)) is not None:
+            return reply(RawAnswer(error))
+        region = self.raft.regions[request.region]
+        region.awake_until = self.kernel.now + AWAKE_S
+        if request.changes is None and (request.is_stale or self._reads_as_deposed(region, store)):
+            return reply(self._read_own_data(region, store, request))
+        if region.leader != store:
+            is_known = bool(region.leader) and self.raft.is_linked(store, region.leader)
+            leader = (region.leader, region.peers[region.leader]) if is_known else None
+            return reply(RawAnswer(RegionError.NOT_LEADER, leader=leader))
+        if request.changes is None and (region.healthy or self.kernel.now < region.lost_at + LEASE_S):
+            return reply(self._apply(region, request))
+        if request.changes and any(request.changes.values()) and self.raft.stores[store].disk.full:
+            return reply(RawAnswer(RegionError.DISK_FULL))
+        if request.changes is not None and self.bug is PlantedBug.LOST_WRITE:
+            return reply(self._apply(region, request))
+        return self._propose(region, request, reply)
+
+    def _check_route(self, store: int, request: RawRequest) -> RegionError | None:
+        region = self.raft.regions.get(request.region)
+        if request.store != store:
+            return RegionError.STORE_NOT_MATCH
+        if region is None or store not in region.peers:
+            return RegionError.REGION_NOT_FOUND
+        if request.version != region.version:
+            return RegionError.EPOCH_NOT_MATCH
+        return None if all(map(region.holds, request.changes or [request.start])) else RegionError.KEY_NOT_IN_REGION
+
+    def _propose(self, region: Region, request: RawRequest, reply: Callable[[RawAnswer], None]) -> None:
+        """Commit when the leader has a majority. If it is replaced first, the outcome is hidden from the client: the
+        next leader applies the entry only if the followers had received it."""
+        store, term, has_reached_followers = region.leader, region.term, region.healthy
+
+        def try_commit() -> None:
+            if region.id not in self.raft.regions or region.version != request.version:
+                reply(RawAnswer(RegionError.EPOCH_NOT_MATCH))
+            elif (region.leader, region.term) != (store, term):
+                if has_reached_followers:
+                    self._apply(region, request)
+                reply(RawAnswer(RegionError.STALE_COMMAND))
+            elif region.healthy and not self.raft.stores[store].disk.hung:
+                reply(self._apply(region, request))
+            else:
+                self.kernel.call_later(RETRY_S, try_commit)
+
+        self.kernel.call_later(self._estimate_commit_delay(region), try_commit)
+
+    def _estimate_commit_delay(self, region: Region) -> float:
+        """Return the seconds until the leader's disk and the fastest majority have an entry."""
+        raft, leader = self.raft, region.leader
+        delays = sorted(
+            raft.stores[store].disk.sync_s + (raft.get_wire_delay(leader, store) if store != leader else 0.0)
+            for store in region.peers
+            if raft.is_linked(leader, store)
+        )
+        return max([raft.stores[leader].disk.sync_s, *delays[: region.majority]])
+
+    def _apply(self, region: Region, request: RawRequest) -> RawAnswer:
+        if request.changes is None:
+            return RawAnswer(found=_select_range(self.committed, region, request))
+        met = self.committed.get(request.start)
+        if request.expected in ((), (met,)):
+            for key, value in request.changes.items():
+                self._commit(region, key, value)
+            is_doubled = request.expected and self.bug is PlantedBug.DOUBLE_SWAP
+            if is_doubled and self.kernel.chance("raw").random() < DOUBLED_SHARE:
+                return self._apply(region, request)  # the client gets the answer of the second time
+        return RawAnswer(found={} if met is None else {request.start: met})
+
+    def _commit(self, region: Region, key: bytes, value: bytes | None) -> None:
+        old = self.committed.get(key)
+        for store in region.peers:
+            if not self._catch_up(region, store):
+                self._outdated[store].setdefault(key, old)
+        if self.bug is PlantedBug.LOST_WRITE:
+            uncopied = self._uncopied[region.id]
+            uncopied.append((self.kernel.now, key, old))
+            while region.healthy and uncopied[0][0] < self.kernel.now - LATE_COPY_S:
+                uncopied.popleft()
+        self._set_value(key, value)
+
+    def _set_value(self, key: bytes, value: bytes | None) -> None:
+        if value is None:
+            self.committed.pop(key, None)
+        else:
+            self.committed[key] = value
+
+    def _catch_up(self, region: Region, store: int) -> bool:
+        """Bring a store's copy of a region up to date. Returns False if it does not hear the leader."""
+        if not region.leader or not self.raft.is_linked(region.leader, store):
+            return False
+        for key in [key for key in self._outdated[store] if region.holds(key)]:
+            del self._outdated[store][key]
+        if self._deposed.get(region.id) == store:
+            del self._deposed[region.id]
+        return True
+
+    def _read_own_data(self, region: Region, store: int, request: RawRequest) -> RawAnswer:
+        self._catch_up(region, store)
+        return RawAnswer(found=_select_range(self.committed, region, request, self._outdated[store]))
+
+    def _reads_as_deposed(self, region: Region, store: int) -> bool:
+        is_deposed = self.bug is PlantedBug.DEPOSED_READ and self._deposed.get(region.id) == store
+        return is_deposed and not self._catch_up(region, store)
+
+    def _handle_new_leader(self, region: Region, old: int) -> None:
+        uncopied = self._uncopied.pop(region.id, ())
+        if self.bug is None or not old or self.raft.is_linked(old, region.leader):
+            return
+        self._deposed[region.id] = old
+        for at, key, value in reversed(uncopied):
+            if at >= region.lost_at - LATE_COPY_S:
+                self._set_value(key, value)
+
+
+def _select_range(
+    committed: Mapping[bytes, bytes],
+    region: Region,
+    request: RawRequest,
+    outdated: Mapping[bytes, bytes | None] | None = None,
+) -> dict[bytes, bytes]:
+    """Return the pairs that a read asks for, in key order. The values of `outdated` hide the committed ones."""
+    start, end, outdated = request.start, request.end, outdated or {}
+    known = [start] if end == start + b"\0" else {*committed, *outdated}
+    keys = sorted(key for key in known if start <= key and (not end or key < end) and region.holds(key))
+    return {key: value for key in keys if (value := outdated.get(key, committed.get(key))) is not None}

@@ -1,0 +1,130 @@
+"""One store's gRPC port: the raw calls of `tikvpb.Tikv`, with the field numbers of pingcap/kvproto.
+
+The schema is written apart from the client's, so that a change of one side alone fails the tests.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from itertools import islice
+from typing import Any
+
+from grpclib.const import Cardinality, Handler
+from grpclib.server import Server, Stream
+
+from console.boundary.protobuf import build_messages
+from console.sim.physics.network.fabric import draw_wire_delay
+from console.sim.physics.store.numbers import STORE_PORT
+from console.sim.physics.store.raw_data import RawAnswer, RawRequest
+from console.sim.physics.store.store import StoreNode
+from console.sim.wire.clock import SimClock
+from console.sim.wire.listener import PortListener
+
+_ERRORS = "1 region_error Error, 2 error string"
+MESSAGES = build_messages({
+    "Empty": "",
+    "Epoch": "1 conf_ver uint64, 2 version uint64",
+    "Peer": "1 id uint64, 2 store_id uint64",
+    "NotLeader": "1 region_id uint64, 2 leader Peer",
+    "Error": "1 message string, 2 not_leader NotLeader, 3 region_not_found Empty, 4 key_not_in_region Empty,"
+             "5 epoch_not_match Empty, 7 stale_command Empty, 8 store_not_match Empty, 15 disk_full Empty",
+    "Context": "1 region_id uint64, 2 region_epoch Epoch, 3 peer Peer, 17 stale_read bool",
+    "Pair": "2 key bytes, 3 value bytes",
+    "RawGet": "1 context Context, 2 key bytes",
+    "RawGetResponse": f"{_ERRORS}, 3 value bytes, 4 not_found bool",
+    "RawPut": "1 context Context, 2 key bytes, 3 value bytes",
+    "RawPutResponse": _ERRORS,
+    "RawCompareAndSwap": "1 context Context, 2 key bytes, 3 value bytes, 4 previous_not_exist bool,"
+                         "5 previous_value bytes",
+    "RawCompareAndSwapResponse": f"{_ERRORS}, 3 succeed bool, 4 previous_not_exist bool, 5 previous_value bytes",
+    "RawScan": "1 context Context, 2 start_key bytes, 3 limit uint64, 4 key_only bool, 7 end_key bytes",
+    "RawScanResponse": "1 region_error Error, 2 kvs Pair[]",
+    "RawBatchDelete": "1 context Context, 2 keys bytes[]",
+    "RawBatchDeleteResponse": _ERRORS,
+})  # fmt: skip
+
+
+def _get_expected(asked: Any) -> bytes | None:
+    return None if asked.previous_not_exist else bytes(asked.previous_value)
+
+
+def _format_swap(asked: Any, found: dict[bytes, bytes]) -> dict[str, Any]:
+    met = found.get(asked.key)
+    return {"succeed": met == _get_expected(asked), "previous_not_exist": met is None, "previous_value": met}
+
+
+def _format_scan(asked: Any, found: dict[bytes, bytes]) -> dict[str, Any]:
+    pairs = islice(found.items(), min(asked.limit, len(found)))
+    return {"kvs": [{"key": key, "value": b"" if asked.key_only else value} for key, value in pairs]}
+
+
+# For each call: the fields of its `RawRequest`, and those of its answer.
+_CALLS: dict[str, tuple[Callable[[Any], dict[str, Any]], Callable[[Any, dict[bytes, bytes]], dict[str, Any]]]] = {
+    "RawGet": (
+        lambda asked: {"start": asked.key, "end": asked.key + b"\0"},
+        lambda asked, found: {"value": found.get(asked.key), "not_found": not found},
+    ),
+    "RawPut": (lambda asked: {"start": asked.key, "changes": {asked.key: asked.value}}, lambda _asked, _found: {}),
+    "RawCompareAndSwap": (
+        lambda asked: {"start": asked.key, "changes": {asked.key: asked.value}, "expected": (_get_expected(asked),)},
+        _format_swap,
+    ),
+    "RawScan": (lambda asked: {"start": asked.start_key, "end": asked.end_key}, _format_scan),
+    "RawBatchDelete": (
+        lambda asked: {"start": min(asked.keys, default=b""), "changes": dict.fromkeys(asked.keys)},
+        lambda _asked, _found: {},
+    ),
+}
+
+
+class RawService:
+    """Serves one store at one port."""
+
+    def __init__(self, clock: SimClock, node: StoreNode, door: PortListener) -> None:
+        self._clock, self._node, self._door = clock, node, door
+        self._server = Server([self])
+
+    def __mapping__(self) -> dict[str, Handler]:
+        return {
+            f"/tikvpb.Tikv/{name}": Handler(
+                partial(self._answer, name), Cardinality.UNARY_UNARY, MESSAGES[name], MESSAGES[f"{name}Response"]
+            )
+            for name in _CALLS
+        }
+
+    def build_protocol(self) -> asyncio.Protocol:
+        """Return the protocol of a new connection. grpclib has no public way to serve a socket accepted elsewhere."""
+        return self._server._protocol_factory()
+
+    async def _answer(self, name: str, stream: Stream[Any, Any]) -> None:
+        if (asked := await stream.recv_message()) is None:
+            return
+        parse, format_fields = _CALLS[name]
+        context = asked.context
+        route = context.region_id, context.region_epoch.version, context.peer.store_id
+        answer = await self._serve(RawRequest(*route, is_stale=context.stale_read, **parse(asked)))
+        if answer.error is None:
+            fields = format_fields(asked, answer.found)
+        else:
+            hint = {"leader": {"store_id": answer.leader[0], "id": answer.leader[1]}} if answer.leader else {}
+            fields = {"region_error": {"message": answer.error.replace("_", " "), answer.error.value: hint}}
+        await stream.send_message(MESSAGES[f"{name}Response"](**fields))
+
+    async def _serve(self, request: RawRequest) -> RawAnswer:
+        """Half of the network's delay passes before the store sees the request, and half after it has answered."""
+        clock, world = self._clock, self._clock.world
+        path = world.fabric.find_path(None, self._node.container, STORE_PORT)
+        one_way_s = draw_wire_delay(path, world.kernel.chance("raw wire")) / 2
+        await clock.sleep(one_way_s)
+        clock.sync()
+        await self._door.wait_for_opening()
+        answers = asyncio.Queue[RawAnswer]()
+        world.raw.serve(self._node.id, request, answers.put_nowait)
+        if answers.empty():
+            clock.wake()
+        answer = await answers.get()
+        await clock.sleep(one_way_s)
+        await self._door.wait_for_opening()
+        return answer
