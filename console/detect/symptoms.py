@@ -157,6 +157,9 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.STORE_LIMITED: _fact(
         Witness.PD, Kind.SETTING, "{its} store limit was cut from {usual} peers a minute to {value}"),
     Symptom.SCHEDULING_STOPPED: _fact(Witness.PD, Kind.SETTING, "PD's {other}"),
+    Symptom.LEADERS_SHUFFLED: _fact(Witness.PD, Kind.SETTING, "PD [runs|ran] shuffle-leader-scheduler"),
+    Symptom.REGIONS_SHUFFLED: _fact(Witness.PD, Kind.SETTING, "PD [runs|ran] shuffle-region-scheduler"),
+    Symptom.REGIONS_MERGED: _fact(Witness.PD, Kind.SETTING, "PD [runs|ran] random-merge-scheduler"),
     Symptom.UNPLACED: _fact(
         Witness.PD, Kind.SETTING, "the rules [ask|asked] for {value} replicas of every region on {usual} stores"),
     Symptom.VIOLATION: _fact(Witness.CLIENT, _NO_KIND, "{other}"),

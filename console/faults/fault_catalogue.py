@@ -113,6 +113,16 @@ _ALL = (
         failure_type="error",
     ),
     Fault(
+        kind=FaultWord.CUT_BETWEEN,
+        family="network",
+        title="Cut between two",
+        signature="the two sides lose each other and reach everybody else; regions keep their majority, clients work",
+        help="Two stores or zones lose each other. Target: tikv0~tikv1 or zone:a~zone:b; the first side counts as "
+        "lost. A store alone is cut off from the next one.",
+        targets=(Role.STORE,),
+        failure_type="error",
+    ),
+    Fault(
         kind=FaultWord.LOSS,
         family="network",
         title="Packet loss",
@@ -315,6 +325,39 @@ _ALL = (
         params=(Param("rate", 0.1, 0.01, 1000, "peers/min", "for adding and for removing"),),
         failure_type="resource",
         takes_away=False,
+    ),
+    *(
+        Fault(
+            kind=word,
+            family="control plane",
+            title=title,
+            signature=f"a scheduler in the list; {signs}",
+            help=f"{about} The scheduler is removed on revert.",
+            targets=(Role.PD,),
+            failure_type="error",
+            takes_away=False,
+            default_duration_s=60,
+        )
+        for word, title, signs, about in (
+            (
+                FaultWord.SHUFFLE_LEADER,
+                "Shuffle leaders",
+                "leaders move all the time; clients are sent on and hardly slower",
+                "PD moves leaders at random.",
+            ),
+            (
+                FaultWord.SHUFFLE_REGION,
+                "Shuffle regions",
+                "replicas are copied between stores, if a store has none of a region",
+                "PD moves replicas at random.",
+            ),
+            (
+                FaultWord.RANDOM_MERGE,
+                "Random merges",
+                "the number of regions falls, and stays lower after the revert",
+                "PD merges neighbouring regions at random. They stay merged until they are large enough to split.",
+            ),
+        )
     ),
     Fault(
         kind=FaultWord.PLACEMENT_CONFLICT,

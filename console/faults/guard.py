@@ -46,6 +46,7 @@ class Situation:
     replicas: int = 3
     shortage: ReplicaShortage = field(default_factory=ReplicaShortage)  # read only if the fault takes a store away
     now: float = 0.0
+    far_side: Sequence[ContainerFacts] = ()  # of a cut between two
     extra: Mapping[str, str] = field(default_factory=dict)
 
 

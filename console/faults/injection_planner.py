@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+from functools import partial
 from typing import Any
 
 from console.model.cluster import Cluster
@@ -26,7 +27,7 @@ from .lab_control import LabControl
 from .pd.slow_store_eviction import WARNING, plan_release
 from .platform import get_platform
 from .replica_shortage import ReplicaShortage
-from .target_selection import RegionHolders, SelectorError, parse_region, select_targets
+from .target_selection import RegionHolders, SelectorError, parse_region, select_sides, select_targets
 
 CALL_AFTER_GRACE_S = 20.0  # for killing the process, starting it again and seeing that
 
@@ -55,16 +56,17 @@ class InjectionPlanner:
         slows_store = kind.slows_store and any(t.role is not Role.PD for t in situation.targets)
         refused = guard.find_refusal(situation)
         if refused is None:
-            order = Order("preview", situation.params, situation.duration_s, situation.containers)
+            order = Order("preview", situation.params, situation.duration_s, situation.containers, situation.far_side)
             try:
                 undos = [await kind.plan(self._lab.at_host(t.host), t, order) for t in situation.targets]
             except PlatformError as error:
                 refused = Refusal("NOT_HERE", str(error))
         reverts = dict.fromkeys(kind.describe_revert(u) for u in undos)  # many targets may share one sentence
+        far_side = ", ".join(c.service for c in situation.far_side)
         return Preview(
             kind=request.kind,
             targets=tuple(_freeze_target(t) for t in situation.targets),
-            mechanism=kind.spec.mechanism,
+            mechanism=f"{kind.spec.mechanism}: {far_side}" if far_side else kind.spec.mechanism,
             signature=kind.predict_signs(cluster, [t.service for t in situation.targets], situation.params),
             quorum=guard.describe_quorum_effect(situation),
             expires_s=_choose_lifetime_s(situation),
@@ -76,6 +78,9 @@ class InjectionPlanner:
 
     async def _predict_effect(self, situation: Situation) -> Effect:
         """Return the effect on the target that will feel it least. Raises PlatformError."""
+        stores = sum(c.role is Role.STORE for c in situation.containers)
+        if situation.fault.kind == FaultWord.SHUFFLE_REGION and stores <= situation.replicas:
+            return Effect(f"No effect is to be expected: each of the {stores} stores holds every region.", False)
         effects = []
         for target in situation.targets:
             is_stress = situation.fault.kind == FaultWord.CPU_STRESS
@@ -137,7 +142,18 @@ class InjectionPlanner:
             control.journal.list_live(),
             self._lab.read_replica_count(),
         )
-        targets = select_targets(request.selector, containers, cluster, kind.spec.targets, rng, region_holders)
+        select = partial(
+            select_targets,
+            containers=containers,
+            cluster=cluster,
+            roles=kind.spec.targets,
+            rng=rng,
+            region_holders=region_holders,
+        )
+        is_two_sided = request.kind == FaultWord.CUT_BETWEEN
+        targets, far_side = (
+            select_sides(request.selector, containers, select) if is_two_sided else (select(request.selector), [])
+        )
         if len(self._lab.hosts) > 1 and targets:  # what one host can do another may not
             availability = await control.check_availability(request.kind, {t.host for t in targets})
         defaults = {p.name: p.default for p in kind.spec.params}
@@ -161,6 +177,7 @@ class InjectionPlanner:
             replicas=replicas,
             shortage=await self._lab.find_replica_shortage() if takes_store_away else ReplicaShortage(),
             now=now,
+            far_side=far_side,
         )
 
     async def _look_up_selector(self, selector: str) -> RegionHolders | None:
@@ -171,7 +188,9 @@ class InjectionPlanner:
         return None if region is None else await self._lab.find_region_stores(region)
 
     async def _plan_injection(self, kind: FaultKind[Any], situation: Situation, target: ContainerFacts) -> Injection:
-        order = Order(self._lab.create_id(), situation.params, situation.duration_s, situation.containers)
+        order = Order(
+            self._lab.create_id(), situation.params, situation.duration_s, situation.containers, situation.far_side
+        )
         undo = await kind.plan(self._lab.at_host(target.host), target, order)
         if kind.slows_store and target.role is not Role.PD:
             undo = {**undo, **await plan_release(self._lab)}

@@ -51,6 +51,7 @@ class Order:
     params: Mapping[str, float]
     duration_s: float
     others: Sequence[ContainerFacts] = ()
+    far_side: Sequence[ContainerFacts] = ()  # of a cut between two
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,7 +124,10 @@ class FaultKind(ABC, Generic[LabT]):
 
 
 def list_cut_off(word: str, target: ContainerFacts, order: Order) -> list[ContainerFacts]:
-    """Return the containers that a partial cut parts its target from: PD, the clients, or the others of its role."""
+    """Return the containers that a partial cut parts its target from: PD, the clients, the far side, or the others
+    of its role."""
+    if order.far_side:
+        return list(order.far_side)
     role = _ROLE_BY_CUT.get(word, target.role)
     return [other for other in order.others if other.role is role and other.id != target.id]
 

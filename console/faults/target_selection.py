@@ -15,6 +15,7 @@
     random:store, random:pd:2       one store, two PD members
     all, all-stores, all-pd   every one of them that the fault can target
     majority                  a random majority of them
+    tikv0~tikv1, zone:a~zone:b      the two sides of `cut-between`
 
 Random choices use the given generator: the same seed and the same cluster give the same targets.
 """
@@ -43,6 +44,7 @@ from console.tikv.names import (
     REGION_PATTERN,
     ROLES_BY_GROUP,
     SHARE_PATTERN,
+    SIDES_PATTERN,
     WHOLE_PD,
 )
 
@@ -83,6 +85,8 @@ def select_targets(
     returned, or, as its second item, the hottest store. Raises SelectorError.
     """
     text = selector.strip()
+    if SIDES_PATTERN.fullmatch(text):
+        raise SelectorError(f"{text}: only cut-between has two sides")
     if text == "majority":
         fitting = [c for c in containers if c.role in roles]
         text = f"random:{len(fitting) // 2 + 1}"
@@ -112,6 +116,22 @@ def select_targets(
         return [c for c in fitting if c.role in ROLES_BY_GROUP[text]]
     named = _find_by_role(text, cluster, ordered)
     return [c for c in ordered if c.service in named]
+
+
+def select_sides(
+    selector: str, containers: Containers, select: Callable[[str], list[ContainerFacts]]
+) -> tuple[list[ContainerFacts], list[ContainerFacts]]:
+    """Return the two sides of a cut. Where only one is named, the other is the next store. Raises SelectorError."""
+    if (sides := SIDES_PATTERN.fullmatch(selector.strip())) is None:
+        near = select(selector)
+        stores = sorted((c for c in containers if c.role is Role.STORE), key=lambda c: natural_sort_key(c.service))
+        start = stores.index(near[-1]) if near and near[-1] in stores else 0
+        far = [c for c in stores[start:] + stores[:start] if c.running and c not in near][:1]
+    else:
+        near, far = select(sides["near"]), select(sides["far"])
+    if near and (not far or any(c in near or c.role is not Role.STORE for c in far)):
+        raise SelectorError(f"{selector}: the far side must be other stores, as in tikv0~tikv1 or zone:a~zone:b")
+    return near, far
 
 
 def _select_names(text: str, containers: Containers, fitting: Containers) -> list[ContainerFacts]:

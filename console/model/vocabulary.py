@@ -87,6 +87,9 @@ class Symptom(StrEnum):
     LEADER_UNSTABLE = "leader-unstable"  # it keeps changing although the members answer
     SCHEDULING_STOPPED = "scheduling-stopped"
     STORE_LIMITED = "store-limited"  # a limit lets PD move almost no regions to or from the store
+    LEADERS_SHUFFLED = "leaders-shuffled"  # by a scheduler that is meant for tests, as are the next two
+    REGIONS_SHUFFLED = "regions-shuffled"
+    REGIONS_MERGED = "regions-merged"
     UNPLACED = "unplaced"  # regions lack a replica that no store may take, although all stores are up
     # the workload
     STALLED = "stalled"
@@ -145,6 +148,9 @@ class FaultWord(StrEnum):
     BUSY_HOST = "busy-host"  # the machine that all components share is short of CPU or disk time: no fault of theirs
     UNSTABLE_LEADER = "unstable-leader"  # PD's leader keeps changing
     INCONSISTENCY = "inconsistency"  # a write was lost, or a read was stale
+    SHUFFLE_LEADER = "shuffle-leader"
+    SHUFFLE_REGION = "shuffle-region"
+    RANDOM_MERGE = "random-merge"
     # These can be injected, but no diagnosis uses them: SAME_AS names the word that a correct diagnosis uses instead.
     CORRUPT = "corrupt"
     DUPLICATE = "duplicate"
@@ -155,6 +161,7 @@ class FaultWord(StrEnum):
     DUPLICATE_STORE = "duplicate-store"
     CORRUPT_RECORD = "corrupt-record"
     CLOCK_SKEW = "clock-skew"
+    CUT_BETWEEN = "cut-between"
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,6 +231,12 @@ SAME_AS: Mapping[str, SameAs] = MappingProxyType(
             "the Date header of its answers differs from that of the other components",
             unseen=True,
         ),
+        FaultWord.CUT_BETWEEN: SameAs(
+            FaultWord.ISOLATE_PEERS,
+            "both sides report a lost peer, and every region keeps its majority by a third store that reaches both",
+            "only the two sides count failed Raft messages, each to the other (tikv_server_report_failure_msg_total)",
+            unseen=True,
+        ),
     }
 )
 
@@ -244,8 +257,16 @@ def is_correct_diagnosis(diagnosed: str, injected: str) -> bool:
     return diagnosed in (injected, find_answer_word(injected), ALSO_CORRECT.get(injected, injected))
 
 
+# PD's schedulers for tests, by the fault that adds each: its name, and the symptom that it is.
+SHUFFLES: Mapping[FaultWord, tuple[str, Symptom]] = MappingProxyType(
+    {
+        FaultWord.SHUFFLE_LEADER: ("shuffle-leader-scheduler", Symptom.LEADERS_SHUFFLED),
+        FaultWord.SHUFFLE_REGION: ("shuffle-region-scheduler", Symptom.REGIONS_SHUFFLED),
+        FaultWord.RANDOM_MERGE: ("random-merge-scheduler", Symptom.REGIONS_MERGED),
+    }
+)
 # Faults that are injected through one member and affect PD as a whole.
-PD_WIDE_FAULTS = frozenset((FaultWord.SCHEDULING_STOPPED, FaultWord.PLACEMENT_CONFLICT))
+PD_WIDE_FAULTS = frozenset((FaultWord.SCHEDULING_STOPPED, FaultWord.PLACEMENT_CONFLICT, *SHUFFLES))
 
 
 def is_usually_invisible(injected: str) -> bool:

@@ -10,7 +10,7 @@ from console.faults.fault_catalogue import FAULTS
 from console.model.component import Role
 from console.model.fault import Fault, Injection, InjectionRequest, Refusal, Target
 from console.model.view import FaultEntry, View
-from console.model.vocabulary import FaultWord, is_usually_invisible
+from console.model.vocabulary import PD_WIDE_FAULTS, FaultWord, is_usually_invisible
 
 HIDDEN_SOURCES = ("detected", "diagnosis")  # sources of timeline events that reveal the fault
 GAME_MASTER = "game-master"
@@ -18,9 +18,7 @@ HIDDEN_NAME = "hidden"
 MAX_TRIES = 5
 RANDOM_SELECTOR = "random"
 # Their signs are only in PD's configuration, or need another event to appear: an audience would see nothing.
-_UNPLAYABLE_FAULTS = frozenset(
-    (FaultWord.SCHEDULING_STOPPED, FaultWord.STORE_LIMIT, FaultWord.PLACEMENT_CONFLICT, FaultWord.DNS)
-)
+_UNPLAYABLE_FAULTS = frozenset((*PD_WIDE_FAULTS, FaultWord.STORE_LIMIT, FaultWord.DNS))
 GAME_MASTER_SPEC = Fault(
     kind=GAME_MASTER,
     family="composite",

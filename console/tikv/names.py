@@ -37,6 +37,7 @@ REGION_PATTERN = re.compile(r"(?P<which>stores?)-of-region:(?P<id>.*)")
 PLACE_PATTERN = re.compile(r"(?P<kind>host|zone):(?P<place>\S+)")
 ANY_PLACE = "any"  # `host:any`: all that runs on one host, chosen at random
 NAMES_PATTERN = re.compile(r"(?=.*[*?,])[\w.*?,\s-]+")  # `tikv*`, `tikv0,tikv1`
+SIDES_PATTERN = re.compile(r"(?P<near>[^~]+)~(?P<far>[^~]+)")  # of a cut between two
 LABEL_PATTERN = re.compile(r"(?P<key>[^=\s]+)\s*=\s*(?P<value>.*)")
 
 
@@ -53,6 +54,7 @@ def is_open_selector(text: str) -> bool:
             PLACE_PATTERN,
             LABEL_PATTERN,
             NAMES_PATTERN,
+            SIDES_PATTERN,
         )
     )
 

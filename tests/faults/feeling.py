@@ -147,6 +147,13 @@ async def _is_evicted(s: InjectedFault) -> bool:
     return here and str(await s.bed.find_store_id(s.target)) in told["evicted"]["store-id-ranges"]
 
 
+def _build_scheduler_check(name: str) -> Callable[[InjectedFault], Awaitable[bool]]:
+    async def look(s: InjectedFault) -> bool:
+        return name in (await s.bed.read_pd_state())["schedulers"] and name not in s.told["schedulers"]
+
+    return look
+
+
 async def _is_scheduling_stopped(s: InjectedFault) -> bool:
     told = await s.bed.read_pd_state()
     return told["schedule"] == s.told["schedule"] and any(
@@ -208,6 +215,7 @@ EFFECT_CHECKS: dict[str, Callable[[InjectedFault], Awaitable[bool]]] = {
     "isolate-peers": _build_cut_check(_list_peers),
     "isolate-clients": _build_cut_check(lambda _: (LOAD,)),
     "one-way": _build_cut_check(_list_peers, "I"),
+    "cut-between": _build_cut_check(lambda s: (STORES[(STORES.index(s.target) + 1) % len(STORES)],)),
     "loss": _build_rule_check(r"-A CHX-ID-I .*--probability 0\.(3|29999).* -j DROP"),
     "latency": _is_delayed,
     "reorder": _is_delayed,
@@ -225,6 +233,10 @@ EFFECT_CHECKS: dict[str, Callable[[InjectedFault], Awaitable[bool]]] = {
     "eviction": _is_evicted,
     "scheduling-stopped": _is_scheduling_stopped,
     "store-limit": _has_store_limit,
+    **{
+        word: _build_scheduler_check(f"{word}-scheduler")
+        for word in ("shuffle-leader", "shuffle-region", "random-merge")
+    },
     "placement-conflict": _has_conflicting_rule,
     "missing-label": _has_lost_label,
     "duplicate-store": _has_duplicate_store,

@@ -1,4 +1,4 @@
-"""Detector of what PD was told: to schedule nothing, to spare a store, to evict leaders, to place too many."""
+"""Detector of what PD was told: to schedule nothing, to spare a store, to evict or shuffle, to place too many."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from console.detect.ledger import Detector, Ledger
 from console.model.cluster import Cluster
 from console.model.finite_number import parse_whole, read_finite
 from console.model.standing_trouble import may_be_held
-from console.model.vocabulary import FaultWord, Symptom
+from console.model.vocabulary import SHUFFLES, FaultWord, Symptom
 from console.tikv.names import WHOLE_PD
 
 SCHEDULE_LIMITS = ("leader-schedule-limit", "region-schedule-limit", "replica-schedule-limit")
@@ -23,7 +23,10 @@ _EVICTION_PATTERN = re.compile(r"^evict-leader-scheduler \{evict leader: from st
 class PdConfigDetector(Detector):
     """Detector over PD's configuration, schedulers and placement rules."""
 
-    raises = (Symptom.SCHEDULING_STOPPED, Symptom.STORE_LIMITED, Symptom.EVICTED, Symptom.UNPLACED)
+    raises = (
+        *(Symptom.SCHEDULING_STOPPED, Symptom.STORE_LIMITED, Symptom.EVICTED, Symptom.UNPLACED),
+        *(symptom for _, symptom in SHUFFLES.values()),
+    )
 
     def __init__(self) -> None:
         self._highest_rates: dict[tuple[int, str], float] = {}  # by store id, and add-peer or remove-peer
@@ -43,6 +46,11 @@ class PdConfigDetector(Detector):
             )
         else:
             ledger.clear(Symptom.SCHEDULING_STOPPED, WHOLE_PD, cluster.t)
+        for fault, (scheduler, symptom) in SHUFFLES.items():
+            if scheduler in cluster.schedulers:
+                ledger.report(symptom, WHOLE_PD, cluster.t, fault=fault)
+            else:
+                ledger.clear(symptom, WHOLE_PD, cluster.t)
         limits, evicted = _read_part(schedule, "store-limit"), self._list_evicted(cluster)
         for name, store in cluster.stores.items():
             if store.pd is not None and store.pd.id in evicted:

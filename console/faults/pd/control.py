@@ -10,7 +10,7 @@ from console.faults.lab import Lab
 from console.model.component import Role
 from console.model.fault import Availability
 from console.model.platform import PlatformError
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import SHUFFLES, FaultWord
 from console.observe.container_facts import ContainerFacts
 from console.tikv.address import PD_PORT
 
@@ -119,10 +119,55 @@ class Eviction(_ControlPlaneFault):
         return f"DELETE /schedulers/{_EVICT_SCHEDULER}-{undo['store']}"
 
 
+class Shuffle(_ControlPlaneFault):
+    """A fault that adds one of PD's schedulers for tests, which move or merge regions at random."""
+
+    def __init__(self, word: FaultWord) -> None:
+        self._scheduler = SHUFFLES[word][0]
+        super().__init__(FAULTS[word].done_by(f"POST /schedulers {self._scheduler}"))
+
+    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
+        if self._scheduler in await list_schedulers(lab):
+            raise PlatformError(f"PD runs {self._scheduler} already")
+        return build_undo(target)
+
+    async def apply(self, lab: Lab, undo: Undo) -> None:
+        await pd_admin.ask(lab, "POST", "/schedulers", {"name": self._scheduler})
+
+    async def check_effect(self, lab: Lab, undo: Undo) -> str:
+        if self._scheduler not in await list_schedulers(lab):
+            raise NoEffect(f"PD does not list {self._scheduler}")
+        return f"PD runs {self._scheduler}"
+
+    async def find_end(self, lab: Lab, undo: Undo) -> str:
+        return await find_lost_effect(self, lab, undo)
+
+    async def revert(self, lab: Lab, undo: Undo) -> None:
+        if self._scheduler in await list_schedulers(lab):
+            try:
+                await pd_admin.ask(lab, "DELETE", f"/schedulers/{self._scheduler}")
+            except PlatformError as error:
+                if not error.missing:
+                    raise
+
+    async def verify(self, lab: Lab, undo: Undo) -> list[Check]:
+        removed = self._scheduler not in await list_schedulers(lab)
+        return [Check(removed, f"PD {'no longer' if removed else 'still'} runs {self._scheduler}", final=removed)]
+
+    def describe_revert(self, undo: Undo) -> str:
+        lasting = "; merged regions stay merged" if self.spec.kind == FaultWord.RANDOM_MERGE else ""
+        return f"DELETE /schedulers/{self._scheduler}{lasting}"
+
+
+async def list_schedulers(lab: Lab) -> list[str]:
+    """Return the names of PD's schedulers. Raises PlatformError."""
+    names = await pd_admin.ask(lab, "GET", "/schedulers")
+    return names if isinstance(names, list) else []
+
+
 async def list_evicted_stores(lab: Lab) -> set[int]:
     """Return the stores whose leaders are being evicted, from the scheduler's own list; empty where it does not run."""
-    names = await pd_admin.ask(lab, "GET", "/schedulers")
-    if not isinstance(names, list) or _EVICT_SCHEDULER not in names:
+    if _EVICT_SCHEDULER not in await list_schedulers(lab):
         return set()
     try:
         config = await pd_admin.ask(lab, "GET", f"/scheduler-config/{_EVICT_SCHEDULER}/list")
@@ -217,4 +262,10 @@ class StoreLimit(_ControlPlaneFault):
         return f"POST /store/{undo['store']}/limit with {undo['before']}"
 
 
-CONTROL_PLANE_KINDS: tuple[FaultKind[Lab], ...] = (LeaderTransfer(), Eviction(), SchedulingStopped(), StoreLimit())
+CONTROL_PLANE_KINDS: tuple[FaultKind[Lab], ...] = (
+    LeaderTransfer(),
+    Eviction(),
+    SchedulingStopped(),
+    StoreLimit(),
+    *map(Shuffle, SHUFFLES),
+)

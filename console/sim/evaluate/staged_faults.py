@@ -12,7 +12,7 @@ from functools import partial
 from random import Random
 
 from console.model.component import natural_sort_key
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import SHUFFLES, FaultWord
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.network.netns import Rule
 from console.sim.physics.pd.member import PdMember
@@ -27,6 +27,7 @@ from .staged_changes import (
     add_placement_conflict,
     build_disk_act,
     build_load_act,
+    build_shuffle_act,
     build_start,
     combine_undos,
     discard_result,
@@ -256,6 +257,9 @@ ACT_BY_NAME: dict[str, Act] = {
     FaultWord.ISOLATE_PD: _build_isolation("both", _is_pd_member),
     FaultWord.ISOLATE_PEERS: _build_isolation("both", _is_other_peer),
     FaultWord.ISOLATE_CLIENTS: isolate_clients,
+    FaultWord.CUT_BETWEEN: _build_helper_act(
+        lambda w, t, _s: ["drop", "both", _list_addresses(w, lambda c: _is_other_peer(t, c)).split(",")[0]]
+    ),
     FaultWord.ONE_WAY: block_one_direction,
     FaultWord.LOSS: _build_helper_act(lambda _w, _t, s: ["loss", "both", "30" if s >= 1 else "10"]),
     FaultWord.LATENCY: _build_helper_act(
@@ -280,6 +284,7 @@ ACT_BY_NAME: dict[str, Act] = {
     FaultWord.EVICTION: evict_leaders,
     FaultWord.SCHEDULING_STOPPED: stop_scheduling,
     FaultWord.STORE_LIMIT: limit_store_moves,
+    **{word: build_shuffle_act(scheduler) for word, (scheduler, _) in SHUFFLES.items()},
     FaultWord.PLACEMENT_CONFLICT: add_placement_conflict,
     FaultWord.MISSING_LABEL: remove_labels,
     FaultWord.DUPLICATE_STORE: do_nothing,  # PD refuses it before it has any effect

@@ -48,6 +48,7 @@ class PdOrders:
 
     def __init__(self) -> None:
         self.evicted: list[int] = []
+        self.shuffles: list[str] = []
         self.limited: dict[str, tuple[float, float]] = {}
         self.rates: dict[str, dict[str, float]] = {}
         self.rules: list[dict[str, Any]] = []  # beside PD's own
@@ -155,7 +156,7 @@ def _answer_query(path: str) -> Answer:
         "/leader": _build_member(THIS_MEMBER.leader),
         "/stats/region": {"count": REGION_COUNT, "store_leader_count": {str(i): led.count(i) for i in set(led)}},
         "/operators": [],
-        "/schedulers": [*balance, *([EVICT_SCHEDULER] if THIS_MEMBER.told.evicted else [])],
+        "/schedulers": [*balance, *THIS_MEMBER.told.shuffles, *([EVICT_SCHEDULER] if THIS_MEMBER.told.evicted else [])],
         "/config/schedule": {**SCHEDULE_LIMITS, "max-store-down-time": "30m0s"},
         "/stores/limit": {
             str(i): {**STORE_RATES, **THIS_MEMBER.told.rates.get(str(i), {})} for i in THIS_MEMBER.stores
@@ -181,6 +182,11 @@ def _transfer_leader(to: str) -> Answer:
 def _evict_leaders(store: int) -> Answer:
     THIS_MEMBER.told.evicted = sorted({*THIS_MEMBER.told.evicted, store})
     return 200, "The scheduler has been applied to the store."
+
+
+def _set_shuffle(name: str, runs: bool) -> Answer:
+    THIS_MEMBER.told.shuffles = [s for s in THIS_MEMBER.told.shuffles if s != name] + [name] * runs
+    return 200, None
 
 
 def _stop_eviction(store: int) -> Answer:
@@ -219,7 +225,14 @@ def _change_labels(store: str, changed: dict[str, str | None]) -> Answer:
 
 ORDERS: list[tuple[str, str, Callable[[str, Any], Answer]]] = [
     ("POST", r"/leader/transfer/(\w+)", lambda to, _: _transfer_leader(to)),
-    ("POST", r"/schedulers()", lambda _, body: _evict_leaders(int(body["store_id"]))),
+    (
+        "POST",
+        r"/schedulers()",
+        lambda _, body: (
+            _evict_leaders(int(body["store_id"])) if "store_id" in body else _set_shuffle(body["name"], True)
+        ),
+    ),
+    ("DELETE", r"/schedulers/((?:shuffle|random)-.*)", lambda name, _: _set_shuffle(name, False)),
     ("DELETE", rf"/schedulers/{EVICT_SCHEDULER}-(\d+)", lambda store, _: _stop_eviction(int(store))),
     ("POST", r"/config\?ttlSecond=(\d+)", lambda seconds, body: _set_limits(int(seconds), body)),
     ("POST", r"/config/rule()", lambda _, rule: _add_rule(rule)),

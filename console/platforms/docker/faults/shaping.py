@@ -235,6 +235,7 @@ SHAPING_KINDS: tuple[NamespaceFault, ...] = (
     Cut(FAULTS[FaultWord.ISOLATE_PEERS].done_by(_DROP.format("the other stores (or PD members)"))),
     Cut(FAULTS[FaultWord.ISOLATE_CLIENTS].done_by(_DROP.format("the load generator"))),
     Cut(FAULTS[FaultWord.ONE_WAY].done_by("iptables DROP of one direction between the target and its peers")),
+    Cut(FAULTS[FaultWord.CUT_BETWEEN].done_by("iptables DROP in the target's namespace, to and from the far side")),
     PacketLoss(),
     Latency(),
     Reorder(),

@@ -322,6 +322,7 @@ CHAOS_KINDS: tuple[ChaosFault, ...] = (
     PodCut(FAULTS[FaultWord.ISOLATE_PEERS].done_by("Chaos Mesh partition, from the others of its kind")),
     PodCut(FAULTS[FaultWord.ISOLATE_CLIENTS].done_by("Chaos Mesh partition, from the load generators")),
     PodCut(FAULTS[FaultWord.ONE_WAY].done_by("Chaos Mesh partition in one direction")),
+    PodCut(FAULTS[FaultWord.CUT_BETWEEN].done_by("Chaos Mesh partition, from the far side")),
     PodNetem(FAULTS[FaultWord.LOSS].done_by("Chaos Mesh netem: loss, on the way out")),
     PodNetem(
         FAULTS[FaultWord.LATENCY].done_by(

@@ -188,7 +188,22 @@ class Scheduling:
             started = self._drain_store(desc, store, min(free, EVICTION_BATCH))
             if started:
                 return started
+        if self._is_running("shuffle-leader-scheduler") and self._shuffle_leader():
+            return 1
         return self._balance_leaders() if self._is_running("balance-leader-scheduler") else 0
+
+    def _shuffle_leader(self) -> bool:
+        """Move the leader of a random region to a random follower."""
+        region = self.kernel.chance("shuffle").choice(list(self.raft.regions.values()))
+        to = [
+            m.id
+            for m in self._list_targets()
+            if m.id in region.peers and m.id not in (region.reported, *region.pending)
+        ]
+        if not to or region.id in self.operators:
+            return False
+        self.transfer_leader(region, self.kernel.chance("shuffle").choice(to), "shuffle-leader")
+        return True
 
     def _list_evictions(self) -> Iterable[tuple[str, int]]:
         if self._is_running("evict-stopping-store-scheduler"):
