@@ -8,7 +8,7 @@ from typing import Any
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
 _Field = descriptor_pb2.FieldDescriptorProto
-_SCALARS = {
+_SCALAR_TYPES = {
     "bool": _Field.TYPE_BOOL,
     "bytes": _Field.TYPE_BYTES,
     "string": _Field.TYPE_STRING,
@@ -26,8 +26,8 @@ def build_messages(schema: Mapping[str, str]) -> dict[str, Any]:
             kind = written.removesuffix("[]")
             label = _Field.LABEL_OPTIONAL if kind == written else _Field.LABEL_REPEATED
             field = message.field.add(name=name, number=int(number), label=label)
-            field.type = _SCALARS.get(kind, _Field.TYPE_MESSAGE)
-            if kind not in _SCALARS:
+            field.type = _SCALAR_TYPES.get(kind, _Field.TYPE_MESSAGE)
+            if kind not in _SCALAR_TYPES:
                 field.type_name = f".{kind}"
     pool = descriptor_pool.DescriptorPool()
     pool.Add(file)

@@ -7,8 +7,11 @@ its first line of input, and writes a `CheckState` a second. When its input ends
 from __future__ import annotations
 
 import asyncio
+import shutil
 import subprocess
+import time
 from collections.abc import AsyncIterator
+from datetime import timedelta
 from pathlib import Path
 
 import msgspec
@@ -17,13 +20,14 @@ from console.faults.lab import Lab
 from console.faults.watchdog_process import open_log
 from console.model.consistency import CheckState
 from console.model.own_process import build_own_command, build_own_environment
-from console.settings import Settings
+from console.settings import RecordSettings, Settings
 from console.storage import Database
 from console.storage.check_keys import list_abandoned_keys
 
 HISTORY_FOLDER = "histories"
 MAX_LINE_BYTES = 1 << 20
 REMOVE_TIMEOUT_S = 60.0
+IN_USE_S = 600.0  # a history that was written since then may belong to a check that runs
 
 
 class CheckOrder(msgspec.Struct, frozen=True):
@@ -100,6 +104,19 @@ class RecorderProcess:
         finally:
             pipe.close()
             self.stop()
+
+
+def remove_old_histories(database: Path, settings: RecordSettings) -> None:
+    """Remove the histories that are older, or together larger, than flight records may be. Raises OSError."""
+    kept_bytes = 0
+    for folder in sorted((database.parent / HISTORY_FOLDER).glob("*/"), reverse=True):
+        files = [path.stat() for path in folder.iterdir()]
+        kept_bytes += sum(file.st_size for file in files)
+        age_s = time.time() - max(file.st_mtime for file in [folder.stat(), *files])
+        if age_s > timedelta(days=settings.days).total_seconds() or (
+            kept_bytes > settings.total_megabytes * 1_000_000 and age_s > IN_USE_S
+        ):
+            shutil.rmtree(folder)
 
 
 async def remove_abandoned_keys(lab: Lab, db: Database, settings: Settings) -> list[tuple[str, bool]]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import re
 import time
 from collections import Counter
 from collections.abc import Callable
@@ -24,7 +25,7 @@ from console.tikv.raw_client import RawClient, RawResult
 from .checker import check_history
 from .keys import RETRY_S, format_prefix
 
-GROUPS = 3  # of clients; each works on every third range
+CLIENT_GROUPS = 3  # each works on every third range
 BEAT_S = CLIENTS / 100  # between two requests of a client
 MAX_JITTER_S = 0.004
 MAX_OPERATIONS = 500_000  # of one check, which keeps them all
@@ -157,7 +158,7 @@ class Recorder:
             self.longest_gap_s = max(self.longest_gap_s, self._now() - min(part.written_at for part in self._ranges))
 
     async def _run_client(self, client: int) -> None:
-        ranges = self._ranges[client % GROUPS :: GROUPS]
+        ranges = self._ranges[client % CLIENT_GROUPS :: CLIENT_GROUPS]
         while not self._is_stopping and self.endings.total() < MAX_OPERATIONS:
             await asyncio.sleep(BEAT_S - time.monotonic() % BEAT_S + self._random.uniform(0, MAX_JITTER_S))
             part = ranges[int(time.monotonic() / BEAT_S) % len(ranges)]
@@ -178,7 +179,7 @@ class Recorder:
     async def _read(self, client: int, part: _Range, key: _Key, *, is_final: bool = False) -> bool:
         operation = self._begin(client, key, "read", None)
         is_stale = self.stale_reads and not is_final
-        revisits = not (is_final or is_stale) and client < GROUPS and time.monotonic() > part.revisited_at
+        revisits = not (is_final or is_stale) and client < CLIENT_GROUPS and time.monotonic() > part.revisited_at
         if key.model is Model.SET:
             result = await self._client.scan(key.stored, SET_ELEMENTS * CLIENTS)
             value: Any = [_decode(k.removeprefix(key.stored)) for k in result.found[0]] if result.found else None
@@ -243,4 +244,4 @@ def _decode(stored: bytes | None) -> int | str | None:
     """Return the number that a client wrote. Anything else becomes a text, which no client ever wrote."""
     if stored is None:
         return None
-    return int(stored) if stored.isdigit() and len(stored) < 19 and stored[:1] != b"0" else repr(stored[:40])
+    return int(stored) if re.fullmatch(rb"[1-9][0-9]{0,17}", stored) else repr(stored[:40])

@@ -14,7 +14,7 @@ _STORE_OR_PD = (Role.STORE, Role.PD)
 _ANY_SERVER = (*_STORE_OR_PD, *PLAIN_ROLES)
 _DIRECTION_PARAM = Param("direction", 2, 0, 2, "", "0 into the target, 1 out of it, 2 both")
 
-_ALL = (
+_ALL_FAULTS = (
     Fault(
         kind=FaultWord.KILL,
         family="process",
@@ -465,4 +465,4 @@ _ALL = (
         momentary=True,
     ),
 )
-FAULTS: dict[str, Fault] = {fault.kind: fault for fault in _ALL}
+FAULTS: dict[str, Fault] = {fault.kind: fault for fault in _ALL_FAULTS}

@@ -31,7 +31,7 @@ END_PERIOD_S, END_TIMEOUT_S = 3.0, 3.0  # of the question whether a fault is sti
 NOT_BEGUN_REASON = "it had not been begun, so nothing was changed"
 REVERTED_ELSEWHERE = "another process has reverted it"
 Progress = Callable[[Revert], None]
-_OUTCOMES = {  # of the events that do not end a revert completely
+_OUTCOME_TABLE = {  # of the events that do not end a revert completely
     InjectionEvent.NOT_RECOVERED: Outcome.PARTIAL,
     InjectionEvent.NOT_CONFIRMED: Outcome.PARTIAL,
     InjectionEvent.REVERT_FAILED: Outcome.FAILED,
@@ -165,7 +165,7 @@ class _ResultRecorder:
     async def record(self, event: InjectionEvent, detail: str, verified: tuple[str, ...] = ()) -> Revert:
         """Write the result to the journal; the injection stays open while a late call may still take effect. Raises
         Overtaken."""
-        outcome = _OUTCOMES.get(event, Outcome.COMPLETE)
+        outcome = _OUTCOME_TABLE.get(event, Outcome.COMPLETE)
         detail = "; ".join(filter(None, (detail, self.remains)))
         left = get_landing_seconds(self.injection)
         is_final = event is not InjectionEvent.REVERT_POSTPONED

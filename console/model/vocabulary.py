@@ -258,7 +258,7 @@ def is_correct_diagnosis(diagnosed: str, injected: str) -> bool:
 
 
 # PD's schedulers for tests, by the fault that adds each: its name, and the symptom that it is.
-SHUFFLES: Mapping[FaultWord, tuple[str, Symptom]] = MappingProxyType(
+SHUFFLE_SCHEDULERS: Mapping[FaultWord, tuple[str, Symptom]] = MappingProxyType(
     {
         FaultWord.SHUFFLE_LEADER: ("shuffle-leader-scheduler", Symptom.LEADERS_SHUFFLED),
         FaultWord.SHUFFLE_REGION: ("shuffle-region-scheduler", Symptom.REGIONS_SHUFFLED),
@@ -266,7 +266,7 @@ SHUFFLES: Mapping[FaultWord, tuple[str, Symptom]] = MappingProxyType(
     }
 )
 # Faults that are injected through one member and affect PD as a whole.
-PD_WIDE_FAULTS = frozenset((FaultWord.SCHEDULING_STOPPED, FaultWord.PLACEMENT_CONFLICT, *SHUFFLES))
+PD_WIDE_FAULTS = frozenset((FaultWord.SCHEDULING_STOPPED, FaultWord.PLACEMENT_CONFLICT, *SHUFFLE_SCHEDULERS))
 
 
 def is_usually_invisible(injected: str) -> bool:

@@ -12,7 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from console.consistency.consent import count_ranges, preview_check
-from console.consistency.order import RecorderProcess, build_order, remove_abandoned_keys
+from console.consistency.order import RecorderProcess, build_order, remove_abandoned_keys, remove_old_histories
 from console.faults.watchdog_process import LOG_NAME
 from console.model.consistency import CheckPhase, CheckPreview, CheckRequest, CheckState, Verdict, format_counts
 from console.model.observation import CHECK, Observation
@@ -81,6 +81,7 @@ class CheckDesk:
             order = build_order(actor.lab, actor.db.path, components.settings, run, parts)
             order = replace(order, zero=clock.zero, speed=clock.speed, stale_reads=request.stale_reads)
             await actor.record_action("check", id=run, ranges=parts, **msgspec.structs.asdict(request))
+            await asyncio.to_thread(remove_old_histories, actor.db.path, components.settings.record)
             self._process = await asyncio.to_thread(RecorderProcess, order)
         except (PlatformError, OSError) as error:
             return f"the recorder did not start: {error}"

@@ -34,9 +34,9 @@ DEADLINE_S = 2.0
 ROUTE_PERIOD_S = 1.0  # between two questions to PD about one key
 SCAN_LIMIT = 1024
 # Before a write is proposed. `region_not_found` and `stale_command` also answer proposals that may yet be applied.
-_REFUSALS = ("not_leader", "key_not_in_region", "epoch_not_match", "store_not_match")
-_ANSWER = "1 region_error Error, 2 error string"
-_MESSAGES = build_messages({
+_REFUSING_ERRORS = ("not_leader", "key_not_in_region", "epoch_not_match", "store_not_match")
+_ANSWER_FIELDS = "1 region_error Error, 2 error string"
+_RAW_MESSAGES = build_messages({
     "Empty": "",
     "Epoch": "1 conf_ver uint64, 2 version uint64",
     "Peer": "1 id uint64, 2 store_id uint64",
@@ -46,16 +46,16 @@ _MESSAGES = build_messages({
     "Context": "1 region_id uint64, 2 region_epoch Epoch, 3 peer Peer, 17 stale_read bool",
     "Pair": "2 key bytes, 3 value bytes",
     "RawGet": "1 context Context, 2 key bytes",
-    "RawGetAnswer": f"{_ANSWER}, 3 value bytes, 4 not_found bool",
+    "RawGetAnswer": f"{_ANSWER_FIELDS}, 3 value bytes, 4 not_found bool",
     "RawPut": "1 context Context, 2 key bytes, 3 value bytes, 6 for_cas bool",
-    "RawPutAnswer": _ANSWER,
+    "RawPutAnswer": _ANSWER_FIELDS,
     "RawCompareAndSwap": "1 context Context, 2 key bytes, 3 value bytes, 4 previous_not_exist bool,"
                          "5 previous_value bytes",
-    "RawCompareAndSwapAnswer": f"{_ANSWER}, 3 succeed bool, 4 previous_not_exist bool, 5 previous_value bytes",
+    "RawCompareAndSwapAnswer": f"{_ANSWER_FIELDS}, 3 succeed bool, 4 previous_not_exist bool, 5 previous_value bytes",
     "RawScan": "1 context Context, 2 start_key bytes, 3 limit uint64, 4 key_only bool, 7 end_key bytes",
     "RawScanAnswer": "1 region_error Error, 2 kvs Pair[]",
     "RawBatchDelete": "1 context Context, 2 keys bytes[], 4 for_cas bool",
-    "RawBatchDeleteAnswer": _ANSWER,
+    "RawBatchDeleteAnswer": _ANSWER_FIELDS,
 })  # fmt: skip
 
 
@@ -224,7 +224,7 @@ class RawClient:
             _try_next_peer(region, store)
             return RawResult(Ending.NOT_DONE, error=str(error)), None
         self.sent[name] += 1
-        request, reply = _MESSAGES[method], _MESSAGES[f"{method}Answer"]
+        request, reply = _RAW_MESSAGES[method], _RAW_MESSAGES[f"{method}Answer"]
         try:
             async with asyncio.timeout(DEADLINE_S):
                 call = UnaryUnaryMethod(channel, f"/tikvpb.Tikv/{method}", request, reply)
@@ -276,7 +276,7 @@ def _read_refusal(refusal: Any, region: Region, store: int, name: str) -> RawRes
         region.leader = hinted
     else:
         _try_next_peer(region, store)
-    ending = Ending.NOT_DONE if any(map(refusal.HasField, _REFUSALS)) else Ending.UNKNOWN
+    ending = Ending.NOT_DONE if any(map(refusal.HasField, _REFUSING_ERRORS)) else Ending.UNKNOWN
     return RawResult(ending, name, error=f"{name}: {refusal.message[:200] or 'a region error'}")
 
 

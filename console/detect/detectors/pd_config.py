@@ -10,7 +10,7 @@ from console.detect.ledger import Detector, Ledger
 from console.model.cluster import Cluster
 from console.model.finite_number import parse_whole, read_finite
 from console.model.standing_trouble import may_be_held
-from console.model.vocabulary import SHUFFLES, FaultWord, Symptom
+from console.model.vocabulary import SHUFFLE_SCHEDULERS, FaultWord, Symptom
 from console.tikv.names import WHOLE_PD
 
 SCHEDULE_LIMITS = ("leader-schedule-limit", "region-schedule-limit", "replica-schedule-limit")
@@ -25,7 +25,7 @@ class PdConfigDetector(Detector):
 
     raises = (
         *(Symptom.SCHEDULING_STOPPED, Symptom.STORE_LIMITED, Symptom.EVICTED, Symptom.UNPLACED),
-        *(symptom for _, symptom in SHUFFLES.values()),
+        *(symptom for _, symptom in SHUFFLE_SCHEDULERS.values()),
     )
 
     def __init__(self) -> None:
@@ -46,7 +46,7 @@ class PdConfigDetector(Detector):
             )
         else:
             ledger.clear(Symptom.SCHEDULING_STOPPED, WHOLE_PD, cluster.t)
-        for fault, (scheduler, symptom) in SHUFFLES.items():
+        for fault, (scheduler, symptom) in SHUFFLE_SCHEDULERS.items():
             if scheduler in cluster.schedulers:
                 ledger.report(symptom, WHOLE_PD, cluster.t, fault=fault)
             else:

@@ -48,6 +48,7 @@ _OWN_DEFINITIONS = {
     FaultWord.PLANNED: "components were stopped in order, one after the other, and are running again",
     FaultWord.BUSY_HOST: "the machine that all components share is short of CPU or disk time; all are slow alike",
     FaultWord.UNSTABLE_LEADER: "PD's leader keeps changing, although its members answer",
+    FaultWord.INCONSISTENCY: "the consistency check found a lost write or a stale read (component data)",
     FaultWord.UNKNOWN: "no other word fits",
 }
 

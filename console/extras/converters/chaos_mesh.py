@@ -82,7 +82,7 @@ def add_chaos(
 
     `deadline_s`: their end, if a workflow sets one; `every_s`: the time until a kill is repeated up to that end.
     """
-    convert = _CONVERTERS.get(kind)
+    convert = _CONVERTER_BY_NAME.get(kind)
     if convert is None:
         spec.leave_out(f"no fault here is like {kind}; {LIST_OF_FAULTS}")
         return 0.0
@@ -214,7 +214,7 @@ def _convert_time_chaos(fault: ForeignFault) -> None:
     fault.convert_to(FaultWord.CLOCK_SKEW, offset=fault.fields.get_number("timeOffset", "s", -600))
 
 
-_CONVERTERS: dict[str, Callable[[ForeignFault], None]] = {
+_CONVERTER_BY_NAME: dict[str, Callable[[ForeignFault], None]] = {
     "PodChaos": _convert_pod_chaos,
     "NetworkChaos": _convert_network_chaos,
     "StressChaos": _convert_stress_chaos,

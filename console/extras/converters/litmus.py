@@ -76,7 +76,7 @@ def _read_variables(*owners: ForeignFields) -> ForeignFields:
 
 def _add_experiment(conversion: Conversion, name: str, variables: ForeignFields, engine: ForeignFields | None) -> None:
     """Add the fault of an experiment. `engine`: the specification that names the application under test."""
-    convert = _CONVERTERS.get(name)
+    convert = _CONVERTER_BY_NAME.get(name)
     if convert is None:
         instead = "a fault can target `host:NAME`" if name.startswith("node-") else LIST_OF_FAULTS
         variables.leave_out(f"no fault here is like {name}; {instead}")
@@ -194,7 +194,7 @@ def _convert_plainly(kind: FaultWord, fault: ForeignFault) -> None:
     fault.convert_to(kind)
 
 
-_CONVERTERS: dict[str, Callable[[ForeignFault], None]] = {
+_CONVERTER_BY_NAME: dict[str, Callable[[ForeignFault], None]] = {
     "pod-delete": _convert_pod_delete,
     "container-kill": _convert_container_kill,
     "pod-network-latency": _convert_latency,

@@ -32,13 +32,13 @@ def _add_proxy(conversion: Conversion, proxy: ForeignFields) -> None:
         ForeignFault(conversion, proxy, choice, None).convert_to(FaultWord.ISOLATE_CLIENTS)
     for toxic in proxy.open_list("toxics"):
         kind = toxic.get_text("type")
-        if kind not in _CONVERTERS:
+        if kind not in _CONVERTER_BY_NAME:
             toxic.leave_out(f"no fault here is like {kind}; {LIST_OF_FAULTS}")
             continue
         if conversion.faults:
             toxic.report("", f"toxics act at once: {IN_TURN}")
         toxic.ignore("name")
-        _CONVERTERS[kind](ForeignFault(conversion, toxic, choice, None), toxic.open_fields("attributes"))
+        _CONVERTER_BY_NAME[kind](ForeignFault(conversion, toxic, choice, None), toxic.open_fields("attributes"))
 
 
 def _convert_latency(fault: ForeignFault, attributes: ForeignFields) -> None:
@@ -61,7 +61,7 @@ def _convert_reset(fault: ForeignFault, _attributes: ForeignFields) -> None:
     fault.convert_to(FaultWord.ISOLATE_CLIENTS)
 
 
-_CONVERTERS: dict[str, Callable[[ForeignFault, ForeignFields], None]] = {
+_CONVERTER_BY_NAME: dict[str, Callable[[ForeignFault, ForeignFields], None]] = {
     "latency": _convert_latency,
     "bandwidth": _convert_bandwidth,
     "timeout": _convert_timeout,

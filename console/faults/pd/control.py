@@ -10,7 +10,7 @@ from console.faults.lab import Lab
 from console.model.component import Role
 from console.model.fault import Availability
 from console.model.platform import PlatformError
-from console.model.vocabulary import SHUFFLES, FaultWord
+from console.model.vocabulary import SHUFFLE_SCHEDULERS, FaultWord
 from console.observe.container_facts import ContainerFacts
 from console.tikv.address import PD_PORT
 
@@ -123,7 +123,7 @@ class Shuffle(_ControlPlaneFault):
     """A fault that adds one of PD's schedulers for tests, which move or merge regions at random."""
 
     def __init__(self, word: FaultWord) -> None:
-        self._scheduler = SHUFFLES[word][0]
+        self._scheduler = SHUFFLE_SCHEDULERS[word][0]
         super().__init__(FAULTS[word].done_by(f"POST /schedulers {self._scheduler}"))
 
     async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
@@ -267,5 +267,5 @@ CONTROL_PLANE_KINDS: tuple[FaultKind[Lab], ...] = (
     Eviction(),
     SchedulingStopped(),
     StoreLimit(),
-    *map(Shuffle, SHUFFLES),
+    *map(Shuffle, SHUFFLE_SCHEDULERS),
 )

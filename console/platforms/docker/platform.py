@@ -25,8 +25,8 @@ from .faults.resource import RESOURCE_KINDS
 from .faults.shaping import SHAPING_KINDS
 from .lab import DockerLab
 
-_SCHEMES = ("unix", "tcp", "http", "https", "ssh", "npipe", "http+unix")
-_MECHANISMS = {
+_ENGINE_SCHEMES = ("unix", "tcp", "http", "https", "ssh", "npipe", "http+unix")
+_PROCESS_MECHANISMS = {
     FaultWord.KILL: "docker kill (SIGKILL)",
     FaultWord.STOP: "docker stop (SIGTERM, then SIGKILL after the grace)",
     FaultWord.PAUSE: "docker pause (freezer)",
@@ -42,7 +42,7 @@ MISSING_KINDS: Mapping[str, str] = {
     FaultWord.CLOCK_SKEW: "all containers share the clock of their host; on Kubernetes, Chaos Mesh can do it"
 }
 KINDS: tuple[FaultKind[Any], ...] = (
-    *build_process_kinds(DockerLab.platform, _MECHANISMS),
+    *build_process_kinds(DockerLab.platform, _PROCESS_MECHANISMS),
     Partition(),
     *SHAPING_KINDS,
     *RESOURCE_KINDS,
@@ -61,7 +61,7 @@ class DockerPlatform(Platform[DockerLab]):
 
     def owns(self, address: str) -> bool:
         scheme, has_scheme, _ = address.partition("://")
-        return not has_scheme or "=" in scheme or scheme in _SCHEMES  # `HOST=ADDRESS` is one of several engines
+        return not has_scheme or "=" in scheme or scheme in _ENGINE_SCHEMES  # `HOST=ADDRESS` is one of several engines
 
     async def find_lab(self, wanted: WantedLab) -> DockerLab:
         return await search.find_lab(wanted)

@@ -12,7 +12,7 @@ from functools import partial
 from random import Random
 
 from console.model.component import natural_sort_key
-from console.model.vocabulary import SHUFFLES, FaultWord
+from console.model.vocabulary import SHUFFLE_SCHEDULERS, FaultWord
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.network.netns import Rule
 from console.sim.physics.pd.member import PdMember
@@ -284,7 +284,7 @@ ACT_BY_NAME: dict[str, Act] = {
     FaultWord.EVICTION: evict_leaders,
     FaultWord.SCHEDULING_STOPPED: stop_scheduling,
     FaultWord.STORE_LIMIT: limit_store_moves,
-    **{word: build_shuffle_act(scheduler) for word, (scheduler, _) in SHUFFLES.items()},
+    **{word: build_shuffle_act(scheduler) for word, (scheduler, _) in SHUFFLE_SCHEDULERS.items()},
     FaultWord.PLACEMENT_CONFLICT: add_placement_conflict,
     FaultWord.MISSING_LABEL: remove_labels,
     FaultWord.DUPLICATE_STORE: do_nothing,  # PD refuses it before it has any effect

@@ -18,7 +18,7 @@ from console.boundary import caps, text_file, yaml_text
 from console.faults.pd import admin as pd_admin
 from console.faults.pd.control import SCHEDULE_LIMITS, list_evicted_stores, list_schedulers
 from console.model.platform import PlatformError
-from console.model.vocabulary import SHUFFLES
+from console.model.vocabulary import SHUFFLE_SCHEDULERS
 from console.observe.container_facts import CONFIG_FILES_LABEL, ContainerFacts
 from console.platforms.docker.engine import EngineError
 
@@ -110,7 +110,7 @@ async def _find_pd_drift(lab: DockerLab) -> list[str]:
         f"PD evicts the leaders of {names.get(number, number)}" for number in sorted(await list_evicted_stores(lab))
     ]
     running = await list_schedulers(lab)
-    found += [f"PD runs {scheduler}" for scheduler, _ in SHUFFLES.values() if scheduler in running]
+    found += [f"PD runs {scheduler}" for scheduler, _ in SHUFFLE_SCHEDULERS.values() if scheduler in running]
     schedule = await pd_admin.ask(lab, "GET", "/config/schedule")
     if isinstance(schedule, dict):
         found += [f"PD's {k} is 0" for k in SCHEDULE_LIMITS if schedule.get(k) == 0]

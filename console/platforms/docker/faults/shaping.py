@@ -29,7 +29,7 @@ from ..lab import DockerLab
 from . import held_fault, helper
 from .held_fault import HeldFault
 
-_DROP = "iptables DROP to and from {}, in the target's namespace"
+_DROP_MECHANISM = "iptables DROP to and from {}, in the target's namespace"
 _DIRECTION_WORDS = ("in", "out", "both")
 
 
@@ -231,9 +231,9 @@ async def _has_netem(lab: DockerLab) -> bool:
 
 
 SHAPING_KINDS: tuple[NamespaceFault, ...] = (
-    Cut(FAULTS[FaultWord.ISOLATE_PD].done_by(_DROP.format("every PD address"))),
-    Cut(FAULTS[FaultWord.ISOLATE_PEERS].done_by(_DROP.format("the other stores (or PD members)"))),
-    Cut(FAULTS[FaultWord.ISOLATE_CLIENTS].done_by(_DROP.format("the load generator"))),
+    Cut(FAULTS[FaultWord.ISOLATE_PD].done_by(_DROP_MECHANISM.format("every PD address"))),
+    Cut(FAULTS[FaultWord.ISOLATE_PEERS].done_by(_DROP_MECHANISM.format("the other stores (or PD members)"))),
+    Cut(FAULTS[FaultWord.ISOLATE_CLIENTS].done_by(_DROP_MECHANISM.format("the load generator"))),
     Cut(FAULTS[FaultWord.ONE_WAY].done_by("iptables DROP of one direction between the target and its peers")),
     Cut(FAULTS[FaultWord.CUT_BETWEEN].done_by("iptables DROP in the target's namespace, to and from the far side")),
     PacketLoss(),
