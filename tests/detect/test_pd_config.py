@@ -72,3 +72,12 @@ def test_the_hold_is_no_incident_of_its_own_while_its_cause_lasts() -> None:
     ledger = Ledger()
     ledger.report(Symptom.PAUSED, "tikv1", 0.0)
     assert follow_hold([7], (100, 0), ledger=ledger) == []
+
+
+def test_each_scheduler_for_tests_is_a_fact_of_its_own() -> None:
+    detector, ledger = PdConfigDetector(), Ledger()
+    added = ("balance-leader-scheduler", "random-merge-scheduler", "shuffle-leader-scheduler")
+    run_detector(detector, ledger, Cluster(t=1.0, schedulers=added))
+    assert {f.fault for f in ledger.active.values()} == {"random-merge", "shuffle-leader"}
+    run_detector(detector, ledger, Cluster(t=2.0, schedulers=added[:2]))
+    assert {f.fault for f in ledger.active.values()} == {"random-merge"}

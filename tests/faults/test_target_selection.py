@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from console.faults.target_selection import SelectorError, parse_region, select_targets
+from console.faults.target_selection import SelectorError, parse_region, select_sides, select_targets
 from console.model.cluster import Cluster, PdStore, Store
 from console.model.component import Role
 from console.observe.container_facts import ContainerFacts
@@ -156,3 +156,36 @@ def test_zones() -> None:
         choose_targets("zone:c", boxes=boxes)
     with pytest.raises(SelectorError, match="are not known"):
         choose_targets("zone:a")
+
+
+def choose_sides(selector: str) -> tuple[list[str], list[str]]:
+    stores = [replace(build_container(f"tikv{n}"), zone=zone) for n, zone in enumerate("aabc")]
+    containers = [build_container("pd0"), *stores]
+    near, far = select_sides(
+        selector, containers, lambda side: select_targets(side, containers, Cluster(), (Role.STORE,), random.Random(1))
+    )
+    return [c.service for c in near], [c.service for c in far]
+
+
+@pytest.mark.parametrize(
+    ("selector", "near", "far"),
+    [
+        ("tikv0~tikv2", ["tikv0"], ["tikv2"]),
+        ("zone:a~zone:c", ["tikv0", "tikv1"], ["tikv3"]),
+        ("tikv1", ["tikv1"], ["tikv2"]),
+        ("tikv3", ["tikv3"], ["tikv0"]),
+    ],
+)
+def test_a_cut_has_two_sides(selector: str, near: list[str], far: list[str]) -> None:
+    assert choose_sides(selector) == (near, far)
+
+
+@pytest.mark.parametrize("selector", ["tikv0~tikv0", "zone:a~tikv1", "tikv0~pd0", "tikv0~nobody", "all"])
+def test_the_far_side_is_other_stores(selector: str) -> None:
+    with pytest.raises(SelectorError, match="the far side must be other stores"):
+        choose_sides(selector)
+
+
+def test_other_faults_have_no_sides() -> None:
+    with pytest.raises(SelectorError, match="only cut-between has two sides"):
+        choose_targets("tikv0~tikv1")
