@@ -48,6 +48,7 @@ from .common import (
 from .experiment_files import ask_for_approval, load_experiment, read_or_fail, record_refusal
 from .experiment_runs import compare, runs
 from .experiment_runtime import build_runtime_fields, runtime_options, variable_options
+from .history_record import raw_option
 from .rehearse import rehearse
 from .result_output import collect_results, result_options, send_run_report
 from .verify import verify
@@ -126,6 +127,8 @@ def read_clean_text(path: Path) -> str:
 @click.option("--limit", type=click.IntRange(1, 50), help="Targets that may have a fault at once, for this run.")
 @click.option("--approve", metavar="NAME", default="", help="The approver, if it changes data; for the audit log.")
 @click.option("--no-canary", is_flag=True, help="Write no records to find damaged data by; they need a go-ycsb here.")
+@click.option("--consistency", is_flag=True, help="Check that no write is lost and no read is stale meanwhile.")
+@raw_option
 @click.option("--json", "as_json", is_flag=True, help="A JSON list of journals.")
 @result_options
 @runtime_options
@@ -145,6 +148,8 @@ def _run_and_print(
     limit: int | None,
     approve: str,
     no_canary: bool,
+    consistency: bool,
+    is_raw: bool,
     as_json: bool,
     **given: Any,
 ) -> int:
@@ -157,9 +162,10 @@ def _run_and_print(
             record_refusal(name, refusal.message)
         raise
     results.title = chosen_experiment.title
-    if no_canary:
-        chosen_experiment = replace(chosen_experiment, canary=False)
+    canary, consistency = chosen_experiment.canary and not no_canary, chosen_experiment.consistency or consistency
+    chosen_experiment = replace(chosen_experiment, canary=canary, consistency=consistency)
     options = build_options(**given, own=True)
+    options.settings.safety.raw |= is_raw
     if options.pd:
         raise Failure("--pd observes only; an experiment needs something to act through", ExitCode.USAGE)
     if limit is not None:

@@ -14,12 +14,13 @@ from console.session.options import Options
 from .common import Failure, Seconds, build_options, cluster_options, emit_json, run_async, run_session
 
 EXIT_CODE_BY_VERDICT = {Verdict.VALID: ExitCode.OK, Verdict.VIOLATED: ExitCode.CHECK_FAILED}
+raw_option = click.option("--raw", "is_raw", is_flag=True, help="Say that the cluster holds no transactional data.")
 
 
 @click.command()
 @cluster_options
 @click.option("--for", "seconds", type=Seconds(1, 3600), default=60.0, help="How long to record; 60 s by default.")
-@click.option("--raw", "is_raw", is_flag=True, help="Say that the cluster holds no transactional data.")
+@raw_option
 @click.option("--stale-reads", is_flag=True, help="Let followers answer from their own data; the check then fails.")
 @click.option("--dry-run", is_flag=True, help="Print what it would do.")
 @click.option("--json", "as_json", is_flag=True, help="One JSON object.")

@@ -6,6 +6,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from console.model.consistency import Verdict
 from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run, Status
 from console.model.vocabulary import format_answer_word
 
@@ -100,6 +101,7 @@ def judge_run(state: RunState, setting: RunSetting) -> Run:
         how=setting.how,
         effects=state.effects,
         manual_steps=tuple(list_manual_steps(experiment)) if state.began is not None else (),
+        check=state.judge_check(),
     )
 
 
@@ -125,6 +127,7 @@ def measure_run(state: RunState) -> tuple[float | None, float | None, tuple[Crit
         state.effects,
         state.revert_began,
         _measure_store_fault(state),
+        state.judge_check(),
     )
     return detection, recovery, tuple(criteria.parse_criterion(c).judge(measures) for c in state.experiment.criteria)
 
@@ -168,6 +171,8 @@ def _find_refusal_code(state: RunState) -> str:
 def _judge_status(
     state: RunState, verdicts: Sequence[CriterionVerdict], gates: Sequence[GateResult]
 ) -> tuple[Status, str]:
+    if state.check is not None and state.check.judgement.verdict is Verdict.VIOLATED:  # however the run has ended
+        return Status.REJECTED, f"consistency was violated: {state.check.judgement.reason.removesuffix('.')}"
     stopped = _find_stop_reason(state)
     if stopped:
         return Status.FAILED, stopped
@@ -225,6 +230,8 @@ def _find_stop_reason(state: RunState) -> str:
 
 def _list_surprises(state: RunState, unintended: Sequence[str]) -> tuple[str, ...]:
     surprises = [*describe_outage(state.fault_samples), *state.minor_failures]
+    if state.check is not None and state.check.trouble:
+        surprises.append(f"the consistency check: {state.check.trouble}")
     missed = [s for s in state.during if not s.met]
     if missed:
         surprises.append(

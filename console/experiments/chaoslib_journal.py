@@ -11,6 +11,7 @@ from typing import Any
 from console.model.experiment import HypothesisState, PlayedActivity, Run, RunMark, Status
 from console.model.fault import Outcome
 from console.model.run_behaviour import summarize_behaviour
+from console.reports.run_report import summarize_check
 
 from .chaoslib_secrets import remove_inline_secrets
 
@@ -83,6 +84,7 @@ def build_journal(run: Run) -> dict[str, Any]:
                 for s in run.effects.stores
             ],
             "connections": [errors._asdict() for errors in run.effects.connections],
+            "consistency": summarize_check(run),
             "manual_steps": list(run.manual_steps),
             "intended": list(run.intended),
             "deviated": list(run.deviated),

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from console.model import measures
 from console.model.cluster import Cluster
+from console.model.consistency import CheckState, Verdict
 from console.model.experiment import CriterionVerdict, MeasuredLoad, RunEffects, Sample, SteadyStateLimits
 from console.model.incident import Incident
 from console.model.region_health import MoveSeries, hash_placement
@@ -69,6 +70,7 @@ class RunMeasures:
     effects: RunEffects = _NO_EFFECTS
     revert_began: float | None = None  # on the clock of the samples
     store_fault_s: float | None = None  # how long the fault has lasted, if it may have hit a store
+    check: CheckState | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,6 +180,18 @@ def _calculate_reached_share(load: MeasuredLoad) -> float | None:
     return 100 * load.reached / load.offered if load.offered else None
 
 
+def _count_violations(m: RunMeasures) -> float | None:
+    return None if m.check is None else {Verdict.VALID: 0.0, Verdict.VIOLATED: 1.0}.get(m.check.judgement.verdict)
+
+
+CHECK_METRICS: Mapping[str, CriterionMetric] = {  # a criterion on one of these starts the consistency check
+    "violations": CriterionMetric("", "1 if the consistency check found a contradiction", _count_violations),
+    "write_gap": CriterionMetric(
+        "s",
+        "longest time in which a key range of the consistency check took no write",
+        lambda m: None if m.check is None else m.check.longest_gap_s,
+    ),
+}
 CRITERION_METRICS: Mapping[str, CriterionMetric] = {
     "detection": CriterionMetric("s", "from the injection until the first detection", lambda m: m.detection_s),
     "recovery": CriterionMetric("s", "from the revert until steady state", lambda m: m.recovery_s),
@@ -255,6 +269,7 @@ CRITERION_METRICS: Mapping[str, CriterionMetric] = {
     "level": CriterionMetric("", "worst level of the header during the fault", _find_worst_level),
     "incidents": CriterionMetric("", "incidents that were opened", lambda m: float(m.incidents)),
     "affected": CriterionMetric("", "components that deviated without being a target", lambda m: float(m.affected)),
+    **CHECK_METRICS,
 }
 
 

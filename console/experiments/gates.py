@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from console.model.consistency import Verdict, format_judgement
 from console.model.experiment import CriterionVerdict, GateResult
 from console.model.fault import Outcome
 
@@ -35,7 +36,7 @@ def judge_mandatory_gates(
     """Return the five gates that decide whether a run counts."""
     return (
         GateResult("Rollback Complete", True, *_judge_rollback(state, ending)),
-        GateResult("No Data Corruption", True, *_judge_canary(state, ending)),
+        GateResult("No Data Corruption", True, *_judge_data(state, ending)),
         GateResult("Hypothesis Tested", True, *_judge_hypothesis(state, verdicts, ending)),
         GateResult("Blast Radius Measured", True, *_judge_measurement(state, ending)),
         GateResult("Safety Observed", True, *_judge_safety(ending)),
@@ -76,6 +77,17 @@ def _judge_rollback(state: RunState, ending: RunEnding | None) -> _GateJudgement
     if state.reverts:
         return complete, state.rollback.value
     return None, f"{len(state.injections)} injected, nothing reverted yet" if state.injections else "nothing injected"
+
+
+def _judge_data(state: RunState, ending: RunEnding | None) -> _GateJudgement:
+    passed, message = _judge_canary(state, ending)
+    if (check := state.judge_check()) is None:
+        return passed, message
+    if check.judgement.verdict is Verdict.VIOLATED:
+        passed = False
+    elif passed and (check.is_running or check.judgement.verdict is not Verdict.VALID):
+        passed = None
+    return passed, f"{format_judgement(check.judgement)}; canary: {message}"
 
 
 def _judge_canary(state: RunState, ending: RunEnding | None) -> _GateJudgement:

@@ -9,6 +9,7 @@ import asyncio
 from collections.abc import Callable
 
 from console.model import abort_conditions
+from console.model.consistency import CHECKED_COMPONENT, format_counts
 from console.model.experiment import Experiment, PlayedActivity, RunMark, Step
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.measures import describe_load
@@ -52,7 +53,8 @@ class Execution:
         completed = False
         async with run_meanwhile("experiment samples", self._sample_repeatedly()):
             try:
-                if await self._apply_controls("experiment", "before") and await self._measure_baseline():
+                is_ready = await self._apply_controls("experiment", "before") and await self._start_check()
+                if is_ready and await self._measure_baseline():
                     await self._run_fault_phase()
                 completed = True
             finally:
@@ -65,6 +67,8 @@ class Execution:
         state = self.state
         if not completed:
             state.interrupted = state.interrupted or "ended before the run did"
+        if state.check is not None and state.experiment.stale_reads:
+            self._context.set_stale_reads(False)
         has_reverted = await self._revert()
         if completed:
             await self._file.evaluate_after()
@@ -73,6 +77,9 @@ class Execution:
             self._add_mark("put back", state.rollback.value)
         if completed and state.began is not None:
             await self._recover()
+        if completed and state.check is not None:  # otherwise it ends with the session
+            state.check = await self._context.stop_check() or state.check
+            self._add_mark("checked", format_counts((state.judge_check() or state.check).judgement))
         ended = {"status": state.toolkit_status, "deviated": bool(state.deviated)}
         try:
             await self._context.apply_controls("experiment", "after", state=ended)
@@ -112,8 +119,16 @@ class Execution:
 
     def _take_sample(self) -> None:
         state, context = self.state, self._context
-        incidents = context.list_incidents()
+        # A violation is judged by itself: its incident lasts as long as the check, also on a cluster that is steady.
+        incidents = [i for i in context.list_incidents() if i.components != (CHECKED_COMPONENT,)]
         cluster = context.cluster()
+        if (
+            state.check
+            and state.check.is_running
+            and cluster.consistency
+            and cluster.consistency.run == state.check.run
+        ):
+            state.check = cluster.consistency
         state.samples.append(criteria.take_sample(cluster, context.now(), state.phase, incidents, context.level()))
         state.effect_watch.add_cluster(
             cluster, injected=state.phase != "baseline", reverted=state.revert_began is not None
@@ -146,6 +161,20 @@ class Execution:
         return not self._stop.is_set()
 
     # -- phases -----------------------------------------------------------------------------------------------------
+
+    async def _start_check(self) -> bool:
+        """Start the consistency check if it is asked for; return False if it cannot. Its load is in the baseline."""
+        state = self.state
+        if not (state.experiment.consistency and state.experiment.breaks):
+            return True
+        started = await self._context.start_check()
+        if isinstance(started, Refusal):
+            state.refusal = started
+            self._add_mark("refused", started.reason)
+            return False
+        state.check = started
+        self._add_mark("checking", "clients of the consistency check read and write")
+        return True
 
     async def _measure_baseline(self) -> bool:
         """Measure the baseline. Nothing is injected unless the cluster is steady all that time."""
@@ -319,6 +348,8 @@ class Execution:
         called = min((i.called for i in done if i.called is not None), default=began)
         state.began = called if state.began is None else state.began
         self._ramp.begin(SETTLE_S)
+        if state.check is not None and state.experiment.stale_reads:
+            self._context.set_stale_reads(True)
         weight = describe_load(before, (i.component for i in done))
         until_then = f"; until then {weight}" if weight else ""
         self._add_mark("injected", f"{step.kind} on {', '.join(i.component for i in done)}{until_then}")

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import itertools
+import math
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
+import msgspec
+
 from console.model.cluster import ClientComplaint, Cluster, Store
 from console.model.component import Role
 from console.model.component_health import Condition, judge_components
+from console.model.consistency import CheckState
 from console.model.experiment import (
     ConnectionErrors,
     Experiment,
@@ -153,6 +157,14 @@ class RunContext(Protocol):
     async def read_canary(self) -> tuple[bool | None, str]:
         """Read the records back; return whether all are as written (None: not checkable), and a message."""
 
+    async def start_check(self) -> CheckState | Refusal:
+        """Start the consistency check, and wait until it records."""
+
+    def set_stale_reads(self, on: bool) -> None: ...
+
+    async def stop_check(self) -> CheckState | None:
+        """End the check, and return its state once it has read and removed its keys."""
+
 
 @dataclass
 class RunState:
@@ -193,6 +205,16 @@ class RunState:
     canary: tuple[bool | None, str] = (None, "no canary was written")
     unchecked: str = ""  # why no canary was written although the file leaves it open
     effect_watch: EffectWatch = field(default_factory=EffectWatch)
+    check: CheckState | None = None  # the consistency check of this run
+
+    def judge_check(self) -> CheckState | None:
+        """Return the check with its verdict on the time of the fault, which needs operations that met it."""
+        if self.check is None:
+            return None
+        judgement = self.check.judge_window(
+            math.inf if self.began is None else self.began, math.inf if self.revert_began is None else self.revert_began
+        )
+        return msgspec.structs.replace(self.check, judgement=judgement)
 
     @property
     def effects(self) -> RunEffects:

@@ -62,9 +62,11 @@ KNOWN_FIELDS = {
     "allow_quorum_loss",
     "on_call",
     "canary",
+    "consistency",
     "widens",
 }
 FILL_IN = "FILL IN"  # the value of fields that an import could not fill
+STALE_READS = "stale-reads"  # a value of `consistency`
 FAULT_PHASE, RESTORE_PHASE = "fault", "after_restore"  # the phases of an abort condition
 _HYPOTHESIS_PATTERN = re.compile(r"\bwhen\b.+\bshould\b.+", re.IGNORECASE | re.DOTALL)
 
@@ -234,6 +236,8 @@ class _Checker:
         for name in ("rollback_plan", *CONTEXT_LABELS):
             self._read_texts(name)
         self._check_each("success_criteria", criteria.parse_criterion, criteria.CriterionError)
+        if (asked := own_block.get("consistency")) not in (None, True, False, STALE_READS):
+            self.add_problem("consistency", f"{asked!r} is not one of true, false, {STALE_READS}")
         self._check_abort_conditions()
         self._check_limits()
         for n, file in enumerate(self._read_texts("files")):
@@ -402,6 +406,7 @@ class _Checker:
 
     def _build_experiment(self, steps: tuple[Step, ...], rollbacks: tuple[Step, ...]) -> Experiment:
         own_block, data = self.own_block, self.data
+        metrics = {criteria.parse_criterion(text).metric for text in own_block.get("success_criteria") or ()}
         return Experiment(
             title=self.substitution.fill_title(str(data["title"])),
             description=str(data["description"]),
@@ -431,6 +436,8 @@ class _Checker:
             files=tuple(own_block.get("files") or ()),
             canary=own_block.get("canary") is not False,
             needs_canary=own_block.get("canary") is True,
+            consistency=bool(own_block.get("consistency") or metrics & criteria.CHECK_METRICS.keys()),
+            stale_reads=own_block.get("consistency") == STALE_READS,
             widens=str(own_block.get("widens") or ""),
             runtime=self.runtime,
             context={name: tuple(own_block[name]) for name in CONTEXT_LABELS if own_block.get(name)},

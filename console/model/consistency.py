@@ -168,3 +168,8 @@ def format_counts(judgement: Judgement) -> str:
     words = {Verdict.VALID: "no violation", Verdict.VIOLATED: "VIOLATED", Verdict.UNKNOWN: "undecided"}
     operations = f"{judgement.checked:,} operation{'' if judgement.checked == 1 else 's'}"
     return f"{operations} checked, {judgement.unknown:,} unknown, {words.get(judgement.verdict, judgement.verdict)}"
+
+
+def format_judgement(judgement: Judgement) -> str:
+    """Return the counts, and the reason if there is one."""
+    return ": ".join(filter(None, (format_counts(judgement), judgement.reason.removesuffix("."))))

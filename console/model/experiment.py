@@ -8,6 +8,7 @@ from enum import StrEnum
 from typing import Any, NamedTuple
 
 from .cluster import EMPTY_MAPPING
+from .consistency import CheckState
 from .exit_codes import ExitCode
 from .fault import Outcome
 from .vocabulary import Complaint
@@ -237,6 +238,8 @@ class Experiment:
     files: tuple[str, ...] = ()
     canary: bool = True
     needs_canary: bool = False  # whether the file asks for the records, so that nothing breaks without them
+    consistency: bool = False  # whether the consistency check runs from the baseline to the recovery
+    stale_reads: bool = False  # whether that check reads from followers during the fault, so that it has to fail
     widens: str = ""  # title of the smaller experiment that must be confirmed first
     runtime: Runtime = Runtime()
     context: Mapping[str, tuple[str, ...]] = field(default_factory=lambda: EMPTY_MAPPING)  # by `CONTEXT_LABELS`
@@ -375,6 +378,7 @@ class Run:
     manual_steps: tuple[str, ...] = ()  # of the rollback plan, which a person still has to do
     outage_s: float | None = None  # the longest time without any operation; None: not measured
     outage: str = ""  # the sentence that stands beside the verdict, such as "Nothing was served for 10 s"
+    check: CheckState | None = None  # the consistency check, with its verdict on the time of the fault
 
     @property
     def start(self) -> float:

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from importlib.resources import files
+from itertools import groupby
 from xml.etree.ElementTree import Element, SubElement, tostring
 
+from console.model.consistency import EVIDENCE_CELL, FAILED_CELL, UNKNOWN_CELL
 from console.model.exit_codes import ExitCode
 from console.model.experiment import shorten_status
 from console.model.run_behaviour import format_number
@@ -17,9 +19,11 @@ from .markup import OwnText
 from .markup import build_element as tag
 from .results import Results, RunCheck, list_criteria, list_mandatory_gates
 from .run_plot import LEVEL_COLOURS, draw_chart
+from .run_report import LANES_LEGEND
 
 _TONES: dict[int, str] = {ExitCode.OK: "good", ExitCode.CHECK_FAILED: "warn"}
 _CHECK_BADGES = {True: ("PASS", "good"), False: ("FAIL", "bad"), None: ("NOT CHECKED", "warn")}
+_TONE_BY_CELL = {FAILED_CELL: "warn", UNKNOWN_CELL: "warn", EVIDENCE_CELL: "bad", "#": "fault"}
 _CONTENT_POLICY = OwnText("default-src 'none'; style-src 'unsafe-inline'")
 
 
@@ -80,6 +84,7 @@ def _build_run(run: StoredRun, number: int, heading: str) -> Element:
         _build_section("Left for a person", _build_list(facts.get("manual_steps", ()))),
         _build_figures(run),
         _build_section("Throughput", draw_chart(facts), _build_legend(run)),
+        _build_section("Consistency", _build_consistency(run)),
         tag(
             "div",
             _build_section("Timeline", _build_timeline(run)),
@@ -113,6 +118,24 @@ def _build_legend(run: StoredRun) -> Element | None:
         tag("span", tag("i", style=f"background:{c}"), level) for level, c in LEVEL_COLOURS.items() if level in seen
     ]
     return tag("p", "Shaded: the fault, until its revert is verified. Level:", *keys, class_="legend") if keys else None
+
+
+def _build_consistency(run: StoredRun) -> Element | None:
+    if not (check := run.facts.get("consistency")):
+        return None
+    lanes = [
+        tag(
+            "div",
+            *(
+                tag("span", OwnText("".join(cells)), class_=tone or "")
+                for tone, cells in groupby(lane, _TONE_BY_CELL.get)
+            ),
+        )
+        for lane in check["lanes"]
+    ]
+    reason = tag("p", tag("b", check["reason"])) if check["reason"] else None
+    legend = tag("p", LANES_LEGEND, class_="legend")
+    return tag("div", tag("p", check["summary"]), reason, tag("pre", *lanes, class_="lanes"), legend)
 
 
 def _build_timeline(run: StoredRun) -> Element | None:

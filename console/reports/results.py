@@ -100,6 +100,8 @@ def _build_run_suite(name: str, run: StoredRun) -> Element:
     began = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(run.began_wall))
     suite = _build_suite(name, cases, time=f"{seconds:.3f}", timestamp=began)
     values = {"run": run.id, "mode": run.mode, "project": run.project, "outage_s": run.outage_s}
+    if check := run.facts.get("consistency"):
+        values |= {f"consistency_{name}": check[name] for name in ("verdict", "checked", "unknown", "not_done")}
     suite.insert(0, tag("properties", *(tag("property", name=k, value=v) for k, v in values.items() if v is not None)))
     return suite
 

@@ -2,15 +2,25 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
 from itertools import pairwise
+from typing import Any
 
+import msgspec
+
+from console.model.consistency import format_counts
 from console.model.experiment import CONTEXT_LABELS, ERROR_CLASSES, Run, StoreEffect
 from console.model.incident import Vantage
 from console.model.run_behaviour import format_number, summarize_behaviour
-from console.model.text import escape_markdown, escape_markdown_cell, format_utc, pluralize
+from console.model.text import clean_line, escape_markdown, escape_markdown_cell, format_utc, pluralize
 
 MAX_ROWS = 20
+LANE_CELLS, AXIS_STEP = 100, 20
+LANES_LEGEND = (
+    "Done: r read, w write, c compare-and-swap, a add. x not done, ? unknown, - waiting, ! contradiction, # fault. "
+    "Times are those of the history, which count from the start of the console."
+)
 _VANTAGE_NAMES: dict[str, str] = {
     Vantage.DOCKER: "Docker (containers and their events)",
     Vantage.PROBE: "probe (the console's own requests to every port)",
@@ -80,12 +90,53 @@ def build_connections_section(run: Run) -> list[str]:
     ]
 
 
+def summarize_check(run: Run) -> dict[str, Any] | None:
+    """Return the consistency check as data, with its lanes as lines of text; None if the run had none."""
+    if (check := run.check) is None:
+        return None
+    cell_s = max((check.ticks[-1].ended if check.ticks else 0.0) - check.began, 1.0) / LANE_CELLS
+    faults = [" "] * LANE_CELLS
+    for mark in (m for m in run.marks if m.what in ("injected", "reverted", "put back")):
+        first = min(max(0, int((mark.t - check.began) / cell_s)), LANE_CELLS)
+        faults[first:] = ("#" if mark.what == "injected" else " ") * (LANE_CELLS - first)
+    axis = "".join(f"|{check.began + n * cell_s:.1f} s".ljust(AXIS_STEP) for n in range(0, LANE_CELLS, AXIS_STEP))
+    lanes = {f"client {n}": lane for n, lane in enumerate(check.draw_lanes(check.began, cell_s, LANE_CELLS))}
+    gap = f"One of the key ranges took no write for {check.longest_gap_s:.1f} s at most"
+    return {
+        **msgspec.json.decode(msgspec.json.encode(check.judgement)),
+        "not_done": check.not_done,
+        "longest_gap_s": check.longest_gap_s,
+        "summary": f"{format_counts(check.judgement)}; {check.not_done:,} not done. {gap}.",
+        "lanes": [
+            f"{name:<10}{lane}".rstrip() for name, lane in {"": axis, "faults": "".join(faults), **lanes}.items()
+        ],
+    }
+
+
+def _build_consistency(run: Run) -> list[str]:
+    if run.check is None or (check := summarize_check(run)) is None:
+        return []
+    lines = ["## Consistency", "", check["summary"], ""]
+    lines += [f"**{_format_sentence(check['reason'])}**", ""] if check["reason"] else []
+    if evidence := run.check.judgement.evidence:
+        lines += ["| client | key | operation | store | outcome | began, s | ended, s |", "| --- " * 7 + "|"]
+        for op in evidence:
+            operation = f"{op.function} {clean_line(json.dumps(op.value), 60)}" + "".join(
+                f", found {v}" for v in op.found
+            )
+            cells = (op.client, op.key, operation, op.node, op.ending, f"{op.began:.3f}", f"{op.ended:.3f}")
+            lines.append(f"| {' | '.join(_escape_cell(str(cell)) for cell in cells)} |")
+        lines.append("")
+    return [*lines, "```", *check["lanes"], "```", "", LANES_LEGEND, ""]
+
+
 def build_report(run: Run) -> str:
     """Return the whole report."""
     parts = (
         _build_head,
         _build_execution,
         _build_results,
+        _build_consistency,
         _build_load_steps,
         _build_detection,
         _build_behaviour,
@@ -265,7 +316,8 @@ def _describe_radius(run: Run, unintended: Sequence[str]) -> str:
         f"intended {_escape_text(', '.join(run.intended))}; affected "
         f"{_escape_text(', '.join(run.deviated)) or 'nothing'}"
     )
-    if len(run.intended) > run.experiment.max_targets:
+    is_in_turn = any(step.reverts for step in run.experiment.method)
+    if len(run.intended) > run.experiment.max_targets and not is_in_turn:
         return f"{meant}: more targets ({len(run.intended)}) than were allowed ({run.experiment.max_targets})"
     if unintended:
         return f"{meant}: beyond the intended radius by {len(unintended)} component(s)"
@@ -296,6 +348,7 @@ def _build_files(run: Run) -> list[str]:
         "- `behaviour.jsonl`: the flight record, cut to the run",
         "- `recovery.json`: times and samples of the recovery",
         "- `plot.svg`: throughput and level over the run",
+        *(["- `history-register.jsonl`, `history-set.jsonl`: for `history check`"] if run.check else []),
         "- `ci.sh`: repeats the run and exits with its result",
         f"- repeat: `{_escape_text(run.rerun_command)}`",
     ]

@@ -61,6 +61,9 @@ async def test_it_runs_to_its_stated_result(
     run = await _run_experiment(name, shipped, tmp_path)
     if run.refused == "UNAVAILABLE":
         pytest.skip(run.why)
+    if run.experiment.stale_reads:
+        assert run.why.startswith("consistency was violated")
+        return
     missed = [(v.criterion, v.actual) for v in run.verdicts if v.passed is not True]
     assert (run.status, run.rollback) == (Status.CONFIRMED, Outcome.COMPLETE), (run.why, missed, run.gates)
     assert all(g.passed for g in run.gates if g.mandatory), run.gates

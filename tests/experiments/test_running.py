@@ -41,7 +41,7 @@ def has_run_files(folder: Path, run: str) -> bool:
         "behaviour.jsonl",
         "recovery.json",
     }
-    assert {p.name for p in folder.iterdir()} == RUN_FILES
+    assert {p.name for p in folder.iterdir() if not p.name.startswith("history-")} == RUN_FILES
     assert json.loads((folder / "report.json").read_text())["chaos-console"]["id"] == run
     behaviour = [json.loads(line) for line in (folder / "behaviour.jsonl").read_text().splitlines()]
     return any(o.get("src") == "lab" and o.get("kind") == "inject" for o in behaviour)
@@ -65,6 +65,9 @@ async def test_it_runs_to_its_stated_result(name: str, tmp_path: Path, monkeypat
             )
             assert smaller.status is Status.CONFIRMED, smaller.why
         run = await run_experiment(session, e, tmp_path, db, lambda what, said: None)
+        if e.stale_reads:
+            assert run.why.startswith("consistency was violated")
+            return
         assert (run.status, run.rollback) == (Status.CONFIRMED, Outcome.COMPLETE), run.why
         assert all(g.passed for g in run.gates if g.mandatory), run.gates
         assert session.components.actor is not None

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import json
 import shlex
+import shutil
 import time
 import uuid
 from collections.abc import Callable, Mapping, Sequence
@@ -22,6 +23,7 @@ from console.experiments.runtime_block import is_dry, read_runtime
 from console.faults.canary_access import LabCanaryAccess
 from console.faults.guard import describe_disarmed
 from console.model.cluster import Cluster
+from console.model.consistency import CheckRequest, CheckState
 from console.model.correlation import use_correlation_id
 from console.model.data_folder import make_private_folder
 from console.model.experiment import Experiment, HypothesisState, Run, Sample, Status, Step
@@ -40,6 +42,7 @@ from console.tikv.canary import Canary
 from .handed_on import CI_SCRIPT, REPORTS_OUTBOX, build_ci_script, copy_to_outbox, escalate_run
 
 FRESH_DATA_TIMEOUT_S = 20.0
+NO_CHECK = "NO_CHECK"
 
 StepListener = Callable[[str, str], None]
 
@@ -134,6 +137,17 @@ class SessionContext:
         answer = await self._canary.read(LabCanaryAccess(self._actor.lab))
         await self._canary.remove(LabCanaryAccess(self._actor.lab))
         return answer
+
+    async def start_check(self) -> CheckState | Refusal:
+        desk = self._session.consistency
+        why = await desk.start(CheckRequest())
+        return Refusal(NO_CHECK, f"the consistency check cannot start: {why}") if why or not desk.state else desk.state
+
+    def set_stale_reads(self, on: bool) -> None:
+        self._session.consistency.set_stale_reads(on)
+
+    async def stop_check(self) -> CheckState | None:
+        return await self._session.consistency.stop()
 
     async def list_environments(self) -> list[str]:
         """Return the environment labels of all containers of the project."""
@@ -275,6 +289,8 @@ def _build_rerun_command(session: Session, experiment: Experiment) -> str:
     else:
         words += ["--live", f"--project {shlex.quote(session.components.project)}"]
     words += list_runtime_options(experiment)
+    if experiment.consistency:
+        words += ["--consistency", *(["--raw"] if session.components.settings.safety.raw else [])]
     return " ".join([*words, *([f"--limit {experiment.max_targets}"] if experiment.max_targets > 1 else [])])
 
 
@@ -313,8 +329,8 @@ async def _may_widen(db: Database, experiment: Experiment) -> bool:
 def write_run_files(
     folder: Path, run: Run, data: dict[str, Any], record: Path | None, span: tuple[float, float]
 ) -> None:
-    """Write the files of a run: report, journal, recovery, plot, and the part of the flight record within `span`
-    (session seconds)."""
+    """Write the files of a run: report, journal, recovery, plot, histories, and the part of the flight record within
+    `span` (session seconds)."""
     make_private_folder(folder.parent)
     folder.mkdir(mode=0o700)
     recovery = {
@@ -341,6 +357,8 @@ def write_run_files(
     with (folder / "behaviour.jsonl").open("w") as sink:
         for line in _cut_record(record, span) if record else ():
             sink.write(line)
+    for history in Path(run.check.history).glob("*.jsonl") if run.check and run.check.history else ():
+        shutil.copyfile(history, folder / f"history-{history.name}")
     (folder / CI_SCRIPT).chmod(0o700)
     copy_to_outbox(run, folder, folder.parent.parent / REPORTS_OUTBOX)
 

@@ -1,0 +1,54 @@
+title: "Stale reads are caught (meant to be rejected)"
+description: >-
+  While a store is cut off, the clients of the consistency check let followers answer from their own data.
+  A healthy TiKV then returns old values, without harm: the rejection shows that the check can fail.
+tags: [tikv, consistency]
+contributions: {availability: high, reliability: medium}
+configuration: {}
+steady-state-hypothesis:
+  title: The cluster serves within its limits
+  probes:
+    - type: probe
+      name: every-region-has-a-leader
+      tolerance: {type: range, range: [100, 100]}
+      provider: {type: python, module: console.experiments.chaostoolkit.probes, func: coverage_percent}
+    - type: probe
+      name: latency-within-limits
+      tolerance: {type: range, range: [0, 200]}
+      provider: {type: python, module: console.experiments.chaostoolkit.probes, func: latency_ms}
+    - type: probe
+      name: errors-within-limits
+      tolerance: {type: range, range: [0, 0.1]}
+      provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
+method:
+  - type: action
+    name: cut-it-off
+    provider:
+      type: python
+      module: console.experiments.chaostoolkit.actions
+      func: inject
+      arguments: {kind: isolate-peers, target: store-with-most-leaders, duration: 30}
+rollbacks:
+  - type: action
+    name: put-everything-back
+    provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
+runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
+extensions:
+  - name: chaos-console
+    version: 1
+    experiment_type: Infrastructure
+    scope: db-failure
+    target_component: store-with-most-leaders
+    hypothesis: >-
+      When a store is cut off and followers may answer from their own data, the system should answer no
+      read with an old value.
+    environment: test
+    blast_radius: {max_targets: 1}
+    duration: 30
+    consistency: stale-reads
+    rollback_plan:
+      - revert the injection and verify it
+      - wait for steady state
+    success_criteria:
+      - "violations = 0"
+      - "recovery < 120 s"

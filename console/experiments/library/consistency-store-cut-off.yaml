@@ -1,0 +1,55 @@
+title: "Nothing is lost while a store is cut off"
+description: >-
+  Clients of the consistency check read and write keys of their own while a store cannot reach the others.
+  Its leaders must stop answering before new ones take writes.
+tags: [tikv, consistency]
+contributions: {availability: high, reliability: medium}
+configuration: {}
+steady-state-hypothesis:
+  title: The cluster serves within its limits
+  probes:
+    - type: probe
+      name: every-region-has-a-leader
+      tolerance: {type: range, range: [100, 100]}
+      provider: {type: python, module: console.experiments.chaostoolkit.probes, func: coverage_percent}
+    - type: probe
+      name: latency-within-limits
+      tolerance: {type: range, range: [0, 200]}
+      provider: {type: python, module: console.experiments.chaostoolkit.probes, func: latency_ms}
+    - type: probe
+      name: errors-within-limits
+      tolerance: {type: range, range: [0, 0.1]}
+      provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
+method:
+  - type: action
+    name: cut-it-off
+    provider:
+      type: python
+      module: console.experiments.chaostoolkit.actions
+      func: inject
+      arguments: {kind: isolate-peers, target: store-with-most-leaders, duration: 40}
+rollbacks:
+  - type: action
+    name: put-everything-back
+    provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
+runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
+extensions:
+  - name: chaos-console
+    version: 1
+    experiment_type: Infrastructure
+    scope: db-failure
+    target_component: store-with-most-leaders
+    hypothesis: >-
+      When a store is cut off from the other stores, the system should lose no acknowledged write and
+      answer no read with an old value.
+    environment: test
+    blast_radius: {max_targets: 1}
+    duration: 40
+    consistency: true
+    rollback_plan:
+      - revert the injection and verify it
+      - wait for steady state
+    success_criteria:
+      - "violations = 0"
+      - "write_gap < 60 s"
+      - "recovery < 120 s"
