@@ -146,7 +146,7 @@ def campaign() -> None:
     """Campaigns: many experiments with one budget, which stop by themselves and can be resumed."""
 
 
-def _load_campaign(name: str) -> Campaign:
+def load_named_campaign(name: str) -> Campaign:
     """Load a campaign by its path or its name in the library. Raises Failure with every problem of the file."""
     planned = read_or_fail(
         load_campaign, find_file(name, library.find_campaign, "campaign", "experiment campaign list")
@@ -159,7 +159,7 @@ def _load_campaign(name: str) -> Campaign:
 @click.option("--json", "as_json", is_flag=True, help="One JSON object: the plan.")
 def validate_campaign(file: str, as_json: bool) -> int:
     """Check FILE and print its runs in order: exit 0 it can be run, 2 a mistake, 3 refused by a safety rule."""
-    planned = _load_campaign(file)
+    planned = load_named_campaign(file)
     rows = [
         (
             n,
@@ -222,7 +222,7 @@ def run_campaign(file: str, junit: Path | None, html: Path | None, **given: Any)
 
 
 def _start_campaign(results: Results, file: str, yes: bool, limit: int | None, as_json: bool, **given: Any) -> int:
-    planned = _load_campaign(file)
+    planned = load_named_campaign(file)
     options = build_options(**given, own=True)
     if options.pd:
         raise Failure("--pd observes only; a campaign needs something to act through", ExitCode.USAGE)

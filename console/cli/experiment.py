@@ -48,6 +48,7 @@ from .common import (
 from .experiment_files import ask_for_approval, load_experiment, read_or_fail, record_refusal
 from .experiment_runs import compare, runs
 from .experiment_runtime import build_runtime_fields, runtime_options, variable_options
+from .explore import explore
 from .history_record import raw_option
 from .rehearse import rehearse
 from .result_output import collect_results, result_options, send_run_report
@@ -368,5 +369,6 @@ def _write_output(text: str, out: str | None) -> None:
 experiment.add_command(runs)
 experiment.add_command(compare)
 experiment.add_command(rehearse)
+experiment.add_command(explore)
 experiment.add_command(campaign)
 experiment.add_command(verify)
