@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from console.experiments.chaoslib_journal import build_journal
-from console.faults.fault_catalogue import FAULTS
 from console.model.campaign import Budget
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Run, shorten_status
@@ -38,18 +37,19 @@ if TYPE_CHECKING:
     from console.experiments.runs.exploration import Exploration
 
 # The faults that move leaders or regions, or hold messages back. None fills a disk or changes data.
-_KINDS = (
+EXPLORED_KINDS = (
     "kill", "stop", "pause", "restart", "partition", "isolate-peers", "isolate-pd", "one-way", "cut-between",
     "flapping", "loss", "latency", "eviction", "leader-transfer", "shuffle-leader", "shuffle-region", "random-merge",
 )  # fmt: skip
-KINDS = tuple(kind for kind in _KINDS if kind in FAULTS)
 
 
 @click.command()
 @cluster_options
 @read_only_option
 @click.option("--for", "seconds", type=Seconds(20, 86_400), default=600.0, help="How long; 10m by default.")
-@click.option("--fault", "kinds", type=click.Choice(KINDS), metavar="KIND", multiple=True, help="Only these faults.")
+@click.option(
+    "--fault", "kinds", type=click.Choice(EXPLORED_KINDS), metavar="KIND", multiple=True, help="Only these faults."
+)
 @click.option("--budget", metavar="CAMPAIGN", help="Keep to the budget of this campaign too.")
 @click.option("--out", type=click.Path(dir_okay=False, path_type=Path), help="Copy a schedule that fails here.")
 @raw_option
@@ -77,7 +77,7 @@ def explore(
     limits = replace(limits, time_s=min(seconds, limits.time_s or seconds))
     given["seed"] = random.randrange(1_000_000) if given["seed"] is None else given["seed"]
     exploration, is_raw = (
-        Exploration(given["seed"], limits, kinds or KINDS, given.pop("stale_reads")),
+        Exploration(given["seed"], limits, kinds or EXPLORED_KINDS, given.pop("stale_reads")),
         given.pop("is_raw"),
     )
     options = build_options(**given, own=True)

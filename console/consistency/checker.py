@@ -19,11 +19,11 @@ from typing import Any, NamedTuple
 from console.model.consistency import Ending, Judgement, Model, Operation, Verdict
 from console.model.text import clean_line, join_words, pluralize
 
-from .search import NOTHING, Budget, OutOfBudget, find_effect, search_contradiction
+from .search import NO_VALUE, OutOfBudget, StepBudget, find_effect, search_contradiction
 
 DEFAULT_BUDGET = 40_000_000  # steps of the search; unique values and sets need none
 MAX_SHOWN_LENGTH = 40  # of a value or a name in a sentence
-_BEGAN = attrgetter("began")
+_GET_BEGAN = attrgetter("began")
 MomentWording = Callable[[Collection[float]], dict[float, str]]
 
 
@@ -63,7 +63,7 @@ def check_history(
     for _ in range(2):  # every key gets its share first, so that a hard one cannot hide the violation of another
         keys, undecided, share = undecided, [], budget // max(len(undecided), 1)
         for of_key in keys:
-            steps = Budget(share)
+            steps = StepBudget(share)
             try:
                 violation = _check_set(of_key) if _is_set(of_key, model) else _check_register(of_key, steps)
             except OutOfBudget:
@@ -73,7 +73,7 @@ def check_history(
                 evidence = {id(each): each for each in (*violation.context, *violation.witnesses, violation.culprit)}
                 reason = _describe_violation(violation, word_moments)
                 return Judgement(
-                    Verdict.VIOLATED, reason, tuple(sorted(evidence.values(), key=_BEGAN)), checked, unknown
+                    Verdict.VIOLATED, reason, tuple(sorted(evidence.values(), key=_GET_BEGAN)), checked, unknown
                 )
             budget -= share - max(steps.steps, 0)
     if undecided:
@@ -136,20 +136,20 @@ def _blame_source(reader: Operation, source: Operation | None, verb: str = "wrot
     return _Violation(reader, (), [source], f"{_name_write(source)} began only {{}}")
 
 
-def _check_register(operations: list[Operation], budget: Budget) -> _Violation | None:
+def _check_register(operations: list[Operation], budget: StepBudget) -> _Violation | None:
     writers: dict[Any, Operation] = {}
     readers: dict[Any, list[Operation]] = {}
     is_unique = True
     for each in operations:
         saw, left = find_effect(each)
-        if left is not NOTHING:
+        if left is not NO_VALUE:
             is_unique = is_unique and left is not None and left not in writers
             writers[left] = each
-        elif saw is not NOTHING and each.ending is not Ending.UNKNOWN:
+        elif saw is not NO_VALUE and each.ending is not Ending.UNKNOWN:
             readers.setdefault(saw, []).append(each)
     for each in operations:
         saw = find_effect(each)[0]
-        if saw is not NOTHING and saw is not None and saw not in writers and each.ending is not Ending.UNKNOWN:
+        if saw is not NO_VALUE and saw is not None and saw not in writers and each.ending is not Ending.UNKNOWN:
             return _blame_missing_write(each, operations)
     if is_unique:
         return _Chains(operations, writers, readers).find_violation()
@@ -197,7 +197,7 @@ class _Chains:
             if replaced is not None and source is None:
                 return _blame_missing_write(writer, self._operations)
             if (rival := self._swaps.setdefault(replaced, writer)) is not writer:
-                first, second = sorted((rival, writer), key=_BEGAN)
+                first, second = sorted((rival, writer), key=_GET_BEGAN)
                 proofs = [read for each in (first, second) for read in self._list_proof(each)]
                 return _Violation(second, [first], [*filter(None, [source]), *proofs])
             if source and not self._is_proven(replaced, source):
@@ -255,7 +255,7 @@ class _Chains:
 def _blame_order(earlier: Operation, later: Operation, writers: dict[Any, Operation]) -> _Violation:
     """Return the violation within a chain: `later` has to follow `earlier`, but ended before that began."""
     saw, left = find_effect(earlier)
-    if saw is NOTHING or left == find_effect(later)[0]:
+    if saw is NO_VALUE or left == find_effect(later)[0]:
         return _blame_source(later, earlier)
     sources = (writers.get(find_effect(each)[0]) for each in (earlier, later))
     return _Violation(earlier, [later], [each for each in sources if each])
@@ -266,7 +266,7 @@ def _blame_overlap(
 ) -> _Violation:
     """Return the violation of two chains of which each has to precede the other."""
     replacing = min(newer, key=_find_end)
-    stale = min((each for each in older if each.began > replacing.ended), key=_BEGAN)
+    stale = min((each for each in older if each.began > replacing.ended), key=_GET_BEGAN)
     following = min(
         (each for each in newer if each.began > older_end), key=lambda each: (each is not replacing, each.began)
     )

@@ -27,11 +27,11 @@ from .checker import check_history, word_seconds
 NS_PER_S = 1_000_000_000
 BLOCK_LENGTH = 1 << 18  # characters that are read at once
 MAX_START_S = 1_000_000  # a later first time is a date, and times then count from it
-_GAP = re.compile(r"[\s,]*")
+_VALUE_GAP = re.compile(r"[\s,]*")
 _NOT_TEXT = re.compile("[\udc80-\udcff\0]")
-_FUNCTIONS = {colon + name: name for name in ("read", "write", "cas", "add") for colon in ("", ":")}
-_ENDINGS = {colon + ending.value: ending for ending in Ending for colon in ("", ":")}
-_NEMESES = ("nemesis", ":nemesis", -1)  # the process that causes the faults
+_FUNCTION_BY_WORD = {colon + name: name for name in ("read", "write", "cas", "add") for colon in ("", ":")}
+_ENDING_BY_WORD = {colon + ending.value: ending for ending in Ending for colon in ("", ":")}
+_NEMESIS_NAMES = ("nemesis", ":nemesis", -1)  # the process that causes the faults
 _PLAIN_TYPES = frozenset((int, str, float, type(None)))
 
 
@@ -153,7 +153,7 @@ class History:
         number = len(self._lines)
         self._lines.append(line)
         HISTORY_FILE.check_count(number + 1, "events")
-        if type(data) is dict and data.get("process") in _NEMESES:
+        if type(data) is dict and data.get("process") in _NEMESIS_NAMES:
             if len(self._times) == number:
                 self._times.append(self._times[-1] if number else float("-inf"))
             return
@@ -163,9 +163,9 @@ class History:
             raise ValueError(f"an event is an object with process, type, f and value ({error})") from error
         if event.time is not None:
             self._add_time(event.time)
-        if event.f not in _FUNCTIONS:
+        if event.f not in _FUNCTION_BY_WORD:
             raise ValueError(f"f is {event.f[:40]!r}; only read, write, cas and add can be checked")
-        event.f, event.value = _FUNCTIONS[event.f], self._freeze(event.value)
+        event.f, event.value = _FUNCTION_BY_WORD[event.f], self._freeze(event.value)
         if event.type in ("invoke", ":invoke"):
             if event.process in self._open:
                 earlier = self.name_place(self._open[event.process][0])
@@ -173,12 +173,12 @@ class History:
             if event.f == "cas" and not _is_pair(event.value):
                 raise ValueError("the value of a cas is [expected, new]")
             self._open[event.process] = number, event
-        elif event.type not in _ENDINGS:
+        elif event.type not in _ENDING_BY_WORD:
             raise ValueError(f"type is {event.type[:40]!r}; it must be invoke, ok, fail or info")
         elif event.process not in self._open or self._open[event.process][1].f != event.f:
             raise ValueError(f"process {event.process} ends a {event.f} that it has not invoked")
         else:
-            self._add_operation(*self._open.pop(event.process), number, event, _ENDINGS[event.type])
+            self._add_operation(*self._open.pop(event.process), number, event, _ENDING_BY_WORD[event.type])
 
     def _add_time(self, time_ns: float) -> None:
         if not abs(time_ns) < 2**64:
@@ -288,7 +288,7 @@ def _list_values(file: IO[str]) -> Iterator[tuple[int, Any]]:
     text, start, line, length, has_more = "", 0, 1, 0, True
     brackets: str | None = None  # those of the list that were read; empty if the file is no list
     while True:
-        position = _GAP.match(text, start).end()  # type: ignore[union-attr] # the pattern matches everywhere
+        position = _VALUE_GAP.match(text, start).end()  # type: ignore[union-attr] # the pattern matches everywhere
         line, start = line + text.count("\n", start, position), position
         first: str = text[start : start + 1]
         if brackets is None and first != "":

@@ -13,7 +13,7 @@ from typing import Any
 
 from console.model.consistency import Ending, Operation
 
-NOTHING: Any = object()  # in place of the value that a write sees, or that a read leaves
+NO_VALUE: Any = object()  # in place of the value that a write sees, or that a read leaves
 STEPS_PER_STATE = 20  # a remembered state costs memory, so the budget limits that too
 MAX_EVIDENCE = 8
 
@@ -26,7 +26,7 @@ class OutOfBudget(Exception):
     """The search has used all of its steps."""
 
 
-class Budget:
+class StepBudget:
     """The steps that a search may still take."""
 
     def __init__(self, steps: int) -> None:
@@ -40,18 +40,18 @@ class Budget:
 
 
 def find_effect(operation: Operation) -> tuple[Any, Any]:
-    """Return the value that an operation saw and the one that it may have left; `NOTHING` for either."""
+    """Return the value that an operation saw and the one that it may have left; `NO_VALUE` for either."""
     if operation.function == "read":
-        return operation.value if operation.ending is Ending.DONE else NOTHING, NOTHING
+        return operation.value if operation.ending is Ending.DONE else NO_VALUE, NO_VALUE
     if operation.ending is Ending.NOT_DONE:
-        return operation.found[0] if operation.found else NOTHING, NOTHING
+        return operation.found[0] if operation.found else NO_VALUE, NO_VALUE
     if operation.function == "cas":
         expected, new = operation.value
-        return expected, NOTHING if new == expected else new
-    return NOTHING, operation.value
+        return expected, NO_VALUE if new == expected else new
+    return NO_VALUE, operation.value
 
 
-def search_contradiction(operations: Sequence[Operation], budget: Budget) -> list[Operation]:
+def search_contradiction(operations: Sequence[Operation], budget: StepBudget) -> list[Operation]:
     """Return operations that no order explains, with the one that does not fit first; none if there is an order.
 
     Raises OutOfBudget.
@@ -59,7 +59,7 @@ def search_contradiction(operations: Sequence[Operation], budget: Budget) -> lis
     effects = [(operation, *find_effect(operation)) for operation in operations]
     seen = {saw for _, saw, _ in effects}
     unknown = [
-        each for each, _, left in effects if each.ending is Ending.UNKNOWN and left is not NOTHING and left in seen
+        each for each, _, left in effects if each.ending is Ending.UNKNOWN and left is not NO_VALUE and left in seen
     ]
     certain = [each for each, saw, left in effects if each.ending is not Ending.UNKNOWN and saw is not left]
     certain.sort(key=attrgetter("ended"))
@@ -73,7 +73,7 @@ def search_contradiction(operations: Sequence[Operation], budget: Budget) -> lis
 
 
 def _cut_down(
-    certain: list[Operation], stuck: int, unknown: list[Operation], can_repeat: bool, budget: Budget
+    certain: list[Operation], stuck: int, unknown: list[Operation], can_repeat: bool, budget: StepBudget
 ) -> list[Operation]:
     """Return the operations that contradict each other whether or not the other writes took effect in their time."""
     certain = [each for each in certain if each.began <= certain[stuck].ended]
@@ -90,7 +90,7 @@ def _cut_down(
     except OutOfBudget:
         pass  # the violation is proven; only its evidence stays longer than it has to be
     evidence = [certain[index] for index in needed[-MAX_EVIDENCE:]]
-    return sorted(evidence, key=lambda each: (find_effect(each)[0] is NOTHING, -each.began))
+    return sorted(evidence, key=lambda each: (find_effect(each)[0] is NO_VALUE, -each.began))
 
 
 class _Search:
@@ -101,7 +101,7 @@ class _Search:
         certain: list[Operation],
         unknown: list[Operation],
         can_repeat: bool,
-        budget: Budget,
+        budget: StepBudget,
         needed: Collection[int] | None = None,
     ) -> None:
         budget.spend(len(certain) + len(unknown))
@@ -131,10 +131,10 @@ class _Search:
     def _list_next_states(self, first: int, placed: int, value: Any, used: int, is_unseen: bool) -> Iterator[_State]:
         if first not in self._needed:
             yield self._place_reads(first, placed | 1, value, used, False)
-        fitting = (value,) if is_unseen else (value, NOTHING)
+        fitting = (value,) if is_unseen else (value, NO_VALUE)
         for index in self._open[first]:
             saw, left = self._effects[index]
-            if left is not NOTHING and saw in fitting and not placed >> (index - first) & 1:
+            if left is not NO_VALUE and saw in fitting and not placed >> (index - first) & 1:
                 yield self._place_reads(first, placed | 1 << (index - first), left, used, False)
         for (saw, left), writes in self._unknown.items():
             self._budget.spend(1)
@@ -152,7 +152,7 @@ class _Search:
                 self._budget.spend(len(self._open[first]))
                 for index in self._open[first]:
                     saw, left = self._effects[index]
-                    fits = left is NOTHING and (saw == value or index not in self._needed)
+                    fits = left is NO_VALUE and (saw == value or index not in self._needed)
                     if fits and not placed >> (index - first) & 1:
                         placed, is_unseen = placed | 1 << (index - first), False
                 if not placed & 1:
