@@ -31,6 +31,8 @@ _ADVICE_BY_METRIC = {
     "moving": "let PD move data faster: raise `store limit`, if the clients can bear it",
     "members": "five PD members survive two losses, three survive one",
     "affected": "separate the failure domains: components without a fault failed too",
+    "violations": "read from leaders where old values do harm; if the check did, report its history to TiKV",
+    "write_gap": "a range takes no write until it has a new leader: lower raftstore.raft-base-tick-interval with care",
     "level": "an alert at the right level needs a rule of its own",
 }
 

@@ -2,19 +2,46 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
+from console.cli.main import run as run_command
+from console.consistency.history import History
 from console.experiments.chaoslib_journal import build_journal
-from console.model.consistency import CLIENTS, CheckPhase, CheckState, CheckTick, Ending, Judgement, Operation, Verdict
-from console.model.experiment import Status
+from console.experiments.parser import read_document
+from console.experiments.run_state import RunState
+from console.experiments.runs import experiment as runner
+from console.experiments.runs import exploration
+from console.experiments.validation import check_experiment
+from console.model.consistency import (
+    CLIENTS,
+    CheckPhase,
+    CheckState,
+    CheckTick,
+    Ending,
+    Judgement,
+    Model,
+    Operation,
+    Verdict,
+)
+from console.model.experiment import Run, Status
 from console.model.fault import Refusal
+from console.reports.result_page import build_page
+from console.reports.results import Results, build_junit
 from console.reports.run_report import build_report
+from console.session.factory import open_session
+from console.session.options import Options
+from console.settings import Settings
+from console.storage import runs
+from tests.unhurried import relax_deadlines
 
 from .test_protocol import FakeWorld, build_experiment, run_experiment
+from .test_running import load_experiment
 
 VALID = Judgement(Verdict.VALID, checked=4812, unknown=7)
 STALE_READ = Operation(3, "read", 41, Ending.DONE, 30.0, 30.1, "r1", "tikv2")
@@ -84,3 +111,67 @@ async def test_reads_are_stale_only_during_the_fault_and_the_report_marks_the_co
     (marked,) = (lane for lane in lanes if "!" in lane)
     assert marked.startswith("client 3")
     assert lanes[1][marked.index("!")] == "#"
+
+
+async def test_the_stale_reads_of_the_library_are_rejected_on_a_simulated_cluster(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    relax_deadlines(monkeypatch.setattr)
+    session = await open_session(Options(sim=True, seed=3, speed=5, home=tmp_path, settings=Settings()))
+    try:
+        await session.start()
+        db, experiment = session.components.database, load_experiment("consistency-stale-reads")
+        run = await runner.run_experiment(session, experiment, tmp_path, db, lambda what, said: None)
+        stored = await runs.find_run(db, run.id)
+    finally:
+        await session.close("the test is over")
+    assert (run.exit_code, run.steady_after) == (1, True), run.why
+    assert "read" in {each.function for each in run.check.judgement.evidence}
+    assert History(Path(stored.folder, "history-register.jsonl"), Model.REGISTER).judge().verdict is Verdict.VIOLATED
+    assert History(Path(stored.folder, "history-set.jsonl"), Model.SET).judge().verdict is Verdict.VALID
+    results = Results("", [("stale", stored)])
+    assert '<span class="bad">!' in build_page(results)
+    assert f'name="consistency_checked" value="{run.check.judgement.checked}"' in build_junit(results)
+
+
+@pytest.fixture
+def explore(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Any:
+    """Run the command against the guard of a simulated cluster; each round is played in the next of `worlds`."""
+
+    def run(worlds: list[CheckedWorld], *options: str) -> dict[str, Any]:
+        async def play(_: Any, experiment: Any, home: Path, db: Any, tell: Any, run_id: str, seen: Any) -> Run:
+            (home / "experiments" / run_id).mkdir(parents=True)
+            seen(RunState(experiment))
+            return await run_experiment(worlds.pop(0), experiment)
+
+        relax_deadlines(monkeypatch.setattr)
+        monkeypatch.setattr(exploration, "run_experiment", play)
+        monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
+        code = run_command(["experiment", "explore", "--sim", "--speed", "10", "--json", *options])
+        answer = json.loads(capsys.readouterr().out)
+        assert answer["exit_code"] == code
+        return answer
+
+    return run
+
+
+def test_a_seed_repeats_the_schedule_and_one_that_fails_is_saved_as_an_experiment(explore: Any, tmp_path: Path) -> None:
+    worlds = [CheckedWorld(), CheckedWorld(judgement=VIOLATED)]
+    answer = explore(worlds, "--seed", "7", "--out", str(tmp_path / "found.yaml"))
+    first, second = (each["experiment"] for each in answer["rounds"])
+    saved = check_experiment(read_document(Path(answer["saved"])))
+    assert (answer["exit_code"], saved.raw, saved.consistency) == (1, second, True)
+    assert [step.injects for step in saved.method] == [True, False] * 3 + [True]
+    assert first["method"] != second["method"]
+    again = explore([CheckedWorld(rate=0) for _ in range(3)], "--seed", "7")
+    assert (again["exit_code"], again["saved"], again["rounds"][1]["experiment"]) == (6, None, second)
+
+
+def test_an_exploration_keeps_to_the_guard_and_to_the_budget_of_a_campaign(explore: Any, tmp_path: Path) -> None:
+    assert explore([], "--read-only")["exit_code"] == 3
+    (tmp_path / "c.yaml").write_text(
+        "title: T\nexperiments: [tier-client]\nbudget: {blast_radius: {target_seconds: 40}}"
+    )
+    answer = explore([], "--budget", str(tmp_path / "c.yaml"), "--fault", "kill")
+    assert (answer["exit_code"], answer["rounds"]) == (6, [])
+    assert answer["ended"].startswith("blast radius: 0 of 40 target-seconds")

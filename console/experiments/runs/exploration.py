@@ -30,6 +30,7 @@ from .experiment import NO_CHECK, StepListener, create_run_id, run_experiment
 FAULTS_PER_ROUND, MAX_DRAWS = 4, 40
 MIN_FAULT_S, MAX_FAULT_S = 10, 30  # an election takes 10 to 20 s
 BASELINE_S, REST_S, EXPIRY_MARGIN_S = 5, 5, 30
+USUAL_REVERT_S = 15  # until a revert is verified
 PD_SHARE = 0.2  # of the faults that can hit a store or a PD member
 MAX_UNTESTED_ROUNDS = 3  # in a row
 FOUND_CODES = (ExitCode.CHECK_FAILED, ExitCode.ROLLBACK)
@@ -51,7 +52,7 @@ class Exploration:
 
     @property
     def exit_code(self) -> ExitCode:
-        """That of the last round, or 0 if only the budget kept it from making up for an untested one."""
+        """0 if a round was confirmed and only the budget has ended the exploration; else that of its end."""
         codes = [run.exit_code for run in self.runs]
         if self.refusal is not None or not codes:
             return ExitCode.REFUSED if self.refusal is not None else ExitCode.NOT_RUN
@@ -122,7 +123,7 @@ class Exploration:
             request = InjectionRequest(fault.kind, "pd-leader" if is_on_pd else random.choice(stores), {}, seconds)
             if (refusal := (await session.operations.preview(request)).refusal) is None:
                 schedule.append(request)
-                left_s -= seconds + REST_S
+                left_s -= seconds + USUAL_REVERT_S + REST_S
         self.refusal = None if schedule else refusal
         return schedule
 
