@@ -6,9 +6,9 @@ All checks use the same ranges, so that a cluster is split once. Within a range 
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Sequence
 
+from console.faults.lab import read_loop_time
 from console.model.consistency import KEY_PREFIX, Ending
 from console.model.platform import PlatformError
 from console.tikv.pd_client import PdClient
@@ -31,8 +31,8 @@ def format_prefix(part: int, run: str) -> bytes:
 
 async def split_ranges(pd: PdClient, parts: int) -> None:
     """Make each range a region of its own. Raises PlatformError."""
-    deadline, failure = time.monotonic() + SPLIT_DEADLINE_S, "no answer"
-    while time.monotonic() < deadline:
+    deadline, failure = read_loop_time() + SPLIT_DEADLINE_S, "no answer"
+    while read_loop_time() < deadline:
         starts = [format_range_start(part) for part in range(parts + 1)]
         regions = [await ask_region(pd, key) for key in starts]
         missing = [key.hex() for key, region in zip(starts, regions, strict=True) if not region or region.start != key]
@@ -62,14 +62,14 @@ async def spread_leaders(pd: PdClient, parts: int, stores: Sequence[int]) -> boo
 
 async def remove_keys(client: RawClient, run: str, parts: int, timeout_s: float) -> str:
     """Delete the keys of a check, and read back that they stay away. Returns why some may remain, or an empty text."""
-    deadline, clean_since, failure = time.monotonic() + timeout_s, None, "no answer in time"
-    while time.monotonic() < deadline:
+    deadline, clean_since, failure = read_loop_time() + timeout_s, None, "no answer in time"
+    while read_loop_time() < deadline:
         results = await asyncio.gather(*(_remove_some(client, format_prefix(part, run)) for part in range(parts)))
         if any(results):
             clean_since, failure = None, next(filter(None, results))
         elif clean_since is None:
-            clean_since = time.monotonic()
-        elif time.monotonic() - clean_since >= SETTLE_S:
+            clean_since = read_loop_time()
+        elif read_loop_time() - clean_since >= SETTLE_S:
             return ""
         await asyncio.sleep(RETRY_S)
     return failure

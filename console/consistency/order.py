@@ -13,6 +13,7 @@ import time
 from collections.abc import AsyncIterator
 from datetime import timedelta
 from pathlib import Path
+from typing import Protocol
 
 import msgspec
 
@@ -55,6 +56,15 @@ def build_order(lab: Lab, database: Path, settings: Settings, run: str, parts: i
     return CheckOrder(
         run, parts, lab.id, lab.platform, lab.address, lab.project, str(database), needed, lab.simulated_at
     )
+
+
+class RunningRecorder(Protocol):
+    """The calls of `RecorderProcess`; a session in virtual time has no process behind them."""
+
+    def send_line(self, line: bytes) -> bool: ...
+    def stop(self) -> None: ...
+    def kill(self) -> None: ...
+    def follow_states(self) -> AsyncIterator[CheckState]: ...
 
 
 class RecorderProcess:

@@ -8,14 +8,14 @@ import logging
 import os
 import signal
 import sys
-import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import msgspec
 from msgspec.structs import replace
 
-from console.faults.lab import Lab, build_tls
+from console.faults.lab import Lab, build_tls, read_loop_time
 from console.faults.platform import load_platform
 from console.model.consistency import CheckPhase, CheckState, Ending, Model, Verdict
 from console.model.platform import PlatformError
@@ -39,22 +39,28 @@ _log = logging.getLogger("chaos-console.recorder")
 
 
 class CheckProcess:
-    """One check, from its order to the removal of its keys."""
+    """One check, from its order to the removal of its keys. `tell` receives its state every second."""
 
-    def __init__(self, order: CheckOrder, lab: Lab, db: Database) -> None:
-        self._order, self._lab, self._db = order, lab, db
-        self._client = RawClient(lab.pd, self._find_endpoint, build_tls(order.settings).context)
+    def __init__(
+        self,
+        order: CheckOrder,
+        lab: Lab,
+        db: Database,
+        tell: Callable[[CheckState], None],
+        client: RawClient | None = None,
+    ) -> None:
+        self._order, self._lab, self._db, self._tell = order, lab, db, tell
+        self._client = client or RawClient(lab.pd, self._find_endpoint, build_tls(order.settings).context)
         self._state = CheckState(order.run, began=self._now(), stale_reads=order.stale_reads)
         self._recorder: Recorder | None = None
         self._stop = asyncio.Event()
         self._rows: dict[int, dict[str, Any]] = {}  # PD's stores by id, kept for times when PD is away
 
     def _now(self) -> float:
-        return (time.monotonic() - self._order.zero) * self._order.speed
+        return (read_loop_time() - self._order.zero) * self._order.speed
 
     async def run(self, commands: asyncio.StreamReader) -> CheckState:
         """Do what was ordered, and return the last state."""
-        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, self._stop.set)
         helpers = [asyncio.create_task(self._obey(commands)), asyncio.create_task(self._keep_reporting())]
         try:
             if not self._order.only_removes:
@@ -72,6 +78,10 @@ class CheckProcess:
                 task.cancel()
             await self._client.close()
         return replace(self._state, phase=CheckPhase.ENDED, ticks=())
+
+    def stop(self) -> None:
+        """End the check in order."""
+        self._stop.set()
 
     async def _obey(self, commands: asyncio.StreamReader) -> None:
         """Each line says whether reads are stale. The end of the input ends the check, as when the console dies."""
@@ -110,9 +120,9 @@ class CheckProcess:
                 raise PlatformError(
                     f"a store cannot be reached from here: {error}; publish its port {STORE_PORT}"
                 ) from error
-        deadline = time.monotonic() + SPREAD_TIMEOUT_S
+        deadline = read_loop_time() + SPREAD_TIMEOUT_S
         while (result := await self._client.get(keys.format_range_start(0))).ending is not Ending.DONE:
-            if time.monotonic() > deadline:
+            if read_loop_time() > deadline:
                 raise PlatformError(f"the stores answer no raw read of API V1 ({result.error})")
             await asyncio.sleep(keys.RETRY_S)
 
@@ -222,7 +232,7 @@ class CheckProcess:
                 ticks=(recorder.take_tick(),),
             )
         self._state = state
-        write_state(state)
+        self._tell(state)
 
 
 def write_state(state: CheckState) -> None:
@@ -245,7 +255,9 @@ async def _run_order() -> None:
             stack.push_async_callback(lab.disconnect)
             db = await Database.open(Path(order.database), repair=False)
             stack.push_async_callback(db.close)
-            state = await CheckProcess(order, lab, db).run(commands)
+            check = CheckProcess(order, lab, db, write_state)
+            asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, check.stop)
+            state = await check.run(commands)
     except (PlatformError, StorageError, TlsError) as error:
         state = CheckState(order.run, CheckPhase.ENDED, trouble=clean_line(error, 400))
     write_state(state)

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import itertools
 import re
-import time
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -18,6 +17,7 @@ from typing import Any, Protocol
 
 from msgspec.structs import replace
 
+from console.faults.lab import read_loop_time
 from console.model import consistency
 from console.model.consistency import CLIENTS, CheckTick, Ending, Judgement, Model, Operation, Verdict
 from console.tikv.raw_client import RawClient, RawResult
@@ -83,7 +83,7 @@ class Recorder:
         self._ranges = [_Range(format_prefix(part, run), now()) for part in range(parts)]
         self._numbers, self._key_numbers = itertools.count(1), itertools.count(1)
         self._waiting: dict[int, tuple[_Key, Operation]] = {}  # by client
-        self._changed: set[_Key] = set()
+        self._changed: dict[_Key, None] = {}
         self._undecided: dict[_Key, Judgement] = {}
         self._violation: Judgement | None = None
         self._recent: list[Operation] = []
@@ -108,10 +108,10 @@ class Recorder:
 
     async def read_all(self, timeout_s: float) -> int:
         """Read every key once more from its leader. Returns how many could not be read in time."""
-        left, deadline = [(part, key) for part in self._ranges for key in part.keys], time.monotonic() + timeout_s
+        left, deadline = [(part, key) for part in self._ranges for key in part.keys], read_loop_time() + timeout_s
 
         async def read_some(client: int) -> None:
-            while left and time.monotonic() < deadline:
+            while left and read_loop_time() < deadline:
                 part, key = left.pop()
                 if not await self._read(client, part, key, is_final=True):
                     left.insert(0, (part, key))
@@ -160,8 +160,8 @@ class Recorder:
     async def _run_client(self, client: int) -> None:
         ranges = self._ranges[client % CLIENT_GROUPS :: CLIENT_GROUPS]
         while not self._is_stopping and self.endings.total() < MAX_OPERATIONS:
-            await asyncio.sleep(BEAT_S - time.monotonic() % BEAT_S + self._random.uniform(0, MAX_JITTER_S))
-            part = ranges[int(time.monotonic() / BEAT_S) % len(ranges)]
+            await asyncio.sleep(BEAT_S - read_loop_time() % BEAT_S + self._random.uniform(0, MAX_JITTER_S))
+            part = ranges[int(read_loop_time() / BEAT_S) % len(ranges)]
             (step,) = ["read"] if part.is_away else self._random.choices([*SHARE_BY_STEP], [*SHARE_BY_STEP.values()])
             key = self._find_key(part, Model.SET if step in ("add", "read set") else Model.REGISTER)
             if step.startswith("read"):
@@ -179,7 +179,7 @@ class Recorder:
     async def _read(self, client: int, part: _Range, key: _Key, *, is_final: bool = False) -> bool:
         operation = self._begin(client, key, "read", None)
         is_stale = self.stale_reads and not is_final
-        revisits = not (is_final or is_stale) and client < CLIENT_GROUPS and time.monotonic() > part.revisited_at
+        revisits = not (is_final or is_stale) and client < CLIENT_GROUPS and read_loop_time() > part.revisited_at
         if key.model is Model.SET:
             result = await self._client.scan(key.stored, SET_ELEMENTS * CLIENTS)
             value: Any = [_decode(k.removeprefix(key.stored)) for k in result.found[0]] if result.found else None
@@ -189,7 +189,7 @@ class Recorder:
             result = await self._client.get(key.stored, peer, is_stale=is_stale)
             value = _decode(result.found[0]) if result.found else None
             if former is not None:
-                part.revisited_at = time.monotonic() + REVISIT_PERIOD_S
+                part.revisited_at = read_loop_time() + REVISIT_PERIOD_S
             if peer is None and result.found:
                 key.seen = value if isinstance(value, int) else None
         if result.ending is Ending.DONE:
@@ -229,7 +229,7 @@ class Recorder:
         del self._waiting[int(operation.client)]
         key.operations.append(operation)
         self._recent.append(operation)
-        self._changed.add(key)
+        self._changed[key] = None
         self.endings[Ending.DONE if operation.found else operation.ending] += 1  # a refused swap has read its key
         self._sinks[key.model].add_completion(operation)
 

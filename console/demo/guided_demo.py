@@ -23,6 +23,7 @@ from console.observe.supervised_source import run_meanwhile
 
 from . import captions
 from .captions import AudienceGuess, Caption
+from .check_chapters import CheckChapters
 from .demo_run import DemoEnd
 from .script import ChapterAct, Script, ScriptChapter
 from .stage import DemoAborted, DemoStage, PlayOptions, WentBack, show_elections
@@ -87,6 +88,7 @@ class GuidedDemo:
         self._session, self._script, self._options = session, script, options
         self._stage = DemoStage(session, script, options)
         self._guess = AudienceGuess(session)
+        self._check = CheckChapters(session, self._stage, self._note_deviation)
         self._injected: list[int] = []  # chapters whose faults are still injected
         self._explanations: list[str] = []  # the diagnosed faults, in their order
         self._refused = ""
@@ -118,6 +120,7 @@ class GuidedDemo:
             self.reverts += results
             if any(r.outcome is not Outcome.COMPLETE for r in results):
                 code = ExitCode.ROLLBACK
+            await self._check.end_check()
             self._session.set_demo(None)
             self._session.set_chapter(None)
         return code
@@ -166,6 +169,9 @@ class GuidedDemo:
             ChapterAct.DETECT: self._show_detection,
             ChapterAct.DIAGNOSE: self._show_diagnosis,
             ChapterAct.GUESS: self._stage.wait_for_presenter,
+            ChapterAct.CHECK: self._check.start_check,
+            ChapterAct.VERDICT: self._check.show_verdict,
+            ChapterAct.STALE_READS: self._check.show_stale_reads,
             ChapterAct.REVERT: self._revert_fault,
             ChapterAct.REPORT: self._show_report,
         }
@@ -370,6 +376,7 @@ class GuidedDemo:
                 truth = self._guess.compare_with_truth(result.kind, result.component)
                 self._stage.show_caption(Caption(truth))
                 self._stage.print_line(truth)
+        await self._check.end_check()
         await self._stage.wait_until(self._has_recovered, RECOVERY_TIMEOUT_S)
         recovered = self._session.view().level is Level.GREEN
         self._stage.print_line(
@@ -405,6 +412,9 @@ class GuidedDemo:
             for milestone, at in captions.list_milestones(timer):
                 name = name_vantage(milestone, self._session.view().cluster)
                 self._stage.print_line(f"{name:>12}  {'-' if at is None else f'{at - timer.zero:.1f} s'}")
+        if self._check.summary:
+            self._stage.show_caption(Caption(self._check.summary))
+            self._stage.print_line(self._check.summary)
         if run is not None and run.verdict:
             self._stage.print_line(f"the diagnosis compared with the truth: {run.verdict}")
         for deviation in (*self.deviations, *self.skipped):

@@ -32,6 +32,9 @@ class ChapterAct(StrEnum):
     DETECT = "detect"
     DIAGNOSE = "diagnose"
     GUESS = "guess"  # the audience guesses the fault
+    CHECK = "check"  # the consistency check starts
+    VERDICT = "verdict"
+    STALE_READS = "stale-reads"
     REVERT = "revert"
     REPORT = "report"
 
@@ -48,6 +51,9 @@ DEFAULT_TEXTS = {
     ),
     ChapterAct.DIAGNOSE: ("Diagnosis", "What happened, how we know, and what the clients feel."),
     ChapterAct.GUESS: ("Your guess", "What is broken, and where? The panes show all that is known."),
+    ChapterAct.CHECK: ("Check", "Clients of our own read and write, and every answer is held against all others."),
+    ChapterAct.VERDICT: ("Verdict", "Writes stall until new leaders are elected. Is anything lost meanwhile?"),
+    ChapterAct.STALE_READS: ("Stale reads", "The clients ask followers for their own data, which may be old."),
     ChapterAct.REVERT: ("Revert", "Every fault is reverted, and the result is checked."),
     ChapterAct.REPORT: ("Report", "The results."),
 }
@@ -60,6 +66,9 @@ SIGHT_BY_ACT = {
     ChapterAct.DETECT: Sight.TIMER,
     ChapterAct.DIAGNOSE: Sight.DIAGNOSIS,
     ChapterAct.GUESS: Sight.TOPOLOGY,
+    ChapterAct.CHECK: Sight.CONSISTENCY,
+    ChapterAct.VERDICT: Sight.CONSISTENCY,
+    ChapterAct.STALE_READS: Sight.CONSISTENCY,
     ChapterAct.REVERT: Sight.TOPOLOGY,
     ChapterAct.REPORT: Sight.TIMER,
 }

@@ -5,14 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-import uuid
 from collections.abc import Callable
 
 import msgspec
 from msgspec.structs import replace
 
 from console.consistency.consent import count_ranges, preview_check
-from console.consistency.order import RecorderProcess, build_order, remove_abandoned_keys, remove_old_histories
+from console.consistency.order import RunningRecorder, build_order, remove_abandoned_keys, remove_old_histories
 from console.faults.watchdog_process import LOG_NAME
 from console.model.consistency import CheckPhase, CheckPreview, CheckRequest, CheckState, Verdict, format_counts
 from console.model.observation import CHECK, Observation
@@ -32,7 +31,7 @@ class CheckDesk:
 
     def __init__(self, components: Components, feed: Emit, tell: Callable[[SessionEvent], None]) -> None:
         self._components, self._feed, self._tell = components, feed, tell
-        self._process: RecorderProcess | None = None
+        self._process: RunningRecorder | None = None
         self._following: asyncio.Task[None] | None = None
         self._has_begun, self._starting = asyncio.Event(), asyncio.Lock()
 
@@ -75,14 +74,15 @@ class CheckDesk:
     async def _start_process(self, request: CheckRequest) -> str:
         components, actor = self._components, self._components.actor
         assert actor is not None
-        run, clock = f"{time.strftime('%Y%m%d-%H%M%S', time.gmtime())}-{uuid.uuid4().hex[:6]}", components.clock
+        clock = components.clock
+        run = f"{time.strftime('%Y%m%d-%H%M%S', time.gmtime(clock.wall()))}-{actor.lab.create_id()[:6]}"
         try:
             parts = count_ranges(await actor.lab.list_containers())
             order = build_order(actor.lab, actor.db.path, components.settings, run, parts)
             order = replace(order, zero=clock.zero, speed=clock.speed, stale_reads=request.stale_reads)
             await actor.record_action("check", id=run, ranges=parts, **msgspec.structs.asdict(request))
             await asyncio.to_thread(remove_old_histories, actor.db.path, components.settings.record)
-            self._process = await asyncio.to_thread(RecorderProcess, order)
+            self._process = await asyncio.to_thread(components.start_recorder, order)
         except (PlatformError, OSError) as error:
             return f"the recorder did not start: {error}"
         self._has_begun.clear()
@@ -90,7 +90,7 @@ class CheckDesk:
         self._following = asyncio.create_task(self._follow(self._process), name="consistency check")
         return ""
 
-    async def _follow(self, process: RecorderProcess) -> None:
+    async def _follow(self, process: RunningRecorder) -> None:
         try:
             async for state in process.follow_states():
                 self._pass_on(state)

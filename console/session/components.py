@@ -8,6 +8,7 @@ from typing import Protocol
 
 import msgspec
 
+from console.consistency.order import CheckOrder, RecorderProcess, RunningRecorder
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.faults.actor import Actor
 from console.model.view import ExperimentEntry, ExperimentRun, Mode
@@ -56,6 +57,7 @@ class Components:
     experiments: Experiments | None = None
     embedded: bool = False  # the cluster is simulated within this process, and ends with it
     keeps_history: bool = True  # whether it writes tickets; a short command leaves that to the open console
+    start_recorder: Callable[[CheckOrder], RunningRecorder] = RecorderProcess
     closers: tuple[Callable[[], Awaitable[None]], ...] = ()
 
     def build_audit_data(self) -> dict[str, object]:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ssl
-import time
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
@@ -90,7 +89,7 @@ class Region:
     epoch: dict[str, int]
     peers: dict[int, int]
     leader: int
-    read_at: float = field(default_factory=time.monotonic)
+    read_at: float = field(default_factory=lambda: asyncio.get_running_loop().time())
     is_doubted: bool = False
     served_by: int | None = None  # the store that last answered as its leader
     former: int | None = None  # the one before, until it says that it leads no more
@@ -183,8 +182,8 @@ class RawClient:
         region = next((r for r in self._regions if r.holds(key)), None)
         if region is None:
             return await self.read_region(key)
-        if region.is_doubted and time.monotonic() - region.read_at >= ROUTE_PERIOD_S:
-            region.read_at = time.monotonic()
+        if region.is_doubted and asyncio.get_running_loop().time() - region.read_at >= ROUTE_PERIOD_S:
+            region.read_at = asyncio.get_running_loop().time()
             task = asyncio.create_task(self.read_region(key))
             self._refreshes.add(task)
             task.add_done_callback(self._refreshes.discard)
@@ -224,11 +223,9 @@ class RawClient:
             _try_next_peer(region, store)
             return RawResult(Ending.NOT_DONE, error=str(error)), None
         self.sent[name] += 1
-        request, reply = _RAW_MESSAGES[method], _RAW_MESSAGES[f"{method}Answer"]
         try:
             async with asyncio.timeout(DEADLINE_S):
-                call = UnaryUnaryMethod(channel, f"/tikvpb.Tikv/{method}", request, reply)
-                answer = await call(request(context=context, **fields))
+                answer = await self._exchange(channel, method, _RAW_MESSAGES[method](context=context, **fields))
         except (OSError, GRPCError, ProtocolError, StreamTerminatedError, H2Error, DecodeError) as error:
             if self._channels.get(store, ("", None))[1] is channel:  # the store may come back at another port
                 self._channels.pop(store)[1].close()
@@ -241,6 +238,10 @@ class RawClient:
         if is_to_leader:
             region.note_leader(store)
         return RawResult(Ending.DONE, name), answer
+
+    async def _exchange(self, channel: Channel, method: str, request: Any) -> Any:
+        reply = _RAW_MESSAGES[f"{method}Answer"]
+        return await UnaryUnaryMethod(channel, f"/tikvpb.Tikv/{method}", type(request), reply)(request)
 
     async def connect(self, store: int) -> tuple[str, Channel]:
         """Return a store's name and an open connection. Raises PlatformError, and nothing was sent then."""

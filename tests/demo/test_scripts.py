@@ -19,6 +19,7 @@ EXPECTED_LINES = {
     "pd-leader-kill": "rules: kill of pd",
     "pd-leader-pause": "rules: pause of pd",
     "slow-disk": "rules: disk-slow of tikv",
+    "consistency": "caught: Client ",
     "refused": "refused, as expected (QUORUM)",
     "rolling-restart": "rolling-restart on tikv0",
     "game-master": "hidden on hidden",

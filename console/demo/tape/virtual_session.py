@@ -7,10 +7,12 @@ import selectors
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, TypeVar, cast
 
+from console.consistency.order import CheckOrder, RunningRecorder
 from console.demo.guided_demo import GuidedDemo
 from console.demo.script import Script
 from console.demo.stage import DETECTION_TIMEOUT_S, PlayOptions
@@ -94,11 +96,11 @@ class LoopClock(Clock):
     def __init__(self, epoch: float) -> None:
         super().__init__()
         self._loop = asyncio.get_running_loop()
-        self._wall, self._began = epoch, self._loop.time()
+        self._wall, self.zero = epoch, self._loop.time()
 
     def now(self) -> float:
         """Return the seconds since the session began."""
-        return self._loop.time() - self._began
+        return self._loop.time() - self.zero
 
     def wall(self) -> float:
         """Return the time in Unix seconds."""
@@ -144,6 +146,7 @@ async def open_virtual_session(
                 pipeline=DiagnosisPipeline(blind=blind),
                 actor=Actor(lab, db, Policy("demo", "demo", limit=limit, seed=seed), clock=clock.now),
                 embedded=True,
+                start_recorder=partial(_start_recorder, lab, db),
             )
         )
         SimObserver(world, session.feed)
@@ -154,8 +157,15 @@ async def open_virtual_session(
                 await session.operations.check_availability()
                 yield session
         finally:
+            await session.consistency.close()
             await lab.close()
             await db.close()
+
+
+def _start_recorder(lab: WorldLab, db: Database, order: CheckOrder) -> RunningRecorder:
+    from .world_recorder import WorldRecorder  # it loads gRPC
+
+    return WorldRecorder(lab, db, order)
 
 
 def get_world_lab(session: Session) -> WorldLab:

@@ -9,7 +9,7 @@ from enum import StrEnum
 
 from console.sim.physics.kernel.kernel import PlantedBug, SimKernel
 
-from .raft import Raft
+from .raft import HEARTBEAT_S, Raft
 from .region import Region
 
 LEASE_S = 9.0  # raft-store-max-leader-lease: a leader without followers answers reads for so long
@@ -63,6 +63,7 @@ class RawData:
         self.kernel, self.raft, self.bug = kernel, raft, kernel.spec.bug
         self.committed: dict[bytes, bytes] = {}
         self._outdated: dict[int, dict[bytes, bytes | None]] = defaultdict(dict)  # by store: its own older values
+        self._newest: dict[int, tuple[float, bytes, bytes | None]] = {}  # by region: time, key, old value
         self._deposed: dict[int, int] = {}  # by region: the leader before, if it has not heard of the election
         self._uncopied: dict[int, deque[tuple[float, bytes, bytes | None]]] = defaultdict(deque)  # time, key, old value
         raft.on_leader.append(self._handle_new_leader)
@@ -146,9 +147,10 @@ class RawData:
         for store in region.peers:
             if not self._catch_up(region, store):
                 self._outdated[store].setdefault(key, old)
+        self._newest[region.id] = self.kernel.now, key, old
         if self.bug is PlantedBug.LOST_WRITE:
             uncopied = self._uncopied[region.id]
-            uncopied.append((self.kernel.now, key, old))
+            uncopied.append(self._newest[region.id])
             while region.healthy and uncopied[0][0] < self.kernel.now - LATE_COPY_S:
                 uncopied.popleft()
         self._set_value(key, value)
@@ -170,8 +172,12 @@ class RawData:
         return True
 
     def _read_own_data(self, region: Region, store: int, request: RawRequest) -> RawAnswer:
-        self._catch_up(region, store)
-        return RawAnswer(found=_select_range(self.committed, region, request, self._outdated[store]))
+        """A follower learns that a write is committed with the next write, or with the next heartbeat."""
+        outdated = self._outdated[store]
+        if self._catch_up(region, store) and store != region.leader and region.id in self._newest:
+            at, key, old = self._newest[region.id]
+            outdated = {key: old} if self.kernel.now < at + HEARTBEAT_S else {}
+        return RawAnswer(found=_select_range(self.committed, region, request, outdated))
 
     def _reads_as_deposed(self, region: Region, store: int) -> bool:
         is_deposed = self.bug is PlantedBug.DEPOSED_READ and self._deposed.get(region.id) == store

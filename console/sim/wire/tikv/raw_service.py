@@ -79,6 +79,23 @@ _CALLS: dict[str, tuple[Callable[[Any], dict[str, Any]], Callable[[Any, dict[byt
 }
 
 
+def parse_request(call: str, asked: Any) -> RawRequest:
+    """Return the request in the message of a call."""
+    context = asked.context
+    route = context.region_id, context.region_epoch.version, context.peer.store_id
+    return RawRequest(*route, is_stale=context.stale_read, **_CALLS[call][0](asked))
+
+
+def format_response(call: str, asked: Any, answer: RawAnswer) -> Any:
+    """Return the message that answers a call."""
+    if answer.error is None:
+        fields = _CALLS[call][1](asked, answer.found)
+    else:
+        hint = {"leader": {"store_id": answer.leader[0], "id": answer.leader[1]}} if answer.leader else {}
+        fields = {"region_error": {"message": answer.error.replace("_", " "), answer.error.value: hint}}
+    return MESSAGES[f"{call}Response"](**fields)
+
+
 class RawService:
     """Serves one store at one port."""
 
@@ -101,16 +118,7 @@ class RawService:
     async def _answer(self, name: str, stream: Stream[Any, Any]) -> None:
         if (asked := await stream.recv_message()) is None:
             return
-        parse, format_fields = _CALLS[name]
-        context = asked.context
-        route = context.region_id, context.region_epoch.version, context.peer.store_id
-        answer = await self._serve(RawRequest(*route, is_stale=context.stale_read, **parse(asked)))
-        if answer.error is None:
-            fields = format_fields(asked, answer.found)
-        else:
-            hint = {"leader": {"store_id": answer.leader[0], "id": answer.leader[1]}} if answer.leader else {}
-            fields = {"region_error": {"message": answer.error.replace("_", " "), answer.error.value: hint}}
-        await stream.send_message(MESSAGES[f"{name}Response"](**fields))
+        await stream.send_message(format_response(name, asked, await self._serve(parse_request(name, asked))))
 
     async def _serve(self, request: RawRequest) -> RawAnswer:
         """Half of the network's delay passes before the store sees the request, and half after it has answered."""

@@ -1,0 +1,111 @@
+"""The chapters of a demo that show the consistency check: its start, its verdict under a fault, and stale reads."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from console.model.consistency import CELL_BY_FUNCTION, CheckRequest, CheckState, Verdict, format_counts
+from console.model.exit_codes import ExitCode
+
+from .captions import Caption
+from .script import ScriptChapter
+from .stage import DemoStage
+
+if TYPE_CHECKING:
+    from console.session.live import Session
+
+FIRST_COUNTS_TIMEOUT_S = 10.0
+WRITES_TIMEOUT_S = 45.0  # an election takes up to 20 s (docs/facts/tikv.md 7.4)
+VIOLATION_TIMEOUT_S = 30.0
+WRITING_TICKS = 3  # every client has to write within so many ticks
+_WRITE_CELLS = {cell for function, cell in CELL_BY_FUNCTION.items() if function != "read"}
+
+
+class CheckChapters:
+    """`note_deviation` receives what did not go as the script says."""
+
+    def __init__(self, session: Session, stage: DemoStage, note_deviation: Callable[[str], None]) -> None:
+        self._session, self._stage, self._note_deviation = session, stage, note_deviation
+        self._is_ours = False  # the demo started the check, and so ends it
+        self.summary = ""  # of the verdicts so far, for the report
+
+    @property
+    def _state(self) -> CheckState:
+        return self._session.consistency.state or CheckState("")
+
+    async def start_check(self, part: ScriptChapter) -> int | None:
+        """Start the check; returns an exit code if it is refused."""
+        if refusal := await self._ensure_running():
+            return refusal
+        await self._stage.wait_until(lambda: self._state.judgement.checked > 0, FIRST_COUNTS_TIMEOUT_S)
+        self._stage.print_line(format_counts(self._state.judgement))
+        await self._stage.wait_for_presenter(part)
+        return None
+
+    async def show_verdict(self, part: ScriptChapter) -> int | None:
+        """Wait until every client writes again, and say whether anything was lost."""
+        if refusal := await self._ensure_running():
+            return refusal
+        began = self._session.now()
+        await self._stage.wait_until(lambda: self._is_violated() or self._are_all_writing(began), WRITES_TIMEOUT_S)
+        judgement = self._state.judge_window(began, self._session.now())
+        if judgement.verdict is Verdict.VIOLATED:
+            self._note_deviation(f"the check found a violation: {judgement.reason}")
+            self.summary = judgement.reason
+        elif judgement.verdict is Verdict.VALID:
+            stall = f"Writes stalled for {self._state.longest_gap_s:.1f} s"
+            self.summary = f"{stall}{'' if self._are_all_writing(began) else ' so far'}, and nothing was lost."
+            self._stage.print_line(f"{self.summary} {format_counts(judgement)}")
+        else:
+            self.summary = f"The check has no verdict: {judgement.reason}."
+            self._stage.print_line(self.summary)
+        self._stage.show_caption(Caption(self.summary))
+        await self._stage.wait_for_presenter(part)
+        return None
+
+    async def show_stale_reads(self, part: ScriptChapter) -> int | None:
+        """Let followers answer from their own data until the check catches one."""
+        if refusal := await self._ensure_running():
+            return refusal
+        began = self._session.now()
+        self._session.consistency.set_stale_reads(True)
+        try:
+            is_caught = await self._stage.wait_until(self._is_violated, VIOLATION_TIMEOUT_S, skips=False)
+        finally:
+            self._session.consistency.set_stale_reads(False)
+        if is_caught:
+            caught = f"Stale reads were caught after {self._session.now() - began:.1f} s."
+            self.summary = f"{self.summary} {caught}".strip()
+            self._stage.show_caption(Caption(f"{caught} {part.shown_caption}"))
+            self._stage.print_line(f"caught: {self._state.judgement.reason}")
+        else:
+            self._note_deviation(f"no stale read was caught within {VIOLATION_TIMEOUT_S:.0f} s")
+        await self._stage.wait_for_presenter(part)
+        return None
+
+    async def end_check(self) -> None:
+        """End a check that the demo has started, which removes its keys."""
+        if self._is_ours:
+            self._is_ours = False
+            if (state := await self._session.consistency.stop()) is not None and state.trouble:
+                self._note_deviation(f"the check: {state.trouble}")
+
+    async def _ensure_running(self) -> ExitCode | None:
+        """Start a check unless one runs. One that has found a violation keeps that verdict, so it is replaced."""
+        if self._is_violated():
+            await self.end_check()
+        if not self._session.consistency.is_running:
+            if refusal := await self._session.consistency.start(CheckRequest()):
+                self._note_deviation(f"the check was refused: {refusal}")
+                return ExitCode.REFUSED
+            self._is_ours = True
+        return None
+
+    def _is_violated(self) -> bool:
+        return self._state.judgement.verdict is Verdict.VIOLATED
+
+    def _are_all_writing(self, since: float) -> bool:
+        ticks = [tick for tick in self._state.ticks[-WRITING_TICKS:] if tick.began > since]
+        lanes = zip(*(tick.lanes for tick in ticks), strict=True)
+        return len(ticks) == WRITING_TICKS and all(_WRITE_CELLS.intersection("".join(lane)) for lane in lanes)

@@ -1,0 +1,103 @@
+"""The consistency check in virtual time: the real recorder and client, without a process or sockets."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from typing import Any
+
+from msgspec.structs import replace
+
+from console.consistency.order import CheckOrder
+from console.consistency.process import CheckProcess
+from console.model.consistency import CheckState
+from console.model.platform import PlatformError
+from console.sim.physics.network.fabric import draw_wire_delay
+from console.sim.physics.store.numbers import STORE_PORT
+from console.sim.physics.store.raw_data import RawAnswer
+from console.sim.physics.store.store import StoreNode
+from console.sim.wire.listener import PortState
+from console.sim.wire.reachability import find_port_state
+from console.sim.wire.tikv.raw_service import format_response, parse_request
+from console.storage import Database
+from console.tikv.raw_client import RawClient
+
+from .world_lab import WorldLab
+
+ROUND_TRIP_S = 0.001
+COMMIT_S, POLL_PERIOD_S = 0.002, 0.05  # until the first look for the answer to a write, and between later ones
+NO_HISTORY = "not kept, because the demo was played without waiting"
+
+
+class WorldRawClient(RawClient):
+    """Requests to the simulated stores, which end as they would at their published ports."""
+
+    def __init__(self, lab: WorldLab) -> None:
+        super().__init__(lab.pd, self._refuse_endpoint)
+        self._lab = lab
+
+    async def _refuse_endpoint(self, store: int) -> Any:
+        raise PlatformError(f"store {store} has no socket in virtual time")
+
+    async def connect(self, store: int) -> tuple[str, Any]:
+        """Return a store's name, and the store in place of a connection."""
+        node = self._lab.world.stores[store]
+        try:
+            self._is_open(node)
+        except ConnectionResetError as error:
+            raise PlatformError(f"{node.name}: connection refused", away=True) from error
+        return node.name, node
+
+    async def _exchange(self, channel: Any, method: str, request: Any) -> Any:
+        world, answers = self._lab.world, list[RawAnswer]()
+        path = world.fabric.find_path(None, channel.container, STORE_PORT)
+        one_way_s = (ROUND_TRIP_S + draw_wire_delay(path, world.kernel.chance("raw wire"))) / 2
+        await asyncio.sleep(one_way_s)
+        while not self._is_open(channel):  # noqa: ASYNC110  (the world has no events to await)
+            await asyncio.sleep(POLL_PERIOD_S)
+        world.raw.serve(channel.id, parse_request(method, request), answers.append)
+        await asyncio.sleep(one_way_s + (0.0 if answers else COMMIT_S))
+        while not (self._is_open(channel) and answers):  # noqa: ASYNC110
+            await asyncio.sleep(POLL_PERIOD_S)
+        return format_response(method, request, answers[0])
+
+    def _is_open(self, node: StoreNode) -> bool:
+        """Return False while the port is silent. Raises ConnectionResetError if it is closed."""
+        state, _ = find_port_state(self._lab.advance_world(), node.container, STORE_PORT, published=True)
+        if state in (PortState.REFUSED, PortState.RESET):
+            raise ConnectionResetError("connection lost")
+        return state is PortState.OPEN
+
+
+class WorldRecorder:
+    """Implements `RunningRecorder` as a task of the session's own event loop."""
+
+    def __init__(self, lab: WorldLab, db: Database, order: CheckOrder) -> None:
+        self._commands, self._states = asyncio.StreamReader(), asyncio.Queue[CheckState]()
+        check = CheckProcess(order, lab, db, self._states.put_nowait, WorldRawClient(lab))
+        self._task = asyncio.create_task(self._run_check(check))
+
+    async def _run_check(self, check: CheckProcess) -> None:
+        self._states.put_nowait(await check.run(self._commands))
+
+    def send_line(self, line: bytes) -> bool:
+        """Return False if it takes no more input."""
+        if is_open := not self._commands.at_eof():
+            self._commands.feed_data(line + b"\n")
+        return is_open
+
+    def stop(self) -> None:
+        """End its input, and so its check."""
+        self._commands.feed_eof()
+
+    def kill(self) -> None:
+        """End it at once."""
+        self._task.cancel()
+
+    async def follow_states(self) -> AsyncIterator[CheckState]:
+        """Yield its states until it has ended."""
+        is_running = True
+        while is_running:
+            state = await self._states.get()
+            is_running = state.is_running
+            yield replace(state, history=state.history and NO_HISTORY)
