@@ -131,6 +131,8 @@ def _blame_source(reader: Operation, source: Operation | None, verb: str = "wrot
     """Return the violation of an operation that saw a value whose write is missing, was refused or came later."""
     if source is None:
         return _Violation(reader, objection=f"no client {verb} it")
+    if source is reader and reader.found:
+        return _Violation(reader, objection="that value can only come from this very swap, which was refused")
     if source.ending is Ending.NOT_DONE:
         return _Violation(reader, [source])
     return _Violation(reader, (), [source], f"{_name_write(source)} began only {{}}")

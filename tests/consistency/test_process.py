@@ -1,0 +1,88 @@
+"""Test the recorder's process over real sockets: its way to the stores, and that no key outlives it."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import signal
+import sqlite3
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from console.model.consistency import CheckRequest, Verdict
+from console.session.factory import open_session
+from console.session.options import Options
+from console.sim.server import SimServer
+from console.storage.leases import ProcessIdentity
+from tests.cli.test_command_line import ROOT, run_console
+from tests.kubernetes.conftest import ADDRESS, PATIENCE_S
+from tests.kubernetes.test_pod_tunnel import build_settings
+from tests.observe.conftest import pki  # noqa: F401  (a fixture)
+from tests.pki import build_server_context
+from tests.sim.wires import wait_until
+
+
+def count_keys(server: SimServer) -> int:
+    return server.call(lambda world: len(world.raw.committed))
+
+
+def list_done_events(history: Path) -> list[dict[str, Any]]:
+    events = (json.loads(line) for path in history.iterdir() for line in path.read_text().splitlines())
+    return [event for event in events if event["type"] == "ok"]
+
+
+async def test_it_reaches_pods_that_speak_tls_and_leaves_no_key(
+    pki: Path,  # noqa: F811
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    with SimServer(speed=5.0, warmup=30.0, kube=True, tls=build_server_context(pki)) as server:
+        monkeypatch.setenv("KUBECONFIG", server.addresses.kubeconfig)
+        session = await open_session(Options(address=ADDRESS, home=tmp_path, settings=build_settings(pki)))
+        try:
+            desk = session.consistency
+            assert await desk.start(CheckRequest()) == ""
+            assert await session.wait_until(lambda: bool(desk.state and desk.state.judgement.checked > 50), PATIENCE_S)
+            assert count_keys(server) > 0
+            state = await desk.stop()
+        finally:
+            await session.close("the test is over")
+        assert state is not None
+        assert (state.judgement.verdict, state.trouble, count_keys(server)) == (Verdict.VALID, "", 0)
+    done = list_done_events(Path(state.history))
+    assert len(done) == state.judgement.checked
+    assert {event["node"] for event in done} == {"tikv0", "tikv1", "tikv2"}
+
+
+@pytest.mark.parametrize("is_recorder_killed", [False, True])
+def test_no_key_is_left_after_a_sigkill(tmp_path: Path, is_recorder_killed: bool) -> None:
+    """The recorder removes its keys when the console dies. If it dies too, `revert` does."""
+    with SimServer(speed=5.0, warmup=30.0) as server:
+        words = ("history", "record", "--docker-host", server.addresses.docker_host)
+        with subprocess.Popen([sys.executable, "-m", "console", *words], cwd=ROOT) as console:
+            try:
+                wait_until(lambda: count_keys(server) > 10, "the first keys")
+                recorder = ProcessIdentity(*list_journal(tmp_path)[0])
+                if is_recorder_killed:
+                    os.kill(recorder.pid, signal.SIGSTOP)
+            finally:
+                console.kill()
+        if is_recorder_killed:
+            os.kill(recorder.pid, signal.SIGKILL)
+        wait_until(lambda: not recorder.alive, "the end of the recorder")
+        if is_recorder_killed:
+            assert count_keys(server) > 10
+            reverted = run_console("revert")
+            assert reverted.returncode == 0
+            assert "found the keys of the consistency check" in reverted.stdout + reverted.stderr
+        assert (count_keys(server), list_journal(tmp_path)) == (0, [])
+
+
+def list_journal(tmp_path: Path) -> list[tuple[int, int, str]]:
+    with contextlib.closing(sqlite3.connect(tmp_path / "state" / "console.db")) as db:
+        return db.execute("SELECT pid, process, boot FROM check_keys").fetchall()

@@ -1,0 +1,170 @@
+"""Test the whole check in virtual time: it finds each planted bug, and raises no alarm under faults without one."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from console.consistency import recorder
+from console.consistency.order import build_order
+from console.demo.tape.virtual_session import (
+    SETTLE_S,
+    LoopClock,
+    get_world_lab,
+    open_virtual_session,
+    run_in_virtual_time,
+)
+from console.demo.tape.world_lab import WorldLab
+from console.demo.tape.world_recorder import WorldRecorder
+from console.faults.fault_catalogue import FAULTS
+from console.model.consistency import CheckPhase, CheckRequest, CheckState, Verdict
+from console.model.vocabulary import FaultWord
+from console.settings import Settings
+from console.sim.evaluate.staged_faults import ACT_BY_NAME
+from console.sim.physics.kernel.kernel import ClusterSpec, PlantedBug
+from console.sim.physics.world import World
+from console.storage import Database
+
+FAULT_S = 25.0  # longer than an election
+TARGETS_BY_ACT: dict[str, tuple[str, ...]] = {
+    FaultWord.QUORUM_LOSS: ("tikv1", "tikv2"),
+    FaultWord.ROLLING_RESTART: ("tikv0", "tikv1", "tikv2"),
+    FaultWord.LEADER_TRANSFER: ("pd0",),
+    FaultWord.CLIENT_PAUSED: ("ycsb",),
+}
+Check = Callable[..., tuple[CheckState, World]]
+
+
+async def keep_advancing(lab: WorldLab) -> None:
+    while lab.advance_world():  # noqa: ASYNC110
+        await asyncio.sleep(0.05)
+
+
+@pytest.fixture
+def check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Check:
+    """Return a function that plays one fault under a check, at a third of its usual rate."""
+    monkeypatch.setattr(recorder, "BEAT_S", 3 * recorder.BEAT_S)
+
+    async def play(act: str, is_stale: bool, spec: ClusterSpec) -> tuple[CheckState, World]:
+        world = World(spec)
+        world.advance(SETTLE_S)
+        lab, db = WorldLab(world, LoopClock(spec.epoch)), Database.open_in_memory(tmp_path)
+        ticking = asyncio.create_task(keep_advancing(lab))
+        running = WorldRecorder(lab, db, build_order(lab, db.path, Settings(), f"run{spec.seed}", spec.stores))
+        states = running.follow_states()
+        while not (await anext(states)).judgement.checked:
+            continue
+        targets = [world.find_container(name) for name in TARGETS_BY_ACT.get(act, ("tikv1",))]
+        revert = ACT_BY_NAME[act](lab.advance_world(), targets, 1.0)
+        running.send_line(b"stale" if is_stale else b"fresh")
+        await asyncio.sleep(FAULT_S)
+        revert()
+        await asyncio.sleep(2)
+        running.stop()
+        last = [state async for state in states][-1]
+        ticking.cancel()
+        await db.close()
+        assert (last.phase, last.trouble, world.raw.committed) == (CheckPhase.ENDED, "", {})
+        return last, world
+
+    return lambda act, is_stale=False, **spec: run_in_virtual_time(play(act, is_stale, ClusterSpec(**spec)))
+
+
+@pytest.mark.parametrize("act", [FaultWord.ISOLATE_PEERS, *sorted((ACT_BY_NAME.keys() & FAULTS) - {"isolate-peers"})])
+def test_no_fault_raises_an_alarm(check: Check, act: str) -> None:
+    judgement = check(act)[0].judgement
+    assert (judgement.verdict, judgement.reason) == (Verdict.VALID, "")
+    assert judgement.checked > 50
+
+
+def test_a_leader_that_is_cut_off_leaves_writes_unknown_until_the_election(check: Check) -> None:
+    state, _ = check(FaultWord.ISOLATE_PEERS)
+    assert state.judgement.unknown > 0
+    assert 8 < state.longest_gap_s < FAULT_S  # virtual seconds
+
+
+def test_each_of_five_stores_leads_a_range(check: Check) -> None:
+    state, world = check("nothing", stores=5, regions=20)
+    ours = [r for r in world.raft.regions.values() if r.start.startswith(b"chaos") and r.end.startswith(b"chaos")]
+    assert sorted(region.leader for region in ours) == sorted(world.stores)
+    assert (state.judgement.verdict, state.judgement.unknown) == (Verdict.VALID, 0)
+
+
+@pytest.mark.parametrize(
+    ("bug", "act", "said"),
+    [
+        (PlantedBug.LOST_WRITE, FaultWord.ISOLATE_PEERS, "although"),
+        (PlantedBug.LOST_WRITE, FaultWord.KILL, "although"),
+        (PlantedBug.DEPOSED_READ, FaultWord.ISOLATE_PEERS, "from tikv1"),
+        (PlantedBug.DOUBLE_SWAP, "nothing", "this very swap"),
+    ],
+)
+def test_a_planted_bug_is_found(check: Check, bug: PlantedBug, act: str, said: str) -> None:
+    judgement = check(act, bug=bug)[0].judgement
+    assert judgement.verdict is Verdict.VIOLATED
+    assert said in judgement.reason
+    assert 1 <= len(judgement.evidence) <= 5
+
+
+def test_stale_reads_are_caught(check: Check) -> None:
+    state, _ = check(FaultWord.ISOLATE_PEERS, is_stale=True)
+    assert state.judgement.verdict is Verdict.VIOLATED
+    assert state.judgement.evidence[-1].function == "read"
+    assert state.violated_at == max(operation.ended for operation in state.judgement.evidence)
+
+
+def test_its_own_load_is_no_incident_and_a_violation_is_one() -> None:
+    """The load is so small that the check's requests are a large part of each store's."""
+
+    async def play() -> None:
+        async with open_virtual_session(1, cluster=ClusterSpec(target=200)) as session:
+            await asyncio.sleep(40)
+            assert await session.consistency.start(CheckRequest()) == ""
+            assert "running already" in await session.consistency.start(CheckRequest())
+            await asyncio.sleep(40)
+            assert session.view().incidents == ()
+            assert session.consistency.set_stale_reads(True)
+            assert await session.wait_until(lambda: bool(session.view().verdicts), 30)
+            (verdict,) = session.view().verdicts.values()
+            assert (verdict.fault, verdict.component) == (FaultWord.INCONSISTENCY, "data")
+
+    run_in_virtual_time(play())
+
+
+@pytest.mark.parametrize(
+    ("obstacle", "reason"),
+    [
+        ("read-only", "read-only"),
+        ("/topology/tidb/tidb0:4000/info", "a TiDB has registered"),
+        ("/tidb/ddl/global_schema_version", "a TiDB has registered"),
+        ("txn", "ycsb uses transactions"),
+        ("unknown load", "not known to be raw"),
+        ("no label", "chaos-console.allow"),
+    ],
+)
+def test_it_writes_nothing_without_consent(obstacle: str, reason: str) -> None:
+    """The operator's word that the cluster is raw overrules only the lack of knowledge."""
+
+    async def play() -> None:
+        spec = ClusterSpec(mode="txn" if obstacle == "txn" else "raw")
+        async with open_virtual_session(1, cluster=spec) as session:
+            world, actor = get_world_lab(session).world, session.components.actor
+            assert actor is not None
+            if obstacle == "read-only":
+                actor.policy = replace(actor.policy, read_only="it was asked for")
+            elif obstacle == "unknown load":
+                world.load.container.command = ("run", "tikv", "-P", "/workloads/mine")
+            elif obstacle == "no label":
+                del world.find_container("tikv2").labels["chaos-console.allow"]
+            elif obstacle.startswith("/"):
+                world.pd.registered[obstacle.encode()] = b"{}"
+            assert reason in await session.consistency.start(CheckRequest())
+            assert (len(world.raft.regions), world.raw.committed, session.consistency.state) == (spec.regions, {}, None)
+            insisted = await session.consistency.preview(CheckRequest(is_raw=True))
+            assert (insisted.refusal == "") is (obstacle == "unknown load")
+
+    run_in_virtual_time(play())

@@ -1,0 +1,76 @@
+"""Test the raw keys of the simulated stores: refusals, hidden outcomes, and followers that fall behind."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from console.sim.evaluate.staged_faults import ACT_BY_NAME
+from console.sim.physics.store.raw_data import RawAnswer, RawRequest, RegionError
+from console.sim.physics.world import World
+
+from .worlds import advance, simulate_world
+
+KEY, FIRST_REGION, LEADER, FOLLOWER = b"key", 1000, 1, 4  # the stores tikv0 and tikv1
+
+
+def send(world: World, store: int, value: bytes | None = None, /, **fields: Any) -> list[RawAnswer]:
+    """Read the key, or write this value. Returns a list that gets the answer."""
+    region, answers = world.raft.regions[FIRST_REGION], list[RawAnswer]()
+    request = RawRequest(region.id, region.version, store, KEY, KEY + b"\0", {KEY: value} if value else None)
+    world.raw.serve(store, replace(request, **fields), answers.append)
+    return answers
+
+
+@pytest.mark.parametrize(
+    ("store", "fields", "error"),
+    [
+        (FOLLOWER, {}, RegionError.NOT_LEADER),
+        (LEADER, {"store": FOLLOWER}, RegionError.STORE_NOT_MATCH),
+        (LEADER, {"region": 7}, RegionError.REGION_NOT_FOUND),
+        (LEADER, {"version": 1}, RegionError.EPOCH_NOT_MATCH),
+        (LEADER, {"changes": {b"zzz": b"1"}}, RegionError.KEY_NOT_IN_REGION),
+    ],
+)
+def test_a_refused_write_is_not_applied(store: int, fields: dict[str, Any], error: RegionError) -> None:
+    world = simulate_world(1)
+    (answer,) = send(world, store, b"1", **fields)
+    assert (answer.error, advance(world, 1).raw.committed) == (error, {})
+    assert (answer.leader is not None and answer.leader[0] == LEADER) is (error is RegionError.NOT_LEADER)
+
+
+@pytest.mark.parametrize("is_sent_before_the_cut", [True, False])
+def test_a_write_of_a_leader_that_is_replaced_may_or_may_not_be_applied(is_sent_before_the_cut: bool) -> None:
+    world = simulate_world(1)
+    answers = send(world, LEADER, b"1") if is_sent_before_the_cut else []
+    ACT_BY_NAME["isolate-peers"](world, [world.find_container("tikv0")], 1.0)
+    answers = answers if is_sent_before_the_cut else send(world, LEADER, b"1")
+    advance(world, 5)
+    assert (answers, world.raw.committed) == ([], {})
+    advance(world, 20)
+    assert answers == [RawAnswer(RegionError.STALE_COMMAND)]
+    assert (KEY in world.raw.committed) is is_sent_before_the_cut
+
+
+def test_a_follower_stands_still_while_it_is_cut_off() -> None:
+    world = simulate_world(1)
+    send(world, LEADER, b"1")
+    revert = ACT_BY_NAME["isolate-peers"](advance(world, 5), [world.find_container("tikv1")], 1.0)
+    for value in (b"2", b"3"):
+        send(advance(world, 1), LEADER, value)
+    assert send(advance(world, 5), FOLLOWER, is_stale=True)[0].found == {KEY: b"1"}
+    assert send(world, LEADER)[0].found == {KEY: b"3"}
+    revert()
+    assert send(advance(world, 5), FOLLOWER, is_stale=True)[0].found == {KEY: b"3"}
+
+
+def test_a_split_keeps_the_keys_and_outdates_routes() -> None:
+    world = simulate_world(1)
+    send(world, LEADER, b"1")
+    version = advance(world, 1).raft.regions[FIRST_REGION].version
+    (left,) = world.pd.split_regions([b"l", b"l"])
+    assert send(world, LEADER, version=version)[0].error is RegionError.EPOCH_NOT_MATCH
+    assert send(world, LEADER, region=left)[0].found == {KEY: b"1"}
+    assert sum(world.pd.stores.leader_counts.values()) == len(world.raft.regions) == world.spec.regions + 1
