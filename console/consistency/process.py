@@ -7,6 +7,7 @@ import contextlib
 import logging
 import os
 import signal
+import ssl
 import sys
 from collections.abc import Callable
 from pathlib import Path
@@ -22,7 +23,7 @@ from console.model.platform import PlatformError
 from console.model.text import clean_line, pluralize
 from console.storage import Database, StorageError, audit
 from console.storage.check_keys import add_keys, forget_keys
-from console.tikv.address import STORE_PORT, get_host
+from console.tikv.address import STORE_PORT
 from console.tikv.command_line import find_bound_port
 from console.tikv.raw_client import RawClient, StoreEndpoint
 from console.tikv.tls import TlsError
@@ -50,7 +51,7 @@ class CheckProcess:
         client: RawClient | None = None,
     ) -> None:
         self._order, self._lab, self._db, self._tell = order, lab, db, tell
-        self._client = client or RawClient(lab.pd, self._find_endpoint, build_tls(order.settings).context)
+        self._client = client or RawClient(lab.pd, self._find_endpoint, build_tls(order.settings))
         self._state = CheckState(order.run, began=self._now(), stale_reads=order.stale_reads)
         self._recorder: Recorder | None = None
         self._stop = asyncio.Event()
@@ -100,9 +101,7 @@ class CheckProcess:
         if row is None or container is None:
             raise PlatformError(f"no container is known for the store {row['addr'] if row else store}")
         host, port = await self._lab.open_port(container, find_bound_port(container.command, "--addr") or STORE_PORT)
-        return StoreEndpoint(
-            container.service, host, port, self._order.settings.tls.server_name or get_host(row["addr"])
-        )
+        return StoreEndpoint(container.service, host, port, (row["addr"], container.service, container.name))
 
     async def _list_serving(self) -> list[int]:
         """Return the ids of the stores that run and may lead."""
@@ -117,9 +116,9 @@ class CheckProcess:
             try:
                 await self._client.connect(store)
             except PlatformError as error:
-                raise PlatformError(
-                    f"a store cannot be reached from here: {error}; publish its port {STORE_PORT}"
-                ) from error
+                is_tls = isinstance(error.__cause__, ssl.SSLError)
+                remedy = "see [tls] in the settings" if is_tls else f"publish its port {STORE_PORT}"
+                raise PlatformError(f"a store cannot be reached from here: {error}; {remedy}") from error
         deadline = read_loop_time() + SPREAD_TIMEOUT_S
         while (result := await self._client.get(keys.format_range_start(0))).ending is not Ending.DONE:
             if read_loop_time() > deadline:

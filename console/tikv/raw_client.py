@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import ssl
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 from urllib.parse import quote
 
@@ -27,7 +27,9 @@ from console.model.consistency import Ending
 from console.model.finite_number import parse_whole
 from console.model.platform import PlatformError
 
+from .address import join_address
 from .pd_client import PdClient
+from .tls import NO_TLS, TlsAccess
 
 DEADLINE_S = 2.0
 ROUTE_PERIOD_S = 1.0  # between two questions to PD about one key
@@ -60,12 +62,12 @@ _RAW_MESSAGES = build_messages({
 
 @dataclass(frozen=True, slots=True)
 class StoreEndpoint:
-    """The place where this machine reaches a store. `server_name`: the name in its certificate."""
+    """The place where this machine reaches a store. `names`: those that its certificate may have instead."""
 
     component: str
     host: str
     port: int
-    server_name: str
+    names: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,15 +108,15 @@ class Region:
 
 
 class RawClient:
-    """`find_endpoint`: returns the endpoint of a store by its id, or raises PlatformError. `tls`: a context that only
-    this client uses. `sent`: counts the requests by store."""
+    """`find_endpoint`: returns the endpoint of a store by its id, or raises PlatformError. `tls`: with a context that
+    only this client uses. `sent`: counts the requests by store."""
 
     def __init__(
-        self, pd: PdClient, find_endpoint: Callable[[int], Awaitable[StoreEndpoint]], tls: ssl.SSLContext | None = None
+        self, pd: PdClient, find_endpoint: Callable[[int], Awaitable[StoreEndpoint]], tls: TlsAccess = NO_TLS
     ) -> None:
         self._pd, self._find_endpoint, self._tls = pd, find_endpoint, tls
-        if tls is not None:
-            tls.set_alpn_protocols(["h2"])
+        if tls.context is not None:
+            tls.context.set_alpn_protocols(["h2"])
         self._regions: list[Region] = []
         self._channels: dict[int, tuple[str, Channel]] = {}
         self._locks: dict[int, asyncio.Lock] = {}
@@ -251,13 +253,19 @@ class RawClient:
                 if store not in self._channels:
                     end = await self._find_endpoint(store)
                     place = f"{end.component} at {end.host}:{end.port}"
-                    config = Configuration(ssl_target_name_override=end.server_name if self._tls else None)
-                    channel = Channel(end.host, end.port, ssl=self._tls, config=config)
-                    await channel.__connect__()
+                    url = f"https://{join_address(end.host, end.port)}"
+                    self._tls.add_names(url, end.names)
+                    channel = await self._tls.connect_by_name(url, partial(self._open_channel, end))
                     self._channels[store] = end.component, channel
                 return self._channels[store]
         except OSError as error:
             raise PlatformError(f"{place}: {_describe_error(error)}", away=True) from error
+
+    async def _open_channel(self, end: StoreEndpoint, name: str) -> Channel:
+        config = Configuration(ssl_target_name_override=name if self._tls.context else None)
+        channel = Channel(end.host, end.port, ssl=self._tls.context, config=config)
+        await channel.__connect__()
+        return channel
 
 
 async def ask_region(pd: PdClient, key: bytes) -> Region | None:

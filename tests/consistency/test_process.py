@@ -33,7 +33,7 @@ def count_keys(server: SimServer) -> int:
 
 def list_done_events(history: Path) -> list[dict[str, Any]]:
     events = (json.loads(line) for path in history.iterdir() for line in path.read_text().splitlines())
-    return [event for event in events if event["type"] == "ok"]
+    return [event for event in events if event["type"] == "ok" or "found" in event]
 
 
 async def test_it_reaches_pods_that_speak_tls_and_leaves_no_key(

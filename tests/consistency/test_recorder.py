@@ -21,7 +21,7 @@ from console.demo.tape.virtual_session import (
 from console.demo.tape.world_lab import WorldLab
 from console.demo.tape.world_recorder import WorldRecorder
 from console.faults.fault_catalogue import FAULTS
-from console.model.consistency import CheckPhase, CheckRequest, CheckState, Verdict
+from console.model.consistency import MIN_TESTED_OPERATIONS, CheckPhase, CheckRequest, CheckState, Verdict
 from console.model.vocabulary import FaultWord
 from console.settings import Settings
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
@@ -78,7 +78,7 @@ def check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Check:
 def test_no_fault_raises_an_alarm(check: Check, act: str) -> None:
     judgement = check(act)[0].judgement
     assert (judgement.verdict, judgement.reason) == (Verdict.VALID, "")
-    assert judgement.checked > 50
+    assert judgement.checked > MIN_TESTED_OPERATIONS
 
 
 def test_a_leader_that_is_cut_off_leaves_writes_unknown_until_the_election(check: Check) -> None:

@@ -26,7 +26,7 @@ EXPECTED_LINES = {
 }
 
 
-@pytest.mark.parametrize("name", load_scripts())
+@pytest.mark.parametrize("name", EXPECTED_LINES)
 def test_it_is_played_to_its_end(name: str) -> None:
     """The chapters come in order, without a deviation, and every fault is reverted."""
     played = play_demo(load_scripts()[name], seed=2)
@@ -38,6 +38,10 @@ def test_it_is_played_to_its_end(name: str) -> None:
         range(1, len(load_scripts()[name].chapter) + 1)
     )
     assert not played.pictures[-1].active
+
+
+def test_every_script_is_played() -> None:
+    assert EXPECTED_LINES.keys() == load_scripts().keys()
 
 
 def test_the_detection_is_a_moment_of_its_own() -> None:
