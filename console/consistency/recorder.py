@@ -148,7 +148,10 @@ class Recorder:
         ordered = sorted(self._recent, key=lambda op: list(Ending).index(op.ending))
         for op, mark in [*waiting, *((op, _choose_mark(op)) for op in ordered)]:
             first, last = (min(max(0, int((t - began) / cell_s)), len(lanes[0]) - 1) for t in (op.began, op.ended))
-            lanes[int(op.client)][first : last + 1] = consistency.WAITING_CELL * (last - first) + mark
+            if op.ended - op.began >= cell_s:
+                lanes[int(op.client)][first : last + 1] = consistency.WAITING_CELL * (last - first) + mark
+            elif mark != consistency.WAITING_CELL:  # a quick one has not waited, though it may span two cells
+                lanes[int(op.client)][last] = mark
         sent, tested, self._recent = dict(self._client.sent), len(self._recent), []
         self._client.sent.clear()
         return CheckTick(round(began, 3), round(self._ticked_at, 3), tuple(map("".join, lanes)), sent, tested)

@@ -54,7 +54,7 @@ class CheckChapters:
             self._note_deviation(f"the check found a violation: {judgement.reason}")
             self.summary = judgement.reason
         elif judgement.verdict is Verdict.VALID:
-            stall = f"Writes stalled for {self._state.longest_gap_s:.1f} s"
+            stall = f"Some writes stalled for {self._state.longest_gap_s:.1f} s"
             self.summary = f"{stall}{'' if self._are_all_writing(began) else ' so far'}, and nothing was lost."
             self._stage.print_line(f"{self.summary} {format_counts(judgement)}")
         else:
@@ -77,7 +77,7 @@ class CheckChapters:
         if is_caught:
             caught = f"Stale reads were caught after {self._session.now() - began:.1f} s."
             self.summary = f"{self.summary} {caught}".strip()
-            self._stage.show_caption(Caption(f"{caught} {part.shown_caption}"))
+            self._stage.show_caption(Caption(caught))
             self._stage.print_line(f"caught: {self._state.judgement.reason}")
         else:
             self._note_deviation(f"no stale read was caught within {VIOLATION_TIMEOUT_S:.0f} s")

@@ -103,7 +103,7 @@ def diagnose(
     sentences = (
         headline,
         *_tell_reasons(best, names, incident),
-        _tell_clients(incident, cluster),
+        "" if fault == FaultWord.INCONSISTENCY else _tell_clients(incident, cluster),  # their speed says nothing of it
         *_tell_response(best, names, incident, cluster),
         _tell_rivals(best, rivals if fault == best.fault else hypotheses),
     )

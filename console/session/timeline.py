@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import deque
 
 from console.model.cluster import Cluster, name_vantage
+from console.model.consistency import CHECKED_COMPONENT
 from console.model.fault import Outcome
 from console.model.incident import Incident
 from console.model.observation import CONSOLE, PLATFORM_SOURCES, Observation
@@ -152,6 +153,7 @@ class Timeline:
         if incident.ended is not None and incident.id not in self._ended:
             self._ended.add(incident.id)
             verb = "have" if "," in incident.component else "has"
-            self.add_event(t, "console", f"{incident.component} {verb} recovered", "good")
+            if incident.component != CHECKED_COMPONENT:  # a violation ends with its check, and nothing has recovered
+                self.add_event(t, "console", f"{incident.component} {verb} recovered", "good")
         elif incident.ended is None:
             self._ended.discard(incident.id)

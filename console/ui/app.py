@@ -18,6 +18,7 @@ from textual import on
 from textual.timer import Timer
 
 from console.extras import load_extra
+from console.model.consistency import CHECKED_COMPONENT
 from console.model.own_process import calculate_beat_delay
 from console.model.session_api import Demo, Live, SessionApi, Transport
 from console.model.text import clean_block, clean_line, pluralize
@@ -290,6 +291,8 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
 
         if not self.connected:
             self.show_notice("not connected yet", "warn")
+        elif component == CHECKED_COMPONENT and self.view.cluster.consistency is not None:
+            self.show_screen("consistency")
         elif not isinstance(self.current, DetailsScreen):
             self.push_screen(DetailsScreen(component, only_log))
         elif (self.current.component, self.current.only_log) != (component, only_log):

@@ -127,10 +127,13 @@ def test_its_own_load_is_no_incident_and_a_violation_is_one() -> None:
             assert "running already" in await session.consistency.start(CheckRequest())
             await asyncio.sleep(40)
             assert session.view().incidents == ()
+            assert session.consistency.state is not None
+            assert "-" not in "".join(lane for tick in session.consistency.state.ticks for lane in tick.lanes)
             assert session.consistency.set_stale_reads(True)
             assert await session.wait_until(lambda: bool(session.view().verdicts), 30)
             (verdict,) = session.view().verdicts.values()
             assert (verdict.fault, verdict.component) == (FaultWord.INCONSISTENCY, "data")
+            assert (verdict.severity, "Clients" in verdict.narrative) == ("critical", False)
 
     run_in_virtual_time(play())
 

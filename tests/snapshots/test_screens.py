@@ -22,7 +22,7 @@ Compare = Callable[..., bool]
 STATES = [
     *((s, 120, 40) for s in ("starting", "healthy", "injected", "diagnosing", "diagnosed", "disarmed", "stuck", "blind",
                              "silent", "demo", "replay", "hostile", "read_only", "explained", "ended")),
-    *((s, 80, 24) for s in ("healthy", "detected", "demo", "disarmed", "replay", "hostile")),
+    *((s, 80, 24) for s in ("healthy", "detected", "demo", "disarmed", "replay", "hostile", "checking")),
     *((s, 160, 48) for s in ("healthy", "diagnosed", "crowded", "zero", "explained")),
     *((s, 200, 60) for s in ("contradicting", "crowded")),
 ]  # fmt: skip
@@ -46,6 +46,9 @@ KEY_CASES = [
     ("regions", 120, 40, "electing", ("r",)),
     ("regions", 80, 24, "electing", ("r", "j", "enter")),
     ("regions-many", 80, 24, "many-regions", ("r",)),
+    ("check-preview", 80, 24, "healthy", ("C",)),
+    ("lanes", 120, 40, "checking", ("C",)),
+    ("lanes", 80, 24, "violated", ("C",)),
     ("incidents", 120, 40, "detected", ("i",)),
     ("experiments", 120, 40, "healthy", ("e", "enter")),
     ("experiment-ended", 80, 24, "experimenting", ("e",)),

@@ -7,6 +7,7 @@ from collections.abc import AsyncGenerator
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from console.model.consistency import CheckPreview, CheckRequest
 from console.model.diagnosis import Advice, AttachedFile, DiagnosisStatus
 from console.model.fault import Injection, InjectionRequest, Preview, Refusal, Revert, Target
 from console.model.listed_rows import AuditEntry, Comparison, Kpi, ReportEntry, SearchResult, ServiceStatus, TrialEntry
@@ -123,6 +124,27 @@ class FakeTrials:
 
 
 @dataclass
+class FakeConsistency:
+    """A fake ConsistencyApi of the session; the session's `refusal` refuses a check too."""
+
+    session: FakeSession
+
+    async def preview(self, request: CheckRequest) -> CheckPreview:
+        return CheckPreview(fakes.CHECK_PREVIEW_ROWS, self.session.refusal.reason if self.session.refusal else "")
+
+    async def start(self, request: CheckRequest) -> str:
+        self.session._record("start check", request)
+        return ""
+
+    def set_stale_reads(self, on: bool) -> bool:
+        self.session._record("stale reads", on)
+        return True
+
+    async def stop(self) -> None:
+        self.session._record("stop check")
+
+
+@dataclass
 class FakeSession:
     """A fake SessionApi with all capabilities; which of them it offers follows from its view, as in a real session.
 
@@ -165,6 +187,10 @@ class FakeSession:
     @property
     def live(self) -> Live | None:
         return self if self.shown.playback is None else None
+
+    @property
+    def consistency(self) -> FakeConsistency:
+        return FakeConsistency(self)
 
     @property
     def transport(self) -> Transport | None:

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, PdRegion, RegionChange, RegionList
+from console.model.consistency import CheckPhase, CheckState, CheckTick, Ending, Judgement, Operation, Verdict
 from console.model.diagnosis import Advice, DiagnosisStatus, Proposal
 from console.model.fault import InjectionState
 from console.model.listed_rows import (
@@ -536,6 +537,43 @@ def build_read_only() -> View:
     return build_view(seq=16, read_only=True, read_only_reason="started with --read-only")
 
 
+CHECK_PREVIEW_ROWS = (
+    ("clients", "9, about 100 operations a second, on registers and sets"),
+    ("reads", "from leaders"),
+    ("keys", "raw keys that begin with chaos-console-check.; they are removed afterwards, also after a crash"),
+)
+
+
+def build_checking(*, is_violated: bool = False) -> View:
+    """Build a view of a check, a third of whose clients wait since the kill."""
+    ticks = tuple(
+        CheckTick(t, t + 1, ("rwca", "crwr" if t < FAULT_AT else ("----", "---?", "xxxx")[t % 3], "warc") * 3)
+        for t in range(int(FAULT_AT) - 30, int(FAULT_AT) + 12)
+    )
+    judgement = Judgement(Verdict.VALID, checked=4812, unknown=7)
+    if is_violated:
+        evidence = (
+            Operation(5, "write", 44, Ending.DONE, FAULT_AT + 3.88, FAULT_AT + 3.9, "r1", "tikv0"),
+            Operation(3, "read", 41, Ending.DONE, FAULT_AT + 6.4, FAULT_AT + 6.41, "r1", "tikv2"),
+        )
+        reason = "Client 3 read 41 from tikv2 at 294.4 s, although the write of 44 was acknowledged at 291.9 s."
+        judgement = Judgement(Verdict.VIOLATED, reason, evidence, 4812, 7)
+    check = CheckState(
+        "run",
+        CheckPhase.RECORDING,
+        ticks[0].began,
+        judgement,
+        None,
+        31,
+        12.0,
+        is_violated,
+        ticks,
+        "/data/histories/run",
+    )
+    view = build_detected()
+    return replace(view, cluster=replace(view.cluster, consistency=check))
+
+
 STATES: Mapping[str, View] = {
     "experimenting": build_ended_experiment(),
     "experiment-running": build_running_experiment(),
@@ -561,6 +599,8 @@ STATES: Mapping[str, View] = {
     "paused": build_replay(False),
     "demo": build_demo(),
     "hostile": build_hostile(),
+    "checking": build_checking(),
+    "violated": build_checking(is_violated=True),
     "crowded": build_crowded(),
     "read_only": build_read_only(),
 }

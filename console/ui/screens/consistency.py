@@ -10,7 +10,6 @@ from textual.reactive import reactive
 from console.model import consistency
 from console.model.consistency import CheckPreview, CheckRequest, CheckState, Ending, Operation, format_counts
 from console.model.view import Sight, View
-from console.ui.formatting import format_clock
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.overlays.base import Overlay
@@ -79,11 +78,15 @@ def _label(text: str) -> Line:
 
 
 def draw_lanes(view: View, check: CheckState, cell_s: float, columns: int) -> list[Line]:
-    """Return the times, the faults, a lane for each client, and the legend."""
+    """Return the times in seconds, as a violation names them, the faults, the lanes and the legend."""
     cells, end = columns - LABEL_WIDTH, check.ticks[-1].ended if check.ticks else check.began
-    began = max(check.began, end - cells * cell_s) // cell_s * cell_s + cell_s
-    times = "".join(f"╷{format_clock(began + n * cell_s)}".ljust(AXIS_STEP) for n in range(0, cells - 6, AXIS_STEP))
-    rows = [line(*_label(""), (times[:cells], "dim")), line(*_label("faults"), *_draw_faults(view, began, end, cell_s))]
+    if evidence := check.judgement.evidence:  # the lanes stand still before the contradiction leaves them
+        end = min(end, max(evidence[0].began + cells * cell_s * 2 / 3, max(op.ended for op in evidence) + 2 * cell_s))
+    first = int(max(check.began, end - cells * cell_s) // cell_s) + 1
+    began, indent = first * cell_s, -first % AXIS_STEP
+    times = "".join(f"╷{(first + n) * cell_s:.0f} s".ljust(AXIS_STEP) for n in range(indent, cells - 6, AXIS_STEP))
+    axis = line(*_label(""), ((" " * indent + times)[:cells], "dim"))
+    rows = [axis, line(*_label("faults"), *_draw_faults(view, began, end, cell_s))]
     for client, lane in enumerate(check.draw_lanes(began, cell_s, cells)):
         looks = groupby(_LOOK_BY_CELL.get(cell, _DONE_LOOK) for cell in lane)
         rows.append(line(*_label(f"client {client}"), *((look[0] * len(list(run)), look[1]) for look, run in looks)))
@@ -153,11 +156,12 @@ class Lanes(Listing):
             return [Row(line(("No consistency check has run.", "dim")))]
         judgement = check.judgement
         rows = [*draw_lanes(self.view, check, SECONDS_PER_CELL[self.zoom], columns), EMPTY_LINE]
+        rows += draw_evidence(judgement.evidence, columns) if judgement.evidence else ()
         rows += (line((part, "bad" if judgement.evidence else "t")) for part in wrap(judgement.reason, columns) if part)
-        rows += [*draw_evidence(judgement.evidence, columns), EMPTY_LINE] if judgement.evidence else ()
+        rows += [EMPTY_LINE] if judgement.reason else ()
         facts = (
             ("result", f"{format_counts(judgement)}; {check.not_done:,} not done"),
-            ("writes", f"one of the key ranges took none for {check.longest_gap_s:.1f} s at most"),
+            ("writes", f"stalled for {check.longest_gap_s:.1f} s at the longest, in one of the key ranges"),
             ("trouble", check.trouble),
             ("history", check.history),
         )
@@ -194,7 +198,12 @@ class ConsistencyScreen(PlayableScreen, inherit_bindings=False):
             self.dismiss()
 
     def action_check(self) -> None:
-        self.console.operator.control_check("start")
+        """Go back while a check runs; after its end, offer the next one."""
+        check = self.view.cluster.consistency
+        if check is not None and check.is_running:
+            self.dismiss()
+        else:
+            self.console.operator.control_check("start")
 
     def action_stop_check(self) -> None:
         self.console.operator.control_check("stop")

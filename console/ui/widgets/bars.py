@@ -109,7 +109,7 @@ def build_check_bar(check: CheckState, columns: int) -> list[Line]:
     gap = f"{check.longest_gap_s:.1f} s"
     parts = [
         line((format_counts(judgement), "bad" if tone == "bad" else "strong")),
-        line(("longest without a write " if columns >= 100 else "no write ", "dim"), gap),
+        line(("longest without a write " if columns >= 100 else "max gap ", "dim"), gap),
         *([line(("stale reads", "warn"))] if check.stale_reads and check.is_running else ()),
     ]
     shown = join_parts(parts if check.history else (), columns - measure_width(head))

@@ -1,0 +1,59 @@
+"""Test the consistency check on the screen: its preview, its bar, and its lanes."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from console.model.consistency import CheckRequest, CheckTick
+from console.model.fault import Refusal
+from console.ui.screens.consistency import ConsistencyScreen, draw_lanes
+from console.ui.screens.dashboard import Dashboard
+
+from . import fakes
+from .driving import open_app
+from .fake_session import FakeSession
+
+
+async def test_a_check_starts_only_after_its_preview() -> None:
+    async with open_app(size=(80, 24)) as d:
+        await d.press("C")
+        assert "chaos-console-check." in d.screen_text
+        assert not d.session.list_calls("start check")
+        await d.press("enter")
+        assert d.session.list_calls("start check") == [(CheckRequest(),)]
+
+
+async def test_a_refused_check_says_why_and_cannot_be_started() -> None:
+    async with open_app(FakeSession(refusal=Refusal("CHECK", "a TiDB has registered")), size=(80, 24)) as d:
+        await d.press("C", "enter")
+        assert "a TiDB has registered" in d.screen_text
+        assert not d.session.list_calls("start check")
+
+
+async def test_the_bar_has_the_counts_and_the_keys_of_the_lanes_act() -> None:
+    async with open_app(size=(80, 24), view=fakes.build_checking()) as d:
+        assert "4,812 operations checked, 7 unknown, no violation · max gap 12.0 s" in d.screen_text
+        await d.press("C", "S", "x")
+        assert "kill on tikv1" in d.screen_text
+        assert (d.session.list_calls("stale reads"), d.session.list_calls("stop check")) == ([(True,)], [()])
+        await d.press("C")
+        assert d.is_screen(Dashboard)
+
+
+async def test_the_details_of_a_violation_are_its_lanes() -> None:
+    async with open_app(size=(80, 24), view=fakes.build_checking(is_violated=True)) as d:
+        d.app.show_details("data")
+        await d.wait_until_idle()
+        assert d.is_screen(ConsistencyScreen)
+        assert "write 44 at tikv0, 291.880 to 291.900 s" in d.screen_text
+        assert "read 41 at tikv2, 294.400 to 294.410 s" in d.screen_text
+
+
+def test_the_contradiction_stays_in_the_lanes_under_its_time() -> None:
+    view = fakes.build_checking(is_violated=True)
+    check = view.cluster.consistency
+    assert check is not None
+    later = replace(check, ticks=(*check.ticks, CheckTick(900.0, 901.0, ("rrrr",) * 9)))
+    axis, _, *lanes = ("".join(text for text, _ in row) for row in draw_lanes(view, later, 0.5, 80))
+    assert lanes[3].index("!") - axis.index("╷290 s") == int((294.4 - 290) / 0.5)
+    assert "!" in lanes[5]
