@@ -234,6 +234,8 @@ class RawClient:
             _try_next_peer(region, store)
             return RawResult(Ending.UNKNOWN, name, error=f"{name}: {_describe_error(error)}"), None
         if answer.HasField("region_error"):
+            if region.former == store and not is_to_leader:  # a store that refuses writes may still answer reads
+                region.former = None
             return _read_refusal(answer.region_error, region, store, name), None
         if text := getattr(answer, "error", ""):
             return RawResult(Ending.UNKNOWN, name, error=f"{name}: {text[:200]}"), None
@@ -279,8 +281,6 @@ async def ask_region(pd: PdClient, key: bytes) -> Region | None:
 
 
 def _read_refusal(refusal: Any, region: Region, store: int, name: str) -> RawResult:
-    if region.former == store:
-        region.former = None
     if (hinted := refusal.not_leader.leader.store_id) in region.peers and hinted != store:
         region.leader = hinted
     else:

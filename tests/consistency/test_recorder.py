@@ -19,9 +19,9 @@ from console.demo.tape.virtual_session import (
     run_in_virtual_time,
 )
 from console.demo.tape.world_lab import WorldLab
-from console.demo.tape.world_recorder import WorldRecorder
+from console.demo.tape.world_recorder import WorldRawClient, WorldRecorder
 from console.faults.fault_catalogue import FAULTS
-from console.model.consistency import MIN_TESTED_OPERATIONS, CheckPhase, CheckRequest, CheckState, Verdict
+from console.model.consistency import MIN_TESTED_OPERATIONS, CheckPhase, CheckRequest, CheckState, Ending, Verdict
 from console.model.vocabulary import FaultWord
 from console.settings import Settings
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
@@ -56,7 +56,7 @@ def check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Check:
         ticking = asyncio.create_task(keep_advancing(lab))
         running = WorldRecorder(lab, db, build_order(lab, db.path, Settings(), f"run{spec.seed}", spec.stores))
         states = running.follow_states()
-        while not (await anext(states)).judgement.checked:
+        while (await anext(states)).judgement.checked < 2 * MIN_TESTED_OPERATIONS:
             continue
         targets = [world.find_container(name) for name in TARGETS_BY_ACT.get(act, ("tikv1",))]
         revert = ACT_BY_NAME[act](lab.advance_world(), targets, 1.0)
@@ -108,6 +108,30 @@ def test_a_planted_bug_is_found(check: Check, bug: PlantedBug, act: str, said: s
     assert judgement.verdict is Verdict.VIOLATED
     assert said in judgement.reason
     assert 1 <= len(judgement.evidence) <= 5
+
+
+def test_a_former_leader_is_remembered_until_it_refuses_a_read() -> None:
+    """A late refusal of a write does not show that the store has stopped answering reads."""
+
+    async def play() -> None:
+        async with open_virtual_session(1) as session:
+            lab = get_world_lab(session)
+            client, key = WorldRawClient(lab), b"key"
+            region = await client.find_region(key)
+            assert region is not None
+            former = region.leader
+            await client.get(key)
+            lab.world.raft.transfer_leader(lab.world.raft.regions[region.id], max(region.peers))
+            await asyncio.sleep(1)
+            assert [(await client.get(key)).ending for _ in range(2)] == [Ending.NOT_DONE, Ending.DONE]
+            region.leader = former
+            assert (await client.put(key, b"1")).ending is Ending.NOT_DONE
+            assert client.find_former_leader(key) == former
+            assert (await client.get(key, former)).ending is Ending.NOT_DONE
+            assert client.find_former_leader(key) is None
+            await client.close()
+
+    run_in_virtual_time(play())
 
 
 def test_stale_reads_are_caught(check: Check) -> None:

@@ -104,7 +104,8 @@ def build_check_bar(check: CheckState, columns: int) -> list[Line]:
     """Return the counts of the consistency check, its longest time without a write, and the sentence of a violation."""
     judgement = check.judgement
     tone = {Verdict.VALID: "ok", Verdict.VIOLATED: "bad"}.get(judgement.verdict, "warn" if check.history else "info")
-    word = "CHECK" if check.phase is CheckPhase.RECORDING else f"CHECK {check.phase.upper()}"
+    phase = "" if check.phase is CheckPhase.RECORDING else check.phase.upper()
+    word = phase if phase and check.history and columns < 100 else f"CHECK {phase}".strip()
     head, tail = line((f" {word} ", f"chip-{tone}"), " "), line(("C", "key"), (" lanes ", "dim"))
     gap = f"{check.longest_gap_s:.1f} s"
     parts = [
