@@ -66,7 +66,7 @@ def test_no_key_is_left_after_a_sigkill(tmp_path: Path, is_recorder_killed: bool
         words = ("history", "record", "--docker-host", server.addresses.docker_host)
         with subprocess.Popen([sys.executable, "-m", "console", *words], cwd=ROOT) as console:
             try:
-                wait_until(lambda: count_keys(server) > 10, "the first keys")
+                wait_until(lambda: count_keys(server) > 10, "the first keys", PATIENCE_S)
                 recorder = ProcessIdentity(*list_journal(tmp_path)[0])
                 if is_recorder_killed:
                     os.kill(recorder.pid, signal.SIGSTOP)
@@ -74,7 +74,7 @@ def test_no_key_is_left_after_a_sigkill(tmp_path: Path, is_recorder_killed: bool
                 console.kill()
         if is_recorder_killed:
             os.kill(recorder.pid, signal.SIGKILL)
-        wait_until(lambda: not recorder.alive, "the end of the recorder")
+        wait_until(lambda: not recorder.alive, "the end of the recorder", PATIENCE_S)
         if is_recorder_killed:
             assert count_keys(server) > 10
             reverted = run_console("revert")

@@ -19,9 +19,9 @@ DEADLINE_S = 15.0
 SAMPLES_FILE = Path(__file__).parent.parent / "records" / "pd-api-samples-v8.5.5.txt"
 
 
-def wait_until(ready: Callable[[], Any], what: str = "it") -> Any:
+def wait_until(ready: Callable[[], Any], what: str = "it", seconds: float = DEADLINE_S) -> Any:
     """Wait until `ready` returns a true value, and return it."""
-    end = time.monotonic() + DEADLINE_S
+    end = time.monotonic() + seconds
     while time.monotonic() < end:
         found = ready()
         if found:
