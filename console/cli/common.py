@@ -19,7 +19,7 @@ from console.model.component import SERVER_ROLES
 from console.model.exit_codes import ExitCode
 from console.model.observation import Reach
 from console.model.own_process import pause_garbage_collection
-from console.model.platform import OpenError, format_kube_address
+from console.model.platform import LOCAL_SCHEME, TIUP_SCHEME, OpenError, format_kube_address
 from console.model.quantity import parse_quantity
 from console.model.text import clean_line, clean_structure, describe_not_found
 from console.settings import SettingsError, get_state_dir, load_settings
@@ -106,23 +106,41 @@ class Seconds(Number):
 
 
 class ClusterCommand(click.Command):
-    """A command with `cluster_options` and required arguments: `--kube`, whose context may be left out, takes none of
-    them for its context."""
+    """A command with `cluster_options` and required arguments: `--kube` and `--local`, whose value may be left out,
+    take none of them for it."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Read `--kube partition tikv1` as `--kube= partition tikv1` if an argument would be missing otherwise."""
-        at = args.index("--kube") + 1 if "--kube" in args else len(args)
+        option = "--local" if "--local" in args else "--kube"
+        at = args.index(option) + 1 if option in args else len(args)
         if at < len(args) and not args[at].startswith("-"):
             given, _, _ = self.make_parser(ctx).parse_args(list(args))
             required = [p.name for p in self.params if isinstance(p, click.Argument) and p.required]
             if any(not isinstance(given.get(name or ""), (str, tuple)) or not given[name or ""] for name in required):
-                args = [*args[: at - 1], "--kube=", *args[at:]]
+                args = [*args[: at - 1], f"{option}=", *args[at:]]
         return super().parse_args(ctx, args)
 
 
 address_option = click.option(
     "--docker-host", "--address", "docker_host", metavar="URL", help="Another engine, or another platform."
 )
+
+
+def process_options(command: F) -> F:
+    """Add the options that choose a cluster of bare processes."""
+    tiup = click.option("--tiup", metavar="NAME", help="A cluster of `tiup cluster`, over ssh.")
+    about = "The processes of this machine, as of a playground."
+    return click.option("--local", metavar="[TAG]", is_flag=False, flag_value="", help=about)(tiup(command))
+
+
+def build_process_address(local: str | None, tiup: str | None, *others: object) -> str:
+    """Return the address that `--local` or `--tiup` stands for; empty without them. `others`: the values of the options
+    that name another cluster. Raises Failure."""
+    if local is None and tiup is None:
+        return ""
+    if (local is not None and tiup is not None) or any(value not in (None, (), False) for value in others):
+        raise Failure("--local and --tiup each name a cluster; no other option may", ExitCode.USAGE)
+    return f"{LOCAL_SCHEME}{local}" if tiup is None else f"{TIUP_SCHEME}{tiup}"
 
 
 def cluster_options(command: F) -> F:
@@ -142,6 +160,7 @@ def cluster_options(command: F) -> F:
             ),
             click.option("--namespace", metavar="NS", help="Its namespace, if not that of the context."),
             click.option("--cluster", metavar="NAME", help="One of several in the namespace, or in --project."),
+            process_options,
             click.option("--sim/--live", "sim", default=None, help="Use a simulated cluster, or only a live one."),
             click.option("--seed", type=click.IntRange(0, 2**31), help="Seed of the simulation and of random targets."),
             click.option("--speed", type=Number(0.1, 100), default=1.0, help="Simulated seconds per second."),
@@ -161,6 +180,8 @@ def build_options(
     kube: str | None = None,
     namespace: str | None = None,
     cluster: str | None = None,
+    local: str | None = None,
+    tiup: str | None = None,
     sim: bool | None = None,
     seed: int | None = None,
     speed: float = 1.0,
@@ -181,6 +202,8 @@ def build_options(
     for name, value in (("--project", project), ("--docker-host", docker_host)):
         if value is not None and not value.strip():
             raise Failure(f"{name} {value!r} must not be empty", ExitCode.USAGE)
+    named = (docker_host, engines, pd, project, sim, kube, namespace, cluster)
+    docker_host = build_process_address(local, tiup, *named) or docker_host
     if kube is not None or namespace or (cluster and not project):
         if docker_host or engines or pd or project or (sim and (kube or namespace or cluster)):
             raise Failure("--kube, --namespace and --cluster name a cluster; no other option may", ExitCode.USAGE)

@@ -23,7 +23,7 @@ from console.storage.journal import list_unacknowledged_damages
 from console.storage.labs import is_ended_simulation, list_labs_with_live
 from console.tikv.tls import TlsError
 
-from .common import address_option, build_kube_address, emit_json, run_async
+from .common import address_option, build_kube_address, build_process_address, emit_json, process_options, run_async
 from .console_screen import find_mistake
 
 
@@ -34,11 +34,20 @@ from .console_screen import find_mistake
 )
 @click.option("--namespace", metavar="NS", help="Its namespace, if not that of the context.")
 @click.option("--cluster", metavar="NAME", help="Its name, if the namespace has several.")
+@process_options
 @click.option("--json", "as_json", is_flag=True, help="A JSON list.")
-def doctor(docker_host: str | None, kube: str | None, namespace: str | None, cluster: str | None, as_json: bool) -> int:
+def doctor(
+    docker_host: str | None,
+    kube: str | None,
+    namespace: str | None,
+    cluster: str | None,
+    local: str | None,
+    tiup: str | None,
+    as_json: bool,
+) -> int:
     """Check what the console needs. Exit 0: all is there, 1: something is missing."""
     address = build_kube_address(kube, namespace, cluster) if kube is not None or namespace or cluster else docker_host
-    platform = run_async(_check_platform(address or ""))
+    platform = run_async(_check_platform(build_process_address(local, tiup, address) or address or ""))
     lines = [*_check_machine(), *platform, *run_async(_check_storage()), _check_model()]
     if as_json:
         emit_json([{"check": x.name, "ok": x.ok, "said": x.message, "remedy": x.remedy or None} for x in lines])

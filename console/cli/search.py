@@ -27,7 +27,7 @@ from .common import (
 )
 
 CONTAINERS_TIMEOUT_S = 15.0
-_NAMING_OPTIONS = ("project", "pd", "docker_host", "engines", "kube", "namespace", "cluster", "sim")
+_NAMING_OPTIONS = ("project", "pd", "docker_host", "engines", "kube", "namespace", "cluster", "local", "tiup", "sim")
 
 
 @click.command(cls=ClusterCommand)

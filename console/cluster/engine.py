@@ -22,7 +22,7 @@ _STATE_AFTER_ACTION = {
 }
 ENDED_STATES = ("exited", "removed", "dead", "created")
 _ACTION_BY_PODMAN_NAME = {"died": "die", "remove": "destroy"}  # Podman's names of the same actions
-_KEPT_ACTIONS = {"kill", "stop", "restart", "update", "oom", "rename", *_STATE_AFTER_ACTION}
+_KEPT_ACTIONS = {"kill", "shutdown", "stop", "restart", "update", "oom", "rename", *_STATE_AFTER_ACTION}
 
 
 def read_service_name(row: Mapping[str, Any]) -> str:

@@ -51,7 +51,8 @@ class CheckProcess:
         client: RawClient | None = None,
     ) -> None:
         self._order, self._lab, self._db, self._tell = order, lab, db, tell
-        self._client = client or RawClient(lab.pd, self._find_endpoint, build_tls(order.settings))
+        tls = lab.pd.tls if lab.pd.tls.context else build_tls(order.settings)  # a port-forward speaks it for PD
+        self._client = client or RawClient(lab.pd, self._find_endpoint, tls)
         self._state = CheckState(order.run, began=self._now(), stale_reads=order.stale_reads)
         self._recorder: Recorder | None = None
         self._stop = asyncio.Event()

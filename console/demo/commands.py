@@ -279,7 +279,11 @@ def _record_tape(path: Path, script: Script, size: str, version: str, target: st
 
     from .tape.virtual_session import play_demo
 
-    if given["sim"] is False or any(given[name] for name in ("project", "pd", "docker_host", "engines")):
+    if (
+        given["sim"] is False
+        or given["local"] is not None
+        or any(given[name] for name in ("project", "pd", "docker_host", "engines", "tiup"))
+    ):
         reason = "a demo is recorded on a simulated cluster only"
         raise Failure(
             f"{reason}; to record a live session, use its flight record: `replay FILE --record`", ExitCode.USAGE

@@ -56,7 +56,7 @@ class InjectionPlanner:
         slows_store = kind.slows_store and any(t.role is not Role.PD for t in situation.targets)
         refused = guard.find_refusal(situation)
         if refused is None:
-            order = Order("preview", situation.params, situation.duration_s, situation.containers, situation.far_side)
+            order = _build_order("preview", situation)
             try:
                 undos = [await kind.plan(self._lab.at_host(t.host), t, order) for t in situation.targets]
             except PlatformError as error:
@@ -188,9 +188,7 @@ class InjectionPlanner:
         return None if region is None else await self._lab.find_region_stores(region)
 
     async def _plan_injection(self, kind: FaultKind[Any], situation: Situation, target: ContainerFacts) -> Injection:
-        order = Order(
-            self._lab.create_id(), situation.params, situation.duration_s, situation.containers, situation.far_side
-        )
+        order = _build_order(self._lab.create_id(), situation)
         undo = await kind.plan(self._lab.at_host(target.host), target, order)
         if kind.slows_store and target.role is not Role.PD:
             undo = {**undo, **await plan_release(self._lab)}
@@ -216,6 +214,10 @@ def _choose_lifetime_s(situation: Situation) -> float:
     if situation.fault.momentary and not situation.fault.one_by_one:
         return max(situation.duration_s, situation.params.get("grace", 0.0) + CALL_AFTER_GRACE_S)
     return situation.duration_s
+
+
+def _build_order(injection: str, s: Situation) -> Order:
+    return Order(injection, s.params, s.duration_s, s.containers, s.far_side, s.targets)
 
 
 def _freeze_target(target: ContainerFacts) -> Target:

@@ -52,6 +52,7 @@ class Order:
     duration_s: float
     others: Sequence[ContainerFacts] = ()
     far_side: Sequence[ContainerFacts] = ()  # of a cut between two
+    targets: Sequence[ContainerFacts] = ()  # all of the request
 
 
 @dataclass(frozen=True, slots=True)

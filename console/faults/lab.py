@@ -109,6 +109,10 @@ class Lab(ABC):
         """Return the lab as a fault on this host needs it."""
         return self
 
+    def describe_start(self) -> str:
+        """Return what the operator has to be told at the start of a session, if anything."""
+        return ""
+
     def read_wall(self) -> float:
         """Return the time for the journal, in Unix seconds."""
         return time.time()

@@ -145,11 +145,11 @@ def _judge_by_heartbeats(store: PdStore | None) -> tuple[Condition, str] | None:
 def _judge_unobservable(
     cluster: Cluster, name: str, port: tuple[Condition, str] | None
 ) -> tuple[Condition, str] | None:
-    """Judge a component that cannot be reached, on a host whose engine does not answer: it may well run, unseen."""
+    """Judge a component that cannot be reached, on a host that cannot be observed: it may well run, unseen."""
     container = cluster.containers.get(name)
     if container is None or container.state != "unobservable" or port is None or port[0] is not Condition.LOST:
         return None
-    return Condition.UNKNOWN, f"{port[1]}, and the engine of {container.host} does not answer"
+    return Condition.UNKNOWN, f"{port[1]}, and its host {container.host} cannot be observed"
 
 
 def _judge_port(probe: Probe) -> tuple[Condition, str] | None:

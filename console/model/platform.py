@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import importlib
 import pkgutil
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import cache
@@ -20,6 +20,7 @@ from .observation import DOCKER, KUBE, PLATFORM
 PLATFORM_PACKAGE = "console.platforms"
 DEFAULT_PLATFORM = "docker"
 KUBE_SCHEME = "kube://"
+LOCAL_SCHEME, TIUP_SCHEME = "local://", "tiup://"
 MEMBERS_MARK = ":"  # no name of a project has it
 # Records of version 0.2.0 do not name their platform; the name of its source tells it.
 PLATFORM_BY_SOURCE = {DOCKER: DEFAULT_PLATFORM, KUBE: "kubernetes"}
@@ -54,6 +55,7 @@ class Traits:
     commands: Mapping[Action, str] = field(default_factory=dict)
     place: str = ""
     wording: Mapping[str, Mapping[str, str]] = field(default_factory=dict)  # `action`, `confirm` by a signature's topic
+    describe_nearby: Callable[[], str] = str  # says how to open a cluster of its own that runs here; it may block
 
 
 def list_platform_names() -> list[str]:

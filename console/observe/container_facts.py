@@ -31,6 +31,7 @@ class ContainerFacts:
     state: str = "running"  # or paused, exited, restarting, created
     running: bool = True
     paused: bool = False
+    stopping: bool = False  # it shuts down; for a platform that does not tell of signals
     exit_code: int = 0
     oom: bool = False
     started_at: str = ""

@@ -110,6 +110,8 @@ def list_events(before: Sequence[ContainerFacts], now: Sequence[ContainerFacts])
     for process, container in runs.items():
         if process not in was:
             events.append(build_container_event("start", container.id, container.name))
+        elif container.stopping and not was[process].stopping:
+            events.append(build_container_event("shutdown", container.id, container.name))
         elif container.paused != was[process].paused:
             events.append(
                 build_container_event("pause" if container.paused else "unpause", container.id, container.name)

@@ -31,6 +31,10 @@ _SENTENCE_BY_ACTION = {
     "disarm": "disarmed the console: {reason}",
     "arm": "armed the console: {reason}",
     "confirm": "confirmed the rollback of run {id}",
+    "allow": "allowed faults in the cluster {cluster_id}",
+    "revoke": "withdrew the consent to faults in the cluster {cluster_id}",
+    "check": "began the consistency check {id}",
+    "check-ended": "ended the consistency check {id}",
     "note": "{text}",
 }
 DAY_S = 86400.0

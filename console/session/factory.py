@@ -21,7 +21,7 @@ from console.faults.platform import Platform, WantedLab, find_platform
 from console.faults.watchdog import ensure_watchdog_running
 from console.model.exit_codes import ExitCode
 from console.model.fault import DETACHED_OWNER
-from console.model.platform import KUBE_SCHEME, NoCluster, OpenError, PlatformError
+from console.model.platform import KUBE_SCHEME, NoCluster, OpenError, PlatformError, list_platform_names, load_traits
 from console.model.session_events import Noted
 from console.model.view import Mode
 from console.observe.clock import Clock
@@ -66,9 +66,11 @@ async def open_session(options: Options) -> Session:
     try:
         lab = await platform.find_lab(wanted)
     except NoCluster as error:
+        nearby = [await asyncio.to_thread(load_traits(name).describe_nearby) for name in list_platform_names()]
+        why = "; ".join(filter(None, (*nearby, str(error))))
         if not options.simulate:
-            raise OpenError(f"{error}; use --sim for a simulated cluster") from error
-        return await _open_simulated(platform, options, str(error))
+            raise OpenError(f"{why}; use --sim for a simulated cluster") from error
+        return await _open_simulated(platform, options, why)
     except PlatformError as error:
         raise OpenError(str(error)) from error
     except TlsError as error:
@@ -137,7 +139,10 @@ async def open_on_lab(
         keeps_history=keeps_history,
         closers=(*closers, db.close),
     )
-    return build_session(components)
+    session = build_session(components)
+    if notice := lab.describe_start():
+        session.tell(Noted(0.0, "cluster", notice, "warn"))
+    return session
 
 
 def _start_recording(options: Options, mode: Mode, project: str, clock: Clock) -> tuple[Recording | None, str]:
@@ -190,7 +195,7 @@ async def _open_pd_only(options: Options) -> Session:
         plan=Plan(pd=members, poll_s=options.settings.observe.poll, tls=tls),
         settings=options.settings,
         pipeline=DiagnosisPipeline(blind=options.blind),
-        no_actor_reason="only PD is known (--pd), and faults need a Docker engine",
+        no_actor_reason="only PD is known (--pd), and faults need a platform: Docker, --kube, --local or --tiup",
         recording=recording,
         no_record_reason=unrecorded,
     )

@@ -113,7 +113,9 @@ def _find_latest(events: list[EngineEvent], *actions: str) -> float:
 
 
 def _find_stop_request(events: list[EngineEvent]) -> float:
-    return _find_latest([e for e in events if e.signal_name in ("15", "TERM")], "kill")
+    return _find_latest(
+        [e for e in events if e.signal_name in ("15", "TERM") or e.action != "kill"], "kill", "shutdown"
+    )
 
 
 def _name_exit(

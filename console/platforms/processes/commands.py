@@ -1,0 +1,75 @@
+"""The command `allow`: the operator's consent to faults in a cluster that has no labels."""
+
+from __future__ import annotations
+
+import sys
+
+import click
+
+from console.cli.common import Failure, build_process_address, emit_json, process_options, query_database, run_async
+from console.faults.platform import WantedLab
+from console.model.exit_codes import ExitCode
+from console.model.platform import OpenError, PlatformError
+from console.model.text import clean_line
+from console.session.factory import describe_operator
+from console.settings import SettingsError, load_settings
+from console.storage import audit
+from console.tikv.tls import TlsError
+
+from .lab import ProcessLab
+from .platform import ProcessPlatform
+
+
+@click.command()
+@process_options
+@click.option("--yes", is_flag=True, help="Do not ask; for scripts.")
+@click.option("--revoke", is_flag=True, help="Withdraw the consent.")
+@click.option("--json", "as_json", is_flag=True, help="One JSON object.")
+def allow(local: str | None, tiup: str | None, yes: bool, revoke: bool, as_json: bool) -> int:
+    """Allow faults in a cluster of bare processes, by PD's cluster id. Until then the console only observes it.
+
+    \b
+    Examples:
+      chaos-console allow --local
+      chaos-console allow --tiup staging --revoke
+    """
+    if not (address := build_process_address(local, tiup)):
+        raise Failure("name the cluster: --local [TAG] or --tiup NAME", ExitCode.USAGE)
+    lab, servers = run_async(_find_cluster(address))
+    if not yes and not revoke:
+        if not sys.stdin.isatty():
+            raise Failure("nobody can be asked here; add --yes", ExitCode.USAGE)
+        click.echo(
+            clean_line(f"The cluster {lab.project} has the id {lab.cluster_id}: {', '.join(servers)}.", 2000), err=True
+        )
+        if not click.confirm("The console may kill, freeze and cut off these servers. Is it a test cluster?", err=True):
+            raise Failure("nothing was allowed", ExitCode.REFUSED)
+    who, row = describe_operator(), {"lab": lab.id, "cluster_id": lab.cluster_id, "servers": servers}
+    run_async(query_database(lambda db: audit.append(db, who, "revoke" if revoke else "allow", row)))
+    try:
+        lab.set_allowed(not revoke, who)
+    except OSError as error:
+        raise Failure(f"the consent cannot be recorded: {error}", ExitCode.NOT_RUN) from error
+    if as_json:
+        emit_json({**row, "allowed": not revoke})
+    else:
+        click.echo(f"faults are {'no longer ' * revoke}allowed in the cluster {lab.cluster_id}")
+    return ExitCode.OK
+
+
+async def _find_cluster(address: str) -> tuple[ProcessLab, list[str]]:
+    try:
+        lab = await ProcessPlatform().find_lab(WantedLab(address, settings=load_settings()))
+        try:
+            listed = await lab.list_reachable()
+        finally:
+            await lab.disconnect()
+    except OpenError as error:
+        raise Failure(str(error), error.code) from error
+    except (PlatformError, TlsError, SettingsError) as error:
+        raise Failure(
+            str(error), ExitCode.UNREACHABLE if isinstance(error, PlatformError) else ExitCode.USAGE
+        ) from error
+    if not lab.cluster_id:
+        raise Failure("PD does not tell its cluster id, which the consent is for", ExitCode.UNREACHABLE)
+    return lab, [f"{c.service} at {c.addresses[0]}" for c in listed]

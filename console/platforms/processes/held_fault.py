@@ -1,0 +1,137 @@
+"""The base of faults that need root on a host. Each host gets its timer before the fault."""
+
+from __future__ import annotations
+
+import asyncio
+from abc import abstractmethod
+from typing import ClassVar
+
+from console.faults.kind import (
+    Check,
+    FaultKind,
+    NoEffect,
+    Order,
+    TargetGone,
+    Undo,
+    build_undo,
+    check_running,
+    find_restart,
+    require_container,
+)
+from console.model.fault import Availability
+from console.model.platform import PlatformError
+from console.observe.container_facts import ContainerFacts
+
+from .lab import ProcessLab
+from .shell import Shell
+from .tiup import TIMER_MARGIN_S
+
+NAME_PREFIX = "chaos-console-"  # of the control groups that faults make
+# By what a fault may need: the script that succeeds if it is there, what is missing otherwise, and the remedy.
+HOST_NEEDS = {
+    "root": ("[ -r /proc/uptime ]", "it needs root on Linux", "run as root, or allow this user `sudo -n sh`"),
+    "nftables": ("nft list tables && command -v ss", "nft or ss is missing", "install nftables and iproute2"),
+    "queue": (
+        "iptables -t mangle -S && command -v python3",
+        "iptables or python3 is missing",
+        "install both; they delay the packets of one process",
+    ),
+}
+# `dissolve GROUP HOME` moves the processes of a control group and of those below it home, and removes them.
+DISSOLVE_GROUP = """dissolve() {
+  [ -d "$1" ] || return 0
+  for pid in $(find "$1" -name cgroup.procs -exec cat {} +); do
+    echo $pid >"$2/cgroup.procs" || [ ! -e /proc/$pid ]
+  done
+  find "$1" -depth -type d -exec rmdir {} +
+}
+"""
+
+
+async def check_need(shell: Shell, need: str) -> Availability:
+    """Return whether a host has one of `HOST_NEEDS`. Raises PlatformError if it does not answer."""
+    script, missing, remedy = HOST_NEEDS[need]
+    try:
+        await shell.run(f"{script} || exit 1", as_root=True)
+    except PlatformError as error:
+        if error.away:
+            raise
+        return Availability(False, missing, remedy)
+    return Availability(True)
+
+
+class HostFault(FaultKind[ProcessLab]):
+    """Subclasses say by scripts how their fault is shown and undone on each of `undo["hosts"]`."""
+
+    ends_by_itself: ClassVar[bool] = True
+    needs: tuple[str, ...] = ("root",)
+
+    async def check_availability(self, lab: ProcessLab) -> Availability:
+        for need in self.needs:
+            if not (availability := await check_need(lab.get_shell(lab.here), need)).ok:
+                return availability
+        return Availability(True)
+
+    def plan_timer(self, target: ContainerFacts, order: Order) -> Undo:
+        """Return the part of a plan that all these faults have."""
+        seconds = int(order.duration_s) + TIMER_MARGIN_S
+        return {**build_undo(target), "id": order.id, "seconds": seconds, "hosts": [target.host], "pid": target.pid}
+
+    @abstractmethod
+    async def apply_on(self, shell: Shell, undo: Undo) -> None:
+        """Apply the part of one host."""
+
+    @abstractmethod
+    def build_undoing(self, undo: Undo) -> str:
+        """Return the script that removes the fault from a host, if it is there."""
+
+    @abstractmethod
+    def build_showing(self, undo: Undo) -> str:
+        """Return the script that prints something while a host has the fault."""
+
+    def build_helper(self, undo: Undo) -> str:
+        """Return a command that has to run on the host for as long as the fault."""
+        return ""
+
+    async def apply(self, lab: ProcessLab, undo: Undo) -> None:
+        await require_same_process(lab, undo)
+        shells, undoing = [lab.get_shell(host) for host in undo["hosts"]], self.build_undoing(undo)
+        for shell in shells:
+            await shell.arm_timer(undo["id"], undo["seconds"], undoing, as_root=True, helper=self.build_helper(undo))
+        for shell in shells:
+            await self.apply_on(shell, undo)
+
+    async def _list_holding(self, lab: ProcessLab, undo: Undo) -> list[Shell]:
+        shells = [lab.get_shell(host) for host in undo["hosts"]]
+        shown = await asyncio.gather(*(shell.run(self.build_showing(undo), as_root=True) for shell in shells))
+        return [shell for shell, text in zip(shells, shown, strict=True) if text.strip()]
+
+    async def check_effect(self, lab: ProcessLab, undo: Undo) -> str:
+        holding = await self._list_holding(lab, undo)
+        if len(holding) < len(undo["hosts"]):
+            raise NoEffect("the host does not show it")
+        return f"{self.spec.title.lower()} is in effect on {', '.join(shell.title for shell in holding)}"
+
+    async def find_end(self, lab: ProcessLab, undo: Undo) -> str:
+        return await find_restart(lab, undo)
+
+    async def revert(self, lab: ProcessLab, undo: Undo) -> None:
+        shells, undoing = map(lab.get_shell, undo["hosts"]), self.build_undoing(undo)
+        reverts = (shell.cancel_timer(undo["id"], as_root=True, undo=undoing) for shell in shells)
+        for result in await asyncio.gather(*reverts, return_exceptions=True):  # a silent host keeps no other waiting
+            if result is not None:
+                raise result
+
+    async def verify(self, lab: ProcessLab, undo: Undo) -> list[Check]:
+        if holding := await self._list_holding(lab, undo):
+            return [Check(False, f"it is still there on {holding[0].title}", final=False)]
+        if not (facts := await require_container(lab, undo)).running:
+            raise TargetGone(f"it is removed, and {facts.service} is {facts.state_text}, not by this console")
+        return [Check(True, "nothing of it is left on the host"), *await check_running(lab, undo)]
+
+
+async def require_same_process(lab: ProcessLab, undo: Undo) -> None:
+    """Raise PlatformError unless the process that was chosen still runs."""
+    facts = await lab.inspect_container(undo["container"])
+    if facts is None or not facts.running or facts.started_at != undo["started_at"]:
+        raise PlatformError(f"the process of {undo['name']} that was chosen has ended")

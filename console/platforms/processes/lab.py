@@ -1,0 +1,199 @@
+"""The part of a lab that is the same for processes of this machine and of other hosts: consent, facts, logs."""
+
+from __future__ import annotations
+
+import copy
+import json
+import time
+from abc import abstractmethod
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from shlex import quote
+from typing import Any, Self
+
+from console.faults.kind import Order, Undo
+from console.faults.lab import Lab, ProcessControl
+from console.model.finite_number import parse_whole
+from console.model.observation import PLATFORM, Observation
+from console.model.platform import PlatformError
+from console.observe.container_facts import ALLOW_LABEL, ContainerFacts
+from console.observe.container_source import SourceOutlet
+from console.settings import get_state_dir
+from console.tikv.address import PD_API, split_address
+from console.tikv.pd_client import PdClient, read_cluster_id
+
+from .discovery import Instance
+from .shell import Shell
+
+CLUSTER_FOLDER = "clusters"  # in the data folder
+MAX_LOG_BYTES = 500_000
+NO_MEMORY_LIMIT = 1 << 62  # cgroup v1 writes none as a number above this
+# Prints `NAME=VALUE` for the limits of the process $pid, in both versions of control groups.
+SHOW_LIMITS = """show() { for f; do if [ -r "$group/$f" ] && read -r v <"$group/$f"; then echo "$f=$v"; fi; done; }
+find_group $pid cpu; show cpu.max cpu.cfs_quota_us cpu.cfs_period_us
+if [ -r "$group/cpu.stat" ]; then while read -r k v; do echo "$k=$v"; done <"$group/cpu.stat"; fi
+find_group $pid memory; show memory.max memory.limit_in_bytes
+"""
+
+
+class ProcessLab(Lab, ProcessControl):
+    """One cluster of bare processes. `option` names it on a command line. Faults are allowed only once the operator's
+    consent to its `cluster_id` is on disk: nothing else tells it from a production cluster."""
+
+    platform = "processes"
+    option: str
+    cluster_id = ""  # empty until PD has told it
+    shells: Mapping[str, Shell]
+    here = ""  # the host that `at_host` chose
+
+    @property
+    def hosts(self) -> tuple[str, ...]:
+        return tuple(self.shells)
+
+    def at_host(self, host: str) -> Self:
+        if host == self.here:
+            return self
+        moved = copy.copy(self)
+        moved.here = host
+        return moved
+
+    def find_control(self, container: str) -> ProcessControl:
+        return self
+
+    async def restart(self, container: str, grace_s: int) -> None:
+        await self.stop(container, grace_s)
+        await self.start(container)
+
+    @abstractmethod
+    def get_instance(self, container: str) -> Instance:
+        """Return a server by its id. Raises PlatformError."""
+
+    @abstractmethod
+    def plan_signal(self, target: ContainerFacts, order: Order, *, ends_process: bool) -> Undo:
+        """Return what the revert of a pause or an end needs. Raises PlatformError if it could not be reverted."""
+
+    async def begin_signal(self, undo: Undo) -> None:
+        """Prepare a pause or an end."""
+
+    async def end_signal(self, undo: Undo) -> None:
+        """Clear up after the revert of a pause or an end."""
+
+    def recall_server(self, undo: Undo) -> None:
+        """Learn of the target of a revert from the journal."""
+
+    def get_shell(self, host: str) -> Shell:
+        """Return the shell of a host. Raises PlatformError."""
+        if host not in self.shells:
+            raise PlatformError(f"the cluster has no host {host}")
+        return self.shells[host]
+
+    @property
+    def missing_permission(self) -> str:  # type: ignore[override] # it names this very cluster
+        """The reason why nothing may be injected, with the remedy."""
+        return f"faults are not allowed in this cluster; `chaos-console allow {self.option}` allows them"
+
+    @property
+    def is_allowed(self) -> bool:
+        """Whether the operator has allowed faults in this cluster."""
+        return bool(self.cluster_id) and self._consent_path.exists()
+
+    @property
+    def _consent_path(self) -> Path:
+        return get_cluster_folder() / f"{self.cluster_id}.allowed"
+
+    def set_allowed(self, is_allowed: bool, who: str) -> None:
+        """Record or withdraw the operator's consent. Raises OSError."""
+        if is_allowed:
+            write_whole(self._consent_path, json.dumps({"who": who, "at": time.time()}).encode())
+        else:
+            self._consent_path.unlink(missing_ok=True)
+
+    def describe_start(self) -> str:
+        return "" if self.is_allowed else f"observing only: {self.missing_permission}"
+
+    def build_facts(self, instance: Instance, **state: Any) -> ContainerFacts:
+        """Return the facts of a server whose process has this state."""
+        host, port = split_address(instance.status)
+        facts = ContainerFacts(
+            instance.id,
+            instance.name,
+            instance.name,
+            instance.role,
+            self.project,
+            labels={ALLOW_LABEL: "true"} if self.is_allowed else {},
+            published={instance.role.health_port: (host, port or 0)},
+            addresses=(*instance.dialled, instance.status),
+            host=instance.host,
+        )
+        return replace(facts, **state)
+
+    async def open_port(self, container: ContainerFacts, port: int) -> tuple[str, int]:
+        """A server has one port for its clients, whatever its number."""
+        host, own_port = split_address(self.get_instance(container.id).dialled[0])
+        return host, own_port or port
+
+    async def read_log_tail(self, container: str, lines: int) -> str:
+        instance = self.get_instance(container)
+        if not instance.log:
+            raise PlatformError(f"{instance.name} writes its log to no file")
+        log = quote(instance.log)
+        script = f"[ -f {log} -a -r {log} ] || {{ echo {log} cannot be read >&2; exit 1; }}\n"
+        return await self.get_shell(instance.host).run(f"{script}tail -c {MAX_LOG_BYTES} {log} | tail -n {lines:d}")
+
+    async def disconnect(self) -> None:
+        await self.close()
+        for shell in self.shells.values():
+            await shell.close()
+
+
+def get_cluster_folder() -> Path:
+    """Return the folder with what is known of each cluster, by PD's cluster id."""
+    return get_state_dir() / CLUSTER_FOLDER
+
+
+def write_whole(path: Path, content: bytes) -> None:
+    """Replace a file that only its owner reads; a reader sees the old or the new one. Raises OSError."""
+    get_state_dir().mkdir(0o700, parents=True, exist_ok=True)
+    path.parent.mkdir(0o700, exist_ok=True)
+    draft = path.with_name(f"{path.name}.{time.monotonic_ns()}")
+    draft.touch(0o600)
+    draft.write_bytes(content)
+    draft.replace(path)
+
+
+async def ask_cluster_id(pd: PdClient, member: Instance) -> str:
+    """Return the id of a PD member's cluster; empty if it does not tell one."""
+    answer = await pd.ask_member(member.name, f"{pd.tls.scheme}://{member.status}", "GET", f"{PD_API}/members")
+    cluster_id = read_cluster_id(answer.body)
+    return cluster_id if cluster_id.isascii() and cluster_id.isdecimal() else ""  # it becomes the name of a file
+
+
+def parse_blocks(text: str) -> list[dict[str, str]]:
+    """Return the `NAME=VALUE` lines of a script's output; a line `#` ends a block."""
+    return [dict(line.partition("=")[::2] for line in block.splitlines()) for block in text.split("#\n")[:-1]]
+
+
+def read_limits(shown: Mapping[str, str]) -> dict[str, int]:
+    """Return the limits that `SHOW_LIMITS` has printed, by the names that a flight record has; 0 is none."""
+    quota, _, period = shown.get("cpu.max", "").partition(" ")
+    memory = parse_whole(shown.get("memory.max") or shown.get("memory.limit_in_bytes")) or 0
+    return {
+        "CpuQuota": max(0, parse_whole(quota or shown.get("cpu.cfs_quota_us")) or 0),
+        "CpuPeriod": parse_whole(period or shown.get("cpu.cfs_period_us")) or 0,
+        "Memory": memory if memory < NO_MEMORY_LIMIT else 0,
+    }
+
+
+def emit_usage(outlet: SourceOutlet, name: str, cpu_s: float, memory: int, shown: Mapping[str, str]) -> None:
+    """Emit the CPU time and the memory of a process, with what `SHOW_LIMITS` has printed."""
+    throttled_ns = parse_whole(shown.get("throttled_time")) or 1000 * (parse_whole(shown.get("throttled_usec")) or 0)
+    counters = {
+        "cpu_total_ns": int(cpu_s * 1e9),
+        "mem": memory,
+        "mem_limit": read_limits(shown)["Memory"],
+        "throttled_ns": throttled_ns,
+        "throttled_periods": parse_whole(shown.get("nr_throttled")) or 0,
+        "disk_written": parse_whole(shown.get("write_bytes")) or 0,
+    }
+    outlet.emit(Observation(outlet.clock.now(), PLATFORM, f"stats/{name}", counters))

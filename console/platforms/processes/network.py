@@ -1,0 +1,250 @@
+"""Network faults of one process on a shared host, by a table of nftables whose rules the kernel lets expire.
+
+Ports and users do not tell the servers of a host apart. A control group matches the connections that a process makes
+from now on, but a socket keeps the group in which it was made; so its present connections are matched by their ports.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from importlib import resources
+from shlex import quote
+from typing import Any
+
+from console.faults.fault_catalogue import FAULTS
+from console.faults.kind import Order, Undo, list_cut_off
+from console.model.platform import PLATFORM_PACKAGE, PlatformError
+from console.model.vocabulary import FaultWord
+from console.observe.container_facts import ContainerFacts
+from console.tikv.address import split_address
+
+from .held_fault import DISSOLVE_GROUP, NAME_PREFIX, HostFault
+from .lab import ProcessLab
+from .shell import Shell
+
+TABLE_PREFIX = "chaos_console_"
+MARK_BASE = 0x43480000  # of the packets to delay; the lower half is the number of their queue
+_GROUP_PREFIX = f"{NAME_PREFIX}net-"
+_CUT_FAULTS = (FaultWord.ISOLATE_PD, FaultWord.ISOLATE_PEERS, FaultWord.ONE_WAY, FaultWord.CUT_BETWEEN)
+_DELAYER_PATH = "docker/nettools/chx-delay"  # the helper image of Docker has the same program
+# A group below its own keeps the process's limits and its unit. Faults share it, and the last one removes it.
+_ENTER_GROUP = f"""find_group $pid ''
+case $group in */{_GROUP_PREFIX}*) ;;
+  *) group=$group/{_GROUP_PREFIX}$pid; mkdir -p "$group"; echo $pid >"$group/cgroup.procs";; esac
+echo "${{group#/sys/fs/cgroup/}}"; echo "${{group#$root}}"
+"""
+_LEAVE_GROUPS = f"""{DISSOLVE_GROUP}if [ -d $unified ] && ! nft list tables | grep -q {TABLE_PREFIX}; then
+find $unified -type d -name '{_GROUP_PREFIX}*' -prune -print |
+while read -r made; do dissolve "$made" "${{made%/*}}"; done
+fi"""
+Endpoint = tuple[str, int]  # an IP address, empty for any, and a port
+
+
+@dataclass(frozen=True, slots=True)
+class Sockets:
+    """The sockets of a process. `match`: the expression of nftables for those that it will make."""
+
+    match: str
+    listening: frozenset[Endpoint]
+    outgoing: frozenset[tuple[Endpoint, Endpoint]]
+
+
+class NetworkFault(HostFault):
+    """A cut between servers, or a fault of all packets of one: partition, flapping, loss, latency."""
+
+    def __init__(self, word: FaultWord, mechanism: str, about: str = "") -> None:
+        super().__init__(FAULTS[word].done_by(mechanism, about=about))
+        self.needs = ("root", "nftables", *(("queue",) if word is FaultWord.LATENCY else ()))
+
+    async def plan(self, lab: ProcessLab, target: ContainerFacts, order: Order) -> Undo:
+        """`senders`: the processes whose connections are matched, each with the addresses that it dials."""
+        word, direction, is_cut = self.spec.kind, order.params.get("direction"), self.spec.kind in _CUT_FAULTS
+        others = list_cut_off(word, target, order) if is_cut else order.others
+        if not others:
+            raise PlatformError(f"there is no server to cut {target.service} off from")
+        pairs = [] if word == FaultWord.ONE_WAY and direction == 0 else [(target, others)]
+        if is_cut and (word != FaultWord.ONE_WAY or direction == 0):
+            pairs += [(other, [target]) for other in others if other.role is target.role and other.running]
+        senders = [
+            {
+                "host": sender.host,
+                "pid": sender.pid,
+                "dials": [address for peer in peers for address in lab.get_instance(peer.id).dialled],
+                "has_groups": await _check_groups(lab, sender, order.others),
+            }
+            for sender, peers in pairs
+        ]
+        hosts = sorted({str(sender["host"]) for sender in senders})
+        return {**self.plan_timer(target, order), "hosts": hosts, "senders": senders, "params": dict(order.params)}
+
+    async def apply_on(self, shell: Shell, undo: Undo) -> None:
+        sent, received = list[str](), list[str]()
+        for sender in (sender for sender in undo["senders"] if sender["host"] == shell.host):
+            dialled, sockets = await _resolve(shell, sender["dials"]), await _read_sockets(shell, sender)
+            if self.spec.kind in _CUT_FAULTS:
+                sent += _match_connections(sockets, dialled)
+                continue
+            direction = undo["params"].get("direction", 1 if self.spec.kind == FaultWord.LATENCY else 2)
+            sent += _match_all(sockets, dialled, "s", "d") if direction != 0 else ()
+            received += _match_all(sockets, dialled, "d", "s") if direction != 1 else ()
+        table = _format_table(undo["id"], self._choose_action(undo), self._list_phases(undo), sent, received)
+        queueing = "".join(f"{command}\n" for command in self._list_queue_rules(undo, "-I"))
+        await shell.run(f"{queueing}printf %s {quote(table)} | nft -f -", as_root=True)
+
+    def _choose_action(self, undo: Undo) -> str:
+        if self.spec.kind == FaultWord.LOSS:
+            return f"numgen random mod 1000 < {round(10 * undo['params']['percent'])} drop"
+        return f"meta mark set {MARK_BASE + _choose_queue(undo)}" if self.spec.kind == FaultWord.LATENCY else "drop"
+
+    def _list_phases(self, undo: Undo) -> list[tuple[int, bool]]:
+        """Return the second at which each phase ends, and whether the fault is in force until then."""
+        if self.spec.kind != FaultWord.FLAPPING:
+            return [(undo["seconds"], True)]
+        on_s, off_s = int(undo["params"]["on"]), int(undo["params"]["off"])
+        starts = range(0, undo["seconds"], on_s + off_s)
+        return [(min(start + s, undo["seconds"]), s == on_s) for start in starts for s in (on_s, on_s + off_s)]
+
+    def _list_queue_rules(self, undo: Undo, verb: str) -> list[str]:
+        """Without a reader of the queue, or without the mark, packets pass."""
+        if self.spec.kind != FaultWord.LATENCY:
+            return []
+        queue, tools = _choose_queue(undo), ["iptables", *(["ip6tables"] if "[" in undo["container"] else [])]
+        rule = f"POSTROUTING -m mark --mark {MARK_BASE + queue} -j NFQUEUE --queue-num {queue} --queue-bypass"
+        return [f"{tool} -w -t mangle {verb} {rule}" for tool in tools]
+
+    def build_helper(self, undo: Undo) -> str:
+        if self.spec.kind != FaultWord.LATENCY:
+            return ""
+        program, given = (resources.files(PLATFORM_PACKAGE) / _DELAYER_PATH).read_text(), undo["params"]
+        return f"python3 -I -c {quote(program)} {_choose_queue(undo)} {given['delay']:g} {given['jitter']:g} 0"
+
+    def build_undoing(self, undo: Undo) -> str:
+        table = f"table inet {quote(TABLE_PREFIX + undo['id'])}"
+        rules = zip(self._list_queue_rules(undo, "-C"), self._list_queue_rules(undo, "-D"), strict=True)
+        unqueueing = "".join(f"if {check} 2>/dev/null; then {delete}; fi\n" for check, delete in rules)
+        return f"nft add {table} ';' delete {table}\n{unqueueing}{_LEAVE_GROUPS}"
+
+    def build_showing(self, undo: Undo) -> str:
+        return f'tables=$(nft list tables); echo "$tables" | grep {quote(TABLE_PREFIX + undo["id"])} || :'
+
+    def describe_revert(self, undo: Undo) -> str:
+        return f"removing this fault's table of nftables; the kernel ends it after {undo['seconds']} s in any case"
+
+
+def _choose_queue(undo: Undo) -> int:
+    return int(undo["id"], 16) % (1 << 16)
+
+
+async def _check_groups(lab: ProcessLab, sender: ContainerFacts, others: Sequence[ContainerFacts]) -> bool:
+    """Return whether a host has control groups of version 2. Without them only the user tells a server's sockets."""
+    if await lab.get_shell(sender.host).run("[ ! -e $unified/cgroup.procs ] || echo yes"):
+        return True
+    if not sender.host or sum(other.host == sender.host for other in others) > 1:
+        raise PlatformError(f"{sender.service} shares its host, which has no cgroup v2 to tell its connections apart")
+    return False
+
+
+async def _resolve(shell: Shell, addresses: Sequence[str]) -> set[Endpoint]:
+    """Return the endpoints behind addresses, as this host resolves their names."""
+    ports: dict[str, list[int]] = {}
+    for host, port in map(split_address, addresses):
+        ports.setdefault(host, []).append(port or 0)
+    output = await shell.run("".join(f"echo $(getent ahosts {quote(host)} | cut -d' ' -f1)\n" for host in ports))
+    endpoints = set[Endpoint]()
+    for host, line in zip(ports, [*output.splitlines(), *[""] * len(ports)], strict=False):
+        if not (found := {ip for word in (host, *line.split()) if (ip := _parse_ip(word))}):
+            raise PlatformError(f"{shell.title} cannot resolve {host}")
+        endpoints |= {(ip, port) for ip in found for port in ports[host]}
+    return endpoints
+
+
+async def _read_sockets(shell: Shell, sender: dict[str, Any]) -> Sockets:
+    """Move a process into a group of its own first, so that no connection is in neither list."""
+    first = _ENTER_GROUP if sender["has_groups"] else "stat -c %u /proc/$pid; echo\n"
+    output = await shell.run(f'pid={sender["pid"]:d}\n{first}ss -tanp | grep -F "pid=$pid,"', as_root=True)
+    named, path, *lines = [*output.splitlines(), "", ""]
+    if '"' in named or not (sender["has_groups"] or named.isdecimal()):
+        raise PlatformError(f"the control group of the process on {shell.title} cannot be matched")
+    match = f'socket cgroupv2 level {path.count("/")} "{named}"' if sender["has_groups"] else f"meta skuid {named}"
+    rows = [(row[0], _parse_endpoint(row[3]), _parse_endpoint(row[4])) for row in map(str.split, lines) if row[5:]]
+    listening = frozenset(own for state, own, _ in rows if state == "LISTEN")
+    served = {port for _, port in listening}
+    return Sockets(
+        match, listening, frozenset((own, peer) for _, own, peer in rows if own[1] not in served and peer[1])
+    )
+
+
+def _parse_ip(text: str) -> str:
+    """Return an IP address in its plain form; empty for any address, and for what is none."""
+    try:
+        address = ipaddress.ip_address(text.partition("%")[0].strip("[]"))
+    except ValueError:
+        return ""
+    return "" if address.is_unspecified else str(getattr(address, "ipv4_mapped", None) or address)
+
+
+def _parse_endpoint(text: str) -> Endpoint:
+    host, _, port = text.rpartition(":")
+    return _parse_ip(host), int(port) if port.isdecimal() else 0
+
+
+def _match_endpoint(side: str, endpoint: Endpoint) -> str:
+    ip, port = endpoint
+    return (f"{'ip6' if ':' in ip else 'ip'} {side}addr {ip} " if ip else "") + f"tcp {side}port {port}"
+
+
+def _match_connections(sockets: Sockets, dialled: set[Endpoint]) -> Iterator[str]:
+    """Yield the matches of what a process sends on its connections to some endpoints."""
+    yield from (f"{_match_endpoint('d', peer)} {sockets.match}" for peer in sorted(dialled))
+    for own, peer in sorted(sockets.outgoing):
+        if peer in dialled:
+            yield f"{_match_endpoint('s', own)} {_match_endpoint('d', peer)}"
+
+
+def _match_all(sockets: Sockets, dialled: set[Endpoint], own_side: str, peer_side: str) -> Iterator[str]:
+    """Yield the matches of all packets of a process in one direction. A packet that comes in has no user."""
+    yield from (_match_endpoint(own_side, own) for own in sorted(sockets.listening))
+    if own_side == "s" or not sockets.match.startswith("meta"):
+        yield from (f"{_match_endpoint(peer_side, peer)} {sockets.match}" for peer in sorted(dialled))
+    for own, peer in sorted(sockets.outgoing):
+        yield f"{_match_endpoint(own_side, own)} {_match_endpoint(peer_side, peer)}"
+
+
+def _format_table(
+    injection: str, action: str, phases: Sequence[tuple[int, bool]], sent: Sequence[str], received: Sequence[str]
+) -> str:
+    """A phase is a set whose only element expires. The first that is left decides; after the last nothing matches."""
+    lines = [f"table inet {TABLE_PREFIX}{injection} {{", f"chain hit {{ {action}; }}"]
+    for number, (ends_s, _) in enumerate(phases):
+        lines.append(f"set phase{number} {{ type inet_proto; flags timeout; elements = {{ tcp timeout {ends_s}s }}; }}")
+    for hook, matches in (("output", sent), ("input", received)):
+        lines += [f"chain choose_{hook} {{", *(f"{match} goto hit" for match in matches), "}"]
+        lines += [f"chain on_{hook} {{", f"type filter hook {hook} priority -5; policy accept;"]
+        lines += (
+            f"meta l4proto @phase{n} {f'goto choose_{hook}' if on else 'accept'}" for n, (_, on) in enumerate(phases)
+        )
+        lines.append("}")
+    return "\n".join([*lines, "}", ""])
+
+
+_DROP_MECHANISM = "nftables drops {}, matched by control group and ports"
+NETWORK_KINDS = (
+    NetworkFault(
+        FaultWord.PARTITION,
+        _DROP_MECHANISM.format("all packets of the process"),
+        "The process loses its network; no other program of its host does.",
+    ),
+    NetworkFault(FaultWord.ISOLATE_PD, _DROP_MECHANISM.format("what it sends to PD")),
+    NetworkFault(FaultWord.ISOLATE_PEERS, _DROP_MECHANISM.format("the connections between it and its peers")),
+    NetworkFault(FaultWord.ONE_WAY, _DROP_MECHANISM.format("the connections that one side makes")),
+    NetworkFault(FaultWord.CUT_BETWEEN, _DROP_MECHANISM.format("its connections with the far side")),
+    NetworkFault(FaultWord.LOSS, _DROP_MECHANISM.format("a random share of its packets")),
+    NetworkFault(FaultWord.FLAPPING, _DROP_MECHANISM.format("all its packets, on and off in turn")),
+    NetworkFault(
+        FaultWord.LATENCY,
+        "nftables marks what the process sends, and a delayer holds it back (about 2,000 packets/s at most)",
+        "Packets leave late, with jitter.",
+    ),
+)

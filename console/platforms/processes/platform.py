@@ -1,0 +1,196 @@
+"""Bare processes as a platform: its faults, its two kinds of labs, and its checks for `doctor`."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from typing import Any
+
+from console.faults import process
+from console.faults.fault_catalogue import FAULTS
+from console.faults.kind import Check, FaultKind, Order, Undo
+from console.faults.lab import Lab, build_tls
+from console.faults.pd.control import CONTROL_PLANE_KINDS
+from console.faults.pd.placement import PLACEMENT_KINDS
+from console.faults.platform import DoctorCheck, Platform, WantedLab
+from console.model.exit_codes import ExitCode
+from console.model.fault import Availability
+from console.model.platform import LOCAL_SCHEME, TIUP_SCHEME, OpenError, PlatformError
+from console.model.vocabulary import FaultWord
+from console.observe.container_facts import ContainerFacts
+from console.settings import Settings
+
+from .held_fault import HOST_NEEDS, check_need, require_same_process
+from .lab import ProcessLab
+from .limits import LIMIT_KINDS
+from .local import LocalLab, find_local_lab
+from .network import NETWORK_KINDS
+from .shell import Shell
+from .tiup import TiupLab, find_cluster_folder
+
+
+class _Signal(process.ProcessKind):
+    """The part that a fault of a process has here: its lab journals how it starts again, or sets the host's timer."""
+
+    async def check_availability(self, lab: Lab) -> Availability:
+        needs_root = isinstance(lab, TiupLab) and lab.needs_root
+        return await check_need(_cast(lab).get_shell(_cast(lab).here), "root") if needs_root else Availability(True)
+
+    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
+        own = _cast(lab).plan_signal(target, order, ends_process=not isinstance(self, process.Pause))
+        return {**await super().plan(lab, target, order), **own}
+
+    async def apply(self, lab: Lab, undo: Undo) -> None:
+        await require_same_process(_cast(lab), undo)
+        await _cast(lab).begin_signal(undo)
+        await super().apply(lab, undo)  # type: ignore[safe-super] # the second base of each kind has it
+        if self.spec.momentary:
+            await _cast(lab).end_signal(undo)
+
+    async def revert(self, lab: Lab, undo: Undo) -> None:
+        _cast(lab).recall_server(undo)
+        await super().revert(lab, undo)  # type: ignore[safe-super]
+        await _cast(lab).end_signal(undo)
+
+    async def verify(self, lab: Lab, undo: Undo) -> list[Check]:
+        _cast(lab).recall_server(undo)
+        return await super().verify(lab, undo)
+
+
+def _cast(lab: Lab) -> ProcessLab:
+    assert isinstance(lab, ProcessLab)
+    return lab
+
+
+def _build_signal_kind(
+    word: FaultWord, base: type[process.ProcessKind], mechanism: str, **texts: str
+) -> FaultKind[Lab]:
+    kind: FaultKind[Lab] = type(base.__name__, (_Signal, base), {})(
+        FAULTS[word].done_by(mechanism, **texts), ProcessLab.platform
+    )
+    return kind
+
+
+_STOP_MECHANISM = "SIGTERM, then SIGKILL after the grace"
+_SIGNAL_KINDS = (
+    _build_signal_kind(
+        FaultWord.KILL,
+        process.Kill,
+        "SIGKILL; a unit is stopped too, so that systemd does not start it again",
+        signs=FAULTS[FaultWord.KILL].signature.replace("exit code 137", "the process is gone"),
+    ),
+    _build_signal_kind(FaultWord.STOP, process.Stop, _STOP_MECHANISM),
+    _build_signal_kind(FaultWord.PAUSE, process.Pause, "SIGSTOP"),
+    _build_signal_kind(FaultWord.RESTART, process.Restart, f"{_STOP_MECHANISM}, then the same command again"),
+    _build_signal_kind(
+        FaultWord.CRASH_LOOP,
+        process.CrashLoop,
+        "SIGKILL and a start in turn",
+        signs=FAULTS[FaultWord.CRASH_LOOP].signature.replace(" with code 137", ""),
+    ),
+    _build_signal_kind(FaultWord.QUORUM_LOSS, process.Pause, "SIGSTOP to a majority of the PD members at once"),
+    _build_signal_kind(
+        FaultWord.ROLLING_RESTART,
+        process.RollingRestart,
+        "a restart of each target in turn, once the last has its leaders",
+    ),
+)
+_NO_CLIENT = "the clients are not the console's"
+_NO_QDISC = "it needs a queueing discipline, which other programs of the host would share"
+MISSING_KINDS: Mapping[str, str] = {
+    **dict.fromkeys((FaultWord.OVERLOAD, FaultWord.HOT_KEYS, FaultWord.CLIENT_PAUSED), _NO_CLIENT),
+    **dict.fromkeys((FaultWord.ISOLATE_CLIENTS, FaultWord.CORRUPT_RECORD), _NO_CLIENT),
+    **dict.fromkeys((FaultWord.REORDER, FaultWord.DUPLICATE, FaultWord.CORRUPT, FaultWord.BANDWIDTH), _NO_QDISC),
+    FaultWord.DNS: "the resolver is the whole host's",
+    FaultWord.CLOCK_SKEW: "the clock is the whole host's",
+    FaultWord.DISK_FULL: "the disk is the whole host's",
+    FaultWord.CPU_STRESS: "the cores are the whole host's; the nearest fault is cpu",
+    FaultWord.DUPLICATE_STORE: "it needs a container of the console's own",
+}
+_ALL_KINDS: tuple[FaultKind[Any], ...] = (
+    *_SIGNAL_KINDS,
+    *NETWORK_KINDS,
+    *LIMIT_KINDS,
+    *CONTROL_PLANE_KINDS,
+    *PLACEMENT_KINDS,
+)
+
+
+class ProcessPlatform(Platform[ProcessLab]):
+    """The processes of this machine, and the clusters of TiUP."""
+
+    def __init__(self) -> None:
+        super().__init__(_ALL_KINDS, MISSING_KINDS)
+
+    def owns(self, address: str) -> bool:
+        return address.startswith((LOCAL_SCHEME, TIUP_SCHEME))
+
+    def open_lab(self, lab_id: str, address: str, project: str, settings: Settings) -> ProcessLab:
+        if address.startswith(LOCAL_SCHEME):
+            return LocalLab(address.removeprefix(LOCAL_SCHEME), project, build_tls(settings))
+        return TiupLab(find_cluster_folder(address.removeprefix(TIUP_SCHEME)), build_tls(settings))
+
+    async def find_lab(self, wanted: WantedLab) -> ProcessLab:
+        lab = await self._choose_lab(wanted.address, wanted.settings)
+        try:
+            await lab.list_reachable()
+        except PlatformError:
+            await lab.disconnect()
+            raise
+        return lab
+
+    async def _choose_lab(self, address: str, settings: Settings) -> ProcessLab:
+        if address.startswith(LOCAL_SCHEME):
+            return await find_local_lab(address.removeprefix(LOCAL_SCHEME), build_tls(settings))
+        try:
+            return self.open_lab("", address, "", settings)
+        except PlatformError as error:
+            raise OpenError(str(error), ExitCode.USAGE) from error
+
+    async def check_setup(self, address: str, settings: Settings) -> list[DoctorCheck]:
+        lab = await self._choose_lab(address, settings)
+        try:
+            needs_root = isinstance(lab, TiupLab) and lab.needs_root
+            hosts = await asyncio.gather(*(_check_host(shell, needs_root) for shell in lab.shells.values()))
+            return [*await _check_cluster(lab), *(check for checks in hosts for check in checks)]
+        finally:
+            await lab.disconnect()
+
+
+async def _check_cluster(lab: ProcessLab) -> list[DoctorCheck]:
+    try:
+        listed = await lab.list_reachable()
+    except PlatformError as error:
+        return [DoctorCheck("cluster", False, str(error))]
+    names = ", ".join(c.service if c.running else f"{c.service} ({c.state_text})" for c in listed)
+    if not lab.cluster_id:
+        return [
+            DoctorCheck(
+                "cluster", False, f"PD does not tell the cluster id of {names}", "open PD's port to this machine"
+            )
+        ]
+    consent = "faults are allowed" if lab.is_allowed else "the console only observes"
+    return [
+        DoctorCheck("cluster", True, f"{lab.cluster_id}: {names}"),
+        DoctorCheck("consent", lab.is_allowed or None, consent, f"chaos-console allow {lab.option}"),
+    ]
+
+
+async def _check_host(shell: Shell, needs_root: bool) -> list[DoctorCheck]:
+    """Check each need of a host. One that is missing is a note, unless no fault works without it."""
+    checks = []
+    try:
+        await shell.run(":")
+        for need in HOST_NEEDS:
+            found = await check_need(shell, need)
+            faults = ", ".join(kind.spec.kind for kind in (*NETWORK_KINDS, *LIMIT_KINDS) if need in kind.needs)
+            is_basic = need == "root" and needs_root
+            said = "there" if found.ok else f"no {'fault of a unit, and no ' * is_basic}{faults}: {found.reason}"
+            checks.append(
+                DoctorCheck(need, found.ok or (False if is_basic else None), f"{shell.title}: {said}", found.remedy)
+            )
+            if need == "root" and not found.ok:
+                break
+    except PlatformError as error:
+        checks.append(DoctorCheck("ssh", False, str(error)))
+    return checks
