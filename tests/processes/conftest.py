@@ -1,0 +1,188 @@
+"""A PD member and three stores as stand-ins. As root they have a network namespace of their own."""
+
+from __future__ import annotations
+
+import ctypes
+import json
+import random
+import shutil
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import ExitStack, asynccontextmanager, suppress
+from functools import partial
+from pathlib import Path
+
+import httpx
+import psutil
+import pytest
+
+from console.faults import revert_procedure
+from console.faults.platform import WantedLab, load_platform
+from console.model.fault import Injection, InjectionRequest, Outcome, Refusal
+from console.observe.clock import Clock
+from console.session.factory import open_on_lab
+from console.session.live import Session
+from console.session.options import Options
+
+CLONE_NEWNET = 0x40000000
+DEADLINE_S = 60.0
+STORES = ("tikv0", "tikv1", "tikv2")
+
+
+def wait_until(condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + DEADLINE_S
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.05)
+
+
+def is_listening(address: str) -> bool:
+    host, _, port = address.partition(":")
+    with socket.socket() as probe:
+        probe.settimeout(1)
+        return probe.connect_ex((host, int(port))) == 0
+
+
+def find_free_ports(count: int) -> list[int]:
+    with ExitStack() as stack:
+        return [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)]
+
+
+@pytest.fixture
+def own_network() -> Iterator[bool]:
+    """Whether this thread, and all that it starts, is in a new network namespace."""
+    if sys.platform != "linux" or not shutil.which("ip"):
+        yield False
+        return
+    libc = ctypes.CDLL(None)
+    with open("/proc/thread-self/ns/net") as before:
+        is_own = libc.unshare(CLONE_NEWNET) == 0
+        if is_own:
+            subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+        yield is_own
+        if is_own:
+            assert libc.setns(before.fileno(), CLONE_NEWNET) == 0
+
+
+@pytest.fixture
+def nftables(own_network: bool) -> None:
+    if not own_network or not shutil.which("nft"):
+        pytest.skip("it needs root, iproute2 and nftables")
+
+
+class StandIns:
+    """The commands of the servers, which a test starts in its own way. `hosts`: one address for each store."""
+
+    def __init__(self, folder: Path, hosts: tuple[str, ...] = ("127.0.0.1",) * 3) -> None:
+        self.bin = folder / "bin"
+        self.bin.mkdir(parents=True)
+        for name in ("pd-server", "tikv-server", "tiup-playground", "tiup-playground-ng"):
+            (self.bin / name).write_text(f"#!{sys.executable} -S\n{Path(__file__).with_name('standin.py').read_text()}")
+            (self.bin / name).chmod(0o755)
+        pd, *ports = find_free_ports(7)
+        self.address = {"pd0": f"{hosts[0]}:{pd}", **{n: f"{hosts[i]}:{ports[i]}" for i, n in enumerate(STORES)}}
+        self.status = {"pd0": self.address["pd0"], **{n: f"{hosts[i]}:{ports[3 + i]}" for i, n in enumerate(STORES)}}
+        self.folder = {name: folder / "data" / "lab" / f"{name[:-1]}-{name[-1]}" for name in self.address}
+        for made in self.folder.values():
+            made.mkdir(parents=True)
+        self.renew_id()
+
+    def renew_id(self) -> None:
+        self.id = str(random.SystemRandom().getrandbits(60))
+        listed = {"id": int(self.id), "pd": self.address["pd0"], "stores": [self.address[name] for name in STORES]}
+        (self.bin / "cluster.json").write_text(json.dumps(listed))
+
+    def build_command(self, name: str) -> list[str]:
+        pd, log = self.address["pd0"], f"--log-file={self.folder[name]}/{name[:-1]}.log"
+        if name == "pd0":
+            return [sys.executable, "-S", f"{self.bin}/pd-server", "--name=pd0", f"--client-urls=http://{pd}", log]
+        flags = (f"--addr={self.address[name]}", f"--status-addr={self.status[name]}", f"--pd-endpoints={pd}", log)
+        return [sys.executable, "-S", f"{self.bin}/tikv-server", *flags]
+
+    def start(self, *names: str) -> None:
+        for name in names or self.address:
+            environment = {"TZ": "UTC", "AWS_SECRET_ACCESS_KEY": "hunter2"}
+            subprocess.Popen(self.build_command(name), cwd=self.folder[name], env=environment)
+        self.wait()
+
+    def start_playground(self, program: str) -> subprocess.Popen[bytes]:
+        children = [(str(self.folder[name]), self.build_command(name)) for name in self.address]
+        playground = subprocess.Popen([sys.executable, "-S", self.bin / program, json.dumps(children)])
+        self.wait()
+        return playground
+
+    def wait(self) -> None:
+        wait_until(lambda: all(map(is_listening, self.status.values())))
+
+    def find(self, name: str) -> psutil.Process | None:
+        words = self.build_command(name)[1:]
+        return next((p for p in psutil.process_iter(["cmdline"]) if (p.info["cmdline"] or [])[1:] == words), None)
+
+    def probe_link(self, name: str, address: str) -> list[bool]:
+        """Return whether a server reaches an address over its old connection, and over a new one."""
+        return httpx.get(f"http://{self.status[name]}/links/{address}", timeout=DEADLINE_S, trust_env=False).json()
+
+    def end(self) -> None:
+        for name in self.address:
+            with suppress(psutil.Error):
+                if process := self.find(name):
+                    process.kill()
+        wait_until(lambda: not any(map(self.find, self.address)))
+
+
+@pytest.fixture
+def servers(own_network: bool, tmp_path: Path) -> Iterator[StandIns]:
+    made = StandIns(tmp_path)
+    yield made
+    made.end()
+
+
+@pytest.fixture(autouse=True)
+def _quick_verification(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(revert_procedure, "RevertPace", partial(revert_procedure.RevertPace, stable_s=0.0))
+
+
+@asynccontextmanager
+async def open_console(address: str, *, is_allowed: bool = True) -> AsyncIterator[Session]:
+    """Yield a session without a watchdog, once it has seen every store."""
+    lab = await load_platform("processes").find_lab(WantedLab(address))
+    lab.set_allowed(is_allowed, "a test")
+    lab.is_embedded = True
+    session = await open_on_lab(Options(record=False), lab, Clock())
+    await session.start()
+    try:
+        stores = lambda: session.view().cluster.stores.values()  # noqa: E731
+        assert await session.wait_until(lambda: sum(s.pd is not None for s in stores()) == 3, DEADLINE_S)
+        assert await session.wait_until(lambda: bool(session.view().cluster.containers), DEADLINE_S)
+        yield session
+    finally:
+        await session.close("the test is over")
+
+
+async def inject(session: Session, kind: str, target: str, **params: float) -> Injection:
+    done = await session.operations.inject(InjectionRequest(kind, target, params, allow_quorum_loss=True))
+    assert not isinstance(done, Refusal), done
+    assert done[0].state in ("verified", "reverted"), done[0].note
+    return done[0]
+
+
+async def refuse(session: Session, kind: str, target: str) -> str:
+    done = await session.operations.inject(InjectionRequest(kind, target, allow_quorum_loss=True))
+    assert isinstance(done, Refusal), done
+    return done.reason
+
+
+async def revert(session: Session) -> str:
+    (result,) = await session.operations.revert_all("enough", disarm=False)
+    assert result.outcome is Outcome.COMPLETE, result.detail
+    return result.detail
+
+
+async def wait_for_name(session: Session, fault: str, component: str) -> None:
+    def list_named() -> list[tuple[str, str]]:
+        return [(d.fault, d.component) for d in session.view().verdicts.values()]
+
+    assert await session.wait_until(lambda: (fault, component) in list_named(), DEADLINE_S), list_named()

@@ -1,0 +1,102 @@
+"""Stand-ins, by the name under which this file is run: `pd-server`, `tikv-server`, `tiup-playground`.
+
+A server takes the real one's options. `GET /links/PORT` tells whether it reaches that port over the connection that it
+keeps, and over a new one. `cluster.json` beside the file says what PD lists.
+"""
+
+import http.client
+import json
+import os
+import signal
+import subprocess
+import sys
+import threading
+import time
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+PROGRAM, FOLDER = Path(sys.argv[0]).name, Path(sys.argv[0]).parent
+FLAGS = dict(word.partition("=")[::2] for word in sys.argv[1:])
+PATIENCE_S = 1.0
+kept = {}
+
+
+def ask(connection):
+    try:
+        connection.request("GET", "/status")
+        connection.getresponse().read()
+    except (OSError, http.client.HTTPException):
+        return False
+    return True
+
+
+def probe_link(address):
+    new = http.client.HTTPConnection(address, timeout=PATIENCE_S)
+    old = kept.setdefault(address, http.client.HTTPConnection(address, timeout=PATIENCE_S))
+    answers = [ask(old), ask(new)]
+    new.close()
+    if not answers[0]:
+        kept.pop(address).close()
+    return answers
+
+
+def answer(path):
+    if path.startswith("/links/"):
+        return probe_link(path.removeprefix("/links/"))
+    cluster = json.loads((FOLDER / "cluster.json").read_text())
+    member = {"name": "pd0", "member_id": 1, "client_urls": [f"http://{cluster['pd']}"]}
+    stores = [
+        {"store": {"id": n, "address": address, "state_name": "Up", "last_heartbeat": time.time_ns()}, "status": {}}
+        for n, address in enumerate(cluster["stores"], 1)
+    ]
+    return {
+        "/members": {"header": {"cluster_id": cluster["id"]}, "members": [member], "leader": member},
+        "/leader": member,
+        "/health": [{**member, "health": True}],
+        "/stores": {"count": len(stores), "stores": stores},
+        **{f"/regions/check/{kind}-peer": {"count": 0, "regions": []} for kind in ("miss", "down", "pending")},
+        "/ping": {},
+        "/status": {},
+    }.get(path.removeprefix("/pd/api/v1").partition("?")[0])
+
+
+class Handler(BaseHTTPRequestHandler):
+    protocol_version, wbufsize = "HTTP/1.1", -1
+
+    def do_GET(self):
+        found = answer(self.path)
+        body = json.dumps(found).encode()
+        self.send_response(404 if found is None else 200)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def log_message(self, *_):
+        pass
+
+
+def write_log(line):
+    with open(FLAGS["--log-file"], "a") as log:
+        log.write(f"{line}\n")
+
+
+def serve():
+    write_log("Welcome to the stand-in")
+    signal.signal(signal.SIGTERM, lambda *_: (write_log("receive signal 15, stopping server..."), os._exit(0)))
+    for flag in ("--addr", "--status-addr", "--client-urls"):
+        if flag in FLAGS:
+            host, _, port = FLAGS[flag].removeprefix("http://").partition(":")
+            threading.Thread(target=ThreadingHTTPServer((host, int(port)), Handler).serve_forever).start()
+    threading.Event().wait()
+
+
+def run_playground():
+    """Start the servers, and end when they have ended, or with them."""
+    children = [subprocess.Popen(command, cwd=folder) for folder, command in json.loads(sys.argv[1])]
+    signal.signal(signal.SIGTERM, lambda *_: [child.kill() for child in children])
+    for thread in [threading.Thread(target=child.wait) for child in children]:
+        thread.start()
+
+
+if __name__ == "__main__":
+    serve() if PROGRAM.endswith("-server") else run_playground()

@@ -1,0 +1,164 @@
+"""Test the processes of this machine: how they are found, the consent, signals, and the playground."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import msgspec
+import psutil
+import pytest
+
+from console.cli.main import run
+from console.model.platform import OpenError
+from console.platforms.processes import discovery
+from console.platforms.processes.lab import get_cluster_folder
+from console.platforms.processes.local import LocalLab, find_local_lab
+from console.tikv.tls import NO_TLS
+
+from .conftest import StandIns, inject, is_listening, open_console, refuse, revert, wait_for_name, wait_until
+
+
+async def test_a_killed_store_is_named_and_started_again_without_its_secrets(servers: StandIns) -> None:
+    servers.start()
+    async with open_console(f"local://{servers.id}") as session:
+        injection = await inject(session, "kill", "tikv1")
+        assert servers.find("tikv1") is None
+        await wait_for_name(session, "kill", "tikv1")
+        await revert(session)
+    started = servers.find("tikv1")
+    assert (started.cwd(), started.environ()["TZ"]) == (str(servers.folder["tikv1"]), "UTC")
+    kept = json.dumps(dict(injection.undo)) + (get_cluster_folder() / f"{servers.id}.json").read_text()
+    assert "hunter2" not in kept + repr(started.environ())
+
+
+async def test_a_pause_and_a_stop_are_told_apart(servers: StandIns) -> None:
+    servers.start()
+    async with open_console(f"local://{servers.id}") as session:
+        await inject(session, "pause", "tikv0")
+        assert servers.find("tikv0").status() == psutil.STATUS_STOPPED
+        await wait_for_name(session, "pause", "tikv0")
+        await revert(session)
+        await inject(session, "stop", "tikv2")
+        await wait_for_name(session, "stop", "tikv2")
+        lab = session.components.actor.lab
+        assert "stopping server" in await lab.read_log_tail(f"store@{servers.address['tikv2']}", 1)
+        await revert(session)
+    assert all(map(is_listening, servers.status.values()))
+
+
+async def test_the_consent_is_for_one_cluster_id(servers: StandIns) -> None:
+    servers.start()
+    async with open_console(f"local://{servers.id}", is_allowed=False) as session:
+        assert "`chaos-console allow --local" in await refuse(session, "pause", "tikv0")
+        session.components.actor.lab.set_allowed(True, "a test")
+        servers.end()
+        servers.renew_id()
+        servers.start()
+        assert "already" in await refuse(session, "pause", "tikv0")  # the old one is dead, the new one not ours
+    assert servers.find("tikv0").status() != psutil.STATUS_STOPPED
+
+
+def test_allow_asks_and_is_audited(servers: StandIns, capsys: pytest.CaptureFixture[str]) -> None:
+    servers.start()
+    consent, words = get_cluster_folder() / f"{servers.id}.allowed", ["allow", "--local", servers.id]
+    assert (run(words), consent.exists()) == (2, False)
+    assert (run([*words, "--yes"]), consent.exists()) == (0, True)
+    assert (run([*words, "--revoke"]), consent.exists()) == (0, False)
+    capsys.readouterr()
+    assert run(["audit", "list", "--json"]) == 0
+    printed = capsys.readouterr().out
+    assert all(word in printed for word in ('"allow"', '"revoke"', servers.id))
+
+
+async def test_a_process_with_a_used_number_gets_no_signal(servers: StandIns) -> None:
+    servers.start()
+    lab = await find_local_lab(servers.id, NO_TLS)
+    store = (await lab.list_containers())[-1]
+    await lab.disconnect()
+    servers.find(store.service).kill()
+    bystander = subprocess.Popen(["sleep", "60"])
+    try:
+        roster = get_cluster_folder() / f"{servers.id}.json"
+        roster.write_text(roster.read_text().replace(f'"pid":{store.pid},', f'"pid":{bystander.pid},'))
+        wait_until(lambda: servers.find(store.service) is None)
+        lab = LocalLab(servers.id, "local", NO_TLS)
+        assert [c.service for c in await lab.list_containers() if not c.running] == [store.service]
+        await lab.kill(store.id)
+        await lab.disconnect()
+        assert bystander.poll() is None
+    finally:
+        bystander.kill()
+
+
+async def test_what_the_console_started_ends_with_the_playground(servers: StandIns) -> None:
+    playground = servers.start_playground("tiup-playground")
+    async with open_console(f"local://{servers.id}") as session:
+        assert session.view().project == "lab"
+        await inject(session, "restart", "tikv1")
+    assert servers.find("tikv1").ppid() != playground.pid
+    playground.terminate()
+    playground.wait()
+    wait_until(lambda: servers.find("tikv1") is None)
+
+
+async def test_the_last_own_server_of_a_playground_is_not_killed(servers: StandIns) -> None:
+    servers.start_playground("tiup-playground-ng")
+    async with open_console(f"local://{servers.id}") as session:
+        for kind, target in (("kill", "pd0"), ("rolling-restart", "all-stores")):
+            assert (await refuse(session, kind, target)).endswith("use pause")
+        await inject(session, "pause", "pd0")
+        await revert(session)
+
+
+def test_the_watchdog_starts_what_a_killed_console_had_killed(servers: StandIns) -> None:
+    servers.start()
+    assert run(["allow", "--local", servers.id, "--yes"]) == 0
+    words = ("inject", "kill", "tikv2", "--local", servers.id, "--watch", "--allow-quorum-loss")
+    console = subprocess.Popen([sys.executable, "-m", "console", *words], stdout=subprocess.DEVNULL)
+    wait_until(lambda: servers.find("tikv2") is None or console.poll() is not None)
+    assert console.poll() is None
+    console.kill()
+    console.wait()
+    wait_until(lambda: is_listening(servers.status["tikv2"]))
+
+
+async def test_several_clusters_are_named(servers: StandIns, tmp_path: Path) -> None:
+    other = StandIns(tmp_path / "other")
+    servers.start()
+    other.start()
+    try:
+        with pytest.raises(OpenError, match=f"several clusters run here.*{other.id}"):
+            await find_local_lab("", NO_TLS)
+        lab = await find_local_lab(other.id, NO_TLS)
+        assert {c.addresses[0] for c in await lab.list_containers()} == set(other.address.values())
+        await lab.disconnect()
+        assert "`chaos-console --local` opens" in discovery.describe_running()
+    finally:
+        other.end()
+
+
+@pytest.mark.parametrize(
+    ("words", "config", "dialled", "status"),
+    [
+        ("tikv-server", "", ["127.0.0.1:20160"], "127.0.0.1:20180"),
+        ("tikv-server -A 0.0.0.0:7 --advertise-addr db1:7 --status-addr=[::]:8", "", ["db1:7"], "127.0.0.1:8"),
+        ("tikv-server -C own.toml", '[server]\naddr = "[::1]:7"\nstatus-addr = "[::1]:8"', ["[::1]:7"], "[::1]:8"),
+        ("tikv-server --config own.toml --addr=db1:9", "[server\n", ["db1:9"], "127.0.0.1:20180"),
+        ("pd-server --client-urls http://db1:7,http://db2:7", "", ["db1:7", "127.0.0.1:2380"], "db1:7"),
+    ],
+)
+def test_addresses_come_from_options_files_and_defaults(
+    tmp_path: Path, words: str, config: str, dialled: list[str], status: str
+) -> None:
+    program, *options = words.split()
+    (tmp_path / program).write_text("print(flush=True); input()")
+    (tmp_path / "own.toml").write_text(config)
+    command, pipe = [sys.executable, program, *options], subprocess.PIPE
+    with subprocess.Popen(command, cwd=tmp_path, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL) as process:
+        process.stdout.readline()
+        (found,) = (s for s in discovery.find_servers() if s.process.pid == process.pid)
+    described = msgspec.json.decode(msgspec.json.encode(found.instance))
+    assert (described["dialled"], described["status"]) == (dialled, status)

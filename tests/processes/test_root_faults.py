@@ -1,0 +1,103 @@
+"""Test the faults that need root, with the kernel's own nftables and control groups."""
+
+from __future__ import annotations
+
+import asyncio
+import subprocess
+import time
+from pathlib import Path
+
+import httpx
+import pytest
+
+from console.faults.kind import Order
+from console.faults.platform import load_platform
+from console.platforms.processes import held_fault
+from console.platforms.processes.local import find_local_lab
+from console.tikv.tls import NO_TLS
+
+from .conftest import StandIns, inject, is_listening, open_console, revert, wait_for_name, wait_until
+
+pytestmark = pytest.mark.usefixtures("nftables")
+LINKED, CUT = [True, True], [False, False]  # over the old connection, and over a new one
+LINKS = (("tikv0", "tikv1"), ("tikv1", "tikv0"), ("tikv0", "tikv2"), ("tikv0", "pd0"), ("tikv2", "tikv1"))
+
+
+def read_ruleset() -> str:
+    return subprocess.run(["nft", "list", "ruleset"], capture_output=True, text=True, check=True).stdout
+
+
+def read_groups(servers: StandIns) -> list[str]:
+    return [Path(f"/proc/{servers.find(name).pid}/cgroup").read_text() for name in servers.address]
+
+
+async def list_cut_links(servers: StandIns, links: tuple[tuple[str, str], ...] = LINKS) -> set[tuple[str, str]]:
+    found = await asyncio.gather(*(asyncio.to_thread(servers.probe_link, a, servers.address[b]) for a, b in links))
+    assert all(answers in (LINKED, CUT) for answers in found), found
+    return {link for link, answers in zip(links, found, strict=True) if answers == CUT}
+
+
+@pytest.mark.parametrize(
+    ("kind", "target", "cut"),
+    [
+        ("isolate-peers", "tikv0", {("tikv0", "tikv1"), ("tikv1", "tikv0"), ("tikv0", "tikv2")}),
+        ("isolate-pd", "tikv0", {("tikv0", "pd0")}),
+        ("one-way", "tikv0", {("tikv1", "tikv0")}),
+        ("cut-between", "tikv0~tikv1", {("tikv0", "tikv1"), ("tikv1", "tikv0")}),
+    ],
+)
+async def test_a_cut_parts_just_its_servers(servers: StandIns, kind: str, target: str, cut: set) -> None:
+    servers.start()
+    groups, urls = read_groups(servers), [f"http://{address}/status" for address in servers.address.values()]
+    with httpx.Client(trust_env=False, timeout=30) as bystander:
+        assert [bystander.get(url).status_code for url in urls] == [200] * 4
+        async with open_console(f"local://{servers.id}") as session:
+            assert await list_cut_links(servers) == set()
+            await inject(session, kind, target)
+            assert await list_cut_links(servers) == cut
+            assert [bystander.get(url).status_code for url in urls] == [200] * 4
+            assert all(map(is_listening, servers.address.values()))
+            await revert(session)
+    assert (await list_cut_links(servers), read_ruleset(), read_groups(servers)) == (set(), "", groups)
+
+
+async def test_a_delay_is_of_one_process(servers: StandIns) -> None:
+    servers.start()
+    async with open_console(f"local://{servers.id}") as session:
+        await inject(session, "latency", "tikv0", delay=1500)  # longer than a stand-in waits
+        links = (("tikv1", "tikv0"), ("tikv1", "tikv2"), ("tikv2", "pd0"))
+        assert await list_cut_links(servers, links) == {("tikv1", "tikv0")}
+        await revert(session)
+    assert "queue" not in read_ruleset().lower()
+
+
+async def test_a_cpu_limit_is_a_fact(servers: StandIns) -> None:
+    servers.start()
+    groups = read_groups(servers)
+    async with open_console(f"local://{servers.id}") as session:
+        assert await session.wait_until(lambda: bool(session.view().cluster.containers["tikv1"].limits), 60)
+        await inject(session, "cpu", "tikv1", percent=50)
+        await wait_for_name(session, "cpu", "tikv1")
+        await revert(session)
+    assert read_groups(servers) == groups
+
+
+@pytest.mark.parametrize("has_timer", [True, False])
+async def test_a_partition_ends_without_the_console(
+    servers: StandIns, monkeypatch: pytest.MonkeyPatch, has_timer: bool
+) -> None:
+    """The timer clears up; if it is gone too, the kernel still lets the rules expire."""
+    monkeypatch.setattr(held_fault, "TIMER_MARGIN_S", 0)
+    servers.start()
+    groups, lab = read_groups(servers), await find_local_lab(servers.id, NO_TLS)
+    listed, kind = await lab.list_containers(), load_platform("processes").kinds["partition"]
+    undo = await kind.plan(lab, listed[1], Order(f"{time.time_ns():x}"[-8:], {}, 4, listed))
+    await kind.apply(lab, undo)
+    assert not is_listening(servers.address["tikv0"])
+    if not has_timer:
+        await lab.shells[""].cancel_timer(undo["id"], as_root=True)
+    wait_until(lambda: is_listening(servers.address["tikv0"]))
+    if not has_timer:
+        await kind.revert(lab, undo)
+    wait_until(lambda: (read_ruleset(), read_groups(servers)) == ("", groups))
+    await lab.disconnect()

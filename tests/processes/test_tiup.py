@@ -1,0 +1,177 @@
+"""Test a cluster of `tiup cluster`: its `meta.yaml`, and three hosts on the loopback behind a real sshd."""
+
+from __future__ import annotations
+
+import getpass
+import os
+import shlex
+import shutil
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import psutil
+import pytest
+import yaml
+
+from console.faults.kind import Order
+from console.faults.platform import load_platform
+from console.model.platform import PlatformError
+from console.platforms.processes import tiup
+from console.settings import Settings
+from console.tikv.tls import NO_TLS
+
+from .conftest import (
+    DEADLINE_S,
+    STORES,
+    StandIns,
+    find_free_ports,
+    inject,
+    is_listening,
+    open_console,
+    refuse,
+    revert,
+    wait_for_name,
+    wait_until,
+)
+
+HOST_ADDRESSES = ("127.0.0.2", "127.0.0.3", "127.0.0.4")
+SSHD_PATH = shutil.which("sshd", path=f"{os.environ['PATH']}:/usr/sbin")
+
+
+def write_meta(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, topology: dict, user: str = "tidb") -> Path:
+    monkeypatch.setenv("TIUP_HOME", str(tmp_path / "tiup"))
+    folder = tmp_path / "tiup/storage/cluster/clusters/lab"
+    (folder / "ssh").mkdir(parents=True, exist_ok=True)
+    (folder / "meta.yaml").write_text(yaml.safe_dump({"user": user, "topology": topology}))
+    return folder
+
+
+@pytest.fixture
+def hosts(own_network: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[StandIns]:
+    if not SSHD_PATH or not Path("/proc").exists():
+        pytest.skip("it needs Linux and sshd")
+    servers, (port,) = StandIns(tmp_path, HOST_ADDRESSES), find_free_ports(1)
+
+    shutil.copy(Path(__file__).with_name("systemctl"), servers.bin)
+
+    def describe(name: str, field: str) -> dict:
+        host, _, own_port = servers.address[name].partition(":")
+        ports = {field: int(own_port), "status_port": int(servers.status[name].partition(":")[2])}
+        (servers.bin / f"{host}-{name[:-1]}-{own_port}.service").write_text(
+            f"exec {shlex.join(servers.build_command(name))}"
+        )
+        starting = [servers.bin / "systemctl", "start", f"{name[:-1]}-{own_port}.service"]
+        subprocess.run(starting, env={"PATH": os.defpath, "SSH_CONNECTION": f"- - {host}"}, check=True)
+        return {"host": host, "log_dir": str(servers.folder[name]), **ports}
+
+    topology = {
+        "global": {"ssh_port": port, "systemd_mode": "user"},
+        "pd_servers": [describe("pd0", "client_port")],
+        "tikv_servers": [describe(name, "port") for name in STORES],
+    }
+    key = write_meta(tmp_path, monkeypatch, topology, getpass.getuser()) / "ssh/id_rsa"
+    for path in (key, tmp_path / "host"):
+        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", path], check=True)
+    (tmp_path / "known").write_text(f"* {(tmp_path / 'host.pub').read_text()}")
+    (tmp_path / "sshd_config").write_text(
+        f"Port {port}\n{''.join(f'ListenAddress {host}{chr(10)}' for host in HOST_ADDRESSES)}HostKey {tmp_path}/host\n"
+        f"AuthorizedKeysFile {key}.pub\nPidFile none\nUsePAM no\nStrictModes no\nPasswordAuthentication no\n"
+        f"SetEnv HOME={tmp_path} PATH={servers.bin}:/usr/bin:/bin\n"
+    )
+    ssh = f'#!/bin/sh\nexec {shutil.which("ssh")} -F none -oUserKnownHostsFile={tmp_path}/known "$@"\n'
+    (tmp_path / "ssh").write_text(ssh)
+    (tmp_path / "ssh").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    if os.getuid() == 0:
+        Path("/run/sshd").mkdir(exist_ok=True)
+    sshd = subprocess.Popen([SSHD_PATH, "-D", "-E", tmp_path / "sshd.log", "-f", tmp_path / "sshd_config"])
+    try:
+        wait_until(lambda: is_listening(f"{HOST_ADDRESSES[-1]}:{port}"))
+        servers.wait()
+        servers.ssh_port = port
+        yield servers
+    finally:
+        sshd.terminate()
+        sshd.wait()
+        servers.end()
+
+
+async def test_a_unit_is_killed_named_and_started_over_one_connection_a_host(hosts: StandIns, tmp_path: Path) -> None:
+    async with open_console("tiup://lab") as session:
+        await inject(session, "kill", "tikv1")
+        assert hosts.find("tikv1") is None
+        await wait_for_name(session, "kill", "tikv1")
+        await revert(session)
+        assert "Welcome" in await session.components.actor.lab.read_log_tail(f"store@{hosts.address['tikv1']}", 5)
+        assert (tmp_path / "sshd.log").read_text().count("Accepted publickey") == len(HOST_ADDRESSES)
+
+
+@pytest.mark.parametrize("word", ["pause", "stop"])
+async def test_the_timer_of_a_host_ends_a_fault(hosts: StandIns, monkeypatch: pytest.MonkeyPatch, word: str) -> None:
+    monkeypatch.setattr(tiup, "TIMER_MARGIN_S", 0)
+    lab, kind = tiup.TiupLab(tiup.find_cluster_folder("lab"), NO_TLS), load_platform("processes").kinds[word]
+    listed = await lab.list_containers()
+    undo = await kind.plan(lab, listed[-1], Order(hosts.id[:8], {"grace": 5}, 4, listed))
+    await kind.apply(lab, undo)
+    await kind.check_effect(lab, undo)
+    await lab.disconnect()
+    wait_until(lambda: (process := hosts.find("tikv2")) and process.status() != psutil.STATUS_STOPPED)
+
+
+@pytest.mark.usefixtures("nftables")
+async def test_a_cut_spares_ssh_and_a_silent_host_is_unseen(hosts: StandIns) -> None:
+    async with open_console("tiup://lab") as session:
+        await inject(session, "cut-between", "tikv1~tikv2")
+        links = [hosts.probe_link("tikv2", hosts.address[name]) for name in ("tikv1", "tikv0")]
+        assert links == [[False, False], [True, True]]
+        await revert(session)
+        silence = (
+            f"table ip away {{ chain in {{ type filter hook input priority 0; ip daddr {HOST_ADDRESSES[2]} drop; }}; }}"
+        )
+        subprocess.run(["nft", silence], check=True)
+        assert await session.wait_until(
+            lambda: session.view().cluster.containers["tikv2"].state == "unobservable", DEADLINE_S
+        )
+        assert "kill" not in [d.fault for d in session.view().verdicts.values()]
+        assert HOST_ADDRESSES[2] in await refuse(session, "pause", "tikv1")
+        subprocess.run(["nft", "delete table ip away"], check=True)
+
+
+async def test_an_unknown_host_key_is_refused_with_its_remedy(hosts: StandIns, tmp_path: Path) -> None:
+    (tmp_path / "known").write_text("")
+    checks = await load_platform("processes").check_setup("tiup://lab", Settings())
+    assert {c.ok for c in checks} == {False}
+    assert f"ssh -p {hosts.ssh_port} {getpass.getuser()}@{HOST_ADDRESSES[2]}" in checks[-1].message
+
+
+@pytest.mark.parametrize(
+    ("row", "user", "said"),
+    [
+        ({"host": "-oProxyCommand=touch x"}, "tidb", r"pd_servers\[0\].host: .* is no name"),
+        ({"host": "db1", "manage_host": "db1; id"}, "tidb", "manage_host: .* is no name"),
+        ({"host": "db1", "client_port": "1; id"}, "tidb", "client_port: .* is no port"),
+        ({"host": "db1", "ssh_port": 70000}, "tidb", "ssh_port: .* is no port"),
+        ({"host": "db1"}, "-E/tmp/x", "user: .* is no name"),
+        ({}, "tidb", "host: 'None' is no name"),
+    ],
+)
+def test_a_value_that_could_be_a_command_is_refused(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, row: dict, user: str, said: str
+) -> None:
+    with pytest.raises(PlatformError, match=f"meta.yaml: .*{said}"):
+        tiup.read_topology(write_meta(tmp_path, monkeypatch, {"pd_servers": [row]}, user))
+
+
+async def test_a_folder_is_never_a_command(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    logs = tmp_path / "-it's $(touch made) `touch made`"
+    logs.mkdir()
+    (logs / "pd.log").write_text("one\ntwo\n")
+    topology = {
+        "global": {"ssh_type": "none"},
+        "pd_servers": [{"host": "127.0.0.1", "deploy_dir": logs.name, "log_dir": "."}],
+    }
+    lab = tiup.TiupLab(write_meta(tmp_path, monkeypatch, topology), NO_TLS)
+    assert await lab.read_log_tail("pd@127.0.0.1:2379", 1) == "two\n"
+    assert not (tmp_path / "made").exists()
