@@ -18,7 +18,7 @@ from console.model.vocabulary import Symptom
 from console.tikv.names import guess_role
 
 from .cause import SHORT_S, Cause, Episode, Identity
-from .fusion_rules import Verdict, judge_episode
+from .fusion_rules import Ruling, judge_episode
 from .ledger import FindingKey
 from .symptoms import MOMENT_S, ORDERLY_ENDS, Standing
 
@@ -91,14 +91,14 @@ class Fusion:
                 by_component[component].append(cause)
         for episode in sorted(self._recent, key=_rank_episode):
             name = episode.finding.component
-            verdict, found = _choose_cause(episode, (*by_component[name], *self._causes[-MAX_RIVALS:]), t)
+            ruling, found = _choose_cause(episode, (*by_component[name], *self._causes[-MAX_RIVALS:]), t)
             if found is None and _can_found(episode):
-                verdict, found = Verdict.OWN, Cause(episode)
+                ruling, found = Ruling.OWN, Cause(episode)
                 self._causes.append(found)
             episode.cause, episode.is_own, episode.is_aftermath = (
                 None,
-                verdict is Verdict.OWN,
-                verdict is Verdict.AFTERMATH,
+                ruling is Ruling.OWN,
+                ruling is Ruling.AFTERMATH,
             )
             if found is not None:
                 if episode.is_own and name is not None and name not in found.components:
@@ -199,17 +199,17 @@ def _can_found(episode: Episode) -> bool:
     return episode.finding.alone and not (episode.is_rest and is_slowness)
 
 
-def _choose_cause(episode: Episode, causes: Iterable[Cause], t: float) -> tuple[Verdict, Cause | None]:
-    """Return the cause of an episode with its verdict. A cause that had begun by then comes first, then the best
-    verdict, the same component, one that may have begun with the episode, a store before PD, and the nearest start."""
+def _choose_cause(episode: Episode, causes: Iterable[Cause], t: float) -> tuple[Ruling, Cause | None]:
+    """Return the cause of an episode with its ruling. A cause that had begun by then comes first, then the best
+    ruling, the same component, one that may have begun with the episode, a store before PD, and the nearest start."""
     finding = episode.finding
-    verdicts = {cause: judge_episode(episode, cause, t) for cause in dict.fromkeys(causes)}
+    rulings = {cause: judge_episode(episode, cause, t) for cause in dict.fromkeys(causes)}
 
-    def rank_cause(cause: Cause) -> tuple[bool, Verdict, bool, bool, bool, float]:
+    def rank_cause(cause: Cause) -> tuple[bool, Ruling, bool, bool, bool, float]:
         first, is_elsewhere = cause.founder, finding.component not in cause.components
         later_s = first.finding.onset - finding.onset
         is_later, is_apart = later_s > MOMENT_S and not episode.is_rest, abs(later_s) > first.row.timing.slack_s
-        return is_later, verdicts[cause], is_elsewhere, is_apart, not is_apart and first.role is Role.PD, abs(later_s)
+        return is_later, rulings[cause], is_elsewhere, is_apart, not is_apart and first.role is Role.PD, abs(later_s)
 
-    best = min((cause for cause in verdicts if verdicts[cause] is not Verdict.SPLIT), key=rank_cause, default=None)
-    return (Verdict.SPLIT, None) if best is None else (verdicts[best], best)
+    best = min((cause for cause in rulings if rulings[cause] is not Ruling.SPLIT), key=rank_cause, default=None)
+    return (Ruling.SPLIT, None) if best is None else (rulings[best], best)

@@ -18,7 +18,7 @@ _PAUSE_S_BY_WITNESSES = {(Witness.CLIENT, Witness.CLIENT): SHORT_S, (Witness.TIM
 _DEATH_SYMPTOMS = (Symptom.EXITED, Symptom.OOM, Symptom.RESTARTING)
 
 
-class Verdict(IntEnum):
+class Ruling(IntEnum):
     """How an episode belongs to a cause. Among several causes it goes to the one with the first of these."""
 
     OWN = auto()  # it is the cause itself
@@ -27,16 +27,16 @@ class Verdict(IntEnum):
     SPLIT = auto()  # it has another cause
 
 
-def join_same_moment(episode: Episode, cause: Cause, _t: float) -> Verdict | None:
+def join_same_moment(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
     """Components of one role that fail in the same moment and in the same way have one cause."""
     finding, first = episode.finding, cause.founder.finding
     is_outage = episode.standing <= Standing.SIGN and episode.row.shows is Kind.OUTAGE and not episode.is_rest
     is_alike = finding.symptom is first.symptom and episode.role is cause.founder.role
     is_together = finding.component not in cause.components and abs(finding.onset - first.onset) <= MOMENT_S
-    return Verdict.OWN if is_outage and is_alike and is_together and cause.until > finding.onset else None
+    return Ruling.OWN if is_outage and is_alike and is_together and cause.until > finding.onset else None
 
 
-def join_announced_death(episode: Episode, cause: Cause, _t: float) -> Verdict | None:
+def join_announced_death(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
     """A death is one event with the request to stop, with the memory limit that killed, and with its other reports."""
     finding = episode.finding
     if finding.symptom not in _DEATH_SYMPTOMS:
@@ -48,10 +48,10 @@ def join_announced_death(episode: Episode, cause: Cause, _t: float) -> Verdict |
     )
     earlier = (e for e in cause.own if e.finding.component == finding.component and e.end >= finding.onset)
     is_announced = any(e.finding.symptom in announcing and e.finding.key != finding.key for e in earlier)
-    return Verdict.OWN if is_announced else None
+    return Ruling.OWN if is_announced else None
 
 
-def join_crash_loop(episode: Episode, cause: Cause, _t: float) -> Verdict | None:
+def join_crash_loop(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
     """Repeated deaths are one crash loop, if the process was restarted at once or ended by itself again."""
     finding = episode.finding
     if finding.symptom is not Symptom.EXITED or finding.fault in ORDERLY_ENDS:
@@ -60,16 +60,16 @@ def join_crash_loop(episode: Episode, cause: Cause, _t: float) -> Verdict | None
     if not deaths or deaths[-1].finding.fault in ORDERLY_ENDS or finding.onset - deaths[-1].end > DEATH_GAP_S:
         return None
     is_automatic = deaths[-1].is_short or any(e.finding.symptom is Symptom.RESTARTING for e in deaths)
-    return Verdict.OWN if is_automatic or is_own_exit(finding) else None
+    return Ruling.OWN if is_automatic or is_own_exit(finding) else None
 
 
-def split_stronger(episode: Episode, cause: Cause, _t: float) -> Verdict | None:
+def split_stronger(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
     """Every other fact opens an incident of its own, as does a symptom that says more than the cause's founder."""
     is_stronger = episode.standing is Standing.FACT or episode.standing < cause.founder.standing
-    return Verdict.SPLIT if is_stronger else None
+    return Ruling.SPLIT if is_stronger else None
 
 
-def split_unrelated(episode: Episode, cause: Cause, _t: float) -> Verdict | None:
+def split_unrelated(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
     """A cause explains only symptoms that its kind can bring about, and only where it reaches."""
     row, name = episode.row, episode.finding.component
     if name in cause.components:
@@ -80,15 +80,15 @@ def split_unrelated(episode: Episode, cause: Cause, _t: float) -> Verdict | None
         is_reached = episode.role is cause.founder.role
     else:
         is_reached = row.standing >= Standing.ECHO and any(e.finding.component == name for e in _list_strong(cause))
-    return None if is_reached and (row.shows | row.follows) & cause.kinds else Verdict.SPLIT
+    return None if is_reached and (row.shows | row.follows) & cause.kinds else Ruling.SPLIT
 
 
-def split_earlier(episode: Episode, cause: Cause, _t: float) -> Verdict | None:
+def split_earlier(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
     """An effect does not come before its cause. What is left of the cause before goes on with the next one."""
     finding, first = episode.finding, cause.founder
     early_s, slack_s = first.finding.onset - finding.onset, first.row.timing.slack_s
     if episode.is_rest:
-        return Verdict.SPLIT if early_s > AFTERMATH_S or episode.end <= first.finding.onset else None
+        return Ruling.SPLIT if early_s > AFTERMATH_S or episode.end <= first.finding.onset else None
     is_same_outage = (
         finding.symptom in (*STARTING_SYMPTOMS, Symptom.CLIENT_REFUSED) and episode.end > first.finding.onset
     )
@@ -96,20 +96,20 @@ def split_earlier(episode: Episode, cause: Cause, _t: float) -> Verdict | None:
     # A short episode may be a first turn of an inferred cause. A long one that ends as this cause begins had another.
     gap_s = MOMENT_S if first.row.timing.is_exact else SHORT_S if episode.is_short else -MOMENT_S
     was_over = episode.end < first.finding.onset - gap_s - first.row.timing.unseen_s
-    return Verdict.SPLIT if was_seen_before or was_over or early_s > max(slack_s, episode.row.timing.slack_s) else None
+    return Ruling.SPLIT if was_seen_before or was_over or early_s > max(slack_s, episode.row.timing.slack_s) else None
 
 
-def join_lasting(episode: Episode, cause: Cause, _t: float) -> Verdict | None:
+def join_lasting(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
     """A symptom that begins while a cause lasts is its effect, or another sign of it."""
     if episode.finding.onset >= cause.until:
         return None
     finding, timing = episode.finding, episode.row.timing
     is_together = timing.is_exact and finding.onset - cause.founder.finding.onset <= timing.slack_s
     is_sign = _is_sign_of(episode, cause) and (is_together or episode.row.shows & cause.kinds)
-    return Verdict.OWN if is_sign or (finding.symptom in STARTING_SYMPTOMS and finding.alone) else Verdict.EFFECT
+    return Ruling.OWN if is_sign or (finding.symptom in STARTING_SYMPTOMS and finding.alone) else Ruling.EFFECT
 
 
-def join_next_turn(episode: Episode, cause: Cause, _t: float) -> Verdict | None:
+def join_next_turn(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
     """An inferred cause that shows briefly, and soon again, comes and goes: a flapping link, a queue that fills."""
     finding = episode.finding
     if not _is_sign_of(episode, cause):
@@ -120,17 +120,17 @@ def join_next_turn(episode: Episode, cause: Cause, _t: float) -> Verdict | None:
     is_brief = cause.until - cause.founder.finding.onset <= SHORT_S
     own_pause_s = _PAUSE_S_BY_WITNESSES.get((cause.founder.row.witness, episode.row.witness), 0.0)
     is_soon = finding.onset - cause.until < (SHORT_S if is_brief else own_pause_s)
-    return Verdict.OWN if is_repeated or is_soon else None
+    return Ruling.OWN if is_repeated or is_soon else None
 
 
-def join_aftermath(episode: Episode, cause: Cause, t: float) -> Verdict | None:
+def join_aftermath(episode: Episode, cause: Cause, t: float) -> Ruling | None:
     """A symptom that begins soon after a cause has ended is its after-effect, if it ends soon too."""
     latest = cause.until + episode.row.timing.late_s
     is_brief = min(episode.end, t) <= latest + (AFTERMATH_S if episode.is_rest else NEW_AFTERMATH_S)
-    return Verdict.AFTERMATH if episode.finding.onset <= latest and is_brief else None
+    return Ruling.AFTERMATH if episode.finding.onset <= latest and is_brief else None
 
 
-FUSION_RULES: tuple[Callable[[Episode, Cause, float], Verdict | None], ...] = (
+FUSION_RULES: tuple[Callable[[Episode, Cause, float], Ruling | None], ...] = (
     join_same_moment,
     join_announced_death,
     join_crash_loop,
@@ -143,9 +143,9 @@ FUSION_RULES: tuple[Callable[[Episode, Cause, float], Verdict | None], ...] = (
 )
 
 
-def judge_episode(episode: Episode, cause: Cause, t: float) -> Verdict:
+def judge_episode(episode: Episode, cause: Cause, t: float) -> Ruling:
     """Return how an episode belongs to a cause at time `t`."""
-    return next((verdict for rule in FUSION_RULES if (verdict := rule(episode, cause, t))), Verdict.SPLIT)
+    return next((ruling for rule in FUSION_RULES if (ruling := rule(episode, cause, t))), Ruling.SPLIT)
 
 
 def _list_strong(cause: Cause) -> list[Episode]:

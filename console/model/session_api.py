@@ -174,7 +174,7 @@ class Live(Protocol):
         whether that is so, and one line for the operator."""
 
     @property
-    def consistency(self) -> ConsistencyApi:
+    def check(self) -> ConsistencyApi:
         """The consistency check."""
         ...
 

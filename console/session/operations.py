@@ -69,7 +69,7 @@ class Operations:
     ) -> None:
         self._components, self._timing, self._diagnoser = components, timing, diagnoser
         self._tell, self._changed, self._now = tell, changed, components.clock.now
-        self.actor, self.consistency = components.actor, consistency
+        self.actor, self.check = components.actor, consistency
         self.progress: RevertProgress | None = None
         self.detached = False  # True once the injected faults are to outlive this session
         self.master = game_master.GameMaster(self.actor.policy.seed if self.actor is not None else None)

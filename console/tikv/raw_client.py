@@ -82,7 +82,7 @@ class RawResult:
 
 
 @dataclass(slots=True)
-class Region:
+class RegionRoute:
     """A region as PD described it last. `peers`: peer id by store id; `leader`: the store that is asked next."""
 
     id: int
@@ -117,10 +117,10 @@ class RawClient:
         self._pd, self._find_endpoint, self._tls = pd, find_endpoint, tls
         if tls.context is not None:
             tls.context.set_alpn_protocols(["h2"])
-        self._regions: list[Region] = []
+        self._regions: list[RegionRoute] = []
         self._channels: dict[int, tuple[str, Channel]] = {}
         self._locks: dict[int, asyncio.Lock] = {}
-        self._refreshes: set[asyncio.Task[Region | None]] = set()
+        self._refreshes: set[asyncio.Task[RegionRoute | None]] = set()
         self.sent = Counter[str]()
 
     def list_stores(self, key: bytes) -> list[int]:
@@ -179,7 +179,7 @@ class RawClient:
         while self._channels:
             self._channels.popitem()[1][1].close()
 
-    async def find_region(self, key: bytes) -> Region | None:
+    async def find_region(self, key: bytes) -> RegionRoute | None:
         """Return the region of a key; None if PD has never told it. One in doubt is used while PD is asked again."""
         region = next((r for r in self._regions if r.holds(key)), None)
         if region is None:
@@ -191,7 +191,7 @@ class RawClient:
             task.add_done_callback(self._refreshes.discard)
         return region
 
-    async def read_region(self, key: bytes) -> Region | None:
+    async def read_region(self, key: bytes) -> RegionRoute | None:
         """Ask PD for the region of a key; None if it does not tell."""
         region = await ask_region(self._pd, key)
         if region is None:
@@ -207,7 +207,7 @@ class RawClient:
         method: str,
         key: bytes,
         fields: dict[str, Any],
-        region: Region | None = None,
+        region: RegionRoute | None = None,
         store: int | None = None,
         is_stale: bool = False,
     ) -> tuple[RawResult, Any]:
@@ -270,7 +270,7 @@ class RawClient:
         return channel
 
 
-async def ask_region(pd: PdClient, key: bytes) -> Region | None:
+async def ask_region(pd: PdClient, key: bytes) -> RegionRoute | None:
     """Return the region of a key as PD describes it now; None if it does not tell."""
     try:
         answer = await pd.ask_any("GET", f"/region/key/{quote(key, safe='')}")
@@ -280,7 +280,7 @@ async def ask_region(pd: PdClient, key: bytes) -> Region | None:
     return region if region is not None and region.holds(key) else None
 
 
-def _read_refusal(refusal: Any, region: Region, store: int, name: str) -> RawResult:
+def _read_refusal(refusal: Any, region: RegionRoute, store: int, name: str) -> RawResult:
     if (hinted := refusal.not_leader.leader.store_id) in region.peers and hinted != store:
         region.leader = hinted
     else:
@@ -289,7 +289,7 @@ def _read_refusal(refusal: Any, region: Region, store: int, name: str) -> RawRes
     return RawResult(ending, name, error=f"{name}: {refusal.message[:200] or 'a region error'}")
 
 
-def _try_next_peer(region: Region, failed: int) -> None:
+def _try_next_peer(region: RegionRoute, failed: int) -> None:
     region.is_doubted = True
     if region.leader == failed:
         stores = list(region.peers)
@@ -300,7 +300,7 @@ def _describe_error(error: Exception) -> str:
     return "no answer in time" if isinstance(error, TimeoutError) else (str(error) or type(error).__name__)[:200]
 
 
-def _parse_region(body: Any) -> Region | None:
+def _parse_region(body: Any) -> RegionRoute | None:
     row = read_mapping(body)
     listed = ((p.get("store_id"), p.get("id")) for p in map(read_mapping, read_list(row.get("peers"))))
     peers: dict[Any, Any] = {store: peer for store, peer in listed if _is_id(store) and _is_id(peer)}
@@ -309,7 +309,7 @@ def _parse_region(body: Any) -> Region | None:
     with contextlib.suppress(ValueError):
         start, end = (bytes.fromhex(str(row.get(name) or "")) for name in ("start_key", "end_key"))
         if peers and all(map(_is_id, (row.get("id"), *epoch.values()))):
-            return Region(row["id"], start, end, epoch, peers, leader if leader in peers else next(iter(peers)))
+            return RegionRoute(row["id"], start, end, epoch, peers, leader if leader in peers else next(iter(peers)))
     return None
 
 

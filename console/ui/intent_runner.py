@@ -272,7 +272,7 @@ class IntentRunner:
         elif word == "stop":
             self._start_worker(self._stop_check(live), "stop check")
         elif word in ("stale", "fresh") and is_running:
-            live.consistency.set_stale_reads(word == "stale")
+            live.check.set_stale_reads(word == "stale")
         else:
             self._start_worker(self._preview_check(live, CheckRequest(word == "raw", word == "stale")), "preview check")
 
@@ -281,7 +281,7 @@ class IntentRunner:
 
         dialog = CheckDialog(request)
         await self._app.current.open_overlay(dialog)
-        dialog.show_preview(await live.consistency.preview(request))
+        dialog.show_preview(await live.check.preview(request))
 
     def start_check(self, request: CheckRequest) -> None:
         """Start the consistency check; the session judges the request anew."""
@@ -289,11 +289,11 @@ class IntentRunner:
             self._start_worker(self._start_check(live, request), "start check")
 
     async def _start_check(self, live: Live, request: CheckRequest) -> None:
-        if refusal := await live.consistency.start(request):
+        if refusal := await live.check.start(request):
             self._app.show_notice(f"refused: {refusal}", "warn")
 
     async def _stop_check(self, live: Live) -> None:
-        await live.consistency.stop()
+        await live.check.stop()
 
     # tickets, load, diagnosis, demo
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from console.sim.physics.kernel.event_queue import Operation
+from console.sim.physics.kernel.event_queue import SimOperation
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
 from console.sim.wire.listener import PortState
@@ -149,7 +149,7 @@ def read_signals(path: Path) -> Signals:
 
 # -- from the world --------------------------------------------------------------------------------------------------
 
-Act = Callable[[World, str], Operation | None]
+Act = Callable[[World, str], SimOperation | None]
 
 
 def _list_ops(world: World) -> list[tuple[float, int]]:

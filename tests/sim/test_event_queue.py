@@ -7,7 +7,7 @@ from functools import partial
 from hypothesis import given
 from hypothesis import strategies as st
 
-from console.sim.physics.kernel.event_queue import Meter, Operation, SimTimeline
+from console.sim.physics.kernel.event_queue import Meter, SimOperation, SimTimeline
 
 
 @given(st.lists(st.floats(0, 100), max_size=40))
@@ -55,7 +55,7 @@ def test_a_cancelled_event_never_happens() -> None:
 
 def test_an_operation_ends_once() -> None:
     """Listeners that are added after the end are called at once."""
-    op, seen = Operation(), []
+    op, seen = SimOperation(), []
     op.on_done(lambda: seen.append("early"))
     op.finish(3)
     op.finish(4)

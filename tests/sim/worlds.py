@@ -6,7 +6,7 @@ import re
 from typing import Any
 
 from console.sim.physics.engine.engine import SimEngineEvent
-from console.sim.physics.kernel.event_queue import Operation
+from console.sim.physics.kernel.event_queue import SimOperation
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
 
@@ -28,7 +28,7 @@ def advance(world: World, seconds: float) -> World:
     return world
 
 
-def finish_call(world: World, op: Operation | None, within: float = 60.0) -> float:
+def finish_call(world: World, op: SimOperation | None, within: float = 60.0) -> float:
     """Advance until the call has returned, and return the seconds that it took."""
     began = world.now
     assert op is not None

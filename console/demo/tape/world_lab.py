@@ -25,7 +25,7 @@ from console.sim.evaluate.engine_view import read_container_facts
 from console.sim.evaluate.staged_changes import Unstageable, throttle_disk
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from console.sim.physics.engine.engine import EngineRefusal
-from console.sim.physics.kernel.event_queue import Operation
+from console.sim.physics.kernel.event_queue import SimOperation
 from console.sim.physics.world import World
 from console.sim.virtual_client import Outcome, VirtualClient
 from console.sim.wire.http import WireRequest
@@ -96,7 +96,7 @@ class _WorldControl:
     async def unpause(self, container: str) -> None:
         await self._call(self._world.calls.unpause, container)
 
-    async def _call(self, call: Callable[..., Operation | None], container: str, *arguments: int) -> None:
+    async def _call(self, call: Callable[..., SimOperation | None], container: str, *arguments: int) -> None:
         try:
             operation = call(self._world.engine.find_container(container), *arguments)
         except EngineRefusal as refusal:

@@ -62,7 +62,7 @@ if [ -r "/proc/$pid/stat" ] && read -r stat <"/proc/$pid/stat"; then echo "stat=
 
 
 @dataclass(frozen=True, slots=True)
-class Topology:
+class Deployment:
     """The content of `meta.yaml`. `units`: by the id of their server. `has_user_units`: they need no root."""
 
     instances: Mapping[str, Instance]
@@ -81,7 +81,7 @@ def find_cluster_folder(name: str) -> Path:
     return clusters / name
 
 
-def read_topology(folder: Path) -> Topology:
+def read_topology(folder: Path) -> Deployment:
     """Read `meta.yaml`, all of which is outside input. Raises PlatformError."""
     try:
         meta = read_mapping(
@@ -92,7 +92,7 @@ def read_topology(folder: Path) -> Topology:
         raise PlatformError(clean_line(f"{folder / 'meta.yaml'}: {error}", 600)) from error
 
 
-def _parse_topology(meta: Mapping[str, Any], key: Path) -> Topology:
+def _parse_topology(meta: Mapping[str, Any], key: Path) -> Deployment:
     topology = read_mapping(meta.get("topology"))
     common, instances, units, shells = read_mapping(topology.get("global")), {}, {}, dict[str, Shell]()
     user = _read_word(meta.get("user") or common.get("user") or "tidb", "user", _NAME_PATTERN)
@@ -127,7 +127,7 @@ def _parse_topology(meta: Mapping[str, Any], key: Path) -> Topology:
             )
     if not any(instance.role is Role.PD for instance in instances.values()):
         raise ValueError("topology.pd_servers lists no server")
-    return Topology(instances, units, shells, common.get("systemd_mode") == "user", common.get("enable_tls") is True)
+    return Deployment(instances, units, shells, common.get("systemd_mode") == "user", common.get("enable_tls") is True)
 
 
 def _read_word(value: object, place: str, pattern: re.Pattern[str]) -> str:

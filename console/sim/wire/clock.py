@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 
-from console.sim.physics.kernel.event_queue import Operation
+from console.sim.physics.kernel.event_queue import SimOperation
 from console.sim.physics.world import World
 
 MAX_STEP_S = 1.0  # world seconds that are simulated in one step, so that a fast world leaves time for requests
@@ -64,7 +64,7 @@ class SimClock:
         """Sleep for seconds of the world."""
         await asyncio.sleep(max(0.0, seconds) / self.speed)
 
-    async def wait_for(self, op: Operation) -> int:
+    async def wait_for(self, op: SimOperation) -> int:
         """Wait until the operation has ended; return its value."""
         if not op.done:
             ended = asyncio.Event()

@@ -1,6 +1,6 @@
 """The engine's calls on a container's process: kill, stop, start, restart, pause, unpause, update, remove.
 
-Each returns an `Operation` that ends when the API call would return, and emits events in the order measured on a real
+Each returns a `SimOperation` that ends when the API call would return, and emits events in the order measured on a real
 20.10.24 engine: kill, die, network disconnect, [stop,] network connect, start, [restart]. Durations lie between those
 of that idle engine and those of the busy one in tests/records/ (there a call returned 0.2-0.7 s after its effect).
 """
@@ -10,7 +10,7 @@ from __future__ import annotations
 import signal as signals
 from collections.abc import Callable, Mapping
 
-from console.sim.physics.kernel.event_queue import Action, Operation
+from console.sim.physics.kernel.event_queue import Action, SimOperation
 
 from .containers import SimContainer
 from .engine import SIGKILL_NUMBER, EngineRefusal, SimEngine
@@ -104,21 +104,21 @@ class EngineCalls:
     def _call_later(self, limits: tuple[float, float], action: Action) -> None:
         self.kernel.call_later(self._draw_delay(limits), action)
 
-    def _finish_later(self, op: Operation, value: int = 0) -> None:
+    def _finish_later(self, op: SimOperation, value: int = 0) -> None:
         self._call_later(RETURN_S, lambda: op.finish(value))
 
     # -- kill ------------------------------------------------------------------------------------------------------
 
-    def kill(self, container: SimContainer, number: int = SIGKILL_NUMBER) -> Operation:
+    def kill(self, container: SimContainer, number: int = SIGKILL_NUMBER) -> SimOperation:
         """`POST /containers/x/kill`. The restart policy does not apply to a container that was killed by hand."""
         if not container.alive:
             message = f"Cannot kill container: {container.name}: Container {container.id} is not running"
             raise EngineRefusal(409, message)
-        op = Operation()
+        op = SimOperation()
         self._call_later(RECEIVED_S, lambda: self._deliver_signal(container, number, op))
         return op
 
-    def _deliver_signal(self, container: SimContainer, number: int, op: Operation) -> None:
+    def _deliver_signal(self, container: SimContainer, number: int, op: SimOperation) -> None:
         if number == SIGKILL_NUMBER or number == container.stop_signal:
             container.stopped_by_hand = True
         self.engine.emit(container, "kill", signal=str(number))
@@ -133,7 +133,7 @@ class EngineCalls:
 
     # -- stop ------------------------------------------------------------------------------------------------------
 
-    def stop(self, container: SimContainer, grace: float | None = None) -> Operation | None:
+    def stop(self, container: SimContainer, grace: float | None = None) -> SimOperation | None:
         """`POST /containers/x/stop`; None if the container does not run (304). A paused one is unpaused, as the engine
         does."""
         if container.status == "restarting" and container.restart_timer:
@@ -141,11 +141,11 @@ class EngineCalls:
             container.status, container.stopped_by_hand = "exited", True
         if not container.alive:
             return None
-        op = Operation()
+        op = SimOperation()
         self._call_later(RECEIVED_S, lambda: self._begin_stop(container, grace, op))
         return op
 
-    def _begin_stop(self, container: SimContainer, grace: float | None, op: Operation) -> None:
+    def _begin_stop(self, container: SimContainer, grace: float | None, op: SimOperation) -> None:
         container.stopped_by_hand = True
         if not container.alive:
             op.finish()
@@ -166,19 +166,19 @@ class EngineCalls:
             lambda: self.engine.watch_network_exit(container).on_done(lambda: self._finish_stop(container, op))
         )
 
-    def _kill_after_grace(self, container: SimContainer, exit_op: Operation) -> None:
+    def _kill_after_grace(self, container: SimContainer, exit_op: SimOperation) -> None:
         if exit_op.done:
             return
         self.engine.emit(container, "kill", signal=str(SIGKILL_NUMBER))
         self._call_later(DIE_S, lambda: None if exit_op.done else self.engine.end_process(container, 137))
 
-    def _finish_stop(self, container: SimContainer, op: Operation) -> None:
+    def _finish_stop(self, container: SimContainer, op: SimOperation) -> None:
         self.engine.emit(container, "stop")
         op.finish()
 
     # -- start and restart ------------------------------------------------------------------------------------------
 
-    def start(self, container: SimContainer) -> Operation | None:
+    def start(self, container: SimContainer) -> SimOperation | None:
         """`POST /containers/x/start`; None if the container runs already (304)."""
         if container.status == "paused":
             raise EngineRefusal(409, "cannot start a paused container, try unpause instead")
@@ -186,11 +186,11 @@ class EngineCalls:
             return None
         if container.restart_timer:
             container.restart_timer.cancel()
-        op = Operation()
+        op = SimOperation()
         self._call_later(RECEIVED_S, lambda: self._join_networks(container, op))
         return op
 
-    def _join_networks(self, container: SimContainer, op: Operation) -> None:
+    def _join_networks(self, container: SimContainer, op: SimOperation) -> None:
         container.stopped_by_hand = False
         container.restart_count = 0
         for network in self.engine.join_networks(container):
@@ -198,16 +198,16 @@ class EngineCalls:
         limits = HELD_DISK_START_S if self.is_disk_held() else START_S
         self._call_later(limits, lambda: self._finish_start(container, op))
 
-    def _finish_start(self, container: SimContainer, op: Operation) -> None:
+    def _finish_start(self, container: SimContainer, op: SimOperation) -> None:
         if not container.alive and container.id in self.engine.containers:
             self.engine.start_process(container)
             self.engine.emit(container, "start")
         op.finish()
 
-    def restart(self, container: SimContainer, grace: float | None = None) -> Operation:
+    def restart(self, container: SimContainer, grace: float | None = None) -> SimOperation:
         """`POST /containers/x/restart`: stop the container if it runs, start it, and emit a `restart` event at the
         end."""
-        op = Operation()
+        op = SimOperation()
 
         def start_again() -> None:
             started = self.start(container)
@@ -229,18 +229,18 @@ class EngineCalls:
 
     # -- pause -----------------------------------------------------------------------------------------------------
 
-    def pause(self, container: SimContainer) -> Operation:
+    def pause(self, container: SimContainer) -> SimOperation:
         """`POST /containers/x/pause`: the freezer stops every process; the Linux kernel still accepts connections for
         them."""
         if not container.alive:
             raise EngineRefusal(409, f"Container {container.id} is not running")
         if container.status == "paused":
             raise EngineRefusal(409, f"Container {container.id} is already paused")
-        op = Operation()
+        op = SimOperation()
         self._call_later(FREEZE_S, lambda: self._freeze(container, op))
         return op
 
-    def _freeze(self, container: SimContainer, op: Operation) -> None:
+    def _freeze(self, container: SimContainer, op: SimOperation) -> None:
         if container.running:
             with self.kernel.change():
                 container.status = "paused"
@@ -248,12 +248,12 @@ class EngineCalls:
             self.engine.emit(container, "pause")
         op.finish()
 
-    def unpause(self, container: SimContainer) -> Operation:
+    def unpause(self, container: SimContainer) -> SimOperation:
         """`POST /containers/x/unpause`. For a container that is not paused, the real engine answers 500, not 409
         (measured)."""
         if container.status != "paused":
             raise EngineRefusal(500, f"Container {container.id} is not paused")
-        op = Operation()
+        op = SimOperation()
 
         def thaw() -> None:
             if container.status == "paused":
@@ -271,12 +271,12 @@ class EngineCalls:
 
     # -- update and remove --------------------------------------------------------------------------------------------
 
-    def update(self, container: SimContainer, changes: dict[str, int | str]) -> Operation:
+    def update(self, container: SimContainer, changes: dict[str, int | str]) -> SimOperation:
         """`POST /containers/x/update` with fields of `ContainerLimits`; 0 leaves a limit unchanged, as on the real
         engine."""
         changes = {name: value for name, value in changes.items() if value}
         check_limits(container, changes, self.kernel.spec.host_cores)
-        op = Operation()
+        op = SimOperation()
 
         def apply_changes() -> None:
             with self.kernel.change():
@@ -288,9 +288,9 @@ class EngineCalls:
         self._call_later(UPDATE_S, apply_changes)
         return op
 
-    def remove(self, container: SimContainer, force: bool = False) -> Operation:
+    def remove(self, container: SimContainer, force: bool = False) -> SimOperation:
         """`DELETE /containers/x`."""
-        op = Operation()
+        op = SimOperation()
 
         def remove_container() -> None:
             self.engine.remove_container(container)

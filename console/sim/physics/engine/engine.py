@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-from console.sim.physics.kernel.event_queue import Operation
+from console.sim.physics.kernel.event_queue import SimOperation
 from console.sim.physics.kernel.kernel import SimKernel
 
 from .containers import Image, Network, SimContainer
@@ -71,8 +71,8 @@ class SimEngine:
         self.containers: dict[str, SimContainer] = {}
         self.networks: dict[str, Network] = {}
         self.images: dict[str, Image] = {}
-        self._exits: dict[str, list[Operation]] = {}
-        self._network_exits: dict[str, Operation] = {}
+        self._exits: dict[str, list[SimOperation]] = {}
+        self._network_exits: dict[str, SimOperation] = {}
         self._backoff: dict[str, float] = {}
         self._pid = 4000
         self.on_remove: list[Callable[[SimContainer], None]] = []
@@ -140,17 +140,17 @@ class SimEngine:
 
     # -- the life of a process ---------------------------------------------------------------------------------------
 
-    def watch_exit(self, container: SimContainer) -> Operation:
+    def watch_exit(self, container: SimContainer) -> SimOperation:
         """Return an operation that ends with the exit code when the present process ends; without a process it has
         ended."""
-        op = Operation()
+        op = SimOperation()
         if container.alive:
             self._exits.setdefault(container.id, []).append(op)
         else:
             op.finish(container.exit_code)
         return op
 
-    def stop_watching_exit(self, container: SimContainer, op: Operation) -> None:
+    def stop_watching_exit(self, container: SimContainer, op: SimOperation) -> None:
         """Forget an operation that `watch_exit` returned."""
         waiting = self._exits.get(container.id, [])
         if op in waiting:
@@ -181,13 +181,13 @@ class SimEngine:
             if not container.shares_netns_of:
                 container.netns.clear()
         self.emit(container, "die", exitCode=str(code))
-        network_exit = self._network_exits[container.id] = Operation()
+        network_exit = self._network_exits[container.id] = SimOperation()
         for op in self._exits.pop(container.id, []):
             op.finish(code)
         delay = self.kernel.chance("engine").uniform(*NETWORK_EXIT_S) if left else 0.005
         self.kernel.call_later(delay, lambda: self._finish_exit(container, left, network_exit))
 
-    def _finish_exit(self, container: SimContainer, left: list[Network], network_exit: Operation) -> None:
+    def _finish_exit(self, container: SimContainer, left: list[Network], network_exit: SimOperation) -> None:
         """Report the left networks, complete the stop, and apply the restart policy or the automatic removal."""
         for network in left:
             self.emit_network(network, container, "disconnect")
@@ -199,11 +199,11 @@ class SimEngine:
         elif container.auto_remove and not container.alive:
             self.kernel.call_later(0.01, lambda: self.remove_container(container))
 
-    def watch_network_exit(self, container: SimContainer) -> Operation:
+    def watch_network_exit(self, container: SimContainer) -> SimOperation:
         """Return an operation that ends when a container that died has left its networks; otherwise it has ended."""
         op = self._network_exits.get(container.id)
         if op is None:
-            op = Operation()
+            op = SimOperation()
             op.finish(container.exit_code)
         return op
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from console.sim.physics.kernel.event_queue import Operation
+from console.sim.physics.kernel.event_queue import SimOperation
 from console.sim.physics.programs.program import Machine, NoSuchProgram, Result, run_program
 
 from .containers import SimContainer
@@ -63,7 +63,7 @@ class ExecRegistry:
             raise EngineRefusal(404, f"No such exec instance: {id_}")
         return instance
 
-    def start(self, instance: ExecInstance, write: Callable[[int, str], None]) -> Operation:
+    def start(self, instance: ExecInstance, write: Callable[[int, str], None]) -> SimOperation:
         """Run the instance; `write(stream, text)` receives its output. The returned operation ends with its exit code.
 
         Raises EngineRefusal 400 if the program does not exist, after the same events as the real engine.
@@ -84,7 +84,7 @@ class ExecRegistry:
                 f'exec: "{instance.argv[0]}": executable file not found in $PATH: unknown',
             ) from None
         instance.running, instance.pid = True, instance.container.pid + 11
-        op = Operation()
+        op = SimOperation()
         exit_op = self.machine.engine.watch_exit(instance.container)
         exit_op.on_done(lambda: self._finish_exec(instance, 137, op))
         self.machine.kernel.call_later(OUTPUT_DELAY_S, lambda: self._write_output(instance, result, write))
@@ -101,7 +101,7 @@ class ExecRegistry:
         if instance.stderr and result.err:
             write(2, result.err)
 
-    def _finish_exec(self, instance: ExecInstance, code: int, op: Operation) -> None:
+    def _finish_exec(self, instance: ExecInstance, code: int, op: SimOperation) -> None:
         if not instance.running:
             return
         instance.running, instance.code = False, code

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from console.sim.physics.kernel.event_queue import Operation
+from console.sim.physics.kernel.event_queue import SimOperation
 
 from .containers import Network, NetworkEndpoint, SimContainer
 from .engine import EngineRefusal, SimEngine
@@ -27,14 +27,14 @@ class NetworkCalls:
     def _draw_delay(self, limits: tuple[float, float]) -> float:
         return self.kernel.chance("engine").uniform(*limits)
 
-    def disconnect(self, network: Network, container: SimContainer) -> Operation:
+    def disconnect(self, network: Network, container: SimContainer) -> SimOperation:
         """Remove the network interface. Raises EngineRefusal if the container is not on that network.
 
         For a running container the event is sent twice, as the real engine does.
         """
         if network.name not in container.endpoints:
             raise EngineRefusal(500, f"container {container.id} is not connected to network {network.name}")
-        op = Operation()
+        op = SimOperation()
 
         def remove_endpoint() -> None:
             was_up = bool(container.endpoints[network.name].address) if network.name in container.endpoints else False
@@ -54,7 +54,7 @@ class NetworkCalls:
 
     def connect(
         self, network: Network, container: SimContainer, aliases: tuple[str, ...] = (), address: str = ""
-    ) -> Operation:
+    ) -> SimOperation:
         """Connect the container. Without `aliases` only its own name and its short id resolve, and its service name
         does not."""
         if network.name in container.endpoints:
@@ -63,7 +63,7 @@ class NetworkCalls:
             raise EngineRefusal(400, _SHARED_NETNS_ERROR)
         if address:
             self._check_address(network, address)
-        op = Operation()
+        op = SimOperation()
 
         def add_endpoint() -> None:
             reserved = address or self._find_free_address(network)

@@ -119,7 +119,7 @@ class SimTimeline:
         self.now = max(self.now, to)
 
 
-class Operation:
+class SimOperation:
     """An operation under way in the world. Others can wait for its end."""
 
     __slots__ = ("_waiting", "done", "value")

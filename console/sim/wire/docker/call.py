@@ -11,7 +11,7 @@ from aiohttp import web
 
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.engine.engine import EngineRefusal
-from console.sim.physics.kernel.event_queue import Operation
+from console.sim.physics.kernel.event_queue import SimOperation
 from console.sim.physics.world import World
 from console.sim.wire.clock import SimClock
 from console.sim.wire.http import WireRequest
@@ -92,7 +92,7 @@ class ApiPart:
         """Return whether this engine runs the containers of a host."""
         return self.host in ("", host)
 
-    async def answer_when_done(self, op: Operation | None, status: int = 204) -> web.Response:
+    async def answer_when_done(self, op: SimOperation | None, status: int = 204) -> web.Response:
         """Answer when the operation has ended; None, for an operation that was not needed, is 304."""
         if op is None:
             return answer_empty(304)

@@ -8,7 +8,7 @@ from aiohttp import web
 
 from console.sim.physics.engine.containers import LogLine, SimContainer
 from console.sim.physics.engine.engine import EngineRefusal
-from console.sim.physics.kernel.event_queue import Operation
+from console.sim.physics.kernel.event_queue import SimOperation
 from console.sim.physics.kernel.kernel import format_rfc3339_ns
 from console.sim.physics.world import World
 from console.sim.wire.http import WireRequest
@@ -78,7 +78,7 @@ async def stream_logs(world: World, container: SimContainer, query: LogQuery, re
         if query.is_match(line):
             pipe.put(query.build_line_frame(line))
 
-    exit_op = Operation()
+    exit_op = SimOperation()
     following = query.follow and (container.alive or container.status == "restarting")
     if following:
         container.log.listeners.append(queue_line)

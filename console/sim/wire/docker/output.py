@@ -9,7 +9,7 @@ from typing import Any
 from aiohttp import web
 
 from console.sim.physics.engine.containers import SimContainer
-from console.sim.physics.kernel.event_queue import Operation
+from console.sim.physics.kernel.event_queue import SimOperation
 from console.sim.physics.world import World
 from console.sim.wire.clock import SimClock
 
@@ -84,7 +84,7 @@ class OutputApi(ApiPart):
         container, condition = self.find_container(call), call.wire_request.get_parameter("condition")
         op = self.world.engine.watch_exit(container)
         if (condition == "next-exit" and op.done) or condition == "removed":
-            op = Operation()
+            op = SimOperation()
             self._finish_on_exit(container, op, removed=condition == "removed")
         response = web.StreamResponse(headers={**ENGINE_HEADERS, "Content-Type": "application/json"})
         await response.prepare(call.request)
@@ -95,7 +95,7 @@ class OutputApi(ApiPart):
         await response.write(json.dumps({"Error": None, "StatusCode": code}, separators=(",", ":")).encode() + b"\n")
         return response
 
-    def _finish_on_exit(self, container: SimContainer, op: Operation, removed: bool) -> None:
+    def _finish_on_exit(self, container: SimContainer, op: SimOperation, removed: bool) -> None:
         """End `op` when the container dies next, or when it is removed."""
         bus, action = self.world.engine.bus, "destroy" if removed else "die"
 
@@ -118,7 +118,7 @@ class OutputApi(ApiPart):
             stream.write(build_frame(line.stream, f"{line.text}\n".encode()))
 
         container.log.listeners.append(write_line)
-        op = Operation()
+        op = SimOperation()
         self._finish_on_exit(container, op, removed=False)
         op.on_done(ended.set)
         self._attached.setdefault(container.id, []).append(ended)
