@@ -26,7 +26,7 @@ from .platform import ProcessPlatform
 @click.option("--revoke", is_flag=True, help="Withdraw the consent.")
 @click.option("--json", "as_json", is_flag=True, help="One JSON object.")
 def allow(local: str | None, tiup: str | None, yes: bool, revoke: bool, as_json: bool) -> int:
-    """Allow faults in a cluster of bare processes, by PD's cluster id. Until then the console only observes it.
+    """Allow faults in a cluster of bare processes. Until PD's cluster id is recorded, the console only observes.
 
     \b
     Examples:
