@@ -7,12 +7,12 @@ from collections.abc import Callable, Iterable, Mapping
 import msgspec
 from msgspec.structs import replace
 
-from console.model.cluster import BUSY_MEMORY_S, BUSY_PRESSURE, REGION_LIST_KIND, Cluster, SourceHealth, Store
+from console.model.cluster import BUSY_MEMORY_S, BUSY_PRESSURE, REGION_LIST_KIND, SQL_METRICS_KIND, SQL_SERVERS_KIND, Cluster, SourceHealth, Store
 from console.model.component import PLAIN_ROLES, Role
 from console.model.component_health import is_stranger
 from console.model.consistency import CheckState
 from console.model.finite_number import read_finite
-from console.model.observation import CHECK, CONSOLE, LAB, PLATFORM_SOURCES, YCSB, HttpAnswer, Observation
+from console.model.observation import CHECK, CONSOLE, LAB, PLATFORM_SOURCES, YCSB, HttpAnswer, Observation, Reach
 from console.model.platform import PLATFORM_BY_SOURCE
 from console.tikv.names import find_role
 
@@ -27,13 +27,17 @@ _Folder = Callable[[Cluster, Observation], Cluster]
 
 def _fold_probe(cluster: Cluster, obs: Observation) -> Cluster:
     """Fold `status`, `direct` or `tcp`. A component of no known role is taken for a store that PD has not named yet."""
+    answer, container = HttpAnswer.parse(obs.data), cluster.containers.get(obs.src)
+    is_guess = container is not None and container.role.traits.is_port_guessed and obs.src not in cluster.probes
+    if is_guess and answer.reach is not Reach.OK:
+        return cluster
     if obs.src not in cluster.stores or obs.src in cluster.members:
         role = find_role(cluster, obs.src)
         if role is Role.PD and obs.kind != "status":
             return pd.fold_answer(cluster, obs, obs.kind)[0]
         if role not in PLAIN_ROLES:
             cluster = add_store(cluster, cluster.stores.get(obs.src) or Store(obs.src))
-    return add_answer(cluster, obs, obs.kind, HttpAnswer.parse(obs.data))
+    return add_answer(cluster, obs, obs.kind, answer)
 
 
 def _fold_tick(cluster: Cluster, obs: Observation) -> Cluster:
@@ -101,6 +105,8 @@ _FOLDERS_BY_KIND: dict[str, _Folder] = {
     "tcp": _fold_probe,
     "direct": _fold_probe,
     "metrics": servers.fold_metrics,
+    SQL_METRICS_KIND: servers.fold_sql_metrics,
+    SQL_SERVERS_KIND: servers.fold_sql_servers,
 }
 _FOLDERS_OF_PLATFORMS: dict[str, _Folder] = {
     "event": engine.fold_event,

@@ -1,13 +1,17 @@
-"""The fold of what servers answer themselves: probes, the stores' metrics, and the load by their counters."""
+"""The fold of what servers answer themselves: probes, the metrics of stores and TiDBs, and the load by their counters."""
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 
 from msgspec.structs import replace
 
 from console.boundary import caps
-from console.model.cluster import MAX_UNREAD_LINES, NEVER_PROBED, Cluster, Interval, Probe, Store, StoreMetrics
+from console.boundary.shapes import read_mapping
+from console.tikv.address import name_by_address
+from console.tikv.names import guess_role
+from console.model.cluster import MAX_UNREAD_LINES, NEVER_PROBED, Cluster, Interval, Probe, SqlServer, Store, StoreMetrics
 from console.model.component import Role
 from console.model.component_health import Condition, is_load_running, judge_components
 from console.model.observation import HttpAnswer, Observation, Reach
@@ -16,22 +20,52 @@ from .workload import MAX_INTERVALS, start_anew
 
 # TiKV lists these counters only from their first event on, so a missing one is zero.
 _EVENT_COUNTERS = frozenset(("pd_failures", "errors", "disk_full_errors"))
+_SQL_COUNTERS = ("sql_n", "sql_errors", "sql_timed_n", "sql_s")
 
 
 def fold_metrics(cluster: Cluster, obs: Observation) -> Cluster:
     """Fold `metrics`: `{series: value}` of one store. A failed scrape is a source error and does not arrive here."""
     if not isinstance(obs.data, Mapping):
         return cluster
-    values = {str(k): float(v) for k, v in obs.data.items() if isinstance(v, (int, float)) and not isinstance(v, bool)}
     store = cluster.stores.get(obs.src) or Store(obs.src)
-    before = store.metrics
-    restarted = before is None or values.get("process_start_time_seconds") != before.values.get(
-        "process_start_time_seconds"
-    )
-    rates = {} if restarted or before is None else _calculate_rates(before, values, obs.t)
-    seconds = max(0.0, obs.t - before.at) if before is not None else 0.0
-    store = replace(store, metrics=StoreMetrics(at=obs.t, values=values, rates=rates, seconds=seconds))
-    return add_served_interval(add_store(cluster, store), obs.t)
+    return add_served_interval(add_store(cluster, replace(store, metrics=_read_metrics(store.metrics, obs))), obs.t)
+
+
+def fold_sql_metrics(cluster: Cluster, obs: Observation) -> Cluster:
+    """Fold `sql-metrics`: `{series: value}` of one TiDB that is known."""
+    if not isinstance(obs.data, Mapping) or (obs.src not in cluster.sql_servers and obs.src not in cluster.containers):
+        return cluster
+    server = cluster.sql_servers.get(obs.src) or SqlServer()
+    server = replace(server, metrics=_read_metrics(server.metrics, obs))
+    return add_served_interval(replace(cluster, sql_servers={**cluster.sql_servers, obs.src: server}), obs.t)
+
+
+def fold_sql_servers(cluster: Cluster, obs: Observation) -> Cluster:
+    """Fold `sql-servers`: `[{addr, status_addr, alive}]` from PD's etcd, which keeps the entry of a dead TiDB."""
+    listed = HttpAnswer.parse(obs.data).body
+    if not isinstance(listed, list):
+        return cluster
+    rows = {str(row["addr"]): row for row in map(read_mapping, listed[: caps.MAX_STORES]) if row.get("addr")}
+    is_served, counts = any(row.get("alive") is True for row in rows.values()), Counter(map(name_by_address, rows))
+    known, servers = {s.address: name for name, s in cluster.sql_servers.items()}, {}
+    for address, row in rows.items():
+        short, has_lease = name_by_address(address), row.get("alive") is True
+        name = known.get(address) or (short if guess_role(short) is Role.TIDB and counts[short] == 1 else address)
+        before = cluster.sql_servers.get(name) or SqlServer(is_former=is_served)
+        status_address = str(row.get("status_addr") or "")
+        servers[name] = SqlServer(before.metrics, address, status_address, has_lease, before.is_former and not has_lease)
+    # The entry of one that was probed stays for the session, as its probes do.
+    kept = {n: replace(s, has_lease=False) for n, s in cluster.sql_servers.items() if n in cluster.probes}
+    return replace(cluster, sql_servers=kept | servers)
+
+
+def _read_metrics(before: StoreMetrics | None, obs: Observation) -> StoreMetrics:
+    values = {str(k): float(v) for k, v in obs.data.items() if isinstance(v, (int, float)) and not isinstance(v, bool)}
+    if before is None:
+        return StoreMetrics(obs.t, values, {})
+    is_restarted = values.get("process_start_time_seconds") != before.values.get("process_start_time_seconds")
+    rates = {} if is_restarted else _calculate_rates(before, values, obs.t)
+    return StoreMetrics(obs.t, values, rates, max(0.0, obs.t - before.at))
 
 
 def _calculate_rates(before: StoreMetrics, values: Mapping[str, float], t: float) -> dict[str, float]:
@@ -49,25 +83,48 @@ MIN_INTERVAL_S = 4.5  # stores are scraped every five seconds, each at its own m
 CLIENT_SILENT_S = 30.0  # a client prints every ten seconds at the latest, and two summaries make an interval
 SCRAPED_S = 15.0  # of a session: after it, each store that can be asked has been scraped twice
 MIN_SERVED = 1.0  # requests/s, from which on a load is taken to be there although the known client has ended
+SQL_SILENT_S = 660.0  # longer than any fault; after so long without a statement the stores count again
 
 
 def add_served_interval(cluster: Cluster, t: float) -> Cluster:
-    """Add an interval with what the stores served, unless a client tells its own figures. `t`: time of a scrape."""
+    """Add an interval with what TiDB or else the stores served, unless a client tells its own figures. `t`: time of a scrape."""
     load = cluster.workload
     if not load.by_stores and _is_client_heard(cluster, t):
         return cluster
     latest = load.intervals[-1].t if load.by_stores and load.intervals else None
     if latest is not None and t - latest < MIN_INTERVAL_S:
         return cluster
+    if (statements := _count_statements(cluster, t, latest)) is not None:
+        load = load if load.by_sql else start_anew(load, by_stores=True, by_sql=True)
+        return replace(cluster, workload=replace(load, intervals=(*load.intervals, statements)[-MAX_INTERVALS:]))
+    if load.by_sql and any(i.count or i.errors for i in load.intervals if t - i.t < SQL_SILENT_S):
+        return cluster
     counted = _list_counted(cluster, t)
     if not counted or (t < SCRAPED_S and len(counted) < len(cluster.stores)):
         return cluster
     interval = _sum_up(counted, t, t - latest if latest is not None else max(m.seconds for m in counted))
-    if not load.by_stores:
+    if not load.by_stores or load.by_sql:
         if load.last_summary is not None and interval.ops < MIN_SERVED:
             return cluster
         load = start_anew(load, by_stores=True)
     return replace(cluster, workload=replace(load, intervals=(*load.intervals, interval)[-MAX_INTERVALS:]))
+
+
+def _count_statements(cluster: Cluster, t: float, latest: float | None) -> Interval | None:
+    """Return what the TiDBs served; None without a load of SQL, or while a live one has no fresh figures. A lost one
+    serves nothing."""
+    live = [h.name for h in judge_components(cluster, Role.TIDB) if h.condition is not Condition.LOST]
+    known = (cluster.sql_servers[name].metrics for name in live if name in cluster.sql_servers)
+    counted = [m for m in known if m is not None and _is_current(m, t, "sql_n")]
+    load = cluster.workload
+    if not counted and (live or not load.by_sql):
+        return None
+    seconds = t - latest if latest is not None else max((m.seconds for m in counted), default=MIN_INTERVAL_S)
+    asked, failed, timed, spent_s = (sum(m.rates.get(name, 0.0) for m in counted) for name in _SQL_COUNTERS)
+    is_remembered = load.by_sql and any(i.count or i.errors for i in load.intervals if t - i.t < SQL_SILENT_S)
+    if asked < MIN_SERVED and not is_remembered:
+        return None
+    return _build_interval(t, seconds, asked, failed, 1e6 * spent_s / timed if timed > 0 else None)
 
 
 def _is_client_heard(cluster: Cluster, t: float) -> bool:
@@ -87,15 +144,19 @@ def _list_counted(cluster: Cluster, t: float) -> list[StoreMetrics]:
     return [metrics for metrics in known if metrics is not None and _is_current(metrics, t)]
 
 
-def _is_current(metrics: StoreMetrics, t: float) -> bool:
-    return "grpc_n" in metrics.rates and t - metrics.at <= 2 * metrics.seconds
+def _is_current(metrics: StoreMetrics, t: float, counter: str = "grpc_n") -> bool:
+    return counter in metrics.rates and t - metrics.at <= 2 * metrics.seconds
 
 
 def _sum_up(counted: list[StoreMetrics], t: float, seconds: float) -> Interval:
     rates = {name: sum(m.rates.get(name, 0.0) for m in counted) for name in ("grpc_n", "grpc_s", "errors")}
-    failed = min(rates["grpc_n"], max(0.0, rates["errors"]))
-    served = max(0.0, rates["grpc_n"] - failed)
     mean_us = 1e6 * rates["grpc_s"] / rates["grpc_n"] if rates["grpc_n"] > 0 else None
+    return _build_interval(t, seconds, rates["grpc_n"], rates["errors"], mean_us)
+
+
+def _build_interval(t: float, seconds: float, asked: float, failed: float, mean_us: float | None) -> Interval:
+    failed = min(asked, max(0.0, failed))
+    served = max(0.0, asked - failed)
     count = round(served * seconds)
     return Interval(
         t=t,
@@ -124,7 +185,7 @@ def find_request_start(t: float, answer: HttpAnswer) -> float:
 
 def add_answer(cluster: Cluster, obs: Observation, endpoint: str, answer: HttpAnswer) -> Cluster:
     """Return the cluster after one more answer of a component. Only known ones have probes, as a limit."""
-    if obs.src not in cluster.stores and obs.src not in cluster.members and obs.src not in cluster.containers:
+    if not any(obs.src in known for known in (cluster.stores, cluster.members, cluster.containers, cluster.sql_servers)):
         return cluster
     probes = cluster.get_probes(obs.src)
     probe = update_probe(probes.get(endpoint, NEVER_PROBED), obs.t, answer)

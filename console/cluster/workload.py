@@ -79,10 +79,10 @@ def fold_line(cluster: Cluster, obs: Observation) -> Cluster:
     return replace(cluster, workload=load)
 
 
-def start_anew(load: Workload, *, by_stores: bool) -> Workload:
+def start_anew(load: Workload, *, by_stores: bool, by_sql: bool = False) -> Workload:
     """Return the workload without its past, because the figures of two witnesses cannot be compared."""
     counters = replace(load.counters, restarts=load.counters.restarts + 1)
-    return replace(load, by_stores=by_stores, intervals=(), counters=counters, finished=False)
+    return replace(load, by_stores=by_stores, by_sql=by_sql, intervals=(), counters=counters, finished=False)
 
 
 def _add_unknown_line(load: Workload, line: str) -> Workload:

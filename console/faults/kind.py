@@ -24,7 +24,7 @@ from .pd.admin import find_leader
 Undo = dict[str, Any]
 T = TypeVar("T")
 LabT = TypeVar("LabT", bound=Lab)
-_ROLE_BY_CUT: Mapping[str, Role] = {FaultWord.ISOLATE_PD: Role.PD, FaultWord.ISOLATE_CLIENTS: Role.LOAD}
+_ROLES_BY_CUT: Mapping[str, tuple[Role, ...]] = {FaultWord.ISOLATE_PD: (Role.PD,), FaultWord.ISOLATE_CLIENTS: (Role.LOAD, Role.TIDB)}
 
 
 class NotConfirmed(PlatformError):
@@ -129,8 +129,8 @@ def list_cut_off(word: str, target: ContainerFacts, order: Order) -> list[Contai
     of its role."""
     if order.far_side:
         return list(order.far_side)
-    role = _ROLE_BY_CUT.get(word, target.role)
-    return [other for other in order.others if other.role is role and other.id != target.id]
+    roles = _ROLES_BY_CUT.get(word, (target.role,))
+    return [other for other in order.others if other.role in roles and other.id != target.id]
 
 
 def build_undo(target: ContainerFacts) -> Undo:

@@ -18,6 +18,7 @@ from .platform import DEFAULT_PLATFORM, Traits, load_traits
 from .vocabulary import Complaint
 
 REGION_LIST_KIND = "region-list"  # of the observation
+SQL_SERVERS_KIND, SQL_METRICS_KIND = "sql-servers", "sql-metrics"
 
 
 class RegionChange(Struct, frozen=True):
@@ -184,6 +185,16 @@ class Store(Struct, frozen=True):
     metrics: StoreMetrics | None = None
 
 
+class SqlServer(Struct, frozen=True):
+    """One TiDB. Without a platform, PD's etcd tells its addresses and whether it still renews its lease there."""
+
+    metrics: StoreMetrics | None = None
+    address: str = ""
+    status_address: str = ""
+    has_lease: bool | None = None
+    is_former: bool = False  # it had ended before the session, and others serve: it was probably taken out
+
+
 class Member(Struct, frozen=True):
     """One PD member: its view of the leader and of the other members."""
 
@@ -257,7 +268,7 @@ MAX_UNREAD_LINES = 20  # of a client in a row, without a summary between them: i
 
 
 class Workload(Struct, frozen=True):
-    """The load generator, as its output describes it; where no client is heard, what the stores count themselves."""
+    """The load generator, as its output describes it; where no client is heard, what the servers count themselves."""
 
     intervals: tuple[Interval, ...] = ()
     counters: SummaryCounters = SummaryCounters()
@@ -270,7 +281,13 @@ class Workload(Struct, frozen=True):
     secret_lines: int = 0  # lines from which a secret was redacted
     properties: Mapping[str, str] = EMPTY_MAPPING
     finished: bool = False
-    by_stores: bool = False  # the intervals are of the stores' counters, and a count is of requests
+    by_stores: bool = False  # the intervals are of the servers' counters, and a count is of requests
+    by_sql: bool = False  # those servers are the TiDBs, and a request is a statement
+
+    @property
+    def witness(self) -> str:
+        """The source of the intervals: `client`, `tidb` or `stores`."""
+        return "tidb" if self.by_sql else "stores" if self.by_stores else "client"
 
 
 class EngineEvent(Struct, frozen=True):
@@ -336,6 +353,7 @@ class Cluster(Struct, frozen=True):
     t: float = 0.0
     stores: Mapping[str, Store] = EMPTY_MAPPING
     members: Mapping[str, Member] = EMPTY_MAPPING
+    sql_servers: Mapping[str, SqlServer] = EMPTY_MAPPING
     containers: Mapping[str, Container] = EMPTY_MAPPING  # by service name
     # By component and endpoint. Every server has `status` (PD: `ping`) at its published port, `direct` at its
     # container's own address if this machine can reach that, and `tcp`, the idle connection: RESET when the process

@@ -19,8 +19,9 @@ class RoleTraits(NamedTuple):
     port: int = 0  # of HTTP; a role with a port is a server, which is probed there at `path`
     path: str = "/"
     port_flag: str = ""  # the option by which the program binds that port to another number
-    client_port: int = 0  # tells the role of a pod that has no label
+    client_port: int = 0  # of a voting role: tells the role of a pod that has no label
     votes: bool = False  # the cluster needs a majority of them
+    is_port_guessed: bool = False  # a file may name another port, so silence counts only after a first answer
 
 
 class Role(StrEnum):
@@ -31,6 +32,10 @@ class Role(StrEnum):
 
     PD = "pd", RoleTraits("PD member", "pd", ("pd-server",), 2379, "/pd/api/v1/ping", "--client-urls", 2379, votes=True)
     STORE = "store", RoleTraits("store", "tikv", ("tikv-server",), 20180, "/status", "--status-addr", 20160, votes=True)
+    TIDB = "tidb", RoleTraits("SQL server", "tidb", ("tidb-server",), 10080, "/status", "--status", 4000)
+    TIFLASH = "tiflash", RoleTraits("TiFlash", "tiflash", ("tiflash",), 20292, "/status", is_port_guessed=True)
+    TICDC = "ticdc", RoleTraits("TiCDC", "ticdc", ("cdc",), 8300, "/status", "--addr", is_port_guessed=True)
+    TIPROXY = "tiproxy", RoleTraits("SQL proxy", "tiproxy", ("tiproxy",), 3080, "/api/debug/health", is_port_guessed=True)
     LOAD = "load", RoleTraits("load client", programs=("go-ycsb", "ycsb", "sysbench", "go-tpc"))
     OTHER = "other"
 
@@ -44,6 +49,8 @@ class Role(StrEnum):
     def plural(self) -> str:
         """The title of several: `PD members`."""
         title = self.traits.title
+        if title.lower() == self.traits.family and not title.islower():  # the name of a product
+            return f"{title} servers"
         return f"{title[:-1]}ies" if title.endswith("xy") else f"{title}s"
 
     @property

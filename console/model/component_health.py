@@ -31,6 +31,7 @@ MAX_WORKING_SILENCE_S = 60.0  # of a store that is seen to work meanwhile; measu
 MAX_BUSY_HEARTBEAT_AGE_S = 18.0  # stores that shared a busy host sent a heartbeat up to 4.5 s late
 MIN_WORKING_CPU_PCT = 1.0  # a frozen process uses none
 FIRST_SCRAPE_S = 15.0  # until then in a session, a store without metrics may still be writing its first page
+FIRST_PROBE_S = 3.0  # by then in a session, a port with a known address has been asked
 _TLS_ERRORS = ("SpeaksTls", "BadTls")  # the process is there, and does not talk to the console
 
 
@@ -113,14 +114,30 @@ def judge_member(cluster: Cluster, name: str) -> ComponentHealth:
 
 
 def judge_component(cluster: Cluster, name: str, role: Role) -> ComponentHealth:
-    """Judge one server of any role. PD knows nothing of a plain one, so its container and its port decide."""
+    """Judge one server of any role. A plain one is judged by its container and its port, else by what PD knows."""
     if role is Role.STORE:
         return judge_store(cluster, name)
     if role is Role.PD:
         return judge_member(cluster, name)
     port = _judge_port(_choose_probe(cluster, name))
-    judged = _judge_container(cluster, name) or _judge_unobservable(cluster, name, port) or port or _NEVER_HEARD
-    return ComponentHealth(name, role, *judged)
+    judged = _judge_container(cluster, name) or _judge_unobservable(cluster, name, port) or port
+    pd = cluster.stores[name].pd if name in cluster.stores else None  # of a TiFlash
+    if (judged is None or judged[0] is Condition.WELL) and pd is not None and pd.state in ("Disconnected", "Down"):
+        judged = Condition.ILL, f"PD calls it {pd.state}"
+    return ComponentHealth(name, role, *(judged or _judge_unprobed(cluster, name, role)))
+
+
+def _judge_unprobed(cluster: Cluster, name: str, role: Role) -> tuple[Condition, str]:
+    """Judge a plain server whose port cannot be reached from here."""
+    container, server = cluster.containers.get(name), cluster.sql_servers.get(name)
+    if server is not None and server.has_lease is not None:
+        return (Condition.WELL, "PD holds its lease") if server.has_lease else (Condition.LOST, "its lease in PD ended")
+    if container is not None and container.state == "restarting":
+        return Condition.LOST, "its container is restarting"
+    is_settled = role.traits.is_port_guessed or cluster.t >= FIRST_PROBE_S
+    if container is not None and container.state == "running" and is_settled:
+        return Condition.WELL, "it runs, and its port cannot be reached from here"
+    return _NEVER_HEARD
 
 
 def _judge_container(cluster: Cluster, name: str) -> tuple[Condition, str] | None:
@@ -302,6 +319,8 @@ def list_components(cluster: Cluster, role: Role, *, voters: bool = True) -> lis
         names -= {n for n, c in cluster.containers.items() if c.state != "running" and is_leftover(cluster, n)}
     elif role is Role.PD:
         names = {name for name in names | set(cluster.members) if not is_stranger(cluster, name)}
+    elif role is Role.TIDB:
+        names |= {name for name, server in cluster.sql_servers.items() if server.address and not server.is_former}
     return list(_sort_names(frozenset(names)))
 
 

@@ -43,7 +43,7 @@ def is_urgent(obs: Observation) -> bool:
         return isinstance(obs.data, str) and ("TOTAL" in obs.data or "error" in obs.data)
     if obs.src in PLATFORM_SOURCES:
         return obs.kind in ("event", "containers")
-    answered = obs.src != CONSOLE and obs.kind != "metrics" and isinstance(obs.data, dict)
+    answered = obs.src != CONSOLE and not obs.kind.endswith("metrics") and isinstance(obs.data, dict)
     return answered and obs.data.get("status") != 200
 
 

@@ -11,7 +11,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from .cluster import Cluster, Container, PdStore
-from .component import Role, natural_sort_key
+from .component import PLAIN_ROLES, Role, natural_sort_key
 from .quantity import format_size, parse_size
 from .store_return import SERVING_STATES
 
@@ -20,7 +20,6 @@ from .store_return import SERVING_STATES
 RESERVED_SHARE, RESERVED_BYTES, SMALL_VOLUME_BYTES = 0.05, 5 << 30, 10 << 30
 SLOW_SCORE = 100  # the worst; it falls from there as soon as the cause is gone
 RESTARTS_WINDOW_S = 600.0  # a kubelet waits for up to five minutes between two starts
-_SERVER_BY_PROGRAM = {"tidb": "SQL server", "tiproxy": "SQL proxy", "tiflash": "TiFlash", "ticdc": "TiCDC"}
 LEAVING_STATES, TOMBSTONE_STATE = ("Offline", "Removing"), "Tombstone"
 # PD's checks of regions that name a lost replica. The others find replicas that are on their way.
 _REPLICA_CHECKS = (
@@ -82,8 +81,10 @@ def _has_died(container: Container) -> bool:
 
 
 def _name_server(container: Container) -> str:
+    """Return the title of a server that an old flight record lists without its role; empty for anything else."""
     program = container.image.rpartition("/")[2].partition("@")[0].partition(":")[0]
-    return _SERVER_BY_PROGRAM.get(program) or _SERVER_BY_PROGRAM.get(container.service.rstrip("-_0123456789"), "")
+    names = (program, container.service.rstrip("-_0123456789"))
+    return next((role.traits.title for name in names for role in PLAIN_ROLES if role.traits.family == name), "")
 
 
 def _describe_death(container: Container) -> str:
@@ -140,4 +141,5 @@ def list_notes(cluster: Cluster) -> list[str]:
         *leaving,
         *(f"{name}: the health check of its container fails" for name in unhealthy),
         *(f"{c.service}, in the same project, {_describe_death(c)}" for c in dead),
+        *(f"PD remembers the SQL server {n}, which no longer runs" for n, s in cluster.sql_servers.items() if s.is_former),
     ]

@@ -45,6 +45,11 @@ class ComponentAddresses:
                 self._update_own_url(facts, port, url)
         self.changed.set()
 
+    def add_url(self, role: Role, name: str, url: str) -> None:
+        """Add the health port of a server that no platform lists."""
+        self._by_role[role][name] = url
+        self.changed.set()
+
     def find_role(self, component: str) -> Role:
         """Return the role that a component had when its address was learnt."""
         return next((role for role, known in self._by_role.items() if component in known), Role.OTHER)

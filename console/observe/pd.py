@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from console.model.cluster import SQL_SERVERS_KIND
 from console.model.observation import Observation
 from console.tikv.address import PD_API, PD_PING
 from console.tikv.pd_answers import (
@@ -26,6 +27,8 @@ from console.tikv.pd_answers import (
     reduce_schedulers,
     reduce_slow_stores,
     reduce_stores,
+    reduce_sql_servers,
+    build_sql_servers_query,
     reduce_temporary_limits,
 )
 from console.tikv.pd_client import BAD_ANSWER, DEADLINE_S, LOCAL_HEADERS, PdAnswer, PdClient
@@ -99,6 +102,7 @@ SLOW_QUESTIONS = (
         absent={"stores": []},
     ),
 )
+SQL_QUESTION = PdQuestion(SQL_SERVERS_KIND, "/v3/kv/range", reduce_sql_servers, post=build_sql_servers_query())
 
 
 class StoreListTurn:

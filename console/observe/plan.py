@@ -20,7 +20,7 @@ from .clock import Clock
 from .container_source import ContainerReader, SourceOutlet
 from .host_pressure import HostSource
 from .pace import PERIODS, Pace, RepeatedQuestion, Tempo
-from .pd import PdMemberProbe, StoreListTurn
+from .pd import SQL_QUESTION, PdMemberProbe, StoreListTurn, reduce_answer
 from .regions import RegionSource, choose_period_s
 from .store_round import MAX_SINGLY_PROBED, STORES_PER_BEAT, StoreRound
 from .supervised_source import Emit, HealthReporter, Tasks
@@ -73,6 +73,7 @@ class ObservationBuffer:
 
 STATUS_DEADLINE_S = 1.0
 STATUS_SEARCH_PERIOD_S = 10.0
+SQL_LIST_PERIOD_S = 10.0  # a lease lasts 45 s
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +91,7 @@ class Plan:
 
 class Sources:
     """The running sources. `leader`: returns the known PD leader, so that cluster-wide requests are sent only once;
-    `status_addresses`: returns the addresses of the stores' status ports by name, as PD lists them; `suspects`:
+    `status_addresses`: returns the addresses of a role's status ports by name, as PD lists them; `suspects`:
     returns the components that have a finding."""
 
     def __init__(
@@ -99,7 +100,7 @@ class Sources:
         clock: Clock,
         emit: Emit,
         leader: Callable[[], str | None],
-        status_addresses: Callable[[], Mapping[str, str]] = dict,
+        status_addresses: Callable[[Role], Mapping[str, str]] = lambda _: {},
         suspects: Callable[[], Collection[str]] = tuple,
     ) -> None:
         self.directory = ComponentAddresses(plan.pd, plan.tls)
@@ -134,7 +135,9 @@ class Sources:
             load = YcsbSource(self._plan.containers, lambda: self.directory.load, self._clock, self._emit)
             self._tasks.start("ycsb", load.run())
         else:
-            self._tasks.start("stores", self._find_status_ports())
+            self._tasks.start("stores", self._find_status_ports(Role.STORE))
+            self._tasks.start("sql ports", self._find_status_ports(Role.TIDB))
+            self._tasks.start("sql servers", self._list_sql_servers())
         self.directory.changed.set()
 
     def set_operator_idle(self, idle: bool) -> None:
@@ -197,19 +200,28 @@ class Sources:
         found_at = (self._build_lookup(role, name), self._build_own_lookup(name))
         return ServerProbe(name, *found_at, self._clock, self._emit, health, self._plan.tls, self._pace, role)
 
-    async def _find_status_ports(self) -> None:
-        """Without a platform, look for the stores' status ports at the addresses that PD lists. One that does not
+    async def _list_sql_servers(self) -> None:
+        """Without a platform, ask PD's etcd for the TiDBs. A cluster without any adds nothing to the record."""
+        has_listed = False
+        while True:
+            answer = await self.pd.ask_any("POST", SQL_QUESTION.path, SQL_QUESTION.post, api="")
+            kept = reduce_answer(SQL_QUESTION, answer)
+            if answer.ok and (has_listed := has_listed or bool(kept.get("body"))):
+                self._emit(Observation(self._clock.now(), answer.member, SQL_QUESTION.kind, kept))
+            await self._clock.sleep(SQL_LIST_PERIOD_S)
+
+    async def _find_status_ports(self, role: Role) -> None:
+        """Without a platform, look for the status ports at the addresses that PD lists. One that does not
         answer is not probed: the address may belong to a network that this machine cannot reach."""
         while True:
-            for name, address in self._status_addresses().items():
+            for name, address in self._status_addresses(role).items():
                 url = f"{self._plan.tls.scheme}://{address}"
-                if name in self.directory.status_urls or not address:
+                if name in self.directory.list_urls(role) or not address:
                     continue
-                answer = await probe.get(url, Role.STORE.traits.path, STATUS_DEADLINE_S, self._plan.tls)
+                answer = await probe.get(url, role.traits.path, STATUS_DEADLINE_S, self._plan.tls)
                 if answer.get("status"):
-                    self.directory.status_urls[name] = url
-                    self.directory.changed.set()
-            await self._clock.sleep(STATUS_SEARCH_PERIOD_S if self.directory.status_urls else 1.0)
+                    self.directory.add_url(role, name, url)
+            await self._clock.sleep(STATUS_SEARCH_PERIOD_S if self.directory.list_urls(role) else 1.0)
 
     def _build_pd_probe(self, name: str) -> PdMemberProbe:
         places = self._build_lookup(Role.PD, name), self._build_own_lookup(name)

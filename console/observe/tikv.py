@@ -24,7 +24,7 @@ DEADLINE_S = 0.5
 
 
 class ServerProbe:
-    """All probes of one server other than PD. Only a store is asked for its metrics."""
+    """All probes of one server other than PD. Stores and TiDBs are asked for their metrics."""
 
     def __init__(
         self,
@@ -43,7 +43,7 @@ class ServerProbe:
         self._url, self._clock, self._emit, self._health, self._tls = url, clock, emit, health, tls
         self._reach = DirectProbe(name, role.traits.path, url, own, clock, emit, tls, pace)
         self._check = TlsCheck()
-        self._metrics = StoreMetricsSource(name, url, clock, emit, tls, pace)
+        self._metrics = StoreMetricsSource(name, url, clock, emit, tls, pace, role)
 
     async def run(self) -> None:
         """Probe the server until cancelled."""
@@ -52,7 +52,7 @@ class ServerProbe:
         async with asyncio.TaskGroup() as group:
             for work in (status, direct, self._watch_idle_connection):
                 group.create_task(supervise(self.name, self._health, work))
-            if self._role is Role.STORE:
+            if self._role in (Role.STORE, Role.TIDB):
                 group.create_task(supervise(f"{self.name} metrics", self._metrics.health, self._metrics.run))
 
     async def follow_metrics(self) -> None:

@@ -1,4 +1,4 @@
-"""A store's own metrics: the status port's `/metrics`, limited in size, reduced to the numbers that tell faults apart.
+"""The metrics of a store or a TiDB: the status port's `/metrics`, limited in size, reduced to the few numbers in use.
 
 Names and meanings: docs/facts/tikv.md 3.2 (v8.5.5). TiKV updates them every 1 to 10 s, so they are read every 5 s. A
 store that serves none (404) is asked once a minute.
@@ -7,10 +7,13 @@ store that serves none (404) is asked once a minute.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import re
 from collections.abc import Callable, Iterator
 
 from console.boundary import caps, http_body
+from console.model.cluster import SQL_METRICS_KIND
+from console.model.component import Role
 from console.model.finite_number import is_in_counter_range
 from console.model.observation import NOT_ASKED, Observation
 from console.tikv.http_connections import HttpConnections, HttpError
@@ -106,6 +109,30 @@ def reduce_metrics(text: str) -> dict[str, float]:
     return out
 
 
+_SQL_LINE = re.compile(
+    r"^(process_start_time_seconds|tidb_server_query_total|tidb_server_handle_query_duration_seconds_(?:sum|count))"
+    r"(?:\{([^\n]*)\})? ([0-9.e+]{1,40})\r?$",
+    re.MULTILINE,
+)
+_NAME_BY_SQL_SERIES = {"total": "sql_n", "sum": "sql_s", "count": "sql_timed_n"}
+_UNCOUNTED_COMMANDS = ("Ping", "Quit", "Sleep", "InitDB", "StmtPrepare", "StmtClose", "StmtReset")
+
+
+def reduce_sql_metrics(text: str) -> dict[str, float]:
+    """Return the statements of a TiDB's clients, their errors and their time. Labels differ by version, so all values
+    of a series are added up."""
+    out = dict.fromkeys(("sql_errors", *_NAME_BY_SQL_SERIES.values()), 0.0)
+    for series, labels, value in _SQL_LINE.findall(text):
+        if _read_label(labels, "sql_type") == "internal" or _read_label(labels, "type") in _UNCOUNTED_COMMANDS:
+            continue
+        name = _NAME_BY_SQL_SERIES.get(series.rpartition("_")[2], series)
+        for each in (name, "sql_errors") if _read_label(labels, "result") == "Error" else (name,):
+            with contextlib.suppress(ValueError):
+                if is_in_counter_range(total := out.get(each, 0.0) + float(value)):
+                    out[each] = total
+    return out
+
+
 def _find_lines(text: str) -> Iterator[str]:
     """Yield the lines of the series in use.
 
@@ -172,7 +199,7 @@ def _read_label(labels: str, name: str) -> str:
 
 
 class StoreMetricsSource:
-    """The metrics of one store as a source."""
+    """The metrics of one store or TiDB as a source."""
 
     def __init__(
         self,
@@ -182,7 +209,9 @@ class StoreMetricsSource:
         emit: Emit,
         tls: TlsAccess = NO_TLS,
         pace: Pace = FIXED_PACE,
+        role: Role = Role.STORE,
     ) -> None:
+        self._kind, self._reduce = (SQL_METRICS_KIND, reduce_sql_metrics) if role is Role.TIDB else ("metrics", reduce_metrics)
         self.name, self._pace = name, pace
         self._url, self._clock, self._emit, self._tls = url, clock, emit, tls
         self.health = HealthReporter(f"{name} metrics", emit, clock, PERIODS[RepeatedQuestion.STORE_METRICS].full)
@@ -215,9 +244,9 @@ class StoreMetricsSource:
         if text is None:
             await self._clock.sleep(UNSERVED_PERIOD_S)
             return
-        values = reduce_metrics(text)
+        values = self._reduce(text) if text else {}
         if values:
-            self._emit(Observation(self._clock.now(), self.name, "metrics", values))
+            self._emit(Observation(self._clock.now(), self.name, self._kind, values))
         self.health.period_s = self._get_period()
         self.health.report_ok()
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from console.model.component import Role
 from console.model.diagnosis import DiagnosisRun
 from console.model.observation import Observation
 from console.model.session_events import DiagnosisDone, Noted
@@ -44,7 +45,9 @@ def build_session(components: Components) -> Session:
     def feed(obs: Observation) -> None:  # the sources exist before the session, and emit only after its start
         session.feed(obs)
 
-    def list_status_addresses() -> dict[str, str]:
+    def list_status_addresses(role: Role) -> dict[str, str]:
+        if role is Role.TIDB:
+            return {n: s.status_address for n, s in pipeline.cluster.sql_servers.items() if s.has_lease}
         return {n: s.pd.status_address for n, s in pipeline.cluster.stores.items() if s.pd is not None}
 
     def list_suspects() -> set[str]:

@@ -20,6 +20,7 @@ _ADVERTISING_FLAGS = ("--advertise-addr", "--advertise-client-urls", "--advertis
 _BINDING_FLAGS = ("--addr", "-A", "--client-urls", "--status-addr")
 _ANY_HOST = ("0.0.0.0", "::", "")  # noqa: S104 - the host of a process that listens on all interfaces
 _VARIABLE_PATTERN = re.compile(r"\$\{?([A-Za-z_][A-Za-z0-9_]*)\}?")
+_TOOL_COMMANDS = ("cli", "redo", "dttool", "version")  # `cdc` and `tiflash` are servers only with `server`
 MAX_WORDS = 400
 MAX_VARIABLE_LENGTH = 500  # characters of an inserted value; a script may use it thousands of times
 
@@ -46,8 +47,12 @@ def find_program_role(image: str, command: Sequence[str]) -> Role:
     """Return the role of the program that runs, else of the image."""
     for number, word in enumerate(command):
         role = _ROLE_BY_PROGRAM.get(word.rsplit("/", 1)[-1])
-        if role is not None:
-            return Role.OTHER if _is_microservice(command[number + 1 : number + 3]) else role
+        following = command[number + 1 : number + 3]
+        if role in (Role.TICDC, Role.TIFLASH) and "server" not in following:
+            if following and following[0] in _TOOL_COMMANDS:
+                return Role.OTHER
+        elif role is not None:
+            return Role.OTHER if _is_microservice(following) else role
     named = _IMAGE_PATTERN.search(image)
     return _ROLE_BY_IMAGE[named[1]] if named else Role.OTHER
 
@@ -86,8 +91,9 @@ def list_advertised_addresses(command: Sequence[str]) -> tuple[str, ...]:
 
 def find_bound_port(command: Sequence[str], flag: str) -> int | None:
     """Return the port that a flag binds to; None if the command line does not name one."""
-    value = read_flags(command).get(flag, "")
-    return split_address(value)[1] if value else None
+    given = read_flags(command)
+    value = given.get(flag) or given.get(flag[1:] if flag.startswith("--") else f"-{flag}", "")  # Go takes both
+    return split_address(f":{value}" if value.isdecimal() else value)[1] if flag and value else None
 
 
 def read_pd_name(command: Sequence[str]) -> str:

@@ -98,6 +98,8 @@ def find_role(cluster: Cluster, component: str) -> Role:
         return container.role
     if component in cluster.members:
         return Role.PD
+    if component in cluster.sql_servers:
+        return Role.TIDB
     store = cluster.stores.get(component)
     if store is not None and store.pd is not None:
         return Role.STORE

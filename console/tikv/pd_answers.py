@@ -6,6 +6,7 @@ Shapes: PD v8.5.5 HTTP API v1 and etcd's gateway (docs/facts/tikv.md 1.3, 1.4).
 from __future__ import annotations
 
 import base64
+import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -13,6 +14,9 @@ from console.boundary import caps
 from console.boundary.shapes import read_list, read_mapping
 from console.model.finite_number import is_in_counter_range, parse_decimal, parse_whole
 
+SQL_PREFIX = b"/topology/tidb/"
+_SQL_ADDRESS = re.compile(r"(([\w.:\[\]-]{1,200}):\d{1,5})/info", re.ASCII)
+_STATUS_PORT = re.compile(rb'"status_port": ?(\d{1,5})\b')
 _TTL_PREFIX = b"/config/ttl/"
 MAX_TEMPORARY_LIMITS = 100
 
@@ -190,6 +194,26 @@ def reduce_temporary_limits(body: Any) -> dict[str, float]:
         except ValueError:
             continue  # a switch, or another kind of value
     return limits
+
+
+def build_sql_servers_query() -> dict[str, str]:
+    """Return the body of etcd's range request for the TiDBs that have announced themselves."""
+    first, beyond = (base64.b64encode(key).decode() for key in (SQL_PREFIX, SQL_PREFIX[:-1] + b"0"))
+    return {"key": first, "range_end": beyond}
+
+
+def reduce_sql_servers(body: Any) -> list[dict[str, Any]]:
+    """Reduce etcd's answer to `[{addr, status_addr, alive}]`. `ADDRESS/info` stays; `ADDRESS/ttl` has a lease."""
+    values = {}
+    for row in map(_require_mapping, _require_list(_require_mapping(body).get("kvs") or [])[: 2 * caps.MAX_STORES]):
+        key = base64.b64decode(str(row.get("key"))).removeprefix(SQL_PREFIX).decode(errors="replace")
+        values[key] = base64.b64decode(str(row.get("value", "")))
+    servers = []
+    for key, value in values.items():
+        if (address := _SQL_ADDRESS.fullmatch(key)) and (port := _STATUS_PORT.search(value)):
+            status, is_alive = f"{address[2]}:{int(port[1])}", f"{address[1]}/ttl" in values
+            servers.append({"addr": address[1], "status_addr": status, "alive": is_alive})
+    return servers
 
 
 def reduce_rules(body: Any) -> dict[str, Any]:

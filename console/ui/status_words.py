@@ -38,6 +38,7 @@ class LoadState(StrEnum):
     IDLE = "the stores serve no requests"
     FLOWS = "load on"
     SERVED = "by the stores' own counters"
+    SQL = "by TiDB's own counters"
 
 
 def find_last_interval(view: View) -> Interval | None:
@@ -57,7 +58,7 @@ def find_load_state(view: View) -> LoadState:
     work = view.cluster.workload
     last = find_last_interval(view)
     if work.by_stores and last is not None:
-        return LoadState.SERVED if last.count else LoadState.IDLE
+        return LoadState.SQL if work.by_sql else LoadState.SERVED if last.count else LoadState.IDLE
     if work.finished:
         return LoadState.DONE
     if view.load_on is False:

@@ -129,7 +129,8 @@ def _find_main_container(labels: Mapping[str, Any], containers: Sequence[Any]) -
         names = (component, str(container.get("name")), str(container.get("image")), *command[:3])
         if any(_OTHER_SERVER.fullmatch(name.rpartition("/")[2]) for name in names):
             continue
-        if role := next((ROLE_BY_CLIENT_PORT[p] for p in ports if p in ROLE_BY_CLIENT_PORT), None):
+        # Many other programs listen on TiDB's 4000.
+        if role := next((r for port, r in ROLE_BY_CLIENT_PORT.items() if port in ports and r.traits.votes), None):
             return role, container
         if (role := find_program_role(str(container.get("image", "")), command)) is not Role.OTHER:
             return role, container

@@ -34,7 +34,7 @@ from .base import Pane
 PRESENT_ERRORS_S = 10.0  # for so long after its last line, a burst of the client's errors is shown
 MIN_TWO_PLOT_ROWS = 20  # rows from which latency gets its own plot
 FIGURES_WIDTH = 21  # six digits and a comma
-UNIT_BY_STATE = {LoadState.FLOWS: "ops/s", LoadState.SERVED: "requests/s"}
+UNIT_BY_STATE = {LoadState.FLOWS: "ops/s", LoadState.SERVED: "requests/s", LoadState.SQL: "statements/s"}
 SPARKLINE_WIDTH = 20
 MAX_SCRAPES = 600  # scrapes; there is one every five seconds
 
@@ -120,7 +120,7 @@ class Throughput(Pane):
 
     def _build_large_figures(self, last: Interval, columns: int) -> list[Line]:
         state = find_load_state(self.view)
-        live = state in (LoadState.FLOWS, LoadState.ZERO, LoadState.SERVED)
+        live = state in (LoadState.FLOWS, LoadState.ZERO, LoadState.SERVED, LoadState.SQL)
         number = format_count(last.ops) if last.ops < 999_999.5 else shorten_number(last.ops)
         style = "area-zero" if state is LoadState.ZERO else "strong"
         big = draw_large_digits(number, style) if live else draw_large_digits("--", "dim")
@@ -143,8 +143,8 @@ class Throughput(Pane):
             return join_parts([line(("0 ops/s", "bad")), line((state.value, "dim"))], room)
         if state is LoadState.UNREADABLE:
             return line((state.value, "warn"))
-        if state is LoadState.SERVED:
-            return join_parts([line(("requests/s", "strong")), line((state.value, "dim"))], room)
+        if state in (LoadState.SERVED, LoadState.SQL):
+            return join_parts([line((UNIT_BY_STATE[state], "strong")), line((state.value, "dim"))], room)
         if state is not LoadState.FLOWS:
             hint = line(("y", "key"), (" starts it", "dim")) if self.view.load_on is False else EMPTY_LINE
             return join_parts([line((state.value, "dim")), hint], room)

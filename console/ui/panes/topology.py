@@ -7,6 +7,8 @@ from functools import lru_cache, partial
 
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Container, Member, Probe, Store, name_vantage
+from console.model.component_health import list_components
+from console.tikv.names import find_role
 from console.model.component import PLAIN_ROLES, Role, natural_sort_key
 from console.model.observation import Reach
 from console.model.standing_trouble import find_troubles
@@ -154,9 +156,7 @@ class Topology(Pane):
         all_stores = _list_names(cluster, Role.STORE, cluster.stores)
         members = list(filter(self._is_shown, all_members))
         stores = list(filter(self._is_shown, all_stores))
-        all_plain = [
-            n for r in (*PLAIN_ROLES, Role.LOAD) for n in _list_names(cluster, r, {}) if n not in cluster.stores
-        ]
+        all_plain = [n for r in (*PLAIN_ROLES, Role.LOAD) for n in list_components(cluster, r) if n not in cluster.stores]
         plain = list(filter(self._is_shown, all_plain))
         if not all_stores and not all_members:
             return build_empty_state(
@@ -182,7 +182,7 @@ class Topology(Pane):
                     [Row(key=n, draw=partial(self._build_store_row, table, n)) for n in stores],
                 )
             rows += self._store_rows[1]
-            rows += [Row(key=n, draw=partial(self._build_plain_row, table, cluster.containers[n])) for n in plain]
+            rows += [Row(key=n, draw=partial(self._build_plain_row, table, n)) for n in plain]
         if not rows:
             rows.append(Row(line(("no row matches the filter", "dim"))))
         rows += [Row(EMPTY_LINE), Row(self._build_region_line(columns))]
@@ -284,17 +284,18 @@ class Topology(Pane):
         }
         return table.build_row(values)
 
-    def _build_plain_row(self, table: Grid, container: Container) -> Line:
+    def _build_plain_row(self, table: Grid, name: str) -> Line:
         """Return the row of a load client or of a plain server, which has its title in place of PD's state."""
-        name, view = container.service, self.view
+        view = self.view
+        container, role = view.cluster.containers.get(name), find_role(view.cluster, name)
         values: dict[str, Cell] = {
-            "pd": (container.role.traits.title, "dim"),
+            "pd": (role.traits.title, "dim"),
             **_build_host(container),
             "docker": self._build_docker_state(container),
             **self._build_usage(container),
         }
-        glyph = ("●", "info") if container.state == "running" else ("○", "dim")
-        if container.role is not Role.LOAD:
+        glyph = ("●", "info") if container and container.state == "running" else ("○", "dim")
+        if role is not Role.LOAD:
             glyph = self._build_glyph(name)
             values["probe"] = self._fade_if_stale(self._build_probe(name, view.cluster.get_port_probe(name)), "probes")
         return table.build_row({"name": _build_name(glyph, name, list_injected_kinds(view)), **values})

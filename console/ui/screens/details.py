@@ -9,7 +9,7 @@ from textual.app import ComposeResult
 from textual.reactive import reactive
 
 from console.model.cluster import Container, Probe, name_vantage
-from console.model.component import PLAIN_ROLES
+from console.model.component_health import list_plain_servers
 from console.model.view import ComponentDetails, UsageSeries, View
 from console.ui.formatting import format_age, format_bytes, format_milliseconds, format_optional
 from console.ui.host import BLANK_VIEW
@@ -67,7 +67,7 @@ def list_vantage_reports(view: View, component: str) -> list[VantageReport]:
             )
         )
     store = cluster.stores.get(component)
-    if store is not None or (container is not None and container.role in PLAIN_ROLES):
+    if store is not None or component in list_plain_servers(cluster):
         out.append(_report_probe("status port", cluster.get_port_probe(component), now))
         out.append(_report_probe("idle connection", cluster.get_probe(component, "tcp"), now))
         if store is not None and (pd := store.pd) is not None:
