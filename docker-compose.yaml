@@ -3,6 +3,9 @@
 # Nothing here restarts by itself: a restart policy would hide the failures this lab exists to show.
 # No container has NET_ADMIN: network faults work through a helper container in the target's own network namespace.
 # TiKV's configuration travels in an environment variable, not a bind mount, so that a remote engine works too.
+#
+# `chaos-console up --profile tidb` sets LAB_DATA=sql-, and starts TiDB in place of go-ycsb. Raw and transactional data must not mix,
+# so LAB_DATA chooses both the volumes and PD's name: neither client finds the cluster of the other.
 
 x-labels: &labels
   chaos-console.allow: "true"
@@ -10,7 +13,8 @@ x-labels: &labels
 
 x-pd: &pd
   image: "${PD_IMAGE:-pingcap/pd:v8.5.5}"
-  networks: { lab: { aliases: [pds] } }  # one name for whichever member runs: old builds of go-ycsb take one address only
+  # One name for whichever member runs: old builds of go-ycsb take one address only.
+  networks: { lab: { aliases: ["${LAB_DATA:-}pds"] } }
   labels: *labels
   restart: "no"
   stop_grace_period: 30s
@@ -87,7 +91,7 @@ services:
       - --peer-urls=http://0.0.0.0:2380
       - --advertise-peer-urls=http://pd0:2380
       - --initial-cluster=pd0=http://pd0:2380,pd1=http://pd1:2380,pd2=http://pd2:2380
-    volumes: ["pd0:/data"]
+    volumes: ["${LAB_DATA:-}pd0:/data"]
     ports: ["127.0.0.1:${PD0_PORT:-2379}:2379"]
   pd1:
     <<: *pd
@@ -99,7 +103,7 @@ services:
       - --peer-urls=http://0.0.0.0:2380
       - --advertise-peer-urls=http://pd1:2380
       - --initial-cluster=pd0=http://pd0:2380,pd1=http://pd1:2380,pd2=http://pd2:2380
-    volumes: ["pd1:/data"]
+    volumes: ["${LAB_DATA:-}pd1:/data"]
     ports: ["127.0.0.1:${PD1_PORT:-22379}:2379"]
   pd2:
     <<: *pd
@@ -111,26 +115,26 @@ services:
       - --peer-urls=http://0.0.0.0:2380
       - --advertise-peer-urls=http://pd2:2380
       - --initial-cluster=pd0=http://pd0:2380,pd1=http://pd1:2380,pd2=http://pd2:2380
-    volumes: ["pd2:/data"]
+    volumes: ["${LAB_DATA:-}pd2:/data"]
     ports: ["127.0.0.1:${PD2_PORT:-32379}:2379"]
 
   tikv0:
     <<: *tikv
     environment: { NAME: tikv0, TIKV_TOML: *tikv-toml }
     depends_on: [pd0, pd1, pd2]
-    volumes: ["tikv0:/data"]
+    volumes: ["${LAB_DATA:-}tikv0:/data"]
     ports: ["127.0.0.1:${TIKV0_STATUS_PORT:-20180}:20180", "127.0.0.1::20160"]
   tikv1:
     <<: *tikv
     environment: { NAME: tikv1, TIKV_TOML: *tikv-toml }
     depends_on: [pd0, pd1, pd2]
-    volumes: ["tikv1:/data"]
+    volumes: ["${LAB_DATA:-}tikv1:/data"]
     ports: ["127.0.0.1:${TIKV1_STATUS_PORT:-21180}:20180", "127.0.0.1::20160"]
   tikv2:
     <<: *tikv
     environment: { NAME: tikv2, TIKV_TOML: *tikv-toml }
     depends_on: [pd0, pd1, pd2]
-    volumes: ["tikv2:/data"]
+    volumes: ["${LAB_DATA:-}tikv2:/data"]
     ports: ["127.0.0.1:${TIKV2_STATUS_PORT:-22180}:20180", "127.0.0.1::20160"]
 
   ycsb:
@@ -154,6 +158,22 @@ services:
       - >-
         until /go-ycsb load tikv -P /workloads/workloada $$COMMON; do sleep 2; done;
         exec /go-ycsb run tikv -P /workloads/workloada $$COMMON -p operationcount=2000000000 -p target=$$TARGET
+
+  tidb0:
+    image: "${TIDB_IMAGE:-pingcap/tidb:v8.5.5}"
+    profiles: [tidb]
+    networks: [lab]
+    labels: *labels
+    restart: "no"
+    stop_grace_period: 30s
+    mem_limit: 1g
+    depends_on: [tikv0, tikv1, tikv2]
+    entrypoint: ["/bin/sh", "-c"]
+    command:
+      - >-
+        echo 'enable-telemetry = false' > /tmp/tidb.toml && exec /tidb-server
+        --store=tikv --path=sql-pds:2379 --advertise-address=tidb0 --config=/tmp/tidb.toml
+    ports: ["127.0.0.1:${TIDB_PORT:-4000}:4000", "127.0.0.1:${TIDB_STATUS_PORT:-10080}:10080"]
 
   # `--profile observability`: docs/observability.md. Each image is the pinned one with its configuration copied in.
   prometheus:
@@ -213,5 +233,11 @@ volumes:
   tikv0: {}
   tikv1: {}
   tikv2: {}
+  sql-pd0: {}
+  sql-pd1: {}
+  sql-pd2: {}
+  sql-tikv0: {}
+  sql-tikv1: {}
+  sql-tikv2: {}
   acme: {}
   console-data: {}

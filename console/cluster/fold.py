@@ -7,7 +7,16 @@ from collections.abc import Callable, Iterable, Mapping
 import msgspec
 from msgspec.structs import replace
 
-from console.model.cluster import BUSY_MEMORY_S, BUSY_PRESSURE, REGION_LIST_KIND, SQL_METRICS_KIND, SQL_SERVERS_KIND, Cluster, SourceHealth, Store
+from console.model.cluster import (
+    BUSY_MEMORY_S,
+    BUSY_PRESSURE,
+    REGION_LIST_KIND,
+    SQL_METRICS_KIND,
+    SQL_SERVERS_KIND,
+    Cluster,
+    SourceHealth,
+    Store,
+)
 from console.model.component import PLAIN_ROLES, Role
 from console.model.component_health import is_stranger
 from console.model.consistency import CheckState

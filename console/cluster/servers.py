@@ -1,4 +1,4 @@
-"""The fold of what servers answer themselves: probes, the metrics of stores and TiDBs, and the load by their counters."""
+"""The fold of what servers answer themselves: probes, their metrics, and the load by their counters."""
 
 from __future__ import annotations
 
@@ -9,12 +9,22 @@ from msgspec.structs import replace
 
 from console.boundary import caps
 from console.boundary.shapes import read_mapping
-from console.tikv.address import name_by_address
-from console.tikv.names import guess_role
-from console.model.cluster import MAX_UNREAD_LINES, NEVER_PROBED, Cluster, Interval, Probe, SqlServer, Store, StoreMetrics
+from console.model.cluster import (
+    MAX_UNREAD_LINES,
+    NEVER_PROBED,
+    Cluster,
+    Interval,
+    Probe,
+    SqlServer,
+    Store,
+    StoreMetrics,
+    Workload,
+)
 from console.model.component import Role
 from console.model.component_health import Condition, is_load_running, judge_components
 from console.model.observation import HttpAnswer, Observation, Reach
+from console.tikv.address import name_by_address
+from console.tikv.names import guess_role
 
 from .workload import MAX_INTERVALS, start_anew
 
@@ -53,7 +63,9 @@ def fold_sql_servers(cluster: Cluster, obs: Observation) -> Cluster:
         name = known.get(address) or (short if guess_role(short) is Role.TIDB and counts[short] == 1 else address)
         before = cluster.sql_servers.get(name) or SqlServer(is_former=is_served)
         status_address = str(row.get("status_addr") or "")
-        servers[name] = SqlServer(before.metrics, address, status_address, has_lease, before.is_former and not has_lease)
+        servers[name] = SqlServer(
+            before.metrics, address, status_address, has_lease, before.is_former and not has_lease
+        )
     # The entry of one that was probed stays for the session, as its probes do.
     kept = {n: replace(s, has_lease=False) for n, s in cluster.sql_servers.items() if n in cluster.probes}
     return replace(cluster, sql_servers=kept | servers)
@@ -87,7 +99,7 @@ SQL_SILENT_S = 660.0  # longer than any fault; after so long without a statement
 
 
 def add_served_interval(cluster: Cluster, t: float) -> Cluster:
-    """Add an interval with what TiDB or else the stores served, unless a client tells its own figures. `t`: time of a scrape."""
+    """Add an interval with what TiDB or else the stores served, unless a client is heard. `t`: time of a scrape."""
     load = cluster.workload
     if not load.by_stores and _is_client_heard(cluster, t):
         return cluster
@@ -97,7 +109,7 @@ def add_served_interval(cluster: Cluster, t: float) -> Cluster:
     if (statements := _count_statements(cluster, t, latest)) is not None:
         load = load if load.by_sql else start_anew(load, by_stores=True, by_sql=True)
         return replace(cluster, workload=replace(load, intervals=(*load.intervals, statements)[-MAX_INTERVALS:]))
-    if load.by_sql and any(i.count or i.errors for i in load.intervals if t - i.t < SQL_SILENT_S):
+    if _has_served_sql(load, t):
         return cluster
     counted = _list_counted(cluster, t)
     if not counted or (t < SCRAPED_S and len(counted) < len(cluster.stores)):
@@ -121,10 +133,13 @@ def _count_statements(cluster: Cluster, t: float, latest: float | None) -> Inter
         return None
     seconds = t - latest if latest is not None else max((m.seconds for m in counted), default=MIN_INTERVAL_S)
     asked, failed, timed, spent_s = (sum(m.rates.get(name, 0.0) for m in counted) for name in _SQL_COUNTERS)
-    is_remembered = load.by_sql and any(i.count or i.errors for i in load.intervals if t - i.t < SQL_SILENT_S)
-    if asked < MIN_SERVED and not is_remembered:
+    if asked < MIN_SERVED and not _has_served_sql(load, t):
         return None
     return _build_interval(t, seconds, asked, failed, 1e6 * spent_s / timed if timed > 0 else None)
+
+
+def _has_served_sql(load: Workload, t: float) -> bool:
+    return load.by_sql and any(i.ops >= MIN_SERVED or i.errors for i in load.intervals if t - i.t < SQL_SILENT_S)
 
 
 def _is_client_heard(cluster: Cluster, t: float) -> bool:
@@ -185,7 +200,9 @@ def find_request_start(t: float, answer: HttpAnswer) -> float:
 
 def add_answer(cluster: Cluster, obs: Observation, endpoint: str, answer: HttpAnswer) -> Cluster:
     """Return the cluster after one more answer of a component. Only known ones have probes, as a limit."""
-    if not any(obs.src in known for known in (cluster.stores, cluster.members, cluster.containers, cluster.sql_servers)):
+    if not any(
+        obs.src in known for known in (cluster.stores, cluster.members, cluster.containers, cluster.sql_servers)
+    ):
         return cluster
     probes = cluster.get_probes(obs.src)
     probe = update_probe(probes.get(endpoint, NEVER_PROBED), obs.t, answer)

@@ -224,4 +224,4 @@ def _is_store_news(obs: Observation) -> bool:
     """Return whether an observation tells more of a store than that it answers."""
     if obs.kind == "stores" and isinstance(obs.data, dict):
         return obs.data.get("body") != []
-    return obs.kind == "metrics" or (obs.src != YCSB and is_urgent(obs))
+    return obs.kind.endswith("metrics") or (obs.src != YCSB and is_urgent(obs))

@@ -24,7 +24,10 @@ from .pd.admin import find_leader
 Undo = dict[str, Any]
 T = TypeVar("T")
 LabT = TypeVar("LabT", bound=Lab)
-_ROLES_BY_CUT: Mapping[str, tuple[Role, ...]] = {FaultWord.ISOLATE_PD: (Role.PD,), FaultWord.ISOLATE_CLIENTS: (Role.LOAD, Role.TIDB)}
+_ROLES_BY_CUT: Mapping[str, tuple[Role, ...]] = {
+    FaultWord.ISOLATE_PD: (Role.PD,),
+    FaultWord.ISOLATE_CLIENTS: (Role.LOAD, Role.TIDB),
+}
 
 
 class NotConfirmed(PlatformError):

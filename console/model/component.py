@@ -35,7 +35,10 @@ class Role(StrEnum):
     TIDB = "tidb", RoleTraits("SQL server", "tidb", ("tidb-server",), 10080, "/status", "--status", 4000)
     TIFLASH = "tiflash", RoleTraits("TiFlash", "tiflash", ("tiflash",), 20292, "/status", is_port_guessed=True)
     TICDC = "ticdc", RoleTraits("TiCDC", "ticdc", ("cdc",), 8300, "/status", "--addr", is_port_guessed=True)
-    TIPROXY = "tiproxy", RoleTraits("SQL proxy", "tiproxy", ("tiproxy",), 3080, "/api/debug/health", is_port_guessed=True)
+    TIPROXY = (
+        "tiproxy",
+        RoleTraits("SQL proxy", "tiproxy", ("tiproxy",), 3080, "/api/debug/health", is_port_guessed=True),
+    )
     LOAD = "load", RoleTraits("load client", programs=("go-ycsb", "ycsb", "sysbench", "go-tpc"))
     OTHER = "other"
 

@@ -141,5 +141,9 @@ def list_notes(cluster: Cluster) -> list[str]:
         *leaving,
         *(f"{name}: the health check of its container fails" for name in unhealthy),
         *(f"{c.service}, in the same project, {_describe_death(c)}" for c in dead),
-        *(f"PD remembers the SQL server {n}, which no longer runs" for n, s in cluster.sql_servers.items() if s.is_former),
+        *(
+            f"PD remembers the SQL server {n}, which no longer runs"
+            for n, s in cluster.sql_servers.items()
+            if s.is_former
+        ),
     ]

@@ -12,6 +12,7 @@ from console.model.cluster import SQL_SERVERS_KIND
 from console.model.observation import Observation
 from console.tikv.address import PD_API, PD_PING
 from console.tikv.pd_answers import (
+    build_sql_servers_query,
     build_temporary_limits_query,
     reduce_config,
     reduce_count,
@@ -26,9 +27,8 @@ from console.tikv.pd_answers import (
     reduce_schedule,
     reduce_schedulers,
     reduce_slow_stores,
-    reduce_stores,
     reduce_sql_servers,
-    build_sql_servers_query,
+    reduce_stores,
     reduce_temporary_limits,
 )
 from console.tikv.pd_client import BAD_ANSWER, DEADLINE_S, LOCAL_HEADERS, PdAnswer, PdClient

@@ -211,7 +211,9 @@ class StoreMetricsSource:
         pace: Pace = FIXED_PACE,
         role: Role = Role.STORE,
     ) -> None:
-        self._kind, self._reduce = (SQL_METRICS_KIND, reduce_sql_metrics) if role is Role.TIDB else ("metrics", reduce_metrics)
+        self._kind, self._reduce = (
+            (SQL_METRICS_KIND, reduce_sql_metrics) if role is Role.TIDB else ("metrics", reduce_metrics)
+        )
         self.name, self._pace = name, pace
         self._url, self._clock, self._emit, self._tls = url, clock, emit, tls
         self.health = HealthReporter(f"{name} metrics", emit, clock, PERIODS[RepeatedQuestion.STORE_METRICS].full)

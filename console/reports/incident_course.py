@@ -17,7 +17,7 @@ from console.model.ticket import WHOLE_CLUSTER
 from console.observe.record import FlightRecord
 from console.observe.record_truth import list_injections
 
-_PROBE_KINDS = ("status", "direct", "tcp", "ping", "metrics")
+_PROBE_KINDS = ("status", "direct", "tcp", "ping", "metrics", "sql-metrics")
 BASELINE_S = 60.0  # before the incident began
 MAX_RECOVERY_S = 120.0  # the longest time for clients to return to their usual throughput
 RECOVERED_SHARE = 0.9  # of the usual throughput

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from console.extras import load_extra
 from console.model.component import natural_sort_key
+from console.model.component_health import list_plain_servers
 from console.model.fault import Fault
 from console.model.finite_number import parse_decimal
 from console.model.quantity import parse_quantity
@@ -139,7 +140,9 @@ def _parse_component(verb: str, name: str, view: View) -> Command | Problem:
 
 
 def _list_components(view: View) -> list[str]:
-    return sorted({*view.cluster.stores, *view.cluster.members}, key=natural_sort_key)
+    return sorted(
+        {*view.cluster.stores, *view.cluster.members, *list_plain_servers(view.cluster)}, key=natural_sort_key
+    )
 
 
 def _parse_injection(words: Sequence[str], view: View) -> Command | Problem:

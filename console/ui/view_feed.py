@@ -142,7 +142,7 @@ def _summarize_cluster(view: View) -> tuple[object, ...]:
     """Return which components exist, and their states."""
     cluster = view.cluster
     states = tuple((name, c.state) for name, c in cluster.containers.items())
-    return cluster.leader, tuple(cluster.stores), tuple(cluster.members), states, cluster.region_list
+    return cluster.leader, tuple(cluster.stores), (*cluster.members, *cluster.sql_servers), states, cluster.region_list
 
 
 def _advance_time(view: View, now: float) -> View:

@@ -31,9 +31,16 @@ from console.extras.watch.chat.discord import Discord
 from console.extras.watch.github import webhook as github
 from console.model.consistency import Model
 from console.model.text import clean_line
-from console.observe.pd import LOCAL_QUESTIONS, SLOW_QUESTIONS, STORE_QUESTIONS, VIEW_QUESTIONS, reduce_answer
+from console.observe.pd import (
+    LOCAL_QUESTIONS,
+    SLOW_QUESTIONS,
+    SQL_QUESTION,
+    STORE_QUESTIONS,
+    VIEW_QUESTIONS,
+    reduce_answer,
+)
 from console.observe.record import RecordError, read_record
-from console.observe.tikv_metrics import reduce_metrics
+from console.observe.tikv_metrics import reduce_metrics, reduce_sql_metrics
 from console.observe.ycsb import LogThinner
 from console.platforms.docker.engine import EngineEndpoint, parse_container
 from console.platforms.docker.engine.project import name_components
@@ -74,7 +81,7 @@ class Target:
 PD_QUESTIONS = {
     ask.path.removeprefix("/pd/api/v1"): ask
     for ask in (*LOCAL_QUESTIONS, *STORE_QUESTIONS, *VIEW_QUESTIONS, *SLOW_QUESTIONS)
-}
+} | {SQL_QUESTION.kind: SQL_QUESTION}
 
 
 @cache
@@ -86,6 +93,8 @@ def read_pd_answers() -> list[list[Any]]:
     for path in PD_QUESTIONS:
         with contextlib.suppress(KeyError, ValueError):
             given.append([path, json.loads(found[path])])
+    entry = {"key": "L3RvcG9sb2d5L3RpZGIvYTo0MDAwL2luZm8=", "value": "eyJzdGF0dXNfcG9ydCI6MTAwODB9"}
+    given.append([SQL_QUESTION.kind, {"kvs": [entry]}])
     given.append(["/v3/maintenance/status", {"leader": "11", "raftTerm": "7"}])
     given.append(["/config/schedule", {"leader-schedule-limit": 4, "store-limit": {"1": {"add-peer": 15.0}}}])
     return given
@@ -159,6 +168,7 @@ def reduce_sample(sample: Any) -> None:
 def reduce_metrics_page(page: str) -> None:
     """Reduce a store's metrics page."""
     json_text.check_value(reduce_metrics(page))
+    json_text.check_value(reduce_sql_metrics(page))
 
 
 def read_client_lines(text: str) -> None:

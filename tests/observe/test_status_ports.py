@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+from console.model.component import Role
 from console.model.observation import Observation
 from console.observe.clock import Clock
 from console.observe.plan import Plan, Sources
@@ -28,7 +29,7 @@ async def test_only_a_port_that_answers_is_probed() -> None:
         if obs.kind == "status":
             probed.set()
 
-    sources = Sources(Plan(), Clock(), emit, lambda: None, lambda: listed)
+    sources = Sources(Plan(), Clock(), emit, lambda: None, lambda role: listed if role is Role.STORE else {})
     sources.start()
     async with asyncio.timeout(20):
         await probed.wait()

@@ -65,9 +65,10 @@ def parse_label_selector(fields: ForeignFields, name: str) -> list[PodCondition]
 
 
 def guess_role(text: str) -> Role | None:
-    """Return the role that a name such as `basic-tikv-0` suggests."""
+    """Return the role that a name such as `basic-tikv-0` suggests. TiDB's is left out: the operator's labels on
+    every pod have that word."""
     words = (text, names.extract_service_name(text), *reversed(re.split(r"[^a-z0-9]+", text.lower())))
-    return next((role for word in words if (role := names.guess_role(word)) is not Role.OTHER), None)
+    return next((role for word in words if (role := names.guess_role(word)) in _ONE_BY_ROLE), None)
 
 
 def choose_targets(conditions: Sequence[PodCondition]) -> TargetChoice:

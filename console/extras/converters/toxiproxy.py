@@ -22,7 +22,8 @@ def convert_proxies(conversion: Conversion, proxies: Sequence[ForeignFields]) ->
 def _add_proxy(conversion: Conversion, proxy: ForeignFields) -> None:
     upstream = proxy.get_text("upstream")
     host, port = split_address(upstream)
-    role = ROLE_BY_CLIENT_PORT.get(port or 0) or guess_role(host) or guess_role(proxy.get_text("name"))
+    by_port = next((r for number, r in ROLE_BY_CLIENT_PORT.items() if number == port and r.traits.votes), None)
+    role = by_port or guess_role(host) or guess_role(proxy.get_text("name"))
     proxy.ignore("name", "listen")
     anybody = f"any {role or 'store or PD member'} may be the target instead of {upstream}"
     proxy.report("upstream", f"{anybody}; write `target: {host}` if it has this name here")

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import click
 
+from console.boundary.shapes import read_mapping
 from console.cli.common import Failure, Seconds, T, build_options, run_async, start_session
 from console.model.cluster_level import LOADING_WORDS, describe_wait
 from console.model.component import Role
@@ -29,7 +30,8 @@ from .engine.compose import DEFAULT_PROJECT, ComposeError, run_compose
 from .engine.project import list_project_containers
 from .faults.helper import HELPER_IMAGE
 
-COMPOSE_PROFILES = ("observability",)  # all of the shipped Compose file
+SQL_PROFILE, SQL_SERVICE, RAW_SERVICE = "tidb", "tidb0", "ycsb"
+COMPOSE_PROFILES = ("observability", SQL_PROFILE)  # all of the shipped Compose file
 PROGRESS_PERIOD_S = 5.0
 _FIGURE_PATTERN = re.compile(r"[\d,]")
 ENGINE_DEADLINE_S = 20.0  # nobody watches a cluster meanwhile, and a busy engine is none that is missing
@@ -37,7 +39,7 @@ ENGINE_DEADLINE_S = 20.0  # nobody watches a cluster meanwhile, and a busy engin
 
 @click.command()
 @click.option("--project", default="chaos-console", show_default=True, help="Compose project name.")
-@click.option("--profile", multiple=True, metavar="NAME", help="Compose profile, such as observability.")
+@click.option("--profile", multiple=True, metavar="NAME", help="observability, or tidb: TiDB in place of go-ycsb.")
 @click.option("--timeout", type=Seconds(10, 1800), default=240.0, help="Seconds to wait without progress.")
 def up(project: str, profile: tuple[str, ...], timeout: float) -> int:
     """Start the lab and wait until it can take a fault."""
@@ -47,15 +49,23 @@ def up(project: str, profile: tuple[str, ...], timeout: float) -> int:
 async def _start_lab(project: str, profiles: tuple[str, ...], timeout_s: float) -> int:
 
     await _ask_engine(lambda engine: engine.read_version())
+    has_sql = SQL_PROFILE in profiles
+    project_option = "" if project == DEFAULT_PROJECT else f" --project {shlex.quote(project)}"
+    rows = await _ask_engine(lambda engine: list_project_containers(engine, project))
+    services = {read_mapping(row.get("Labels")).get("com.docker.compose.service") for row in rows}
+    if (RAW_SERVICE if has_sql else SQL_SERVICE) in services:
+        there = "go-ycsb's raw data" if has_sql else "TiDB (`--profile tidb`)"
+        remedy = f"run `chaos-console down{project_option}` first, which keeps its data"
+        raise Failure(f"the lab is up with {there}, and the two kinds of data must not mix; {remedy}", ExitCode.REFUSED)
     profile_arguments = [word for p in profiles for word in ("--profile", p)]
     try:
         build_arguments = ["--build"] if profiles else []  # their configuration may be newer than their images
+        build_arguments += ["--scale", f"{RAW_SERVICE}=0"] if has_sql else []
         async for line in run_compose(
-            project, *profile_arguments, "up", "-d", *build_arguments, console_data=get_state_dir()
+            project, *profile_arguments, "up", "-d", *build_arguments, console_data=get_state_dir(), has_sql=has_sql
         ):
             click.echo(f"  {clean_line(line, 200)}")
     except ComposeError as error:
-        project_option = "" if project == DEFAULT_PROJECT else f" --project {shlex.quote(project)}"
         remedy = f"what was created remains: `chaos-console down --volumes{project_option}` removes it"
         raise Failure(f"{error}; {remedy}", ExitCode.UNREACHABLE) from error
     return await _wait_until_ready(project, timeout_s)

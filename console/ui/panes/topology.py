@@ -7,12 +7,12 @@ from functools import lru_cache, partial
 
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Container, Member, Probe, Store, name_vantage
-from console.model.component_health import list_components
-from console.tikv.names import find_role
 from console.model.component import PLAIN_ROLES, Role, natural_sort_key
+from console.model.component_health import list_components
 from console.model.observation import Reach
 from console.model.standing_trouble import find_troubles
 from console.model.view import View
+from console.tikv.names import find_role
 from console.ui.formatting import (
     CPU_NOISE,
     FLOW_NOISE,
@@ -156,7 +156,9 @@ class Topology(Pane):
         all_stores = _list_names(cluster, Role.STORE, cluster.stores)
         members = list(filter(self._is_shown, all_members))
         stores = list(filter(self._is_shown, all_stores))
-        all_plain = [n for r in (*PLAIN_ROLES, Role.LOAD) for n in list_components(cluster, r) if n not in cluster.stores]
+        all_plain = [
+            n for r in (*PLAIN_ROLES, Role.LOAD) for n in list_components(cluster, r) if n not in cluster.stores
+        ]
         plain = list(filter(self._is_shown, all_plain))
         if not all_stores and not all_members:
             return build_empty_state(

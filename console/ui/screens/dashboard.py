@@ -32,7 +32,7 @@ ONCE_MORE, ONCE_MORE_S = "esc again ends the demo", 3.0
 def _summarize_for_layout(view: View) -> tuple[int, ...]:
     """Return everything in a view that the layout depends on."""
     cluster = view.cluster
-    components = len(cluster.stores), len(cluster.members), len(cluster.containers)
+    components = len(cluster.stores), len(cluster.members), len(cluster.containers), len(cluster.sql_servers)
     return *components, count_fault_rows(view), view.diagnosis is None
 
 

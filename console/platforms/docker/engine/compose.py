@@ -49,10 +49,13 @@ async def find_compose_command() -> list[str]:
     raise ComposeError("neither `docker compose` nor `docker-compose` is installed")
 
 
-async def run_compose(project: str, *arguments: str, console_data: Path | None = None) -> AsyncIterator[str]:
+async def run_compose(
+    project: str, *arguments: str, console_data: Path | None = None, has_sql: bool = False
+) -> AsyncIterator[str]:
     """Run Compose on the shipped file and yield its output line by line. Raises ComposeError if it fails.
 
-    `console_data`: the data folder, whose log the profile `observability` collects.
+    `console_data`: the data folder, whose log the profile `observability` collects. `has_sql`: on the volumes of
+    the lab with TiDB.
     """
     program = await find_compose_command()
     command = [*program, "-f", str(find_compose_file()), "-p", project, *arguments]
@@ -61,7 +64,7 @@ async def run_compose(project: str, *arguments: str, console_data: Path | None =
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,
-        env=_build_environment(project, console_data),
+        env=_build_environment(project, console_data) | {"LAB_DATA": "sql-" if has_sql else ""},
     )
     assert process.stdout is not None
     tail: list[str] = []

@@ -1,0 +1,136 @@
+"""TiDB and its companions: how they are found and judged, and the load by TiDB's counters."""
+
+from __future__ import annotations
+
+import base64
+from typing import Any
+
+import pytest
+
+from console.cluster.fold import fold, fold_all
+from console.diagnose.pipeline import Pipeline
+from console.model.cluster import Cluster
+from console.model.cluster_level import list_reasons
+from console.model.component import Role
+from console.model.component_health import judge_components
+from console.model.measures import measure_cluster
+from console.model.observation import DOCKER, YCSB, Observation, build_container_event
+from console.model.standing_trouble import list_notes
+from console.observe.tikv_metrics import reduce_sql_metrics
+from console.platforms.kubernetes.pods import COMPONENT_LABEL, parse_pod
+from console.tikv.command_line import find_bound_port, find_program_role
+from console.tikv.pd_answers import reduce_sql_servers
+
+OK, REFUSED = {"status": 200}, {"error": "ConnectError", "msg": "Connection refused"}
+PAGE = """process_start_time_seconds 1.79e+09
+tidb_server_handle_query_duration_seconds_bucket{{sql_type="Select",le="+Inf"}} 77
+tidb_server_handle_query_duration_seconds_sum{{db="a",sql_type="Select"}} {spent}
+tidb_server_handle_query_duration_seconds_count{{db="a",sql_type="Select"}} {done}
+tidb_server_handle_query_duration_seconds_sum{{sql_type="internal"}} {done}
+tidb_server_query_total{{resource_group="a",result="OK",type="Query"}} {done}
+tidb_server_query_total{{resource_group="b",result="OK",type="StmtExecute"}} {done}
+tidb_server_query_total{{result="OK",type="Ping"}} {done}
+tidb_server_query_total{{result="Error",type="Query"}} {failed}
+"""
+
+
+@pytest.mark.parametrize(
+    ("image", "command", "role"),
+    [
+        ("own", "/tidb-server -P 4000", Role.TIDB),
+        ("pingcap/tidb:v8.5.5", "", Role.TIDB),
+        ("own", "/tiflash/tiflash server --config-file=a", Role.TIFLASH),
+        ("own", "/cdc server", Role.TICDC),
+        ("pingcap/tiproxy", "", Role.TIPROXY),
+        ("pingcap/ticdc", "/cdc cli changefeed list", Role.OTHER),
+        ("postgres", "postgres -D /cdc", Role.OTHER),
+        ("pingcap/tidb-dashboard", "", Role.OTHER),
+    ],
+)
+def test_a_server_is_known_by_its_program_or_image(image: str, command: str, role: Role) -> None:
+    assert find_program_role(image, command.split()) is role
+
+
+def test_tidb_names_its_status_port_by_a_number() -> None:
+    assert [find_bound_port(words, "--status") for words in (["--status=10081"], ["-status", "9"])] == [10081, 9]
+
+
+def test_a_pod_is_a_tidb_by_its_label_and_not_by_its_port() -> None:
+    spec = {"containers": [{"name": "tidb", "image": "own", "ports": [{"containerPort": 4000}]}]}
+    labels = ({COMPONENT_LABEL: "tidb"}, {})
+    roles = [parse_pod({"metadata": {"name": "a", "labels": each}, "spec": spec}, {}).role for each in labels]
+    assert roles == [Role.TIDB, Role.OTHER]
+
+
+def _list_container(role: Role) -> Observation:
+    return Observation(0, DOCKER, "containers", [{"name": "a", "service": "a", "role": role.value, "state": "running"}])
+
+
+@pytest.mark.parametrize("role", [Role.TIDB, Role.TIFLASH, Role.TICDC, Role.TIPROXY])
+def test_a_death_is_an_incident_also_without_a_port(role: Role) -> None:
+    pipeline = Pipeline()
+    for obs in (_list_container(role), Observation(5, "console", "tick", {})):
+        pipeline.feed(obs)
+    assert [h.well for h in judge_components(pipeline.cluster, role)] == [True]
+    pipeline.feed(Observation(6, DOCKER, "event", build_container_event("die", "", "a", 137)))
+    pipeline.feed(Observation(8, "console", "tick", {}))
+    assert [(j.incident.component, j.diagnosis.fault) for j in pipeline.judged] == [("a", "kill")]
+
+
+def test_a_guessed_port_counts_only_after_its_first_answer() -> None:
+    cluster, seen = fold(Cluster(), _list_container(Role.TIFLASH)), []
+    for t, answer in enumerate((REFUSED, OK, REFUSED)):
+        cluster = fold(cluster, Observation(t, "a", "status", answer))
+        seen += [h.well for h in judge_components(cluster, Role.TIFLASH)]
+    assert seen == [True, True, False]
+
+
+def _list_in_etcd(t: float, **leases: bool) -> Observation:
+    pairs = {f"{host}:4000/info": '{"version":"8.0.11","status_port":10080}' for host in leases}
+    pairs |= {f"{host}:4000/ttl": "1" for host, has_lease in leases.items() if has_lease}
+    rows: list[dict[str, Any]] = [
+        {
+            "key": base64.b64encode(f"/topology/tidb/{k}".encode()).decode(),
+            "value": base64.b64encode(v.encode()).decode(),
+        }
+        for k, v in pairs.items()
+    ]
+    return Observation(t, "pd0", "sql-servers", {**OK, "body": reduce_sql_servers({"kvs": rows})})
+
+
+def test_without_a_platform_the_lease_in_pd_tells_life_and_death() -> None:
+    cluster = fold(Cluster(), _list_in_etcd(1, tidb0=True, tidb1=False, node=True))
+    assert cluster.sql_servers["tidb0"].status_address == "tidb0:10080"
+    assert [(h.name, h.well) for h in judge_components(cluster, Role.TIDB)] == [("node:4000", True), ("tidb0", True)]
+    assert list_notes(cluster) == ["PD remembers the SQL server tidb1, which no longer runs"]
+    cluster = fold(cluster, _list_in_etcd(2, tidb0=False, tidb1=False, node=True))
+    assert list_reasons(cluster, []) == ["tidb0 is lost: its lease in PD ended"]
+    assert list_reasons(fold(Cluster(), _list_in_etcd(1, tidb0=False)), []) == ["tidb0 is lost: its lease in PD ended"]
+
+
+def _scrape(cluster: Cluster, rounds: range, per_round: int | None) -> Cluster:
+    for n in rounds:
+        if per_round is not None:
+            page = PAGE.format(done=per_round * n, spent=per_round * n * 0.004, failed=per_round * n // 2)
+            cluster = fold(cluster, Observation(5.0 * n, "a", "sql-metrics", reduce_sql_metrics(page)))
+        cluster = fold(cluster, Observation(5.0 * n + 1, "tikv0", "metrics", {"grpc_n": 35.0 * n, "grpc_s": 0.0}))
+    return cluster
+
+
+def test_the_load_is_that_of_tidb_while_it_serves_and_after_its_death() -> None:
+    cluster = _scrape(fold(Cluster(), _list_container(Role.TIDB)), range(6), 500)
+    assert cluster.workload.witness == "tidb"
+    assert [measure_cluster(name, cluster) for name in ("throughput", "latency", "errors")] == pytest.approx(
+        [200, 4, 20]
+    )
+    cluster = _scrape(fold(cluster, Observation(27, "a", "status", REFUSED)), range(6, 9), None)
+    assert (cluster.workload.witness, measure_cluster("throughput", cluster)) == ("tidb", 0)
+    assert _scrape(cluster, range(9, 150), None).workload.witness == "stores"
+
+
+def test_an_idle_tidb_and_a_client_that_is_heard_come_before_tidbs_counters() -> None:
+    start = fold(Cluster(), _list_container(Role.TIDB))
+    assert _scrape(start, range(6), 0).workload.witness == "stores"
+    line = "[ 10s ] thds: 4 tps: 50.00 qps: 900.00 (r/w/o: 1/1/1) lat (ms,95%): 9.00 err/s: 0.00 reconn/s: 0.00"
+    heard = fold_all([Observation(26, YCSB, "line", line)], _scrape(start, range(6), 500))
+    assert _scrape(heard, range(6, 9), 500).workload.witness == "client"
