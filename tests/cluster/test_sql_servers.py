@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from console.cluster.fold import fold, fold_all
-from console.diagnose.pipeline import Pipeline
+from console.diagnose.pipeline import DiagnosisPipeline
 from console.model.cluster import Cluster
 from console.model.cluster_level import list_reasons
 from console.model.component import Role
@@ -68,7 +68,7 @@ def _list_container(role: Role) -> Observation:
 
 @pytest.mark.parametrize("role", [Role.TIDB, Role.TIFLASH, Role.TICDC, Role.TIPROXY])
 def test_a_death_is_an_incident_also_without_a_port(role: Role) -> None:
-    pipeline = Pipeline()
+    pipeline = DiagnosisPipeline()
     for obs in (_list_container(role), Observation(5, "console", "tick", {})):
         pipeline.feed(obs)
     assert [h.well for h in judge_components(pipeline.cluster, role)] == [True]
