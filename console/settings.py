@@ -100,7 +100,7 @@ class RecordSettings(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class MapSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """Roles and addresses that cannot be detected. `roles`: container or service name to pd, store or load;
+    """Roles and addresses that cannot be detected. `roles`: container or service name to pd, store, tidb or load;
     `addresses`: an address as PD or the client's log writes it (`host:port` or `host`) to a component."""
 
     roles: dict[str, str] = {}
@@ -115,6 +115,14 @@ class TlsSettings(msgspec.Struct, forbid_unknown_fields=True):
     cert: str | None = None
     key: str | None = None
     server_name: str | None = None
+
+
+class SqlSettings(msgspec.Struct, forbid_unknown_fields=True):
+    """The login at TiDB for the consistency check. `password` is a reference: `env:NAME`, `secret:PATH` or
+    `vault:PATH#KEY`."""
+
+    user: str = "root"
+    password: str = ""
 
 
 class AlertRoute(msgspec.Struct, forbid_unknown_fields=True):
@@ -222,6 +230,7 @@ class Settings(msgspec.Struct, forbid_unknown_fields=True):
     record: RecordSettings = msgspec.field(default_factory=RecordSettings)
     map: MapSettings = msgspec.field(default_factory=MapSettings)
     tls: TlsSettings = msgspec.field(default_factory=TlsSettings)
+    sql: SqlSettings = msgspec.field(default_factory=SqlSettings)
     alerts: list[AlertRoute] = []
     schedule: ScheduleSettings = msgspec.field(default_factory=ScheduleSettings)
     discord: DiscordSettings = msgspec.field(default_factory=DiscordSettings)
@@ -232,7 +241,9 @@ class Settings(msgspec.Struct, forbid_unknown_fields=True):
 
 def remove_cluster_settings(settings: Settings) -> Settings:
     """Return the settings without those for one particular cluster: its names and its certificates."""
-    return msgspec.structs.replace(settings, engines={}, kube=KubeSettings(), map=MapSettings(), tls=TlsSettings())
+    return msgspec.structs.replace(
+        settings, engines={}, kube=KubeSettings(), map=MapSettings(), tls=TlsSettings(), sql=SqlSettings()
+    )
 
 
 def get_config_path() -> Path:
@@ -322,6 +333,10 @@ def check_settings(settings: Settings, where: str) -> None:
         ),
         (_is_repository_name(settings.github.repository), "github.repository must have the form OWNER/NAME"),
         (not settings.github.review or settings.github.repository, "github.review needs github.repository"),
+        (
+            not settings.sql.password or settings.sql.password.startswith(("env:", "secret:", "vault:")),
+            "sql.password must name the place of the password: env:NAME, secret:PATH or vault:PATH#KEY",
+        ),
         (bool(settings.tls.cert) == bool(settings.tls.key), "tls.cert and tls.key must be set together"),
     )
     _check_abort_conditions(settings.safety.abort_if, where)

@@ -34,7 +34,7 @@ history.add_command(record)
     type=click.Choice([model.value for model in Model]),
     default=Model.REGISTER.value,
     show_default=True,
-    help="register: read, write and cas are linearizable. set: no added element is lost.",
+    help="register: read, write and cas are linearizable. set: no added element is lost. bank: the total stays.",
 )
 @click.option("--json", "as_json", is_flag=True, help="JSON.")
 def check_file(file: Path, model: str, as_json: bool) -> int:

@@ -26,7 +26,7 @@ raw_option = click.option("--raw", "is_raw", is_flag=True, help="Say that the cl
 @click.option("--json", "as_json", is_flag=True, help="One JSON object.")
 def record(seconds: float, is_raw: bool, stale_reads: bool, dry_run: bool, as_json: bool, **given: Any) -> int:
     """Read and write keys of our own, and check that nothing is lost; inject faults meanwhile from another terminal.
-    Exit 0: valid, 1: violated, 3: refused, 6: unknown or not tested.
+    With a TiDB it uses SQL. Exit 0: valid, 1: violated, 3: refused, 6: unknown or not tested.
 
     \b
     Examples:

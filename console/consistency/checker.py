@@ -65,7 +65,10 @@ def check_history(
         for of_key in keys:
             steps = StepBudget(share)
             try:
-                violation = _check_set(of_key) if _is_set(of_key, model) else _check_register(of_key, steps)
+                if model is Model.BANK:
+                    violation = _check_bank(of_key)
+                else:
+                    violation = _check_set(of_key) if _is_set(of_key, model) else _check_register(of_key, steps)
             except OutOfBudget:
                 violation = None
                 undecided.append(of_key)
@@ -82,7 +85,9 @@ def check_history(
     if not checked:
         return Judgement(Verdict.NOT_TESTED, "No operation was done.", (), checked, unknown)
     if any(_is_unread(of_key) for of_key in by_key.values()):
-        return Judgement(Verdict.NOT_TESTED, "A set was never read.", (), checked, unknown)
+        return Judgement(
+            Verdict.NOT_TESTED, f"A {'bank' if model is Model.BANK else 'set'} was never read.", (), checked, unknown
+        )
     return Judgement(Verdict.VALID, "", (), checked, unknown)
 
 
@@ -95,7 +100,7 @@ def _is_set(operations: list[Operation], model: Model) -> bool:
 
 
 def _is_unread(operations: list[Operation]) -> bool:
-    return {each.function for each in operations if each.ending is Ending.DONE} == {"add"}
+    return {each.function for each in operations if each.ending is Ending.DONE} in ({"add"}, {"transfer"})
 
 
 def _find_end(operation: Operation) -> float:
@@ -125,6 +130,27 @@ def _check_set(operations: list[Operation]) -> _Violation | None:
             elements.append(element)
             ends.append(each.ended)
     return None
+
+
+def _check_bank(operations: list[Operation]) -> _Violation | None:
+    """Hold every read to the accounts and the total of the first."""
+    reads = sorted(
+        (each for each in operations if each.function == "read" and each.ending is Ending.DONE), key=_find_end
+    )
+    first = dict(reads[0].value) if reads else {}
+    for each in reads:
+        balances = dict(each.value)
+        if overdrawn := [account for account, balance in balances.items() if balance < 0]:
+            act = f"read {balances[overdrawn[0]]} in account {_show_name(overdrawn[0])}"
+            return _Violation(each, objection="no transfer may overdraw one", act=act)
+        if sum(balances.values()) != sum(first.values()) or balances.keys() != first.keys():
+            objection = f"client {_show_name(reads[0].client)} read {_describe_total(first)} {{}}"
+            return _Violation(each, (), reads[:1], objection, f"read {_describe_total(balances)}")
+    return None
+
+
+def _describe_total(balances: dict[Any, int]) -> str:
+    return f"a total of {sum(balances.values())} in {pluralize(len(balances), 'account')}"
 
 
 def _blame_source(reader: Operation, source: Operation | None, verb: str = "wrote") -> _Violation:

@@ -13,13 +13,15 @@ from console.boundary.shapes import read_list, read_mapping
 from console.faults.guard import describe_forbidden
 from console.faults.lab import Lab
 from console.model.component import Role
-from console.model.consistency import CLIENTS, KEY_PREFIX, CheckPreview, CheckRequest
+from console.model.consistency import CLIENTS, DATABASE_PREFIX, KEY_PREFIX, CheckPreview, CheckRequest
+from console.model.text import join_words
 from console.observe.container_facts import ContainerFacts
 from console.tikv.command_line import read_ycsb_properties
 
 MIN_RANGES, MAX_RANGES = 3, 30
 # In PD's etcd: a running TiDB announces itself under the first, and every one that ever ran has left the second.
 _TIDB_PREFIXES = (b"/topology/tidb/", b"/tidb/")
+_HAS_TIDB = "a TiDB has registered with PD, and raw writes would damage its transactional data"
 _SAY_RAW = "if it holds raw data only, say so: `:check raw`, `--raw`, or `raw = true` under [safety]"
 
 
@@ -31,6 +33,9 @@ def count_ranges(containers: Sequence[ContainerFacts]) -> int:
 async def preview_check(lab: Lab, containers: Sequence[ContainerFacts], request: CheckRequest) -> CheckPreview:
     """Return what a check would do, and why it must not. Changes nothing."""
     stores, ranges = [c for c in containers if c.role is Role.STORE], count_ranges(containers)
+    if sql_servers := [c for c in containers if c.role is Role.TIDB]:
+        forbidden = describe_forbidden(containers, [*stores, *sql_servers], lab.missing_permission)
+        return _preview_sql(sql_servers, request, forbidden or await _check_sql_servers(lab, sql_servers))
     reads = (
         "also from followers, which may be stale: the check is meant to fail" if request.stale_reads else "from leaders"
     )
@@ -47,6 +52,27 @@ async def preview_check(lab: Lab, containers: Sequence[ContainerFacts], request:
     return CheckPreview(rows, refusal or await _find_tidb(lab) or _check_clients(containers, request.is_raw))
 
 
+def _preview_sql(servers: Sequence[ContainerFacts], request: CheckRequest, refusal: str) -> CheckPreview:
+    names = join_words([c.service for c in servers])
+    rows = (
+        ("clients", f"{CLIENTS}, up to 100 operations a second, on registers, sets and a bank, by SQL through {names}"),
+        (
+            "reads",
+            "of registers as they were a second ago: the check is meant to fail" if request.stale_reads else "fresh",
+        ),
+        ("keys", f"rows of a new database {DATABASE_PREFIX}…, which is dropped afterwards, also after a crash"),
+        ("splits", "its tables into regions, so that every store leads some; PD merges them later"),
+    )
+    return CheckPreview(rows, refusal, through_sql=True)
+
+
+async def _check_sql_servers(lab: Lab, servers: Sequence[ContainerFacts]) -> str:
+    if not any(c.running and not c.paused for c in servers):
+        return f"the check needs a TiDB that runs, and {servers[0].service} is {servers[0].state_text}"
+    found = await _find_tidb(lab)
+    return "" if found == _HAS_TIDB else found or f"{servers[0].service} has not registered with this cluster's PD"
+
+
 async def _find_tidb(lab: Lab) -> str:
     for prefix in _TIDB_PREFIXES:
         key, end = (base64.b64encode(bound).decode() for bound in (prefix, prefix + b"\xff"))
@@ -54,7 +80,7 @@ async def _find_tidb(lab: Lab) -> str:
         if not answer.ok or "header" not in read_mapping(answer.body):
             return f"PD does not say whether a TiDB has registered ({answer.failure})"
         if read_list(answer.body.get("kvs")):
-            return "a TiDB has registered with PD, and raw writes would damage its transactional data"
+            return _HAS_TIDB
     return ""
 
 

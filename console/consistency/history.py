@@ -29,7 +29,7 @@ BLOCK_LENGTH = 1 << 18  # characters that are read at once
 MAX_START_S = 1_000_000  # a later first time is a date, and times then count from it
 _VALUE_GAP = re.compile(r"[\s,]*")
 _NOT_TEXT = re.compile("[\udc80-\udcff\0]")
-_FUNCTION_BY_WORD = {colon + name: name for name in ("read", "write", "cas", "add") for colon in ("", ":")}
+_FUNCTION_BY_WORD = {colon + name: name for name in ("read", "write", "cas", "add", "transfer") for colon in ("", ":")}
 _ENDING_BY_WORD = {colon + ending.value: ending for ending in Ending for colon in ("", ":")}
 _NEMESIS_NAMES = ("nemesis", ":nemesis", -1)  # the process that causes the faults
 _PLAIN_TYPES = frozenset((int, str, float, type(None)))
@@ -114,8 +114,11 @@ class History:
                 raise HistoryError("it is compressed by gzip, and damaged or without its end") from error
             except UnicodeError as error:
                 raise HistoryError(f"it is no text ({error}); save it as UTF-8") from error
-        self._split_keys()
-        self._check_models()
+        if model is Model.BANK:
+            self._check_bank()
+        else:
+            self._split_keys()
+            self._check_models()
         self._has_times = len(self._times) == len(self._lines)
         if self._has_times and any(later < earlier for earlier, later in pairwise(self._times)):
             self._order_by_time()
@@ -164,7 +167,7 @@ class History:
         if event.time is not None:
             self._add_time(event.time)
         if event.f not in _FUNCTION_BY_WORD:
-            raise ValueError(f"f is {event.f[:40]!r}; only read, write, cas and add can be checked")
+            raise ValueError(f"f is {event.f[:40]!r}; only read, write, cas, add and transfer can be checked")
         event.f, event.value = _FUNCTION_BY_WORD[event.f], self._freeze(event.value)
         if event.type in ("invoke", ":invoke"):
             if event.process in self._open:
@@ -237,11 +240,22 @@ class History:
             if each.value is not None:
                 self.operations[index] = replace(each, key=each.value[0], value=each.value[1])
 
+    def _check_bank(self) -> None:
+        """Raise HistoryError unless the operations are transfers, and reads of balances."""
+        for each in self.operations:
+            if each.function not in ("read", "transfer"):
+                other = Model.SET if each.function == "add" else Model.REGISTER
+                raise HistoryError(f"{self.name_place(each.began)}: a bank has no {each.function}; use --model {other}")
+            if each.function == "read" and each.ending is Ending.DONE and not _are_balances(each.value):
+                raise HistoryError(f"{self.name_place(each.ended)}: the read of a bank is {{account: whole balance}}")
+
     def _check_models(self) -> None:
         """Raise HistoryError if the operations are not those of the model; keys of both models may be mixed."""
         is_set_by_key: dict[int | str | None, bool] = {}
         writes = [each for each in self.operations if each.function != "read"]
         for each in writes:
+            if each.function == "transfer":
+                raise HistoryError(f"{self.name_place(each.began)}: a {self._model} has no transfer; use --model bank")
             if is_set_by_key.setdefault(each.key, each.function == "add") != (each.function == "add"):
                 raise HistoryError(f"{self.name_place(each.began)}: one key is both written and added to")
         if writes and (self._model is Model.SET) not in is_set_by_key.values():
@@ -268,6 +282,13 @@ class History:
 
 def _is_pair(value: Any) -> bool:
     return type(value) is tuple and len(value) == 2
+
+
+def _are_balances(value: Any) -> bool:
+    return type(value) is tuple and all(
+        _is_pair(each) and type(each[0]) in (int, str) and type(each[1]) is int and abs(each[1]) < 2**64
+        for each in value
+    )
 
 
 def _open_text(path: Path, files: ExitStack) -> IO[str]:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from itertools import cycle
 
 from console.faults.lab import read_loop_time
 from console.model.consistency import KEY_PREFIX, Ending
@@ -58,6 +59,12 @@ async def spread_leaders(pd: PdClient, parts: int, stores: Sequence[int]) -> boo
             )
             await pd.ask_any("POST", "/operators", {**step, "region_id": region.id, "to_store_id": store})
     return is_spread
+
+
+async def spread_regions(pd: PdClient, regions: Sequence[int], stores: Sequence[int]) -> None:
+    """Ask PD to let the stores lead these regions in turn. It declines where a store has no replica."""
+    for region, store in zip(regions, cycle(stores)):
+        await pd.ask_any("POST", "/operators", {"name": "transfer-leader", "region_id": region, "to_store_id": store})
 
 
 async def remove_keys(client: RawClient, run: str, parts: int, timeout_s: float) -> str:

@@ -33,7 +33,7 @@ IN_USE_S = 600.0  # a history that was written since then may belong to a check 
 
 class CheckOrder(msgspec.Struct, frozen=True):
     """`simulated_at`: the address of a simulation that ends with the console. `zero` and `speed`: of the session clock.
-    `only_removes`: it removes the keys of an earlier check."""
+    `only_removes`: it removes the keys of an earlier check. `through_sql`: its keys are in a database of TiDB."""
 
     run: str
     parts: int
@@ -48,11 +48,12 @@ class CheckOrder(msgspec.Struct, frozen=True):
     speed: float = 1.0
     stale_reads: bool = False
     only_removes: bool = False
+    through_sql: bool = False
 
 
 def build_order(lab: Lab, database: Path, settings: Settings, run: str, parts: int) -> CheckOrder:
     """Return the order for a check of a lab."""
-    needed = Settings(tls=settings.tls, map=settings.map)
+    needed = Settings(tls=settings.tls, map=settings.map, sql=settings.sql)
     return CheckOrder(
         run, parts, lab.id, lab.platform, lab.address, lab.project, str(database), needed, lab.simulated_at
     )
@@ -134,8 +135,11 @@ async def remove_abandoned_keys(lab: Lab, db: Database, settings: Settings) -> l
     StorageError, OSError."""
     messages = []
     for run, parts in await list_abandoned_keys(db, lab.id):
-        order = msgspec.structs.replace(build_order(lab, db.path, settings, run, parts), only_removes=True)
+        order = msgspec.structs.replace(
+            build_order(lab, db.path, settings, run, parts), only_removes=True, through_sql=not parts
+        )
         states = [state async for state in (await asyncio.to_thread(RecorderProcess, order)).follow_states()]
         trouble = states[-1].trouble if states and not states[-1].is_running else "the recorder could not remove them"
-        messages.append((f"found the keys of the consistency check {run}; {trouble or 'removed'}", bool(trouble)))
+        left = "keys" if parts else "database"
+        messages.append((f"found the {left} of the consistency check {run}; {trouble or 'removed'}", bool(trouble)))
     return messages

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from console.faults.lab import Lab, build_tls, read_loop_time
 from console.faults.platform import load_platform
-from console.model.consistency import CheckPhase, CheckState, Ending, Model, Verdict
+from console.model.consistency import CheckPhase, CheckState, Ending, Model, Verdict, format_database
 from console.model.platform import PlatformError
 from console.model.text import clean_line, pluralize
 from console.storage import Database, StorageError, audit
@@ -32,6 +32,7 @@ from . import keys
 from .history import HistoryWriter
 from .order import HISTORY_FOLDER, REMOVE_TIMEOUT_S, CheckOrder
 from .recorder import MAX_OPERATIONS, HistorySink, Recorder
+from .sql_client import SqlClient
 
 TICK_S = 1.0
 SPREAD_TIMEOUT_S, SPREAD_PERIOD_S = 10.0, 30.0
@@ -53,6 +54,7 @@ class CheckProcess:
         self._order, self._lab, self._db, self._tell = order, lab, db, tell
         tls = lab.pd.tls if lab.pd.tls.context else build_tls(order.settings)  # a port-forward speaks it for PD
         self._client = client or RawClient(lab.pd, self._find_endpoint, tls)
+        self._sql = SqlClient(lab, order.run, order.settings.sql) if order.through_sql else None
         self._state = CheckState(order.run, began=self._now(), stale_reads=order.stale_reads)
         self._recorder: Recorder | None = None
         self._stop = asyncio.Event()
@@ -66,8 +68,8 @@ class CheckProcess:
         helpers = [asyncio.create_task(self._obey(commands)), asyncio.create_task(self._keep_reporting())]
         try:
             if not self._order.only_removes:
-                await self._check_reach()
-                await add_keys(self._db, self._order.lab, self._order.run, self._order.parts)
+                await (self._sql.check_reach() if self._sql else self._check_reach())
+                await add_keys(self._db, self._order.lab, self._order.run, 0 if self._sql else self._order.parts)
             try:
                 if not self._order.only_removes:
                     await self._record()
@@ -78,7 +80,7 @@ class CheckProcess:
         finally:
             for task in helpers:
                 task.cancel()
-            await self._client.close()
+            await (self._sql or self._client).close()
         return replace(self._state, phase=CheckPhase.ENDED, ticks=())
 
     def stop(self) -> None:
@@ -126,11 +128,18 @@ class CheckProcess:
                 raise PlatformError(f"the stores answer no raw read of API V1 ({result.error})")
             await asyncio.sleep(keys.RETRY_S)
 
+    async def _split_ranges(self) -> None:
+        starts = [keys.format_range_start(part) for part in range(self._order.parts)]
+        if self._sql:
+            await self._sql.create_tables(starts[1:])
+            return
+        await keys.split_ranges(self._lab.pd, self._order.parts)
+        for start in starts:
+            await self._client.read_region(start)
+
     async def _record(self) -> None:
         order = self._order
-        await keys.split_ranges(self._lab.pd, order.parts)
-        for part in range(order.parts):
-            await self._client.read_region(keys.format_range_start(part))
+        await self._split_ranges()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(SPREAD_TIMEOUT_S):
                 await self._spread_leaders(only_leading=False)
@@ -138,9 +147,13 @@ class CheckProcess:
         with contextlib.ExitStack() as stack:
             folder.mkdir(parents=True, exist_ok=True)
             sinks: dict[Model, HistorySink] = {
-                model: stack.enter_context(HistoryWriter(folder / f"{model}.jsonl")) for model in Model
+                model: stack.enter_context(HistoryWriter(folder / f"{model}.jsonl"))
+                for model in Model
+                if self._sql or model is not Model.BANK
             }
-            recorder = self._recorder = Recorder(self._client, order.run, order.parts, self._now, sinks)
+            recorder = self._recorder = Recorder(
+                self._sql or self._client, order.run, order.parts, self._now, sinks, self._sql
+            )
             recorder.stale_reads = self._state.stale_reads
             self._state = replace(self._state, phase=CheckPhase.RECORDING, history=str(folder), began=self._now())
             self._report()
@@ -174,6 +187,9 @@ class CheckProcess:
             stores = await self._list_serving()
             if only_leading and (len(stores) < len(self._rows) or not all(self._rows[s]["leaders"] for s in stores)):
                 return
+            if self._sql:
+                await keys.spread_regions(self._lab.pd, await self._sql.list_regions(), stores)
+                return
             if await keys.spread_leaders(self._lab.pd, self._order.parts, stores):
                 return
             await asyncio.sleep(TICK_S / 2)
@@ -189,9 +205,13 @@ class CheckProcess:
     async def _remove_keys(self) -> None:
         order = self._order
         self._state = replace(self._state, phase=CheckPhase.FINISHING)
-        failure = await keys.remove_keys(self._client, order.run, order.parts, REMOVE_TIMEOUT_S)
+        if self._sql:
+            failure = await self._sql.drop_database(REMOVE_TIMEOUT_S)
+        else:
+            failure = await keys.remove_keys(self._client, order.run, order.parts, REMOVE_TIMEOUT_S)
         if failure and not order.simulated_at:
-            self._note_trouble(f"its keys may remain ({failure}); `chaos-console revert` removes them")
+            left, word = (f"database {format_database(order.run)}", "it") if self._sql else ("keys", "them")
+            self._note_trouble(f"its {left} may remain ({failure}); `chaos-console revert` removes {word}")
         else:
             await forget_keys(self._db, order.lab, order.run)
         judgement = self._state.judgement

@@ -1,4 +1,4 @@
-"""Clients that read and write registers and sets, and the verdict on what they saw so far.
+"""Clients that read and write registers, sets and accounts, and the verdict on what they saw so far.
 
 Every value is unique and no write is repeated. Three clients share a key range and send at the same moments, so that
 their requests overlap, and a range that is away stalls no other. A key retires while its history is short.
@@ -20,7 +20,7 @@ from msgspec.structs import replace
 from console.faults.lab import read_loop_time
 from console.model import consistency
 from console.model.consistency import CLIENTS, CheckTick, Ending, Judgement, Model, Operation, Verdict
-from console.tikv.raw_client import RawClient, RawResult
+from console.tikv.raw_client import RawResult
 
 from .checker import check_history
 from .keys import RETRY_S, format_prefix
@@ -31,7 +31,29 @@ MAX_JITTER_S = 0.004
 MAX_OPERATIONS = 500_000  # of one check, which keeps them all
 REGISTER_OPERATIONS, REGISTER_UNKNOWN, SET_ELEMENTS = 100, 3, 30  # after so many a key retires
 SHARE_BY_STEP = {"read": 25, "write": 20, "cas": 20, "add": 20, "read set": 5, "read retired": 10}
+SHARE_BY_BANK_STEP = {"transfer": 10, "read bank": 10}
+MAX_TRANSFER = 20
 REVISIT_PERIOD_S = 1.0  # between two reads from a store that led before: a deposed leader must not answer
+
+
+class BankClient(Protocol):
+    """The calls that need transactions."""
+
+    async def read_balances(self) -> RawResult: ...
+    async def transfer(self, source: int, target: int, amount: int) -> RawResult: ...
+
+
+class KeyClient(Protocol):
+    """The calls of `RawClient` that the recorder makes."""
+
+    sent: Counter[str]
+
+    async def get(self, key: bytes, store: int | None, /, *, is_stale: bool) -> RawResult: ...
+    async def scan(self, prefix: bytes, limit: int, /) -> RawResult: ...
+    async def put(self, key: bytes, value: bytes, /) -> RawResult: ...
+    async def swap(self, key: bytes, expected: bytes | None, value: bytes, /) -> RawResult: ...
+    def list_stores(self, key: bytes, /) -> list[int]: ...
+    def find_former_leader(self, key: bytes, /) -> int | None: ...
 
 
 class HistorySink(Protocol):
@@ -74,11 +96,20 @@ class _Range:
 
 
 class Recorder:
-    """`now`: the clock of all operations. `sinks`: for the history of each workload."""
+    """`now`: the clock of all operations. `sinks`: for the history of each workload. `bank`: without it, there are
+    only registers and sets."""
 
     def __init__(
-        self, client: RawClient, run: str, parts: int, now: Callable[[], float], sinks: dict[Model, HistorySink]
+        self,
+        client: KeyClient,
+        run: str,
+        parts: int,
+        now: Callable[[], float],
+        sinks: dict[Model, HistorySink],
+        bank: BankClient | None = None,
     ) -> None:
+        self._bank, self._accounts = bank, _Key(Model.BANK.value, b"", Model.BANK)
+        self._shares = SHARE_BY_STEP | (SHARE_BY_BANK_STEP if bank else {})
         self._client, self._now, self._sinks, self._random = client, now, sinks, Random(run)
         self._ranges = [_Range(format_prefix(part, run), now()) for part in range(parts)]
         self._numbers, self._key_numbers = itertools.count(1), itertools.count(1)
@@ -95,6 +126,7 @@ class Recorder:
 
     async def record(self) -> None:
         """Send requests until `stop` is called, or the history is as long as it may be."""
+        await self._read_bank(0)  # the total before any transfer
         async with asyncio.TaskGroup() as group:
             for client in range(CLIENTS):
                 group.create_task(self._run_client(client))
@@ -118,7 +150,9 @@ class Recorder:
                     await asyncio.sleep(RETRY_S)
 
         await asyncio.gather(*map(read_some, range(CLIENTS)))
-        return len(left)
+        while not (is_bank_read := await self._read_bank(0)) and read_loop_time() < deadline:  # noqa: ASYNC110
+            await asyncio.sleep(RETRY_S)
+        return len(left) + (not is_bank_read)
 
     def judge(self) -> Judgement:
         """Check the keys that have changed. A write that still waits for its answer counts as unknown."""
@@ -132,6 +166,8 @@ class Recorder:
                 self._violation = judgement
                 break
         self._changed.clear()
+        reads = (op for op in self._accounts.operations if op.function == "read" and op.ending is Ending.DONE)
+        self._accounts.operations = list(itertools.islice(reads, 1))  # all later ones are held to this one alone
         checked = self.endings[Ending.DONE]
         plain = Judgement(Verdict.VALID) if checked else Judgement(reason="no operation was done")
         worst = self._violation or next(iter(self._undecided.values()), plain)
@@ -165,7 +201,10 @@ class Recorder:
         while not self._is_stopping and self.endings.total() < MAX_OPERATIONS:
             await asyncio.sleep(BEAT_S - read_loop_time() % BEAT_S + self._random.uniform(0, MAX_JITTER_S))
             part = ranges[int(read_loop_time() / BEAT_S) % len(ranges)]
-            (step,) = ["read"] if part.is_away else self._random.choices([*SHARE_BY_STEP], [*SHARE_BY_STEP.values()])
+            (step,) = ["read"] if part.is_away else self._random.choices([*self._shares], [*self._shares.values()])
+            if step in SHARE_BY_BANK_STEP:
+                await (self._transfer(client) if step == "transfer" else self._read_bank(client))
+                continue
             key = self._find_key(part, Model.SET if step in ("add", "read set") else Model.REGISTER)
             if step.startswith("read"):
                 await self._read(client, part, self._random.choice(part.keys) if step == "read retired" else key)
@@ -219,6 +258,24 @@ class Recorder:
         part.is_away = bool(result.error)
         found = tuple(map(_decode, result.found))
         self._end(key, replace(operation, ending=result.ending, node=result.store, found=found))
+
+    async def _read_bank(self, client: int) -> bool:
+        """Return False if there is a bank, and it could not be read."""
+        if self._bank is None:
+            return True
+        operation = self._begin(client, self._accounts, "read", None)
+        result = await self._bank.read_balances()
+        value = result.found[0] if result.found else None
+        self._end(self._accounts, replace(operation, value=value, ending=result.ending, node=result.store))
+        return result.ending is Ending.DONE
+
+    async def _transfer(self, client: int) -> None:
+        assert self._bank is not None
+        source, target = self._random.sample(range(consistency.ACCOUNTS), 2)
+        amount = self._random.randint(1, MAX_TRANSFER)
+        operation = self._begin(client, self._accounts, "transfer", {"from": source, "to": target, "amount": amount})
+        result = await self._bank.transfer(source, target, amount)
+        self._end(self._accounts, replace(operation, ending=result.ending, node=result.store))
 
     def _begin(self, client: int, key: _Key, function: str, value: Any) -> Operation:
         began = self._now()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from enum import StrEnum
 from typing import Any
 
@@ -12,11 +13,13 @@ from .text import pluralize
 
 CLIENTS = 9
 KEY_PREFIX = "chaos-console-check."
+DATABASE_PREFIX = "chaos_console_check_"  # of a check through SQL
+ACCOUNTS, OPENING_BALANCE = 5, 100
 CHECKED_COMPONENT = "data"  # the component of a violation's incident
 MIN_TESTED_OPERATIONS = 20  # that have to meet a fault before the check says anything about it
 CELLS_PER_TICK = 4
-# A cell of a lane. Done: read, write, compare-and-swap, add. Then not done, unknown, waiting for an answer, and idle.
-CELL_BY_FUNCTION = {"read": "r", "write": "w", "cas": "c", "add": "a"}
+# A cell of a lane. Done: read, write, swap, add, transfer. Then not done, unknown, waiting for an answer, and idle.
+CELL_BY_FUNCTION = {"read": "r", "write": "w", "cas": "c", "add": "a", "transfer": "t"}
 FAILED_CELL, UNKNOWN_CELL, WAITING_CELL, IDLE_CELL = "x", "?", "-", " "
 EVIDENCE_CELL = "!"
 _RANK_BY_CELL = {IDLE_CELL: -1, WAITING_CELL: 1, FAILED_CELL: 2, UNKNOWN_CELL: 3, EVIDENCE_CELL: 4}  # done: 0
@@ -35,17 +38,19 @@ class Model(StrEnum):
 
     REGISTER = "register"  # read, write and cas are linearizable; it is None at first
     SET = "set"  # a read has every element whose add was acknowledged before, and none that was never added
+    BANK = "bank"  # transfers keep the total of all accounts, and overdraw none
 
 
 class Operation(Struct, frozen=True, omit_defaults=True):
     """One request of a client. Times are seconds on one clock: before sending, and after the answer or the deadline.
 
     `value`: that of a write or add, `(expected, new)` of a cas, or the answer of a read: a list, for a set.
+    Of a bank: `{from, to, amount}` and `{account: balance}`, as a mapping or its pairs.
     `found`: the value, as a tuple of one, that a cas which was not done has met instead; else empty.
     """
 
     client: int | str
-    function: str  # read, write, cas, add
+    function: str  # read, write, cas, add, transfer
     value: Any
     ending: Ending
     began: float
@@ -157,10 +162,17 @@ class CheckRequest(Struct, frozen=True):
 
 
 class CheckPreview(Struct, frozen=True):
-    """The consequences of starting a check, as label and text. `refusal`: why it cannot start; empty if it can."""
+    """The consequences of starting a check, as label and text. `refusal`: why it cannot start; empty if it can.
+    `through_sql`: its clients talk to TiDB."""
 
     rows: tuple[tuple[str, str], ...] = ()
     refusal: str = ""
+    through_sql: bool = False
+
+
+def format_database(run: str) -> str:
+    """Return the name of a check's database, which needs no quotes."""
+    return DATABASE_PREFIX + re.sub(r"[^0-9A-Za-z]", "_", run)[:40]
 
 
 def format_counts(judgement: Judgement) -> str:

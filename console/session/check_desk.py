@@ -13,7 +13,15 @@ from msgspec.structs import replace
 from console.consistency.consent import count_ranges, preview_check
 from console.consistency.order import RunningRecorder, build_order, remove_abandoned_keys, remove_old_histories
 from console.faults.watchdog_process import LOG_NAME
-from console.model.consistency import CheckPhase, CheckPreview, CheckRequest, CheckState, Verdict, format_counts
+from console.model.consistency import (
+    CheckPhase,
+    CheckPreview,
+    CheckRequest,
+    CheckState,
+    Verdict,
+    format_counts,
+    format_database,
+)
 from console.model.observation import CHECK, Observation
 from console.model.platform import PlatformError
 from console.model.session_events import Noted, SessionEvent
@@ -62,7 +70,8 @@ class CheckDesk:
     async def start(self, request: CheckRequest) -> str:
         """Start a check and wait until it records. Returns why it does not, or an empty text."""
         async with self._starting:
-            refusal = (await self.preview(request)).refusal or await self._start_process(request)
+            preview = await self.preview(request)
+            refusal = preview.refusal or await self._start_process(request, preview.through_sql)
         if refusal:
             if self._components.actor is not None:
                 await self._components.actor.record_action("refused", kind="check", code="CHECK", why=refusal)
@@ -71,7 +80,7 @@ class CheckDesk:
         state = self.state
         return "" if state is None or state.is_running else state.trouble or "the check was stopped"
 
-    async def _start_process(self, request: CheckRequest) -> str:
+    async def _start_process(self, request: CheckRequest, through_sql: bool) -> str:
         components, actor = self._components, self._components.actor
         assert actor is not None
         clock = components.clock
@@ -79,8 +88,11 @@ class CheckDesk:
         try:
             parts = count_ranges(await actor.lab.list_containers())
             order = build_order(actor.lab, actor.db.path, components.settings, run, parts)
-            order = replace(order, zero=clock.zero, speed=clock.speed, stale_reads=request.stale_reads)
-            await actor.record_action("check", id=run, ranges=parts, **msgspec.structs.asdict(request))
+            order = replace(
+                order, zero=clock.zero, speed=clock.speed, stale_reads=request.stale_reads, through_sql=through_sql
+            )
+            database = {"database": format_database(run)} if through_sql else {}
+            await actor.record_action("check", id=run, ranges=parts, **database, **msgspec.structs.asdict(request))
             await asyncio.to_thread(remove_old_histories, actor.db.path, components.settings.record)
             self._process = await asyncio.to_thread(components.start_recorder, order)
         except (PlatformError, OSError) as error:

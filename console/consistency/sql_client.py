@@ -1,0 +1,246 @@
+"""The client of a check through TiDB: registers, sets and accounts in a database of its own.
+
+Every write is a pessimistic transaction. It was not done if it failed before COMMIT was sent, or COMMIT names a
+conflict. Any other failure of COMMIT leaves it unknown. A connection that has failed is closed, and never used again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import warnings
+from collections import Counter, defaultdict
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from random import Random
+from typing import Any
+
+import aiomysql
+
+from console.boundary.secret_reference import NoSecret, resolve_secret
+from console.faults.lab import Lab, read_loop_time
+from console.model.component import Role
+from console.model.consistency import ACCOUNTS, DATABASE_PREFIX, OPENING_BALANCE, Ending, format_database
+from console.model.platform import PlatformError
+from console.model.text import clean_line
+from console.observe.container_facts import ContainerFacts
+from console.settings import SqlSettings
+from console.tikv.command_line import find_bound_port
+from console.tikv.raw_client import DEADLINE_S, RawResult
+
+from .keys import RETRY_S
+
+SCHEMA_DEADLINE_S = 30.0
+LIST_PERIOD_S = 1.0  # between two looks at the platform's TiDBs
+USER_VARIABLE, PASSWORD_VARIABLE = "CHAOS_CONSOLE_SQL_USER", "CHAOS_CONSOLE_SQL_PASSWORD"
+# TiDB's "Error Codes": deadlock, a changed row of SELECT FOR UPDATE, a commit that is safe to retry, write conflict.
+CONFLICT_CODES = (1213, 8002, 8022, 9007)
+_STALE_CLAUSE = "AS OF TIMESTAMP NOW(3) - INTERVAL 1 SECOND"
+_Work = Callable[[Any], Awaitable[tuple[Any, ...] | None]]
+
+
+class _Declined(Exception):
+    """A transaction has read that it must not write; `args` is what it found."""
+
+
+async def _ask(connection: Any, statement: str, *values: object) -> Sequence[Sequence[Any]]:
+    cursor = await connection.cursor()
+    await cursor.execute(statement, values or None)
+    rows: Sequence[Sequence[Any]] = await cursor.fetchall()
+    return rows
+
+
+class SqlClient:
+    """Sends each request to one of the TiDBs that run, with the calls of `RawClient`."""
+
+    def __init__(self, lab: Lab, run: str, settings: SqlSettings) -> None:
+        self._lab, self._settings, self._random = lab, settings, Random(run)
+        self._database = format_database(run)
+        self._kv, self._bank = f"{self._database}.kv", f"{self._database}.bank"
+        self._idle: dict[str, list[Any]] = defaultdict(list)  # connections by TiDB
+        self._may_exist = True  # the database, unless its creation was denied
+        self._login: dict[str, str] = {}
+        self.sent = Counter[str]()  # by TiDB
+        warnings.filterwarnings("ignore", category=aiomysql.Warning)
+
+    async def check_reach(self) -> None:
+        """Raise PlatformError unless a TiDB lets the user in."""
+        if error := (await self._run(lambda connection: _ask_one(connection, "SELECT 1"), SCHEMA_DEADLINE_S)).error:
+            remedy = (
+                "see [sql] in the settings"
+                if "denied" in error or "password" in error
+                else "is its SQL port published?"
+            )
+            raise PlatformError(f"TiDB cannot be used from here ({error}); {remedy}")
+
+    async def create_tables(self, range_starts: Sequence[bytes]) -> None:
+        """Create the database, with a region for each range and each account. Raises PlatformError."""
+        accounts = ", ".join(f"({number}, {OPENING_BALANCE})" for number in range(ACCOUNTS))
+        starts = ", ".join(f"(x'{start.hex()}')" for start in range_starts)
+        for statement in (
+            f"CREATE DATABASE {self._database}",
+            f"CREATE TABLE {self._kv} (k VARBINARY(200) PRIMARY KEY CLUSTERED, v VARBINARY(40) NOT NULL)",
+            f"CREATE TABLE {self._bank} (id INT PRIMARY KEY CLUSTERED, balance BIGINT NOT NULL)",
+            f"INSERT INTO {self._bank} VALUES {accounts}",
+            f"SPLIT TABLE {self._kv} BY {starts}",
+            f"SPLIT TABLE {self._bank} BY {', '.join(f'({number})' for number in range(1, ACCOUNTS))}",
+        ):
+            if error := await self._change_schema(statement):
+                self._may_exist = not (statement.startswith("CREATE DATABASE") and "denied" in error)
+                remedy = f"; the user needs all rights on {DATABASE_PREFIX}%" if "denied" in error else ""
+                raise PlatformError(f"{' '.join(statement.split()[:3])} failed ({error}){remedy}")
+
+    async def drop_database(self, timeout_s: float) -> str:
+        """Drop the database. Returns why it may remain, or an empty text."""
+        deadline = read_loop_time() + timeout_s
+        while self._may_exist and (error := await self._change_schema(f"DROP DATABASE IF EXISTS {self._database}")):
+            if read_loop_time() > deadline or "denied" in error:
+                return error
+            await asyncio.sleep(RETRY_S)
+        return ""
+
+    async def _change_schema(self, statement: str) -> str:
+        return (await self._run(lambda connection: _ask_one(connection, statement), SCHEMA_DEADLINE_S)).error
+
+    async def list_regions(self) -> list[int]:
+        """Return the ids of the tables' regions in the order of their keys, as far as TiDB tells them."""
+        regions = []
+        for table in (self._kv, self._bank):
+            result = await self._run(partial(_ask_one, statement=f"SHOW TABLE {table} REGIONS"))
+            regions += [row[0] for rows in result.found for row in rows if isinstance(row[0], int)]
+        return regions
+
+    async def get(self, key: bytes, _store: int | None = None, *, is_stale: bool = False) -> RawResult:
+        """Read a key. `is_stale`: as it was a second ago."""
+
+        async def read(connection: Any) -> tuple[Any, ...]:
+            rows = await _ask(
+                connection, f"SELECT v FROM {self._kv} {_STALE_CLAUSE * is_stale} WHERE k = %s", key.decode()
+            )
+            return (rows[0][0] if rows else None,)
+
+        return await self._run(read)
+
+    async def scan(self, prefix: bytes, limit: int) -> RawResult:
+        """List the keys with a prefix."""
+
+        async def read(connection: Any) -> tuple[Any, ...]:
+            statement = f"SELECT k FROM {self._kv} WHERE k >= %s AND k < %s LIMIT %s"
+            return (
+                [row[0] for row in await _ask(connection, statement, prefix.decode(), f"{prefix.decode()}~", limit)],
+            )
+
+        return await self._run(read)
+
+    async def put(self, key: bytes, value: bytes) -> RawResult:
+        """Write a key."""
+        return await self._run(lambda connection: self._write(connection, key, value), commits=True)
+
+    async def swap(self, key: bytes, expected: bytes | None, value: bytes) -> RawResult:
+        """Write a key if it has the expected value."""
+
+        async def write(connection: Any) -> None:
+            rows = await _ask(connection, f"SELECT v FROM {self._kv} WHERE k = %s FOR UPDATE", key.decode())
+            if (found := rows[0][0] if rows else None) != expected:
+                raise _Declined(found)
+            await self._write(connection, key, value)
+
+        return await self._run(write, commits=True)
+
+    async def _write(self, connection: Any, key: bytes, value: bytes) -> None:
+        statement = f"INSERT INTO {self._kv} VALUES (%s, %s) ON DUPLICATE KEY UPDATE v = VALUES(v)"
+        await _ask(connection, statement, key.decode(), value.decode())
+
+    async def read_balances(self) -> RawResult:
+        """Read all accounts in one statement."""
+
+        async def read(connection: Any) -> tuple[Any, ...]:
+            rows = await _ask(connection, f"SELECT id, balance FROM {self._bank} LIMIT %s", 2 * ACCOUNTS)
+            return ({str(account): int(balance) for account, balance in rows},)
+
+        return await self._run(read)
+
+    async def transfer(self, source: int, target: int, amount: int) -> RawResult:
+        """Move an amount, if the source has it. The new balances are calculated here, so that a lost update shows."""
+
+        async def write(connection: Any) -> None:
+            balances = {}
+            for account in sorted((source, target)):  # in one order for all clients, against deadlocks
+                rows = await _ask(connection, f"SELECT balance FROM {self._bank} WHERE id = %s FOR UPDATE", account)
+                balances[account] = rows[0][0] + (amount if account == target else -amount)
+            if balances[source] < 0:
+                raise _Declined
+            for account, balance in balances.items():
+                await _ask(connection, f"UPDATE {self._bank} SET balance = %s WHERE id = %s", balance, account)
+
+        return await self._run(write, commits=True)
+
+    def list_stores(self, _key: bytes) -> list[int]:
+        """Return no store: TiDB chooses which one it asks."""
+        return []
+
+    def find_former_leader(self, _key: bytes) -> int | None:
+        """Return None, for the same reason."""
+        return None
+
+    async def _run(self, work: _Work, deadline_s: float = DEADLINE_S, *, commits: bool = False) -> RawResult:
+        """Do one request, as a transaction if it `commits`."""
+        name, connection, is_committing = "", None, False
+        try:
+            async with asyncio.timeout(deadline_s):
+                server = self._random.choice(await self._list_running())
+                name = server.service
+                self.sent[name] += 1
+                connection = self._idle[name].pop() if self._idle[name] else await self._connect(server)
+                try:
+                    if commits:
+                        await _ask(connection, "BEGIN PESSIMISTIC")
+                    result = RawResult(Ending.DONE, name, await work(connection) or ())
+                except _Declined as declined:
+                    await _ask(connection, "ROLLBACK")
+                    result = RawResult(Ending.NOT_DONE, name, declined.args)
+                if is_committing := commits and result.ending is Ending.DONE:
+                    await _ask(connection, "COMMIT")
+            self._idle[name].append(connection)
+            connection = None
+            return result
+        except Exception as error:  # noqa: BLE001 - the library raises whatever its parser meets in garbage
+            is_conflict = isinstance(error, aiomysql.Error) and bool(error.args) and error.args[0] in CONFLICT_CODES
+            ending = Ending.UNKNOWN if is_committing and not is_conflict else Ending.NOT_DONE
+            reason = " ".join(map(str, error.args)) or "no answer in time"
+            return RawResult(ending, name, error=clean_line(f"{name}: {reason}" if name else reason, 200))
+        finally:
+            if connection is not None:
+                connection.close()
+
+    async def _list_running(self) -> list[ContainerFacts]:
+        containers = await self._lab.ask_once("endpoints", self._lab.list_reachable, LIST_PERIOD_S)
+        if running := [c for c in containers if c.role is Role.TIDB and c.running and not c.paused]:
+            return running
+        raise PlatformError("no TiDB runs")
+
+    async def _connect(self, server: ContainerFacts) -> Any:
+        self._login = self._login or await asyncio.to_thread(_read_login, self._settings)
+        number = find_bound_port(server.command, "-P") or Role.TIDB.traits.client_port
+        host, port = await self._lab.open_port(server, number)
+        return await aiomysql.connect(
+            host=host, port=port, autocommit=True, init_command="SET innodb_lock_wait_timeout = 1", **self._login
+        )
+
+    async def close(self) -> None:
+        """Close all connections."""
+        for connections in self._idle.values():
+            while connections:
+                connections.pop().close()
+
+
+async def _ask_one(connection: Any, statement: str) -> tuple[Any, ...]:
+    return (await _ask(connection, statement),)
+
+
+def _read_login(settings: SqlSettings) -> dict[str, str]:
+    try:
+        password = os.environ.get(PASSWORD_VARIABLE) or resolve_secret(settings.password)
+    except NoSecret as error:
+        raise PlatformError(f"sql.password: {error}") from error
+    return {"user": os.environ.get(USER_VARIABLE) or settings.user, "password": password}
