@@ -46,7 +46,7 @@ def _format_key(key: Key) -> str:
 
 FAULTS_INTRODUCTION = """# Faults
 
-A fault lasts 300 s and works on stores and PD members, unless its entry says otherwise. `chaos-console faults` shows
+A fault lasts 300 s and works on every server, unless its entry says otherwise. `chaos-console faults` shows
 which kinds work on your engine and kernel, and why the others do not. [Commands](commands.md#targets) explains targets.
 
 The preview (`inject --dry-run`) says when a value will have no effect, and offers a better one. That is an estimate,
@@ -85,8 +85,8 @@ def _get_family_order(spec: Fault) -> int:
 def _format_fault(spec: Fault) -> Iterator[str]:
     yield f"### `{spec.kind}`"
     yield ""
-    targets = " or ".join(t.value for t in spec.targets)
-    own_target = "" if targets == "store or pd" else f" Target: {targets}."
+    targets = " or ".join(spec.target_words)
+    own_target = "" if targets == "store or pd or other server" else f" Target: {targets}."
     own_duration = "" if spec.default_duration_s == 300 else f" Duration: {spec.default_duration_s:g} s."
     yield f"{spec.help} Signs: {spec.signature}.{own_target}{own_duration}".strip()
     yield ""

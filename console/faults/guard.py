@@ -107,7 +107,7 @@ def _check_target_role(s: Situation) -> str | None:
     roles = s.fault.targets
     wrong = [t for t in s.targets if t.role not in roles]
     if wrong:
-        fits = " or ".join(k.value for k in s.fault.targets)
+        fits = " or ".join(s.fault.target_words)
         return f"{s.fault.kind} works on a {fits}; {wrong[0].service} is a {wrong[0].role.value}"
     if stranger := next((t for t in s.targets if t.running and is_stranger(s.cluster, t.service)), None):
         return f"PD does not list {stranger.service}, so it is no member of this cluster"

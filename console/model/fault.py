@@ -8,7 +8,7 @@ from enum import Enum, StrEnum
 from typing import Any
 
 from .cluster import EMPTY_MAPPING
-from .component import Role
+from .component import PLAIN_ROLES, Role
 from .vocabulary import SAME_AS, FaultWord
 
 # Every word that a diagnosis may use for a fault (docs/flight-record.md).
@@ -51,6 +51,11 @@ class Fault:
     one_by_one: bool = False  # the targets are taken in turn, so the quorum has to survive the loss of one at a time
     momentary: bool = False  # the fault ends with the call, so there is nothing to revert
     mechanism: str = ""
+
+    @property
+    def target_words(self) -> list[str]:
+        """The roles of its targets; the servers that most clusters lack are one word."""
+        return list(dict.fromkeys("other server" if role in PLAIN_ROLES else role.value for role in self.targets))
 
     @property
     def summary(self) -> str:

@@ -156,7 +156,7 @@ def _parse_injection(words: Sequence[str], view: View) -> Command | Problem:
     valid_targets = list_targets(view, fault)
     if target not in valid_targets and not is_open_selector(target):
         if target in list_targets(view):
-            return Problem(f"{kind} does not work on {target}; it works on {', '.join(t.value for t in fault.targets)}")
+            return Problem(f"{kind} does not work on {target}; it works on {', '.join(fault.target_words)}")
         return Problem(f"no target {target}{_suggest_correction(target, valid_targets)}")
     units = {**{p.name: p.unit for p in fault.params}, "duration": "s"}
     params: dict[str, float] = {}

@@ -8,6 +8,7 @@ from itertools import groupby
 from textual import events
 
 from console.model.component import (
+    PLAIN_ROLES,
     Role,
     natural_sort_key,
 )
@@ -43,7 +44,9 @@ def list_targets(view: View, fault: Fault | None = None) -> list[str]:
     """Return the services and roles on which a kind can be injected, or all of them."""
     services = {*view.cluster.stores, *view.cluster.members}
     services |= {n for n, c in view.cluster.containers.items() if c.role is not Role.OTHER}
-    names = [*sorted(services, key=natural_sort_key), *ROLES_BY_SELECTOR]
+    absent = set(PLAIN_ROLES) - {c.role for c in view.cluster.containers.values()}
+    selectors = (name for name, roles in ROLES_BY_SELECTOR.items() if not absent.issuperset(roles))
+    names = [*sorted(services, key=natural_sort_key), *selectors]
     changes_pd = fault is not None and fault.targets == (Role.PD,)
     whole_pd = [WHOLE_PD] if changes_pd and WHOLE_PD not in services else []
     return [*whole_pd, *(n for n in names if fault is None or can_inject(view, fault, n))]

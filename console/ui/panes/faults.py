@@ -196,7 +196,7 @@ class Faults(Pane):
 def describe_kind(entry: FaultEntry, columns: int) -> list[Line]:
     """Return the lines that describe a kind: its signs for an observer, its targets and its parameters."""
     fault = entry.fault
-    fits = ", ".join(t.value for t in fault.targets)
+    fits = ", ".join(fault.target_words)
     labelled = [
         ("expected signs", fault.signature),
         ("about", fault.help),
