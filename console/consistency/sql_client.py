@@ -30,11 +30,13 @@ from console.tikv.raw_client import DEADLINE_S, RawResult
 
 from .keys import RETRY_S
 
-SCHEMA_DEADLINE_S = 30.0
+LOGIN_DEADLINE_S = 10.0
+SCHEMA_DEADLINE_S = 90.0  # after the death of a TiDB, changes of the schema wait until its lease of a minute has ended
 LIST_PERIOD_S = 1.0  # between two looks at the platform's TiDBs
 USER_VARIABLE, PASSWORD_VARIABLE = "CHAOS_CONSOLE_SQL_USER", "CHAOS_CONSOLE_SQL_PASSWORD"
 # TiDB's "Error Codes": deadlock, a changed row of SELECT FOR UPDATE, a commit that is safe to retry, write conflict.
 CONFLICT_CODES = (1213, 8002, 8022, 9007)
+NO_DATABASE_CODE = 1008
 _STALE_CLAUSE = "AS OF TIMESTAMP NOW(3) - INTERVAL 1 SECOND"
 _Work = Callable[[Any], Awaitable[tuple[Any, ...] | None]]
 
@@ -65,7 +67,7 @@ class SqlClient:
 
     async def check_reach(self) -> None:
         """Raise PlatformError unless a TiDB lets the user in."""
-        if error := (await self._run(lambda connection: _ask_one(connection, "SELECT 1"), SCHEMA_DEADLINE_S)).error:
+        if error := (await self._run(lambda connection: _ask_one(connection, "SELECT 1"), LOGIN_DEADLINE_S)).error:
             remedy = (
                 "see [sql] in the settings"
                 if "denied" in error or "password" in error
@@ -94,13 +96,15 @@ class SqlClient:
         """Drop the database. Returns why it may remain, or an empty text."""
         deadline = read_loop_time() + timeout_s
         while self._may_exist and (error := await self._change_schema(f"DROP DATABASE IF EXISTS {self._database}")):
+            if f": {NO_DATABASE_CODE} " in error:  # an earlier DROP, whose answer was lost, came first
+                break
             if read_loop_time() > deadline or "denied" in error:
                 return error
             await asyncio.sleep(RETRY_S)
         return ""
 
     async def _change_schema(self, statement: str) -> str:
-        return (await self._run(lambda connection: _ask_one(connection, statement), SCHEMA_DEADLINE_S)).error
+        return (await self._run(partial(_ask_one, statement=statement), SCHEMA_DEADLINE_S)).error
 
     async def list_regions(self) -> list[int]:
         """Return the ids of the tables' regions in the order of their keys, as far as TiDB tells them."""

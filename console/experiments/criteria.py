@@ -262,6 +262,11 @@ CRITERION_METRICS: Mapping[str, CriterionMetric] = {
     "short_regions": CriterionMetric(
         "", "regions with fewer replicas than PD's rules ask for, at the end", lambda m: m.effects.short_regions
     ),
+    "lost_replicas": CriterionMetric(
+        "",
+        "replicas that PD still counts on lost stores, at the end of the fault",
+        lambda m: m.effects.lost_replicas[1] if m.effects.lost_replicas else None,
+    ),
     "logged_secrets": CriterionMetric(
         "", "lines of the client's log with something like a secret", lambda m: m.effects.secret_lines
     ),

@@ -26,6 +26,7 @@ _ADVICE_BY_METRIC = {
     "stores": "one more store than replicas leaves room for a repair",
     "spare_stores": "one more store than replicas leaves room for a repair",
     "short_regions": "look for replicas that did not come back: `pd-ctl region check miss-peer`, and `down-peer`",
+    "lost_replicas": "PD moves 15 replicas a minute to a store: raise `store limit`, or let the fault last longer",
     "logged_secrets": "keep credentials out of the client's log, and replace those that it has shown",
     "cpu": "add a store or cores: the remaining stores have to carry the load of a lost one",
     "moving": "let PD move data faster: raise `store limit`, if the clients can bear it",

@@ -75,6 +75,7 @@ class EffectWatch:
             secret_lines=load.secret_lines - self._before.workload.secret_lines if is_log_read else None,
             # A region can be in both of PD's lists.
             short_regions=max((counts[check] for check in ("miss-peer", "down-peer") if check in counts), default=None),
+            lost_replicas=_count_lost_replicas(self._before, self._under_fault),
         )
 
 
@@ -95,6 +96,14 @@ def _compare_stores(before: Cluster, under_fault: Cluster) -> tuple[StoreEffect,
             )
         )
     return tuple(effects)
+
+
+def _count_lost_replicas(before: Cluster, under_fault: Cluster) -> tuple[int, int] | None:
+    lost = {h.name for h in judge_components(under_fault, Role.STORE) if h.condition is Condition.LOST}
+    first, last = (
+        [s.pd.regions or 0 for s in each.stores.values() if s.name in lost and s.pd] for each in (before, under_fault)
+    )
+    return (sum(first), sum(last)) if lost and len(last) == len(lost) else None
 
 
 def _measure_use(store: Store | None) -> StoreUse:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -14,6 +14,7 @@ from console.storage.leases import read_boot_clock
 
 from .kind import FaultKind, NoEffect, TargetGone, Undo
 from .lab import Lab, read_loop_time
+from .pd.down_time import shorten_down_time
 from .registry import Registry
 
 APPLY_TIMEOUT_S = 80.0  # docker stop may wait for its whole grace period
@@ -83,9 +84,7 @@ class Applier:
         """
         injection = replace(injection, called=self._clock())
         self._registry.put(injection)
-        call = asyncio.create_task(
-            _run_with_timeout(kind.apply(self._lab.at_host(injection.host), dict(injection.undo)))
-        )
+        call = asyncio.create_task(_apply_in_time(kind, self._lab.at_host(injection.host), dict(injection.undo)))
         self._registry.calls[injection.id] = call
         await asyncio.wait({call})
         if has_answered(call) and not call.cancelled():
@@ -118,6 +117,7 @@ def has_answered(call: asyncio.Task[None]) -> bool:
     return not isinstance(error, TimeoutError) and not (isinstance(error, PlatformError) and error.away)
 
 
-async def _run_with_timeout(work: Awaitable[None]) -> None:
+async def _apply_in_time(kind: FaultKind[Any], lab: Lab, undo: Undo) -> None:
     async with asyncio.timeout(APPLY_TIMEOUT_S):
-        await work
+        await shorten_down_time(lab, undo)
+        await kind.apply(lab, undo)

@@ -31,7 +31,10 @@ _ALL_FAULTS = (
         signature="leaders leave first, then exit code 0 or 143; clients notice little or nothing",
         help="The process shuts down in order; it is started again on revert.",
         targets=_ANY_SERVER,
-        params=(Param("grace", STOP_GRACE_S, 0, 60, "s", "time until SIGKILL"),),
+        params=(
+            Param("grace", STOP_GRACE_S, 0, 60, "s", "time until SIGKILL"),
+            Param("down_time", 0, 0, 600, "s", "until PD repairs a store's replicas; 0: as configured"),
+        ),
     ),
     Fault(
         kind=FaultWord.PAUSE,

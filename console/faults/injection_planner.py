@@ -24,6 +24,7 @@ from .fault_catalogue import FAULTS
 from .guard import Situation
 from .kind import FaultKind, Order, Undo
 from .lab_control import LabControl
+from .pd.down_time import DOWN_TIME, describe_down_time, plan_down_time
 from .pd.slow_store_eviction import WARNING, plan_release
 from .platform import get_platform
 from .replica_shortage import ReplicaShortage
@@ -58,10 +59,13 @@ class InjectionPlanner:
         if refused is None:
             order = _build_order("preview", situation)
             try:
-                undos = [await kind.plan(self._lab.at_host(t.host), t, order) for t in situation.targets]
+                settings = await self._plan_settings(situation)
+                undos = [await kind.plan(self._lab.at_host(t.host), t, order) | settings for t in situation.targets]
             except PlatformError as error:
                 refused = Refusal("NOT_HERE", str(error))
-        reverts = dict.fromkeys(kind.describe_revert(u) for u in undos)  # many targets may share one sentence
+        reverts = dict.fromkeys(
+            s for u in undos for s in (kind.describe_revert(u), *describe_down_time(u))
+        )  # once each
         far_side = ", ".join(c.service for c in situation.far_side)
         return Preview(
             kind=request.kind,
@@ -113,9 +117,13 @@ class InjectionPlanner:
         if refusal is not None:
             return refusal
         try:
-            return [await self._plan_injection(kind, situation, target) for target in situation.targets]
+            settings = await self._plan_settings(situation)
+            return [await self._plan_injection(kind, situation, target, settings) for target in situation.targets]
         except PlatformError as error:
             return Refusal("NOT_HERE", str(error))
+
+    async def _plan_settings(self, situation: Situation) -> Undo:
+        return await plan_down_time(self._lab, situation.targets, situation.params.get(DOWN_TIME, 0), situation.live)
 
     def _refuse_unknown_kind(self, kind: str) -> Refusal:
         if kind in FAULTS:
@@ -187,9 +195,11 @@ class InjectionPlanner:
         region = parse_region(selector)
         return None if region is None else await self._lab.find_region_stores(region)
 
-    async def _plan_injection(self, kind: FaultKind[Any], situation: Situation, target: ContainerFacts) -> Injection:
+    async def _plan_injection(
+        self, kind: FaultKind[Any], situation: Situation, target: ContainerFacts, settings: Undo
+    ) -> Injection:
         order = _build_order(self._lab.create_id(), situation)
-        undo = await kind.plan(self._lab.at_host(target.host), target, order)
+        undo = await kind.plan(self._lab.at_host(target.host), target, order) | settings
         if kind.slows_store and target.role is not Role.PD:
             undo = {**undo, **await plan_release(self._lab)}
         wall, lifetime_s = self._lab.read_wall(), _choose_lifetime_s(situation)

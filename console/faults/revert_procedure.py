@@ -19,6 +19,7 @@ from console.storage.leases import read_boot_clock, read_boot_id
 
 from .kind import Check, FaultKind, NotConfirmed, TargetGone, Undo
 from .lab import Lab, read_loop_time
+from .pd.down_time import DOWN_TIME, restore_down_time, verify_down_time
 from .pd.slow_store_eviction import describe_eviction, release_store
 from .platform import get_platform
 
@@ -234,7 +235,7 @@ async def is_container_removed(lab: Lab, injection: Injection, *, with_data: boo
     """Return whether the injection's container was removed, so that nothing is left of the fault and no call can reach
     it. `with_data`: the volumes were removed too, and with them what PD had stored."""
     kind, container = get_platform(lab).kinds.get(injection.kind), str(injection.undo.get("container", ""))
-    if kind is None or (kind.outlives_container and not with_data) or not container:
+    if kind is None or ((kind.outlives_container or DOWN_TIME in injection.undo) and not with_data) or not container:
         return False
     try:
         return await lab.at_host(injection.host).inspect_container(container) is None
@@ -263,7 +264,10 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any], undo: Undo, pace: RevertPace
     while refused < MAX_ATTEMPTS and (left := deadline - read_loop_time()) > 0:
         try:
             async with asyncio.timeout(left):
-                await kind.revert(lab, undo)
+                try:
+                    await kind.revert(lab, undo)
+                finally:  # also if the target is gone
+                    await restore_down_time(lab, undo)
             return None
         except PlatformError as error:
             last = error
@@ -284,7 +288,9 @@ async def _verify_until_stable(lab: Lab, kind: FaultKind[Any], undo: Undo, pace:
     well_since: float | None = None
     checks: list[Check] = [Check(False, "nothing could be read back")]
     while True:
-        checks = await _read_checks(kind.verify(lab, undo), pace)
+        checks = await _read_checks(kind.verify(lab, undo), pace) + await _read_checks(
+            verify_down_time(lab, undo), pace
+        )
         now = read_loop_time()
         if all(c.ok for c in checks):
             well_since = well_since if well_since is not None else now

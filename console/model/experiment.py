@@ -58,12 +58,14 @@ class StoreEffect(NamedTuple):
 
 class RunEffects(NamedTuple):
     """`secret_lines`: lines of the client's log that held a secret, None if no such log was read; `short_regions`:
-    regions that lack a replica at the end of the run, None if PD did not say."""
+    regions that lack a replica at the end of the run, None if PD did not say; `lost_replicas`: those on the
+    stores that are lost at the end of the fault, right before it and at its end."""
 
     stores: tuple[StoreEffect, ...] = ()
     connections: tuple[ConnectionErrors, ...] = ()
     secret_lines: int | None = None
     short_regions: int | None = None
+    lost_replicas: tuple[int, int] | None = None
 
 
 EXPERIMENT_TYPES = ("Infrastructure", "Schedule", "Data")

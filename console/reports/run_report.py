@@ -49,6 +49,7 @@ def build_stores_section(run: Run) -> list[str]:
         "",
         *([f"- Not listed: {pluralize(len(stores) - MAX_ROWS, 'less busy store')}"] if len(stores) > MAX_ROWS else []),
         f"- Could take lost replicas: {names or 'no store; each is unwell or holds every region already'}",
+        *([f"- Replicas on lost stores: {lost[0]} → {lost[1]}"] if (lost := run.effects.lost_replicas) else []),
         f"- Regions that lack a replica at the end of the run: {'not measured' if short is None else short}",
         "",
     ]

@@ -20,7 +20,7 @@ _ADVERTISING_FLAGS = ("--advertise-addr", "--advertise-client-urls", "--advertis
 _BINDING_FLAGS = ("--addr", "-A", "--client-urls", "--status-addr")
 _ANY_HOST = ("0.0.0.0", "::", "")  # noqa: S104 - the host of a process that listens on all interfaces
 _VARIABLE_PATTERN = re.compile(r"\$\{?([A-Za-z_][A-Za-z0-9_]*)\}?")
-_TOOL_COMMANDS = ("cli", "redo", "dttool", "version")  # `cdc` and `tiflash` are servers only with `server`
+_TOOL_COMMANDS = ("cli", "redo", "dttool", "version")  # of `cdc` and `tiflash`, which are also names of folders
 MAX_WORDS = 400
 MAX_VARIABLE_LENGTH = 500  # characters of an inserted value; a script may use it thousands of times
 
@@ -51,6 +51,8 @@ def find_program_role(image: str, command: Sequence[str]) -> Role:
         if role in (Role.TICDC, Role.TIFLASH) and "server" not in following:
             if following and following[0] in _TOOL_COMMANDS:
                 return Role.OTHER
+            if number == 0:
+                return role
         elif role is not None:
             return Role.OTHER if _is_microservice(following) else role
     named = _IMAGE_PATTERN.search(image)

@@ -59,7 +59,7 @@ async def test_it_runs_to_its_stated_result(
     """Confirmed, reverted, with every mandatory gate; canary records went through the store protocol."""
     relax_deadlines(monkeypatch.setattr)
     run = await _run_experiment(name, shipped, tmp_path)
-    if run.refused == "UNAVAILABLE":
+    if run.refused == "UNAVAILABLE" or "needs a spare store" in run.why:
         pytest.skip(run.why)
     if run.experiment.stale_reads:
         assert run.why.startswith("consistency was violated")

@@ -65,6 +65,9 @@ async def test_it_runs_to_its_stated_result(name: str, tmp_path: Path, monkeypat
             )
             assert smaller.status is Status.CONFIRMED, smaller.why
         run = await run_experiment(session, e, tmp_path, db, lambda what, said: None)
+        if name == "domain-replica-repair":  # tests/faults/test_down_time.py has a fourth store
+            assert "needs a spare store" in run.why
+            return
         if e.stale_reads:
             assert run.why.startswith("consistency was violated")
             return

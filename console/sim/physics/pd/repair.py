@@ -43,10 +43,9 @@ class ReplicaRepair:
         now = self.kernel.now
         bad = []
         for meta in self.stores.metas.values():
-            lost = meta.unreachable_since is not None and now - meta.unreachable_since >= 600
             down = (
                 self.stores.get_state_name(meta) == "Down"
-                and lost
+                and any(meta.id in self.stores.find_down_peers(r) for r in self.raft.regions.values())
                 and self.config.is_enabled("enable-remove-down-replica", now)
             )
             leaving = meta.state is StoreState.OFFLINE and self.config.is_enabled("enable-replace-offline-replica", now)

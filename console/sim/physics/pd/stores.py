@@ -12,7 +12,7 @@ from console.sim.physics.store.raft import Raft
 from console.sim.physics.store.region import Region
 from console.sim.physics.store.store import StoreNode
 
-from .config import PdConfig
+from .config import ConfigError, PdConfig, parse_go_duration
 
 SLOW_STORE_SCHEDULER = "evict-slow-store-scheduler"
 HEALTHY_SCORE, HIGH_SCORE, EVICTED_SCORE = 1, 80, 100
@@ -214,12 +214,19 @@ class PdStores:
 
     def find_down_peers(self, region: Region) -> dict[int, int]:
         """Return store id -> seconds without contact, as the region's leader reports them after ten minutes."""
-        down = {}
+        down, after_s = {}, self._read_down_peer_s(region.reported)
         for store in region.peers:
             since = self.metas[store].unreachable_since if store in self.metas else None
-            if since is not None and store != region.reported and self.kernel.now - since >= DOWN_PEER_S:
+            if since is not None and store != region.reported and self.kernel.now - since >= after_s:
                 down[store] = int(self.kernel.now - since)
         return down
+
+    def _read_down_peer_s(self, leader: int) -> float:
+        changes = getattr(self.raft.stores.get(leader), "config", {})
+        try:
+            return parse_go_duration(str(changes["raftstore.max-peer-down-duration"]))
+        except (KeyError, ConfigError):
+            return DOWN_PEER_S
 
     def find_regions(self, kind: str) -> list[Region] | None:
         """List the regions of `/regions/check/<kind>`; return None for a kind that PD does not know."""

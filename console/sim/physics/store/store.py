@@ -65,6 +65,7 @@ class StoreNode:
         self.joined = False
         self.stopping = False
         self.grpc_paused = False
+        self.config: dict[str, object] = {}  # changes by its status port
         self.started_wall = 0
         self.disk = Disk(kernel.spec.store_disk)
         self.slow_score = SlowScore(kernel, self.disk, self.send_heartbeat_now)

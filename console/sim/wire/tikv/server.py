@@ -29,7 +29,6 @@ class StatusPort:
         self.clock = clock
         self.node = node
         self.chance = world.kernel.chance("wire")
-        self.config: dict[str, Any] = {}
         self._date: tuple[float | None, float] = (None, 0.0)  # the start of the process, and the last date that it sent
 
     async def handle(self, door: PortListener, request: web.BaseRequest) -> web.StreamResponse:
@@ -98,7 +97,7 @@ class StatusPort:
             return answer_text(500, "failed to decode, error: expected value at line 1 column 1")
         if not isinstance(changes, dict):
             return answer_text(500, "failed to decode, error: invalid type, expected a map")
-        self.config.update({str(k): v for k, v in changes.items()})
+        self.node.config.update({str(k): v for k, v in changes.items()})
         return WireAnswer(200, b"", "text/plain; charset=utf-8")
 
     def _build_config(self) -> dict[str, Any]:
@@ -122,12 +121,13 @@ class StatusPort:
                 "pd-heartbeat-tick-interval": "1m",
                 "pd-store-heartbeat-tick-interval": "10s",
                 "max-peer-down-duration": "10m",
+                "peer-stale-state-check-interval": "5m",
                 "hibernate-regions": True,
                 "capacity": f"{self.node.disk.capacity >> 30}GiB",
             },
             "coprocessor": {"region-split-size": "256MiB"},
         }
-        for key, value in self.config.items():
+        for key, value in self.node.config.items():
             section, _, name = key.partition(".")
             if name and isinstance(view.get(section), dict):
                 view[section][name] = value

@@ -1,0 +1,56 @@
+title: "PD repairs the replicas of a lost store"
+description: >-
+  A store stops for five minutes. PD and the other stores take it for down after 40 seconds instead of 30 minutes, for this run
+  only. It needs a fourth store. PD moves 15 replicas a minute to a store, so the store should hold no more than about 40.
+tags: [tikv, domain, scheduling]
+contributions: {availability: high, reliability: medium}
+configuration: {}
+steady-state-hypothesis:
+  title: The cluster serves within its limits
+  probes:
+    - type: probe
+      name: every-region-has-a-leader
+      tolerance: {type: range, range: [100, 100]}
+      provider: {type: python, module: console.experiments.chaostoolkit.probes, func: coverage_percent}
+    - type: probe
+      name: latency-within-limits
+      tolerance: {type: range, range: [0, 200]}
+      provider: {type: python, module: console.experiments.chaostoolkit.probes, func: latency_ms}
+    - type: probe
+      name: errors-within-limits
+      tolerance: {type: range, range: [0, 0.1]}
+      provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
+method:
+  - type: action
+    name: stop-a-store
+    provider:
+      type: python
+      module: console.experiments.chaostoolkit.actions
+      func: inject
+      arguments: {kind: stop, target: store-with-most-leaders, duration: 300, params: {down_time: 40}}
+rollbacks:
+  - type: action
+    name: put-everything-back
+    provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
+runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
+extensions:
+  - name: chaos-console
+    version: 1
+    experiment_type: Infrastructure
+    scope: recovery-time
+    target_component: store-with-most-leaders
+    hypothesis: >-
+      When a store stays away until PD calls it Down, the system should place all of its replicas on other stores, and go on serving.
+    environment: test
+    blast_radius: {max_targets: 1}
+    duration: 300
+    abort_if:
+      - "errors > 90% for 40 s"
+    rollback_plan:
+      - revert the injection and verify it
+      - wait for steady state
+    success_criteria:
+      - "lost_replicas = 0"
+      - "coverage_late >= 90%"
+      - "throughput >= 50%"
+      - "recovery < 120 s"

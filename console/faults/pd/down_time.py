@@ -1,0 +1,142 @@
+"""A shorter wait for the repair of replicas while a store is stopped: the parameter `down_time` of `stop`.
+
+PD replaces a replica when its store is Down, after `max-store-down-time` (30 min), and the region's leader reports the
+peer as down, after TiKV's `max-peer-down-duration` (10 min). So both are shortened. TiKV raises its limit to twice its
+`peer-stale-state-check-interval`, which therefore shrinks too (docs/facts/tikv.md 2.2).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from console.boundary.shapes import read_mapping
+from console.faults.kind import Check, Undo
+from console.faults.lab import Lab
+from console.model.component import Role
+from console.model.fault import Injection
+from console.model.platform import PlatformError
+from console.model.quantity import parse_quantity
+from console.model.text import pluralize
+from console.observe.container_facts import ContainerFacts
+
+from . import admin as pd_admin
+
+DOWN_TIME = "down_time"  # the parameter, and the key of the former values in the plan of the revert
+MIN_DOWN_S = 40  # half of it has to be two of TiKV's election timeouts
+PD_SETTING = "max-store-down-time"
+_SHARE_BY_STORE_SETTING = {"max-peer-down-duration": 1.0, "peer-stale-state-check-interval": 0.5}
+
+
+async def plan_down_time(
+    lab: Lab, targets: Sequence[ContainerFacts], seconds: float, live: Sequence[Injection]
+) -> Undo:
+    """Return the present values for the plan of the revert; nothing for 0 seconds. Raises PlatformError."""
+    if not seconds:
+        return {}
+    if seconds < MIN_DOWN_S or any(target.role is not Role.STORE for target in targets):
+        raise PlatformError(f"{DOWN_TIME} is for a store, and is 0 or at least {MIN_DOWN_S} s")
+    if other := next((i for i in live if DOWN_TIME in i.undo), None):
+        raise PlatformError(f"injection {other.id} has shortened the down time already")
+    replicas, leaving = await lab.read_replica_count(), {target.service for target in targets}
+    up = {row["component"] for row in await lab.list_stores() if row["state"] == "Up" and not row["engine"]}
+    staying = [c for c in await lab.list_reachable() if c.service in up - leaving and c.running and not c.paused]
+    if len(staying) < replicas:
+        raise PlatformError(
+            f"a repair needs a spare store: {pluralize(len(staying), 'store')} would stay for {replicas} replicas; "
+            f"start the cluster with {replicas + len(targets)} stores"
+        )
+    values = await asyncio.gather(*(_read_store(lab, store) for store in staying))
+    stores = {store.service: each for store, each in zip(staying, values, strict=True)}
+    return {DOWN_TIME: {"seconds": int(seconds), "pd": await _read_pd(lab), "stores": stores}}
+
+
+def describe_down_time(undo: Undo) -> list[str]:
+    """Return what the revert does about the settings, for the preview."""
+    if not (plan := undo.get(DOWN_TIME)):
+        return []
+    return [f"PD's {PD_SETTING} is {plan['pd']} again, and the other stores' max-peer-down-duration as before"]
+
+
+async def shorten_down_time(lab: Lab, undo: Undo) -> None:
+    """Set the short values, if the plan has any. Raises PlatformError."""
+    if plan := undo.get(DOWN_TIME):
+        short = {name: f"{int(share * plan['seconds'])}s" for name, share in _SHARE_BY_STORE_SETTING.items()}
+        await _write_all(lab, f"{plan['seconds']}s", dict.fromkeys(plan["stores"], short))
+
+
+async def restore_down_time(lab: Lab, undo: Undo) -> None:
+    """Set the former values, if the plan has any. Raises PlatformError."""
+    if plan := undo.get(DOWN_TIME):
+        await _write_all(lab, plan["pd"], plan["stores"])
+
+
+async def verify_down_time(lab: Lab, undo: Undo) -> list[Check]:
+    """Read back that the former values hold. Raises PlatformError."""
+    if not (plan := undo.get(DOWN_TIME)):
+        return []
+    now = await _read_pd(lab)
+    wrong = [
+        c.service
+        for c in await _list_running(lab, plan["stores"])
+        if await _read_store(lab, c) != plan["stores"][c.service]
+    ]
+    return [
+        Check(now == plan["pd"], f"PD's {PD_SETTING} is {now}", final=False),
+        Check(not wrong, f"{', '.join(wrong) or 'no store'} has a shortened max-peer-down-duration", final=False),
+    ]
+
+
+async def _write_all(lab: Lab, of_pd: str, by_store: Mapping[str, Mapping[str, str]]) -> None:
+    """Try every server, and raise the first failure afterwards."""
+
+    async def write_store(store: ContainerFacts) -> None:
+        values = {f"raftstore.{name}": value for name, value in by_store[store.service].items()}
+        await _ask_store(lab, store, "POST", "/config?persist=false", values)
+
+    async def write_stores() -> None:
+        _raise_first(
+            await asyncio.gather(*map(write_store, await _list_running(lab, by_store)), return_exceptions=True)
+        )
+
+    write_pd = pd_admin.ask(lab, "POST", "/config", {f"schedule.{PD_SETTING}": of_pd})
+    _raise_first(await asyncio.gather(write_pd, write_stores(), return_exceptions=True))
+
+
+def _raise_first(results: Sequence[object]) -> None:
+    for result in results:
+        if isinstance(result, BaseException):
+            raise result
+
+
+async def _list_running(lab: Lab, names: Mapping[str, object]) -> list[ContainerFacts]:
+    """A store that has ended has forgotten the values: they were never written to its file."""
+    return [c for c in await lab.list_reachable() if c.service in names and c.running]
+
+
+async def _read_pd(lab: Lab) -> str:
+    return _read_duration("PD", read_mapping(await pd_admin.ask(lab, "GET", "/config/schedule")), PD_SETTING)
+
+
+async def _read_store(lab: Lab, store: ContainerFacts) -> dict[str, str]:
+    section = read_mapping(read_mapping(await _ask_store(lab, store, "GET", "/config")).get("raftstore"))
+    return {name: _read_duration(store.service, section, name) for name in _SHARE_BY_STORE_SETTING}
+
+
+def _read_duration(owner: str, section: Mapping[str, Any], name: str) -> str:
+    text = str(section.get(name))[:40]
+    try:
+        parse_quantity(text, "s")
+    except ValueError as error:
+        raise PlatformError(f"{owner} does not tell its {name}, so that could not be restored") from error
+    return text
+
+
+async def _ask_store(lab: Lab, store: ContainerFacts, method: str, path: str, body: Any = None) -> Any:
+    if (url := lab.build_url(store, Role.STORE.health_port)) is None:
+        raise PlatformError(f"the status port of {store.service} cannot be reached from here; publish it")
+    answer = await lab.pd.ask_member(store.service, url, method, path, body, deadline_s=pd_admin.ORDER_TIMEOUT_S)
+    if not answer.ok:
+        raise PlatformError(f"{method} {path}: {answer.failure}", away=not answer.status)
+    return answer.body

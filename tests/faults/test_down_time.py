@@ -1,0 +1,80 @@
+"""`stop` with a shortened down time, and the experiment of the library that shows PD's repair by it."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
+from console.experiments.runs.experiment import run_experiment
+from console.faults.kind import TargetGone
+from console.faults.platform import get_platform
+from console.model.experiment import Status
+from console.model.fault import InjectionRequest, Outcome, Refusal
+from console.sim.physics.kernel.kernel import ClusterSpec
+from console.sim.physics.world import World
+from tests.experiments.test_running import load_experiment
+
+
+def read_settings(world: World) -> tuple[str, set[object]]:
+    of_stores = {value for store in world.stores.values() for value in store.config.values()}
+    return world.pd.config.parts["schedule"]["max-store-down-time"], of_stores
+
+
+@pytest.mark.parametrize(
+    ("stores", "target", "seconds", "reason"),
+    [
+        (
+            3,
+            "tikv1",
+            40,
+            "a repair needs a spare store: 2 stores would stay for 3 replicas; start the cluster with 4 stores",
+        ),
+        (4, "tikv1", 39, "down_time is for a store, and is 0 or at least 40 s"),
+        (4, "pd1", 40, "down_time is for a store, and is 0 or at least 40 s"),
+    ],
+)
+def test_it_is_refused_before_anything_changes(stores: int, target: str, seconds: int, reason: str) -> None:
+    async def play() -> None:
+        async with open_virtual_session(1, cluster=ClusterSpec(stores=stores)) as session:
+            await session.wait_until(lambda: session.now() > 3, 10)
+            refusal = await session.operations.inject(InjectionRequest("stop", target, {"down_time": seconds}))
+            assert refusal == Refusal("NOT_HERE", reason)
+            assert read_settings(get_world_lab(session).world) == ("30m0s", set())
+
+    run_in_virtual_time(play())
+
+
+@pytest.mark.parametrize("is_target_gone", [False, True])
+def test_the_former_values_return(monkeypatch: pytest.MonkeyPatch, is_target_gone: bool) -> None:
+    async def lose_target(*_: Any) -> None:
+        raise TargetGone("it was removed")
+
+    async def play() -> None:
+        async with open_virtual_session(1, cluster=ClusterSpec(stores=4)) as session:
+            lab = get_world_lab(session)
+            lab.world.pd.config.update_values({"schedule.max-store-down-time": "1h"})
+            await session.wait_until(lambda: session.now() > 3, 10)
+            done = await session.operations.inject(InjectionRequest("stop", "tikv1", {"down_time": 60}))
+            assert not isinstance(done, Refusal), done
+            assert read_settings(lab.world) == ("1m0s", {"60s", "30s"})
+            if is_target_gone:
+                monkeypatch.setattr(get_platform(lab).kinds["stop"], "revert", lose_target)
+            (revert,) = await session.operations.revert_injections([done[0].id], "the test")
+            assert revert.outcome is Outcome.COMPLETE
+            assert read_settings(lab.world) == ("1h0m0s", {"10m", "5m"})
+
+    run_in_virtual_time(play())
+
+
+def test_the_experiment_shows_the_repair(tmp_path: Path) -> None:
+    async def play() -> None:
+        async with open_virtual_session(1, cluster=ClusterSpec(stores=4, regions=8)) as session:
+            assert session.components.actor is not None
+            experiment, db = load_experiment("domain-replica-repair"), session.components.actor.db
+            run = await run_experiment(session, experiment, tmp_path, db, lambda what, said: None)
+        assert (run.status, run.effects.lost_replicas) == (Status.CONFIRMED, (6, 0)), run.why
+
+    run_in_virtual_time(play())
