@@ -1,7 +1,7 @@
 title: "PD repairs the replicas of a lost store"
 description: >-
   A store stops for five minutes. PD and the other stores take it for down after 40 seconds instead of 30 minutes, for this run
-  only. It needs a fourth store. PD moves 15 replicas a minute to a store, so the store should hold no more than about 40.
+  only. It needs a fourth store. Let it last longer if the store holds more than 100 replicas.
 tags: [tikv, domain, scheduling]
 contributions: {availability: high, reliability: medium}
 configuration: {}
