@@ -327,16 +327,17 @@ def _update_members(cluster: Cluster, urls: Mapping[str, str]) -> Cluster:
     """Join PD's list of members with the polled components and their containers."""
     containers = [c for c in cluster.containers.values() if c.role is Role.PD]
     names = {
-        name: name
-        if name in cluster.containers
-        else find_component_at(url, containers)
-        or find_component_at(name, containers)
+        name: find_component_at(url, containers)
+        or (name if name in cluster.containers else find_component_at(name, containers))
         or cluster.member_names.get(name, name)
         for name, url in urls.items()
     }
     added = {c: Member(c) for c in names.values() if c not in cluster.members}
     renamed = {n for n, c in names.items() if n != c and n in cluster.members and n not in cluster.probes}
-    listed = replace(cluster, member_names=names)
+    # A leader that was named before this list keeps its office under its new name.
+    is_first = not cluster.member_names and cluster.leader is not None
+    leader = names.get(cluster.leader or "", cluster.leader) if is_first else cluster.leader
+    listed = replace(cluster, member_names=names, leader=leader)
     members = {n: m for n, m in {**cluster.members, **added}.items() if n not in renamed and not is_stranger(listed, n)}
     strangers = cluster.members.keys() - members.keys()
     return replace(listed, members=members, probes={n: p for n, p in cluster.probes.items() if n not in strangers})

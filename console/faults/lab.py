@@ -308,7 +308,7 @@ class Lab(ABC):
         for row in (r for r in rows or () if isinstance(r, dict) and r.get("name")):
             name, urls = str(row["name"]), row.get("client_urls") or [""]
             same = next((b.service for b in members if b.service == name), None)
-            names[same or find_component_at(str(urls[0]), members) or find_component_at(name, members) or name] = name
+            names[find_component_at(str(urls[0]), members) or same or find_component_at(name, members) or name] = name
         return names
 
     async def find_store_id(self, component: str) -> int:

@@ -164,3 +164,11 @@ def test_a_network_event_finds_its_container(actor: dict[str, Any]) -> None:
     listed.data[0]["id"] = "c" * 64
     event = Observation(1, DOCKER, "event", {"Type": "network", "Action": "disconnect", "Actor": actor})
     assert fold_all([listed, event]).containers["tikv0"].networks == ()
+
+
+def test_a_leader_that_is_named_before_the_list_of_members_has_not_changed() -> None:
+    boxes = [(f"pd{n}", "pd", [f"10.0.0.{n}:2379"]) for n in range(2)]
+    names = {"pd1": "http://10.0.0.0:2379", "pd-b": "http://10.0.0.1:2379"}  # the address counts, not the name
+    named = Observation(1, "pd0", "leader", {"status": 200, "body": {"name": "pd-b"}})
+    cluster = fold_all([observe_containers(0, *boxes), named, observe_members(2, names, "pd-b")])
+    assert (cluster.leader, cluster.leader_changed, cluster.member_names["pd1"]) == ("pd1", None, "pd0")
