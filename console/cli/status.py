@@ -217,14 +217,14 @@ def _describe_health(health: ComponentHealth) -> dict[str, str]:
 def _print_status(view: View) -> None:
     data = to_data(view)
     click.echo(f"{data['project']}  {data['mode']}  {data['level']}  PD leader {data['pd']['leader'] or 'unknown'}")
-    members = data["pd"]["members"]
+    members, noun = data["pd"]["members"], view.cluster.traits.noun
     several = any(c.host for c in view.cluster.containers.values())
     _print_components(
         [
             (n, _format_place(m), _format_container(m), m["answers"] or "-", m["term"] or "-", _format_health(m))
             for n, m in members.items()
         ],
-        ("pd", "host", "container", "answers", "term", "health"),
+        ("pd", "host", noun, "answers", "term", "health"),
         several,
     )
     click.echo()
@@ -244,7 +244,7 @@ def _print_status(view: View) -> None:
             )
             for n, s in data["stores"].items()
         ],
-        ("store", "host", "id", "container", "probe", "pd", "heartbeat", "leaders", "regions", "health"),
+        ("store", "host", "id", noun, "probe", "pd", "heartbeat", "leaders", "regions", "health"),
         several,
     )
     if servers := data.get("servers"):
@@ -254,7 +254,7 @@ def _print_status(view: View) -> None:
                 (n, _format_place(s), s["role"], _format_container(s), s["probe"], _format_health(s))
                 for n, s in servers.items()
             ],
-            ("server", "host", "role", "container", "probe", "health"),
+            ("server", "host", "role", noun, "probe", "health"),
             several,
         )
     for incident in list_open(view.incidents):

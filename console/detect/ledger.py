@@ -53,7 +53,7 @@ class Ledger:
     def __init__(self) -> None:
         self.active: dict[FindingKey, Finding] = {}
         self.noise = Noise(Cluster(), ())
-        self._t = 0.0
+        self._t, self._noun = 0.0, "container"
         self._updated_at: dict[FindingKey, float] = {}
         self._highest: dict[FindingKey, float] = {}
         self._changed: list[Finding] = []
@@ -61,6 +61,7 @@ class Ledger:
     def begin_tick(self, cluster: Cluster) -> None:
         """Judge the noise of this moment, before the detectors run."""
         self._t, self.noise = cluster.t, Noise(cluster, self.active.values(), self.noise)
+        self._noun = cluster.traits.noun
 
     def report(
         self,
@@ -132,5 +133,7 @@ class Ledger:
         self._note_change(replace(finding, cleared=t, value=self._highest.pop(finding.key, finding.value)))
 
     def _note_change(self, finding: Finding) -> Finding:
-        self._changed.append(replace(finding, text=describe_finding(finding, is_past=not finding.active)))
+        self._changed.append(
+            replace(finding, text=describe_finding(finding, is_past=not finding.active, noun=self._noun))
+        )
         return self._changed[-1]

@@ -285,10 +285,10 @@ def format_figure(value: float | None) -> str:
     return "" if value is None else f"{value:,.0f}" if abs(value) >= 10 else f"{value:.2g}"
 
 
-def describe_finding(finding: Finding, *, is_past: bool, by_pronoun: bool = False) -> str:
+def describe_finding(finding: Finding, *, is_past: bool, by_pronoun: bool = False, noun: str = "container") -> str:
     """Return what a finding shows, as a clause. `by_pronoun`: its component has just been named."""
     name = finding.component
-    it, its, container = ("it", "its", "its container") if by_pronoun else (f"{name}", f"{name}'s", f"container {name}")
+    it, its, container = ("it", "its", f"its {noun}") if by_pronoun else (f"{name}", f"{name}'s", f"{noun} {name}")
     figures = {"value": format_figure(finding.value), "usual": format_figure(finding.usual)}
     template = _TENSES_PATTERN.sub(r"\2" if is_past else r"\1", SYMPTOMS[finding.symptom].words)
     return template.format(it=it, its=its, container=container, other=finding.other, **figures)

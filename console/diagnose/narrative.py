@@ -102,7 +102,7 @@ def diagnose(
         headline = "Most likely " + (headline if signature.during.startswith(("{", "PD")) else _lower_first(headline))
     sentences = (
         headline,
-        *_tell_reasons(best, names, incident),
+        *_tell_reasons(best, names, incident, cluster.traits.noun),
         "" if fault == FaultWord.INCONSISTENCY else _tell_clients(incident, cluster),  # their speed says nothing of it
         *_tell_response(best, names, incident, cluster),
         _tell_rivals(best, rivals if fault == best.fault else hypotheses),
@@ -169,7 +169,7 @@ def _lower_first(text: str) -> str:
     return text[:1].lower() + text[1:]
 
 
-def _tell_reasons(best: Hypothesis, names: list[str], incident: Incident) -> Iterator[str]:
+def _tell_reasons(best: Hypothesis, names: list[str], incident: Incident, noun: str) -> Iterator[str]:
     """Yield how we know: the strongest findings, one of each witness; of several components one each."""
     signature = load_signatures()[best.fault]
     for name in names[:MAX_NAMED]:
@@ -184,13 +184,15 @@ def _tell_reasons(best: Hypothesis, names: list[str], incident: Incident) -> Ite
         for finding in findings:
             strongest.setdefault(finding.symptom if finding.fault else SYMPTOMS[finding.symptom].witness, finding)
         for finding in list(strongest.values())[: MAX_REASONS if len(names) == 1 else 1]:
-            yield _tell_finding(finding, incident, is_named=names == [finding.component] and "{c}" in signature.during)
+            yield _tell_finding(
+                finding, incident, noun, is_named=names == [finding.component] and "{c}" in signature.during
+            )
 
 
-def _tell_finding(finding: Finding, incident: Incident, *, is_named: bool) -> str:
+def _tell_finding(finding: Finding, incident: Incident, noun: str, *, is_named: bool) -> str:
     is_counted = finding.times > 1 and finding.symptom in (Symptom.EXITED, Symptom.SILENT, Symptom.UNREACHABLE)
     is_past = is_counted or not finding.active or incident.cause_ended is not None
-    text = describe_finding(finding, is_past=is_past, by_pronoun=is_named)
+    text = describe_finding(finding, is_past=is_past, by_pronoun=is_named, noun=noun)
     starts_with_name = text.startswith(tuple(filter(None, (finding.component, finding.other))))
     count = f" That happened {finding.times} times." if is_counted else ""
     return f"{text if starts_with_name else text[:1].upper() + text[1:]}.{count}"

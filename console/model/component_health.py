@@ -146,7 +146,7 @@ def _judge_container(cluster: Cluster, name: str) -> tuple[Condition, str] | Non
         return Condition.LOST, f"it {container.reason}"
     if container is None or container.state not in _DOWN_STATES:
         return None
-    return Condition.LOST, f"its container is {container.state}"
+    return Condition.LOST, f"its {cluster.traits.noun} is {container.state}"
 
 
 def _judge_by_heartbeats(store: PdStore | None) -> tuple[Condition, str] | None:

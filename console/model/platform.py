@@ -48,6 +48,7 @@ class Traits:
     """
 
     title: str  # of its vantage point on a screen
+    noun: str = "container"  # that which runs a component
     source: str = PLATFORM  # the name of its source in a flight record
     is_proxied: bool = False  # every request to a component passes one server
     shows_networks: bool = False  # a component that is cut off loses its network there

@@ -65,9 +65,13 @@ async def open_session(options: Options) -> Session:
     )
     try:
         lab = await platform.find_lab(wanted)
-    except NoCluster as error:
+    except OpenError as error:
+        if wanted.address or wanted.project:
+            raise
         nearby = [await asyncio.to_thread(load_traits(name).describe_nearby) for name in list_platform_names()]
         why = "; ".join(filter(None, (*nearby, str(error))))
+        if not isinstance(error, NoCluster):
+            raise OpenError(why, error.code) from error
         if not options.simulate:
             raise OpenError(f"{why}; use --sim for a simulated cluster") from error
         return await _open_simulated(platform, options, why)

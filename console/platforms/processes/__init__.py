@@ -17,7 +17,8 @@ def _describe_nearby() -> str:
 
 
 TRAITS = Traits(
-    title="hosts",
+    title="host",
+    noun="process",
     shows_usage=True,
     commands={Action.SHOW_USAGE: "top -b -n 1{place}"},
     place="  # on {host}",

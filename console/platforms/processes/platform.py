@@ -76,7 +76,7 @@ _SIGNAL_KINDS = (
     _build_signal_kind(
         FaultWord.KILL,
         process.Kill,
-        "SIGKILL; a unit is stopped too, so that systemd does not start it again",
+        "SIGKILL; where systemd would start it again, its unit is stopped too",
         signs=FAULTS[FaultWord.KILL].signature.replace("exit code 137", "the process is gone"),
     ),
     _build_signal_kind(FaultWord.STOP, process.Stop, _STOP_MECHANISM),
