@@ -16,7 +16,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from console.faults.lab import Lab, build_tls, read_loop_time
+from console.faults.lab import Lab, read_loop_time
 from console.faults.platform import load_platform
 from console.model.consistency import CheckPhase, CheckState, Ending, Model, Verdict, format_database
 from console.model.platform import PlatformError
@@ -52,7 +52,7 @@ class CheckProcess:
         client: RawClient | None = None,
     ) -> None:
         self._order, self._lab, self._db, self._tell = order, lab, db, tell
-        tls = lab.pd.tls if lab.pd.tls.context else build_tls(order.settings)  # a port-forward speaks it for PD
+        tls = lab.load_tls(order.settings)
         self._client = client or RawClient(lab.pd, self._find_endpoint, tls)
         self._sql = SqlClient(lab, order.run, order.settings.sql) if order.through_sql else None
         self._state = CheckState(order.run, began=self._now(), stale_reads=order.stale_reads)

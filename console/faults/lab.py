@@ -161,6 +161,10 @@ class Lab(ABC):
             return container.own_addresses[0], port
         raise PlatformError(f"{container.service} neither publishes its port {port} nor has an address here")
 
+    def load_tls(self, settings: Settings) -> TlsAccess:
+        """Return the certificates for `open_port`, in a context that no other client shares. Raises TlsError."""
+        return build_tls(settings)
+
     async def describe_container(self, container: str) -> tuple[ContainerFacts, Mapping[str, Any]]:
         """Return the facts of a container, and the platform's whole description of it."""
         facts = await self.inspect_container(container)

@@ -19,7 +19,7 @@ from console.faults.platform import load_platform
 from console.model.platform import PlatformError
 from console.platforms.processes import tiup
 from console.settings import Settings
-from console.tikv.tls import NO_TLS
+from console.tikv.tls import TlsError
 
 from .conftest import (
     DEADLINE_S,
@@ -110,7 +110,7 @@ async def test_a_unit_is_killed_named_and_started_over_one_connection_a_host(hos
 @pytest.mark.parametrize("word", ["pause", "stop"])
 async def test_the_timer_of_a_host_ends_a_fault(hosts: StandIns, monkeypatch: pytest.MonkeyPatch, word: str) -> None:
     monkeypatch.setattr(tiup, "TIMER_MARGIN_S", 0)
-    lab, kind = tiup.TiupLab(tiup.find_cluster_folder("lab"), NO_TLS), load_platform("processes").kinds[word]
+    lab, kind = tiup.TiupLab(tiup.find_cluster_folder("lab"), Settings()), load_platform("processes").kinds[word]
     listed = await lab.list_containers()
     undo = await kind.plan(lab, listed[-1], Order(hosts.id[:8], {"grace": 5}, 4, listed))
     await kind.apply(lab, undo)
@@ -172,6 +172,22 @@ async def test_a_folder_is_never_a_command(tmp_path: Path, monkeypatch: pytest.M
         "global": {"ssh_type": "none"},
         "pd_servers": [{"host": "127.0.0.1", "deploy_dir": logs.name, "log_dir": "."}],
     }
-    lab = tiup.TiupLab(write_meta(tmp_path, monkeypatch, topology), NO_TLS)
+    lab = tiup.TiupLab(write_meta(tmp_path, monkeypatch, topology), Settings())
     assert await lab.read_log_tail("pd@127.0.0.1:2379", 1) == "two\n"
     assert not (tmp_path / "made").exists()
+
+
+def test_the_certificates_of_the_cluster_are_loaded_for_each_client(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The client of gRPC changes its context to HTTP/2, which PD would then speak to all who share it."""
+    folder = write_meta(tmp_path, monkeypatch, {"global": {"enable_tls": True}, "pd_servers": [{"host": "db1"}]})
+    with pytest.raises(TlsError, match=r"tls/ca\.crt"):
+        tiup.TiupLab(folder, Settings())
+    (folder / "tls").mkdir()
+    making = "openssl req -x509 -newkey ed25519 -nodes -keyout client.pem -out client.crt -subj /CN=client"
+    subprocess.run(making.split(), cwd=folder / "tls", check=True, capture_output=True)
+    shutil.copy(folder / "tls/client.crt", folder / "tls/ca.crt")
+    lab = tiup.TiupLab(folder, Settings())
+    assert lab.pd.tls.scheme == "https"
+    assert lab.load_tls(Settings()).context not in (None, lab.pd.tls.context)

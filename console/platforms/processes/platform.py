@@ -128,7 +128,7 @@ class ProcessPlatform(Platform[ProcessLab]):
     def open_lab(self, lab_id: str, address: str, project: str, settings: Settings) -> ProcessLab:
         if address.startswith(LOCAL_SCHEME):
             return LocalLab(address.removeprefix(LOCAL_SCHEME), project, build_tls(settings))
-        return TiupLab(find_cluster_folder(address.removeprefix(TIUP_SCHEME)), build_tls(settings))
+        return TiupLab(find_cluster_folder(address.removeprefix(TIUP_SCHEME)), settings)
 
     async def find_lab(self, wanted: WantedLab) -> ProcessLab:
         lab = await self._choose_lab(wanted.address, wanted.settings)

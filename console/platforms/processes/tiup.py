@@ -30,6 +30,7 @@ from console.model.text import clean_line
 from console.observe.container_facts import ContainerFacts
 from console.observe.container_source import ListPublisher, SourceOutlet
 from console.observe.supervised_source import HealthReporter, supervise
+from console.settings import Settings
 from console.tikv.address import join_address
 from console.tikv.tls import TlsAccess, load_tls
 
@@ -145,10 +146,10 @@ def _read_port(value: object, place: str) -> int:
 class TiupLab(lab.ProcessLab):
     """One cluster that TiUP has deployed. Raises PlatformError, TlsError."""
 
-    def __init__(self, folder: Path, tls: TlsAccess) -> None:
+    def __init__(self, folder: Path, settings: Settings) -> None:
         self._topology = topology = read_topology(folder)
-        if topology.has_tls:  # the key of the authority lies there too, and is never read
-            tls = load_tls(f"{folder}/tls/ca.crt", f"{folder}/tls/client.crt", f"{folder}/tls/client.pem", None)
+        self._folder = folder
+        tls = self.load_tls(settings)
         super().__init__(f"tiup/{folder}", f"{TIUP_SCHEME}{folder}", folder.name, tls)
         self.option, self.shells, self.needs_root = (
             f"--tiup {folder.name}",
@@ -158,6 +159,13 @@ class TiupLab(lab.ProcessLab):
         self._systemctl = "systemctl" if self.needs_root else "systemctl --user"
         self._confirmed: set[tuple[str, str]] = set()  # the processes of PD that have told the cluster id
         self._clock_leads: dict[str, float] = {}
+
+    def load_tls(self, settings: Settings) -> TlsAccess:
+        """The key of the authority lies beside the client's, and is never read."""
+        if not self._topology.has_tls:
+            return super().load_tls(settings)
+        folder = self._folder / "tls"
+        return load_tls(f"{folder}/ca.crt", f"{folder}/client.crt", f"{folder}/client.pem", None)
 
     def get_instance(self, container: str) -> Instance:
         if container not in self._topology.instances:
