@@ -106,7 +106,7 @@ class StandIns:
         for name in names or self.address:
             environment = {"TZ": "UTC", "AWS_SECRET_ACCESS_KEY": "hunter2"}
             subprocess.Popen(self.build_command(name), cwd=self.folder[name], env=environment)
-        self.wait()
+        self.wait(*names)
 
     def start_playground(self, program: str) -> subprocess.Popen[bytes]:
         children = [(str(self.folder[name]), self.build_command(name)) for name in self.address]
@@ -114,8 +114,8 @@ class StandIns:
         self.wait()
         return playground
 
-    def wait(self) -> None:
-        wait_until(lambda: all(map(is_listening, self.status.values())))
+    def wait(self, *names: str) -> None:
+        wait_until(lambda: all(is_listening(self.status[name]) for name in names or self.status))
 
     def find(self, name: str) -> psutil.Process | None:
         words = self.build_command(name)[1:]

@@ -125,6 +125,21 @@ def test_the_watchdog_starts_what_a_killed_console_had_killed(servers: StandIns)
     wait_until(lambda: is_listening(servers.status["tikv2"]))
 
 
+async def test_a_store_that_calls_pd_by_another_name_is_found_in_its_list(servers: StandIns) -> None:
+    servers.start("pd0", "tikv0", "tikv1")
+    command = [
+        word.replace("--pd-endpoints=127.0.0.1", "--pd-endpoints=db1") for word in servers.build_command("tikv2")
+    ]
+    with subprocess.Popen(command, cwd=servers.folder["tikv2"]) as store:
+        try:
+            servers.wait()
+            lab = await find_local_lab(servers.id, NO_TLS)
+            assert (await lab.list_containers())[-1].pid == store.pid
+            await lab.disconnect()
+        finally:
+            store.kill()
+
+
 async def test_several_clusters_are_named(servers: StandIns, tmp_path: Path) -> None:
     other = StandIns(tmp_path / "other")
     servers.start()
@@ -147,6 +162,9 @@ async def test_several_clusters_are_named(servers: StandIns, tmp_path: Path) -> 
         ("tikv-server -A 0.0.0.0:7 --advertise-addr db1:7 --status-addr=[::]:8", "", ["db1:7"], "127.0.0.1:8"),
         ("tikv-server -C own.toml", '[server]\naddr = "[::1]:7"\nstatus-addr = "[::1]:8"', ["[::1]:7"], "[::1]:8"),
         ("tikv-server --config own.toml --addr=db1:9", "[server\n", ["db1:9"], "127.0.0.1:20180"),
+        ("tidb-server -P 7 --config=own.toml", "[status]\nstatus-port = 8", ["127.0.0.1:7"], "127.0.0.1:8"),
+        ("tiflash server -- --flash.service_addr=db1:7 --flash.proxy.status-addr=db1:8", "", ["db1:7"], "db1:8"),
+        ("cdc server --addr=db1:7", "", ["db1:7"], "db1:7"),
         ("pd-server --client-urls http://db1:7,http://db2:7", "", ["db1:7", "127.0.0.1:2380"], "db1:7"),
     ],
 )

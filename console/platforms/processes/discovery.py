@@ -15,7 +15,6 @@ import psutil
 from msgspec import Struct
 
 from console.boundary import caps
-from console.boundary.shapes import read_mapping
 from console.boundary.text_file import read_text_file
 from console.model.component import SERVER_ROLES, Role
 from console.model.text import pluralize
@@ -31,17 +30,20 @@ KEPT_VARIABLES = (
     *("GODEBUG", "GOGC", "GOMAXPROCS", "GOMEMLIMIT", "PD_SERVICE_MODE"),
 )
 _PLAYGROUND_PATTERN = re.compile(r"(?:tiup-)?playground(-ng)?")
-# The places of a value, the first that is given counts: options, then keys of the configuration file.
+# The places of a value, of which the first that is given counts: options without their dashes, and keys of the file.
 _CLIENT_PLACES = (
-    *("--advertise-addr", "--advertise-client-urls", "server.advertise-addr", "advertise-client-urls"),
-    *("--addr", "-A", "--client-urls", "-P", "server.addr", "client-urls", "port"),
+    *("advertise-addr", "advertise-client-urls", "server.advertise-addr", "flash.service_addr", "proxy.addr"),
+    *("addr", "A", "client-urls", "P", "server.addr", "port"),
 )
-_STATUS_PLACES = ("--status-addr", "--status", "server.status-addr", "status.status-port", "flash.proxy.status-addr")
-_PEER_PLACES = ("--advertise-peer-urls", "advertise-peer-urls", "--peer-urls", "peer-urls")
-_PD_PLACES = ("--pd-endpoints", "--pd", "--path", "--join", "pd.endpoints", "path", "raft.pd_addr", "proxy.pd-addrs")
-_LOG_PLACES = ("--log-file", "-f", "log.file.filename", "log-file", "logger.log")
-_DATA_PLACES = ("--data-dir", "-s", "storage.data-dir", "data-dir")
-_HOST_PLACES = ("--advertise-address", "--host", "advertise-address", "host")
+_STATUS_PLACES = (
+    *("status-addr", "status", "server.status-addr", "status.status-port", "flash.proxy.status-addr", "api.addr"),
+    *("advertise-client-urls", "client-urls"),
+)
+_PEER_PLACES = ("advertise-peer-urls", "peer-urls")
+_PD_PLACES = ("pd-endpoints", "pd", "pd.endpoints", "raft.pd_addr", "proxy.pd-addrs", "path")
+_LOG_PLACES = ("log-file", "f", "log.file.filename", "log.log-file.filename", "logger.log")
+_DATA_PLACES = ("data-dir", "s", "storage.data-dir")
+_HOST_PLACES = ("advertise-address", "host")
 
 
 class Instance(Struct, frozen=True):
@@ -164,27 +166,27 @@ def _read_server(process: psutil.Process, role: Role, command: list[str]) -> Loc
         output = next((file.path for file in process.open_files() if file.fd == 2), "")
         named = os.path.join(folder, command[0])
         command = [named if os.path.realpath(named) == process.exe() else process.exe(), *command[1:]]
-    flags = read_flags(command)
-    given = {**_read_config(folder, flags.get("--config") or flags.get("-C") or flags.get("--config-file")), **flags}
+    flags = {name.lstrip("-"): value for name, value in read_flags(command).items()}
+    given = _read_config(folder, flags.get("config") or flags.get("C") or flags.get("config-file")) | flags
 
     def read(places: Sequence[str]) -> str:
         return next((given[place] for place in places if given.get(place)), "")
 
     host, traits = read(_HOST_PLACES), role.traits
-    client = _complete_address(read(_CLIENT_PLACES), host, traits.client_port or traits.port)
-    status = _complete_address(read(_STATUS_PLACES), host, traits.port) if traits.client_port else client
-    peers = (_complete_address(read(_PEER_PLACES), host, PD_PEER_PORT),) if role is Role.PD else ()
+    client = complete_address(read(_CLIENT_PLACES), host, traits.client_port or traits.port)
+    status = client if role is Role.TICDC else complete_address(read(_STATUS_PLACES), host, traits.port)
+    peers = (complete_address(read(_PEER_PLACES), host, PD_PEER_PORT),) if role is Role.PD else ()
     log, data = (os.path.join(folder, path) if path else "" for path in (read(_LOG_PLACES), read(_DATA_PLACES)))
-    name = read(("--name", "name")) or os.path.basename(data.removesuffix("/data") or folder)
+    name = read(("name",)) or os.path.basename(data.removesuffix("/data") or folder)
     playground = _find_playground(process, folder)
     return LocalServer(
-        Instance(name, role, (client, *peers), client if peers else status, log or output, data or folder),
+        Instance(name, role, (client, *peers), status, log or output, data or folder),
         identify_process(process),
         format_start(process),
         tuple(command),
         (client,)
         if peers
-        else tuple(_complete_address(a, "", Role.PD.traits.port) for a in read(_PD_PLACES).split(",")),
+        else tuple(complete_address(a, "", Role.PD.traits.port) for a in read(_PD_PLACES).split(",")),
         folder,
         environment,
         output,
@@ -198,9 +200,12 @@ def _read_config(folder: str, name: str | None) -> dict[str, str]:
     """Return the values of a configuration file by their dotted keys; none of a file that cannot be read."""
 
     def flatten(table: Mapping[str, Any], prefix: str) -> dict[str, str]:
-        values = {prefix + k: ",".join(map(str, v)) if isinstance(v, list) else str(v) for k, v in table.items()}
+        values: dict[str, str] = {}
         for key, value in table.items():
-            values |= flatten(read_mapping(value), f"{prefix}{key}.")
+            if isinstance(value, dict):
+                values |= flatten(value, f"{prefix}{key}.")
+            else:
+                values[prefix + key] = ",".join(map(str, value)) if isinstance(value, list) else str(value)
         return values
 
     try:
@@ -212,7 +217,7 @@ def _read_config(folder: str, name: str | None) -> dict[str, str]:
         return {}
 
 
-def _complete_address(text: str, host: str, port: int) -> str:
+def complete_address(text: str, host: str, port: int) -> str:
     """Return `host:port` of the first of several addresses, of a URL or of a bare port."""
     first = text.partition(",")[0].strip()
     named, number = (host, int(first[:5])) if first.isdecimal() else split_address(first)

@@ -23,7 +23,7 @@ from console.settings import get_state_dir
 from console.tikv.address import PD_API, split_address
 from console.tikv.pd_client import PdClient, read_cluster_id
 
-from .discovery import Instance
+from .discovery import LOOPBACK_HOST, Instance
 from .shell import Shell
 
 CLUSTER_FOLDER = "clusters"  # in the data folder
@@ -115,6 +115,7 @@ class ProcessLab(Lab, ProcessControl):
     def build_facts(self, instance: Instance, **state: Any) -> ContainerFacts:
         """Return the facts of a server whose process has this state."""
         host, port = split_address(instance.status)
+        addresses = (*instance.dialled, instance.status)
         facts = ContainerFacts(
             instance.id,
             instance.name,
@@ -123,7 +124,7 @@ class ProcessLab(Lab, ProcessControl):
             self.project,
             labels={ALLOW_LABEL: "true"} if self.is_allowed else {},
             published={instance.role.health_port: (host, port or 0)},
-            addresses=(*instance.dialled, instance.status),
+            addresses=(*addresses, *(a.replace(LOOPBACK_HOST, "localhost") for a in addresses if LOOPBACK_HOST in a)),
             host=instance.host,
         )
         return replace(facts, **state)

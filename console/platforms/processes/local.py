@@ -23,6 +23,7 @@ import psutil
 from msgspec.structs import replace
 
 from console.boundary import caps
+from console.boundary.shapes import read_list, read_mapping
 from console.boundary.text_file import read_file
 from console.faults.kind import Order, Undo
 from console.model.component import Role, natural_sort_key
@@ -33,6 +34,7 @@ from console.observe.container_facts import ContainerFacts
 from console.observe.container_source import ListPublisher, SourceOutlet
 from console.observe.pace import RepeatedQuestion
 from console.observe.supervised_source import supervise
+from console.tikv.address import PD_API
 from console.tikv.names import extract_service_name
 from console.tikv.pd_client import PdClient, use_fixed_members
 from console.tikv.tls import TlsAccess
@@ -99,11 +101,27 @@ class LocalLab(lab.ProcessLab):
             servers = {}  # the cluster was started anew, perhaps with other servers
         addresses = {a for s in (*members, *servers.values()) if s.instance.role is Role.PD for a in s.pd}
         for server in found:
-            if server in members or (members and server.instance.role is not Role.PD and addresses & set(server.pd)):
+            is_named = members and server.instance.role is not Role.PD and addresses & set(server.pd)
+            if server in members or is_named or await self._is_listed(server.instance, members):
                 _add_server(servers, server)
         self._servers = {key: s for key, s in servers.items() if not _has_ended_with_playground(s)}
         if list(self._servers.values()) != stored:
             await self._store_roster()
+
+    async def _is_listed(self, instance: Instance, members: Sequence[LocalServer]) -> bool:
+        """Return whether PD lists a store, which may call PD by another address than PD calls itself."""
+        if instance.role is not Role.STORE or not members:
+            return False
+        member = members[0].instance
+        answer = await self.pd.ask_member(
+            member.name, f"{self.pd.tls.scheme}://{member.status}", "GET", f"{PD_API}/stores"
+        )
+        stores = (
+            read_mapping(read_mapping(row).get("store")) for row in read_list(read_mapping(answer.body).get("stores"))
+        )
+        return any(
+            discovery.complete_address(str(store.get("address")), "", 0) == instance.dialled[0] for store in stores
+        )
 
     async def _store_roster(self) -> None:
         with contextlib.suppress(OSError):  # the journal is in the same folder, and without it nothing is injected
