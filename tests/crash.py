@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Any
 
 from console.faults import revert_procedure
+from console.model.component import PLAIN_ROLES
 from console.model.platform import OpenError
 from console.platforms.docker.engine import EngineError, find_endpoint
 from console.session.factory import open_session
@@ -47,7 +48,7 @@ def draw_crash(seed: int, number: int) -> tuple[Case, str]:
     kind = KINDS[name]
     step = rng.choice(MOMENTARY_STEPS if kind.spec.momentary else CRASH_STEPS)
     (way,) = rng.choices([*REVERTER_WEIGHTS], [*REVERTER_WEIGHTS.values()])
-    return (name, rng.choice(kind.spec.targets).value, step), way
+    return (name, rng.choice([role for role in kind.spec.targets if role not in PLAIN_ROLES]).value, step), way
 
 
 async def run_crash(bed: Bed, home: Path, case: Case, way: str, was: tuple[Any, ...]) -> None:

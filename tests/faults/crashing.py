@@ -22,6 +22,7 @@ from console.faults.actor import Actor
 from console.faults.lab_control import Policy
 from console.faults.watchdog_process import spawn_watchdog
 from console.model.cluster import Cluster, SourceHealth
+from console.model.component import PLAIN_ROLES
 from console.model.fault import Injection, InjectionRequest
 from console.platforms.docker.engine import Engine, EngineError, find_endpoint
 from console.platforms.docker.lab import DockerLab
@@ -45,7 +46,7 @@ def draw_crashes(count: int, *, watched: bool = False) -> list[tuple[str, str, s
     """Return crashes (kind, target kind, step) in random order: all, or `count` with as many kinds as possible."""
     rng = random.Random(CRASH_SEED + watched)
     cases = [
-        (name, rng.choice(kind.spec.targets).value, step)
+        (name, rng.choice([role for role in kind.spec.targets if role not in PLAIN_ROLES]).value, step)
         for name, kind in KINDS.items()
         for step in (MOMENTARY_STEPS if kind.spec.momentary else CRASH_STEPS)
     ]

@@ -19,6 +19,7 @@ CASES = [
     (name, TARGET_BY_KIND[target])
     for name, kind in KINDS.items()
     for target in kind.spec.targets
+    if target in TARGET_BY_KIND
     if not kind.spec.majority
 ]
 JOURNAL_STEPS = ["intent", "applying", "applied", "verified", "reverting", "reverted"]

@@ -189,7 +189,7 @@ class FakeSession:
         return self if self.shown.playback is None else None
 
     @property
-    def consistency(self) -> FakeConsistency:
+    def check(self) -> FakeConsistency:
         return FakeConsistency(self)
 
     @property
