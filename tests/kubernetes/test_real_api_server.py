@@ -105,7 +105,7 @@ async def test_a_fault_is_injected_and_reverted(real: RealApiServer, session: Se
 
 
 async def test_a_version_from_before_a_restart_is_too_old(real: RealApiServer, session: Session) -> None:
-    pods = session.components.plan.containers
+    pods = session.components.plan.containers.pods
     _, version = await pods.list_pods()
     await real.admin.ask("PATCH", f"{PODS}/tikv0", {"metadata": {"labels": {"changed": "yes"}}})
     real.kill_program("kube-apiserver")

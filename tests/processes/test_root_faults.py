@@ -16,7 +16,7 @@ from console.platforms.processes import held_fault
 from console.platforms.processes.local import find_local_lab
 from console.tikv.tls import NO_TLS
 
-from .conftest import StandIns, inject, is_listening, open_console, revert, wait_for_name, wait_until
+from .conftest import StandIns, inject, is_listening, open_console, refuse, revert, wait_for_name, wait_until
 
 pytestmark = pytest.mark.usefixtures("nftables")
 LINKED, CUT = [True, True], [False, False]  # over the old connection, and over a new one
@@ -101,3 +101,25 @@ async def test_a_partition_ends_without_the_console(
         await kind.revert(lab, undo)
     wait_until(lambda: (read_ruleset(), read_groups(servers)) == ("", groups))
     await lab.disconnect()
+
+
+async def test_memory_is_limited_only_where_a_process_is_alone(servers: StandIns) -> None:
+    servers.start()
+    own = Path(f"/proc/{servers.find('tikv1').pid}/cgroup").read_text().partition(":memory:")[2].partition("\n")[0]
+    if not own:
+        pytest.skip("the test makes a control group of version 1")
+    group = Path(f"/sys/fs/cgroup/memory{own}/test-{servers.id}")
+    group.mkdir()
+    try:
+        (group / "cgroup.procs").write_text(str(servers.find("tikv1").pid))
+        before = (group / "memory.limit_in_bytes").read_text()
+        async with open_console(f"local://{servers.id}") as session:
+            assert "shares its control group" in await refuse(session, "memory", "tikv0")
+            await inject(session, "memory", "tikv1", megabytes=200)
+            assert int((group / "memory.limit_in_bytes").read_text()) == 200 << 20
+            await revert(session)
+        assert (group / "memory.limit_in_bytes").read_text() == before
+    finally:
+        servers.end()
+        wait_until(lambda: not (group / "tasks").read_text())
+        group.rmdir()
