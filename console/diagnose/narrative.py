@@ -216,7 +216,8 @@ def _tell_clients(incident: Incident, cluster: Cluster) -> str:
     stalled_s = sum(i.seconds for i in since if i.ops <= MAX_STALLED_SHARE * (usual or 0.0))
     stall = format_duration(stalled_s)
     if is_open and now <= MAX_STALLED_SHARE * (usual or 0.0):
-        return f"Clients have been stalled for {stall}." if usual else "Clients get nothing done."
+        idle = "The stores serve no requests." if cluster.workload.by_stores else "Clients get nothing done."
+        return f"Clients have been stalled for {stall}." if usual else idle
     if not usual:
         return f"Clients get {_format_rate(now)} ops/s." if is_open else ""
     runs = [since[n : n + RECENT_INTERVALS] for n in range(max(1, len(since) - RECENT_INTERVALS + 1))]
