@@ -104,11 +104,7 @@ class Eviction(_ControlPlaneFault):
 
     async def revert(self, lab: Lab, undo: Undo) -> None:
         if undo["store"] in await list_evicted_stores(lab):
-            try:
-                await pd_admin.ask(lab, "DELETE", f"/schedulers/{_EVICT_SCHEDULER}-{undo['store']}")
-            except PlatformError as error:
-                if not error.missing:
-                    raise
+            await _remove_scheduler(lab, f"{_EVICT_SCHEDULER}-{undo['store']}")
 
     async def verify(self, lab: Lab, undo: Undo) -> list[Check]:
         removed = undo["store"] not in await list_evicted_stores(lab)
@@ -144,11 +140,7 @@ class Shuffle(_ControlPlaneFault):
 
     async def revert(self, lab: Lab, undo: Undo) -> None:
         if self._scheduler in await list_schedulers(lab):
-            try:
-                await pd_admin.ask(lab, "DELETE", f"/schedulers/{self._scheduler}")
-            except PlatformError as error:
-                if not error.missing:
-                    raise
+            await _remove_scheduler(lab, self._scheduler)
 
     async def verify(self, lab: Lab, undo: Undo) -> list[Check]:
         removed = self._scheduler not in await list_schedulers(lab)
@@ -157,6 +149,15 @@ class Shuffle(_ControlPlaneFault):
     def describe_revert(self, undo: Undo) -> str:
         lasting = "; merged regions stay merged" if self.spec.kind == FaultWord.RANDOM_MERGE else ""
         return f"DELETE /schedulers/{self._scheduler}{lasting}"
+
+
+async def _remove_scheduler(lab: Lab, name: str) -> None:
+    """Remove a scheduler, unless somebody was faster. Raises PlatformError."""
+    try:
+        await pd_admin.ask(lab, "DELETE", f"/schedulers/{name}")
+    except PlatformError as error:
+        if not error.missing:
+            raise
 
 
 async def list_schedulers(lab: Lab) -> list[str]:
