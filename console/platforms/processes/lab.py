@@ -45,6 +45,7 @@ class ProcessLab(Lab, ProcessControl):
     option: str
     cluster_id = ""  # empty until PD has told it
     shells: Mapping[str, Shell]
+    needs_root = False  # to signal and start its servers
     here = ""  # the host that `at_host` chose
 
     @property
@@ -109,6 +110,10 @@ class ProcessLab(Lab, ProcessControl):
         else:
             self._consent_path.unlink(missing_ok=True)
 
+    def build_labels(self) -> dict[str, str]:
+        """Return the consent as the label that the guard reads."""
+        return {ALLOW_LABEL: "true"} if self.is_allowed else {}
+
     def describe_start(self) -> str:
         return "" if self.is_allowed else f"observing only: {self.missing_permission}"
 
@@ -122,7 +127,7 @@ class ProcessLab(Lab, ProcessControl):
             instance.name,
             instance.role,
             self.project,
-            labels={ALLOW_LABEL: "true"} if self.is_allowed else {},
+            labels=self.build_labels(),
             published={instance.role.health_port: (host, port or 0)},
             addresses=(*addresses, *(a.replace(LOOPBACK_HOST, "localhost") for a in addresses if LOOPBACK_HOST in a)),
             host=instance.host,

@@ -33,31 +33,31 @@ class _Signal(process.ProcessKind):
     """The part that a fault of a process has here: its lab journals how it starts again, or sets the host's timer."""
 
     async def check_availability(self, lab: Lab) -> Availability:
-        needs_root = isinstance(lab, TiupLab) and lab.needs_root
-        return await check_need(_cast(lab).get_shell(_cast(lab).here), "root") if needs_root else Availability(True)
+        lab = _as_process_lab(lab)
+        return await check_need(lab.get_shell(lab.here), "root") if lab.needs_root else Availability(True)
 
     async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
-        own = _cast(lab).plan_signal(target, order, ends_process=not isinstance(self, process.Pause))
+        own = _as_process_lab(lab).plan_signal(target, order, ends_process=not isinstance(self, process.Pause))
         return {**await super().plan(lab, target, order), **own}
 
     async def apply(self, lab: Lab, undo: Undo) -> None:
-        await require_same_process(_cast(lab), undo)
-        await _cast(lab).begin_signal(undo)
+        await require_same_process(_as_process_lab(lab), undo)
+        await _as_process_lab(lab).begin_signal(undo)
         await super().apply(lab, undo)  # type: ignore[safe-super] # the second base of each kind has it
         if self.spec.momentary:
-            await _cast(lab).end_signal(undo)
+            await _as_process_lab(lab).end_signal(undo)
 
     async def revert(self, lab: Lab, undo: Undo) -> None:
-        _cast(lab).recall_server(undo)
+        _as_process_lab(lab).recall_server(undo)
         await super().revert(lab, undo)  # type: ignore[safe-super]
-        await _cast(lab).end_signal(undo)
+        await _as_process_lab(lab).end_signal(undo)
 
     async def verify(self, lab: Lab, undo: Undo) -> list[Check]:
-        _cast(lab).recall_server(undo)
+        _as_process_lab(lab).recall_server(undo)
         return await super().verify(lab, undo)
 
 
-def _cast(lab: Lab) -> ProcessLab:
+def _as_process_lab(lab: Lab) -> ProcessLab:
     assert isinstance(lab, ProcessLab)
     return lab
 
@@ -150,8 +150,7 @@ class ProcessPlatform(Platform[ProcessLab]):
     async def check_setup(self, address: str, settings: Settings) -> list[DoctorCheck]:
         lab = await self._choose_lab(address, settings)
         try:
-            needs_root = isinstance(lab, TiupLab) and lab.needs_root
-            hosts = await asyncio.gather(*(_check_host(shell, needs_root) for shell in lab.shells.values()))
+            hosts = await asyncio.gather(*(_check_host(shell, lab.needs_root) for shell in lab.shells.values()))
             return [*await _check_cluster(lab), *(check for checks in hosts for check in checks)]
         finally:
             await lab.disconnect()

@@ -9,7 +9,7 @@ import os
 import posixpath
 import re
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
@@ -185,9 +185,9 @@ class TiupLab(lab.ProcessLab):
         errors = [answer for answer in answers if isinstance(answer, BaseException)]
         if errors and (needs_all or len(errors) == len(answers) or not isinstance(errors[0], PlatformError)):
             raise errors[0]
-        return await self._apply_consent(
-            [c for answer in answers if not isinstance(answer, BaseException) for c, _ in answer]
-        )
+        listed = [c for answer in answers if not isinstance(answer, BaseException) for c, _ in answer]
+        await self._confirm_cluster_id(listed)
+        return sorted(self._apply_consent(listed), key=lambda c: natural_sort_key(c.service))
 
     async def inspect_container(self, container: str) -> ContainerFacts | None:
         instance = self._topology.instances.get(container)
@@ -195,7 +195,7 @@ class TiupLab(lab.ProcessLab):
             None if instance is None else next(c for c, _ in await self._ask_host(instance.host) if c.id == container)
         )
 
-    async def _apply_consent(self, listed: list[ContainerFacts]) -> list[ContainerFacts]:
+    async def _confirm_cluster_id(self, listed: Iterable[ContainerFacts]) -> None:
         """Once all processes of PD are new ones, it may be another cluster under the same name."""
         members = {(c.id, c.started_at) for c in listed if c.role is Role.PD and c.state == "running"}
         if members and not members & self._confirmed:
@@ -204,8 +204,10 @@ class TiupLab(lab.ProcessLab):
             )
             self.cluster_id = max(ids)
         self._confirmed |= members if self.cluster_id else set()
-        labelled = (replace(c, labels=self.build_facts(self.get_instance(c.id)).labels) for c in listed)
-        return sorted(labelled, key=lambda c: natural_sort_key(c.service))
+
+    def _apply_consent(self, listed: Iterable[ContainerFacts]) -> list[ContainerFacts]:
+        labels = self.build_labels()
+        return [replace(c, labels=labels) for c in listed]
 
     async def _ask_host(self, host: str) -> list[tuple[ContainerFacts, dict[str, str]]]:
         """Return the servers of a host, each with all that was shown of it."""
@@ -250,10 +252,8 @@ class TiupLab(lab.ProcessLab):
             known.update({c.id: c for c in listed})
             waiting.discard(host)
             if not waiting:
-                await self._apply_consent(list(known.values()))
-                publisher.publish(
-                    [replace(c, labels=self.build_facts(self.get_instance(c.id)).labels) for c in known.values()]
-                )
+                await self._confirm_cluster_id(known.values())
+                publisher.publish(self._apply_consent(known.values()))
 
         async def poll(host: str, health: HealthReporter) -> None:
             while True:
