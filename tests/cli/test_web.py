@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import json
 import os
-import socket
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -16,13 +15,9 @@ import aiohttp
 import pytest
 
 from console.cli.run import remove_web_options
+from tests.ports import reserve_port
 
 from .chromium import CHROMIUM_PATH, open_page
-
-
-def find_free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as taken:
-        return int(taken.getsockname()[1])
 
 
 @contextlib.contextmanager
@@ -44,7 +39,7 @@ def run_console(env: dict[str, str], *arguments: str) -> Iterator[subprocess.Pop
 def serve_page(home: Path) -> Iterator[str]:
     """Run the console for a browser and yield its address with the token."""
     env = {**os.environ, "CHAOS_CONSOLE_HOME": str(home)}
-    with run_console(env, "run", "--web", "--sim", "--port", str(find_free_port())) as process:
+    with reserve_port() as port, run_console(env, "run", "--web", "--sim", "--port", str(port)) as process:
         assert process.stdout is not None
         yield process.stdout.readline().strip()
 

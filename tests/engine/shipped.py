@@ -3,12 +3,13 @@ own commands, on free ports, as a project of its own."""
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Mapping
+from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
 from tests.faults.shell import CommandResult, Shell
+from tests.ports import reserve_port
 
 from . import images
 from .realbed import RealBed
@@ -23,6 +24,10 @@ CLIENT_RATE = "150"  # operations a second, which the interpreters of a small ma
 class Shipped(RealBed):
     """The lab that `chaos-console up` gives to a new user, with stand-ins for its programs."""
 
+    def __init__(self, docker_host: str) -> None:
+        super().__init__(docker_host)
+        self._ports = ExitStack()
+
     def prepare(self) -> None:
         """Build only the images: Compose creates the networks and volumes."""
         self.make_image()
@@ -36,7 +41,7 @@ class Shipped(RealBed):
         """Return a shell for this engine, with the variables that the Compose file reads."""
         ours = {
             **dict.fromkeys(IMAGE_VARIABLES, self.image),
-            **dict(zip(PORT_VARIABLES, _find_free_ports(len(PORT_VARIABLES)), strict=True)),
+            **{name: str(self._ports.enter_context(reserve_port())) for name in PORT_VARIABLES},
         }
         return _LabShell(self, home, {**ours, "DOCKER_HOST": self.docker_host, "YCSB_TARGET": CLIENT_RATE, **more})
 
@@ -53,6 +58,7 @@ class Shipped(RealBed):
         for what, away in (("ps -a", "rm -f -v"), ("network ls", "network rm"), ("volume ls", "volume rm")):
             if found := self.run_docker_now(*what.split(), "-q", "--filter", mark).split():
                 self.run_docker_now(*away.split(), *found, code=None)
+        self._ports.close()
         super().close()
 
 
@@ -72,13 +78,3 @@ def read_error_line(said: CommandResult) -> str:
     """Return the single line that a failed command wrote to stderr."""
     (line,) = said.err.strip().splitlines()
     return line
-
-
-def _find_free_ports(count: int) -> list[str]:
-    held = [socket.socket() for _ in range(count)]
-    for each in held:
-        each.bind(("127.0.0.1", 0))
-    found = [str(each.getsockname()[1]) for each in held]
-    for each in held:
-        each.close()
-    return found

@@ -9,7 +9,6 @@ import asyncio
 import contextlib
 import json
 import os
-import socket
 import subprocess
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -22,6 +21,7 @@ from console.platforms.kubernetes.api.client import KubeApi
 from console.platforms.kubernetes.api.config import load_access
 from console.platforms.kubernetes.faults.chaos_objects import GROUP_PATH, RESOURCE_BY_KIND
 from tests.pki import create_certificates
+from tests.ports import reserve_port
 
 PATIENCE_S, POLL_S = 180, 0.2
 PODS, CUTS = "/api/v1/namespaces/tidb/pods", f"{GROUP_PATH}/namespaces/tidb/networkchaos"
@@ -44,9 +44,12 @@ class RealApiServer:
 
     def __init__(self, programs: Path, folder: Path, simulated: Path) -> None:
         self._programs, self._folder = programs, folder
-        self._port, self._etcd_port, self._peer_port, self._proxy_port = _find_free_ports(4)
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
         self._cleanup = contextlib.AsyncExitStack()
+        self._port = self._cleanup.enter_context(reserve_port())
+        self._etcd_port = self._cleanup.enter_context(reserve_port())
+        self._peer_port = self._cleanup.enter_context(reserve_port())
+        self._proxy_port = self._cleanup.enter_context(reserve_port())
         create_certificates(folder)
         self.admin = KubeApi(load_access(files=[self._add_user("admin", "system:masters")]))
         self.kubeconfig = self._add_user(USER, "people")
@@ -162,8 +165,3 @@ class RealApiServer:
         await self._cleanup.aclose()
         await self.admin.close()
         await self._simulated.close()
-
-
-def _find_free_ports(count: int) -> list[int]:
-    with contextlib.ExitStack() as held:
-        return [held.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)]

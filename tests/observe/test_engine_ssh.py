@@ -15,6 +15,7 @@ import pytest
 
 from console.platforms.docker.engine import Engine, EngineError, find_endpoint
 from console.sim.server import SimServer
+from tests.ports import reserve_port
 
 SSHD_PATH = shutil.which("sshd") or ("/usr/sbin/sshd" if Path("/usr/sbin/sshd").exists() else None)
 MISSING_PROGRAMS = [
@@ -25,10 +26,10 @@ MISSING_PROGRAMS = [
 pytestmark = pytest.mark.skipif(bool(MISSING_PROGRAMS), reason=f"not on this machine: {', '.join(MISSING_PROGRAMS)}")
 
 
-def find_free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
+@pytest.fixture
+def port() -> Iterator[int]:
+    with reserve_port() as reserved:
+        yield reserved
 
 
 def wait_until_started(process: subprocess.Popen[bytes], port: int) -> bool:
@@ -43,10 +44,10 @@ def wait_until_started(process: subprocess.Popen[bytes], port: int) -> bool:
 
 
 @pytest.fixture
-def url(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
+def url(port: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
     """The `ssh://` address of a simulated engine; keys and configurations are in the test's own folder."""
     sim = SimServer(seed=5, engine="27.5")
-    docker_host, port = sim.start().docker_host, find_free_port()
+    docker_host = sim.start().docker_host
     for name in ("host", "user"):
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(tmp_path / name)], check=True)
     shutil.copy(tmp_path / "user.pub", tmp_path / "authorized")

@@ -11,6 +11,7 @@ import pytest
 
 from console.model.observation import HttpAnswer, Reach
 from console.observe import probe
+from tests.ports import reserve_port
 
 Handler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
@@ -22,12 +23,6 @@ async def run_server(handler: Handler) -> AsyncIterator[str]:
         yield f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
     finally:
         server.close()
-
-
-def find_free_port() -> int:
-    with socket.socket() as s:
-        s.bind(("127.0.0.1", 0))
-        return int(s.getsockname()[1])
 
 
 async def send_and_close(writer: asyncio.StreamWriter, text: bytes) -> None:
@@ -82,7 +77,8 @@ async def test_how_a_request_ends(handler: Handler, reach: Reach) -> None:
 
 
 async def test_nobody_there_is_refused() -> None:
-    data = await probe.get(f"http://127.0.0.1:{find_free_port()}", "/status", 1.0)
+    with reserve_port() as port:
+        data = await probe.get(f"http://127.0.0.1:{port}", "/status", 1.0)
     assert HttpAnswer.parse(data).reach is Reach.REFUSED
 
 
@@ -131,5 +127,5 @@ async def test_an_idle_connection_tells_when_the_other_side_ends_it() -> None:
 
 
 async def test_an_idle_connection_that_cannot_be_opened_raises() -> None:
-    with pytest.raises(ConnectionRefusedError):
-        await probe.open_idle(f"http://127.0.0.1:{find_free_port()}", 1.0)
+    with reserve_port() as port, pytest.raises(ConnectionRefusedError):
+        await probe.open_idle(f"http://127.0.0.1:{port}", 1.0)

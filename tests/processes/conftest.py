@@ -26,6 +26,7 @@ from console.observe.clock import Clock
 from console.session.factory import open_on_lab
 from console.session.live import Session
 from console.session.options import Options
+from tests.ports import reserve_port
 
 CLONE_NEWNET = 0x40000000
 DEADLINE_S = 60.0
@@ -44,11 +45,6 @@ def is_listening(address: str) -> bool:
     with socket.socket() as probe:
         probe.settimeout(1)
         return probe.connect_ex((host, int(port))) == 0
-
-
-def find_free_ports(count: int) -> list[int]:
-    with ExitStack() as stack:
-        return [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)]
 
 
 @pytest.fixture
@@ -82,13 +78,18 @@ class StandIns:
         for name in ("pd-server", "tikv-server", "tiup-playground", "tiup-playground-ng"):
             (self.bin / name).write_text(f"#!{sys.executable} -S\n{Path(__file__).with_name('standin.py').read_text()}")
             (self.bin / name).chmod(0o755)
-        pd, *ports = find_free_ports(7)
+        self._reserved = ExitStack()
+        pd, *ports = (self.reserve_port() for _ in range(7))
         self.address = {"pd0": f"{hosts[0]}:{pd}", **{n: f"{hosts[i]}:{ports[i]}" for i, n in enumerate(STORES)}}
         self.status = {"pd0": self.address["pd0"], **{n: f"{hosts[i]}:{ports[3 + i]}" for i, n in enumerate(STORES)}}
         self.folder = {name: folder / "data" / "lab" / f"{name[:-1]}-{name[-1]}" for name in self.address}
         for made in self.folder.values():
             made.mkdir(parents=True)
         self.renew_id()
+
+    def reserve_port(self) -> int:
+        """Return a port that stays this cluster's until `close`, also while its server is dead."""
+        return self._reserved.enter_context(reserve_port())
 
     def renew_id(self) -> None:
         self.id = str(random.SystemRandom().getrandbits(60))
@@ -132,12 +133,17 @@ class StandIns:
                     process.kill()
         wait_until(lambda: not any(map(self.find, self.address)))
 
+    def close(self) -> None:
+        """End the servers, and give up their ports."""
+        with self._reserved:
+            self.end()
+
 
 @pytest.fixture
 def servers(own_network: bool, tmp_path: Path) -> Iterator[StandIns]:
     made = StandIns(tmp_path)
     yield made
-    made.end()
+    made.close()
 
 
 @pytest.fixture(autouse=True)

@@ -152,7 +152,7 @@ async def test_several_clusters_are_named(servers: StandIns, tmp_path: Path) -> 
         await lab.disconnect()
         assert "`chaos-console --local` opens" in discovery.describe_running()
     finally:
-        other.end()
+        other.close()
 
 
 @pytest.mark.parametrize(

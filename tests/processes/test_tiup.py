@@ -25,7 +25,6 @@ from .conftest import (
     DEADLINE_S,
     STORES,
     StandIns,
-    find_free_ports,
     inject,
     is_listening,
     open_console,
@@ -51,7 +50,8 @@ def write_meta(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, topology: dict, 
 def hosts(own_network: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[StandIns]:
     if not SSHD_PATH or not Path("/proc").exists():
         pytest.skip("it needs Linux and sshd")
-    servers, (port,) = StandIns(tmp_path, HOST_ADDRESSES), find_free_ports(1)
+    servers = StandIns(tmp_path, HOST_ADDRESSES)
+    port = servers.reserve_port()
 
     shutil.copy(Path(__file__).with_name("systemctl"), servers.bin)
 
@@ -94,7 +94,7 @@ def hosts(own_network: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
     finally:
         sshd.terminate()
         sshd.wait()
-        servers.end()
+        servers.close()
 
 
 async def test_a_unit_is_killed_named_and_started_over_one_connection_a_host(hosts: StandIns, tmp_path: Path) -> None:

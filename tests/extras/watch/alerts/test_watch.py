@@ -11,18 +11,19 @@ from pathlib import Path
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from tests.cli.test_web import find_free_port, run_console
+from tests.cli.test_web import run_console
+from tests.ports import reserve_port
 
 
 def test_a_death_is_written_to_its_route_and_shown_to_prometheus(tmp_path: Path) -> None:
-    told, port = tmp_path / "told.jsonl", find_free_port()
+    told = tmp_path / "told.jsonl"
     (tmp_path / "c.toml").write_text(f'[[alerts]]\nname = "ops"\nto = "file:{told}"\n')
     env = {**os.environ, "CHAOS_CONSOLE_HOME": str(tmp_path / "home"), "CHAOS_CONSOLE_CONFIG": str(tmp_path / "c.toml")}
     with run_console(env, "sim", "--speed", "2") as cluster:
         assert cluster.stdout is not None
         at = dict(cluster.stdout.readline().strip().split("=", 1) for _ in range(10))
         where = ["--docker-host", at["DOCKER_HOST"], "--project", at["PROJECT"]]
-        with run_console(env, "watch", *where, "--port", str(port)):
+        with reserve_port() as port, run_console(env, "watch", *where, "--port", str(port)):
             page = f"http://127.0.0.1:{port}"
             _wait_until(lambda: _fetch_status(f"{page}/ready") == 200)
             name = next(n for n in _list_containers(at["DOCKER_HOST"]) if "tikv1" in n)
