@@ -29,6 +29,7 @@ from typing import Any, Literal, Self, TypeVar
 
 from aiohttp import web
 
+from console.boundary.listener import close_listener
 from console.sim.physics.world import World
 from console.sim.wire.anthropic.server import ModelBehaviour, ModelEndpoint
 from console.sim.wire.clock import SimClock
@@ -269,7 +270,7 @@ class SimServer:
             await asyncio.wait({stopped, keeper}, return_when=asyncio.FIRST_COMPLETED)
             stopped.cancel()
             for _, unix in sockets:
-                unix.close()
+                await close_listener(unix)
             if keeper.done():
                 keeper.result()
         finally:
@@ -300,9 +301,7 @@ class SimServer:
             os.rmdir(self._folder)
             self._folder = tempfile.mkdtemp(prefix="chaos-sim-", dir="/tmp")
 
-    async def _serve_docker(
-        self, api: DockerApi, host: str, servers: list[web.Server]
-    ) -> tuple[str, asyncio.AbstractServer]:
+    async def _serve_docker(self, api: DockerApi, host: str, servers: list[web.Server]) -> tuple[str, asyncio.Server]:
         """Serve the socket of an engine. Returns its address, with the name of its host if there are several."""
         path = os.path.join(self._folder, f"{host or 'docker'}.sock")
         sock = socket.socket(socket.AF_UNIX)

@@ -13,6 +13,7 @@ from typing import Any
 
 from aiohttp import web
 
+from console.boundary.listener import close_listener
 from console.platforms.kubernetes.api.client import KubeApi
 from console.platforms.kubernetes.api.config import PLUGIN_VERSIONS, load_access
 from tests.pki import build_server_context
@@ -50,7 +51,7 @@ class LoginServer:
         self._cleanup.push_async_callback(server.shutdown, 0.1)
 
     def _keep(self, listener: asyncio.Server) -> int:
-        self._cleanup.callback(listener.close)
+        self._cleanup.push_async_callback(close_listener, listener)
         return int(listener.sockets[0].getsockname()[1])
 
     async def _handle(self, request: web.BaseRequest) -> web.Response:

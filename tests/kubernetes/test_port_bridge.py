@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
+import gc
+import socket
+import warnings
 from collections.abc import AsyncIterator
 
 import aiohttp
@@ -12,12 +16,14 @@ from console.model.observation import KUBE, HttpAnswer, Reach
 from console.model.view import Level
 from console.observe import probe
 from console.platforms.kubernetes.api import port_bridge
+from console.platforms.kubernetes.api.port_bridge import PortBridge
 from console.platforms.kubernetes.namespace import KubePods
 from console.session.live import Session
 from console.sim.server import SimServer
 from console.sim.wire.kubernetes.server import KubeServer
 
 from .conftest import ADDRESS, PATIENCE_S
+from .login_server import LoginServer
 
 
 @pytest_asyncio.fixture
@@ -72,3 +78,19 @@ async def test_the_bridge_serves_no_other_user_and_no_web_page(url: str, monkeyp
             assert (await browser.get(f"{url}/status", headers=headers)).status == 403
     monkeypatch.setattr(port_bridge, "is_foreign_user", lambda _: True)
     assert await read_reach(url) is Reach.RESET
+
+
+@pytest.mark.parametrize("turns", range(6))
+async def test_a_connection_that_arrives_as_the_bridge_closes_is_closed_too(front: LoginServer, turns: int) -> None:
+    bridge = PortBridge(front.open_api({}))
+    port = await bridge.open("/api/v1/namespaces/tidb/pods/pd0", 2379)
+    with warnings.catch_warnings(record=True) as caught, socket.create_connection(("127.0.0.1", port)):
+        gc.collect()
+        caught.clear()
+        warnings.simplefilter("always", ResourceWarning)
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        await bridge.close()
+        await asyncio.sleep(0.01)
+        gc.collect()
+    assert [str(each.message) for each in caught] == []

@@ -18,6 +18,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from console.boundary import caps
+from console.boundary.listener import close_listener
 from console.boundary.signed_request import is_foreign_user
 from console.model.observation import PROXY_AWAY, PROXY_FORBIDS
 from console.model.platform import PlatformError
@@ -88,14 +89,14 @@ class PortBridge:
 
     async def close(self) -> None:
         """Close all ports and tunnels."""
-        for _, server, listener in self._servers.values():
-            listener.close()
+        while self._servers:
+            _, server, listener = self._servers.popitem()[1]
+            await close_listener(listener)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(1):
                     await server.shutdown(timeout=0.1)
-        self._servers.clear()
         while self._forwards:
-            self._forwards.popitem()[1].close()
+            await close_listener(self._forwards.popitem()[1])
         ways, self._ways = self._ways, []
         await asyncio.gather(*(way.close() for way in ways))
 
