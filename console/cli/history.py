@@ -7,8 +7,11 @@ from typing import Any
 
 import click
 
+from console.boundary.caps import HISTORY_EVENT
+from console.boundary.json_text import decode_json
 from console.consistency.checker import describe_act
-from console.consistency.history import History, HistoryError
+from console.consistency.history import History
+from console.consistency.history_text import HistoryError
 from console.model.consistency import Model, Operation, format_counts
 from console.model.exit_codes import ExitCode
 from console.model.own_process import pause_garbage_collection
@@ -27,6 +30,15 @@ def history() -> None:
 history.add_command(record)
 
 
+def _parse_initial(_context: click.Context, _option: click.Parameter, text: str | None) -> Any:
+    if text is None:
+        return None
+    try:
+        return decode_json(text.encode(), HISTORY_EVENT)
+    except ValueError as error:
+        raise click.BadParameter(f"{text[:40]!r} is no JSON; write 0, [1, 2], or a text in double quotes") from error
+
+
 @history.command("check")
 @click.argument("file", type=click.Path(path_type=Path))
 @click.option(
@@ -36,18 +48,24 @@ history.add_command(record)
     show_default=True,
     help="register: read, write and cas are linearizable. set: no added element is lost. bank: the total stays.",
 )
+@click.option("--initial", metavar="JSON", callback=_parse_initial, help="The value of a register before any write.")
+@click.option("--negative-balances", "may_overdraw", is_flag=True, help="The bank allows them.")
 @click.option("--json", "as_json", is_flag=True, help="JSON.")
-def check_file(file: Path, model: str, as_json: bool) -> int:
-    """Judge the history in FILE: Jepsen's events as a JSON list or one a line, up to 2 GB and 10 million events.
+def check_file(file: Path, model: str, initial: Any, may_overdraw: bool, as_json: bool) -> int:
+    """Judge the history in FILE: Jepsen's history.edn, or its events in JSON, up to 2 GB and 10 million events.
 
-    Exit 0 valid, 1 violated, 2 the file cannot be read, 6 unknown or not tested.
+    Exit 0 valid, 1 violated, 2 the file cannot be read or is of another model, 6 unknown or not tested.
     """
+    if initial is not None and model != Model.REGISTER:
+        raise Failure(f"--initial is the first value of a register, and a {model} has none", ExitCode.USAGE)
+    if may_overdraw and model != Model.BANK:
+        raise Failure("--negative-balances needs --model bank", ExitCode.USAGE)
     with pause_garbage_collection():  # it would walk through millions of operations again and again
         try:
             recorded = History(file, Model(model))
+            judgement = recorded.judge(initial, may_overdraw=may_overdraw)
         except (OSError, HistoryError) as error:
             raise Failure(f"{file}: {getattr(error, 'strerror', None) or error}", ExitCode.USAGE) from error
-        judgement = recorded.judge()
     if as_json:
         counts = {"operations": len(recorded.operations), "checked": judgement.checked, "unknown": judgement.unknown}
         evidence = [_to_data(each, recorded) for each in judgement.evidence]

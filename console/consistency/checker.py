@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import json
 from bisect import bisect_left
+from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
 from itertools import chain
 from math import inf
@@ -49,6 +50,7 @@ def check_history(
     model: Model,
     budget: int = DEFAULT_BUDGET,
     word_moments: MomentWording = word_seconds,
+    may_overdraw: bool = False,
 ) -> Judgement:
     """Judge each key by itself; a violation on any key wins. Values of registers and elements must be hashable.
 
@@ -66,7 +68,7 @@ def check_history(
             steps = StepBudget(share)
             try:
                 if model is Model.BANK:
-                    violation = _check_bank(of_key)
+                    violation = _check_bank(of_key, may_overdraw)
                 else:
                     violation = _check_set(of_key) if _is_set(of_key, model) else _check_register(of_key, steps)
             except OutOfBudget:
@@ -84,10 +86,8 @@ def check_history(
         return Judgement(Verdict.UNKNOWN, reason, (), checked, unknown)
     if not checked:
         return Judgement(Verdict.NOT_TESTED, "No operation was done.", (), checked, unknown)
-    if any(_is_unread(of_key) for of_key in by_key.values()):
-        return Judgement(
-            Verdict.NOT_TESTED, f"A {'bank' if model is Model.BANK else 'set'} was never read.", (), checked, unknown
-        )
+    if untested := _describe_untested(by_key.values(), model):
+        return Judgement(Verdict.NOT_TESTED, untested, (), checked, unknown)
     return Judgement(Verdict.VALID, "", (), checked, unknown)
 
 
@@ -99,8 +99,32 @@ def _is_set(operations: list[Operation], model: Model) -> bool:
     return is_expected and all(isinstance(answer, list | tuple) for answer in answers)
 
 
-def _is_unread(operations: list[Operation]) -> bool:
-    return {each.function for each in operations if each.ending is Ending.DONE} in ({"add"}, {"transfer"})
+def _describe_untested(keys: Collection[list[Operation]], model: Model) -> str | None:
+    """Return why the reads of a history without a contradiction do not show that its writes were kept."""
+    done = [each for of_key in keys for each in of_key if each.ending is Ending.DONE or each.found]
+    reads = [each for each in done if each.function in ("read", "cas")]
+    functions = {each.function for each in done}
+    if model is Model.BANK and "transfer" in functions and len(reads) < 2:
+        return "A bank was read only once, so no totals can be compared." if reads else "A bank was never read."
+    if unread := sum(map(_count_unread_elements, keys)):
+        return f"No read of the set looked for {pluralize(unread, 'acknowledged element')}."
+    # Registers and banks usually end without a last read, and each write hides the one before it anyway.
+    writes = [each for each in done if each.function in ("write", "transfer") and each.began >= 0]
+    last_read = max((each.ended for each in reads), default=-inf)
+    late = sum(each.began > last_read for each in writes)
+    if 2 * late > len(writes):
+        return f"Nothing was read after {late:,} of {pluralize(len(writes), 'acknowledged write')}."
+    return None
+
+
+def _count_unread_elements(operations: list[Operation]) -> int:
+    """Return how many acknowledged adds no read has shown. Without a violation, no read began after them."""
+    done = [each for each in operations if each.ending is Ending.DONE]
+    unread = {each.value for each in done if each.function == "add"}
+    for each in reversed(done):
+        if unread and each.function == "read":
+            unread.difference_update(each.value or ())
+    return len(unread)
 
 
 def _find_end(operation: Operation) -> float:
@@ -116,7 +140,12 @@ def _check_set(operations: list[Operation]) -> _Violation | None:
     done = sorted((each for each in operations if each.ending is Ending.DONE), key=_find_end)
     elements: list[Any] = []  # those of `proofs`, in the order of `ends`
     ends: list[float] = []
+    add_counts = Counter(
+        each.value for each in operations if each.function == "add" and each.ending is not Ending.NOT_DONE
+    )
     for each in done:
+        if each.function == "read" and not isinstance(each.value, list | tuple | None):
+            return _Violation(each, objection="a set is a list of its elements")
         held = dict.fromkeys([each.value] if each.function == "add" else each.value or ())
         due = elements[: bisect_left(ends, each.began)] if each.function == "read" else []
         if lost := [element for element in due if element not in held]:
@@ -129,20 +158,47 @@ def _check_set(operations: list[Operation]) -> _Violation | None:
             proofs[element] = each
             elements.append(element)
             ends.append(each.ended)
+        has_repeats = each.function == "read" and len(held) < len(each.value or ())
+        if has_repeats and (duplicate := _find_duplicate(each, add_counts)):
+            return duplicate
     return None
 
 
-def _check_bank(operations: list[Operation]) -> _Violation | None:
+def _find_duplicate(read: Operation, add_counts: Counter[Any]) -> _Violation | None:
+    """Return the violation of a read that has an element more often than it may have been added."""
+    for element, count in Counter(read.value).items():
+        if count > add_counts[element] > 0:
+            act = f"read the set with {_show(element)} {count} times"
+            return _Violation(read, objection=f"only {pluralize(add_counts[element], 'add')} had it", act=act)
+    return None
+
+
+def is_balance(value: Any) -> bool:
+    """Return whether a value is a whole amount of a size that a database holds."""
+    return type(value) in (int, float) and abs(value) < 2**64 and value == int(value)
+
+
+def _check_bank(operations: list[Operation], may_overdraw: bool) -> _Violation | None:
     """Hold every read to the accounts and the total of the first."""
     reads = sorted(
         (each for each in operations if each.function == "read" and each.ending is Ending.DONE), key=_find_end
     )
-    first = dict(reads[0].value) if reads else {}
+    first: dict[Any, int] | None = None
     for each in reads:
-        balances = dict(each.value)
-        if overdrawn := [account for account, balance in balances.items() if balance < 0]:
-            act = f"read {balances[overdrawn[0]]} in account {_show_name(overdrawn[0])}"
-            return _Violation(each, objection="no transfer may overdraw one", act=act)
+        try:
+            balances = dict(each.value)
+        except (TypeError, ValueError):
+            return _Violation(each, objection="a bank has accounts with balances")
+        for account, balance in balances.items():
+            if not is_balance(balance):
+                objection = "every account has a whole balance"
+            elif balance < 0 and not may_overdraw:
+                objection = "no transfer may overdraw one"
+            else:
+                continue
+            return _Violation(each, objection=objection, act=f"read {_show(balance)} in account {_show_name(account)}")
+        if first is None:
+            first = balances
         if sum(balances.values()) != sum(first.values()) or balances.keys() != first.keys():
             objection = f"client {_show_name(reads[0].client)} read {_describe_total(first)} {{}}"
             return _Violation(each, (), reads[:1], objection, f"read {_describe_total(balances)}")

@@ -1,14 +1,13 @@
-"""Histories as files in Jepsen's JSON form: two events for each operation, its invocation and its completion."""
+"""Histories as files in Jepsen's form: two events for each operation, its invocation and its completion."""
 
 from __future__ import annotations
 
 import gzip
-import io
 import json
-import re
+import shlex
 import zlib
 from array import array
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 from contextlib import ExitStack
 from itertools import pairwise
 from pathlib import Path
@@ -17,26 +16,31 @@ from typing import IO, Any, Self
 import msgspec
 from msgspec.structs import replace
 
-from console.boundary.caps import HISTORY_EVENT, HISTORY_FILE, HISTORY_VALUES, MAX_DEPTH, Excess
-from console.boundary.text_file import GZIP_MARK, find_encoding
-from console.model.consistency import Ending, Judgement, Model, Operation
+from console.boundary.caps import HISTORY_FILE, HISTORY_VALUES, MAX_DEPTH, Excess
+from console.model.consistency import Ending, Judgement, Model, Operation, Verdict
 from console.model.text import clean_line
 
-from .checker import check_history, word_seconds
+from .checker import DEFAULT_BUDGET, MAX_SHOWN_LENGTH, check_history, is_balance, word_seconds
+from .history_text import HistoryError, list_values, open_text
+from .model_fit import (
+    FrozenMap,
+    Misfit,
+    describe_event_misfit,
+    find_shape_misfit,
+    is_pair,
+    list_seen_values,
+    was_there_before,
+)
 
 NS_PER_S = 1_000_000_000
-BLOCK_LENGTH = 1 << 18  # characters that are read at once
 MAX_START_S = 1_000_000  # a later first time is a date, and times then count from it
-_VALUE_GAP = re.compile(r"[\s,]*")
-_NOT_TEXT = re.compile("[\udc80-\udcff\0]")
+START_MOMENT = -1  # before the first event
+HINT_BUDGET = 1_000_000  # steps of the search for an option under which a history would pass
+_UNEXPLAINED = (Verdict.VIOLATED, Verdict.UNKNOWN)
 _FUNCTION_BY_WORD = {colon + name: name for name in ("read", "write", "cas", "add", "transfer") for colon in ("", ":")}
 _ENDING_BY_WORD = {colon + ending.value: ending for ending in Ending for colon in ("", ":")}
 _NEMESIS_NAMES = ("nemesis", ":nemesis", -1)  # the process that causes the faults
 _PLAIN_TYPES = frozenset((int, str, float, type(None)))
-
-
-class HistoryError(ValueError):
-    """A file is no history; the message is one line with the place and the cause."""
 
 
 class HistoryWriter:
@@ -98,7 +102,7 @@ class History:
     numbers of events, from 0. Only a file whose times do not follow its order is put in the order of its times."""
 
     def __init__(self, path: Path, model: Model) -> None:
-        """Read a JSON list of events or one event a line, also packed by gzip. Raises OSError and HistoryError."""
+        """Read events in JSON or EDN, also packed by gzip. Raises OSError and HistoryError."""
         self.operations: list[Operation] = []
         self._model = model
         self._lines, self._times = array("q"), array("d")  # of each event
@@ -107,9 +111,12 @@ class History:
         self._open: dict[int | str, tuple[int, _Event]] = {}
         self._shared: dict[int | str | None, Any] = {}  # one object for all uses of a name
         self._has_keyed_read = False
+        self._may_have_keys = False  # every value is a pair, and nothing tells whether it is [key, value]
+        self._has_late_value = False  # the value of some write is only in its completion
+        self._misfit: Misfit | None = None  # the first event that is of another model
         with ExitStack() as files:
             try:
-                self._read_events(_open_text(path, files))
+                self._read_events(open_text(path, files))
             except (EOFError, zlib.error, gzip.BadGzipFile) as error:
                 raise HistoryError("it is compressed by gzip, and damaged or without its end") from error
             except UnicodeError as error:
@@ -123,19 +130,90 @@ class History:
         if self._has_times and any(later < earlier for earlier, later in pairwise(self._times)):
             self._order_by_time()
 
-    def judge(self) -> Judgement:
-        """Return the verdict; `locate` tells where the events of its evidence are."""
-        return check_history(self.operations, self._model, word_moments=self._word_moments)
+    def judge(self, initial: Any = None, *, may_overdraw: bool = False) -> Judgement:
+        """Return the verdict; `locate` tells where the events of its evidence are.
+
+        Args:
+            initial: the value of every register before its first write, as JSON gives it.
+            may_overdraw: whether a bank allows negative balances.
+
+        Raises HistoryError if the history only seems violated, because it is of another model.
+        """
+        judgement = self._check(self.operations, self._freeze(initial), may_overdraw=may_overdraw)
+        if judgement.verdict is not Verdict.VIOLATED:
+            return judgement
+        if self._model is Model.BANK:
+            hint = self._suggest_overdraft()
+        else:
+            self._refuse_other_model()
+            hint = self._suggest_initial(judgement) if initial is None else None
+        return replace(judgement, reason=f"{judgement.reason} {hint}") if hint else judgement
+
+    def _check(
+        self, operations: list[Operation], initial: Any, budget: int = DEFAULT_BUDGET, *, may_overdraw: bool = False
+    ) -> Judgement:
+        """Judge operations. An initial value is a write to each register that ends before the first event."""
+        starts = []
+        if initial is not None:
+            keys = {each.key for each in operations} - {each.key for each in operations if each.function == "add"}
+            starts = [Operation("", "write", initial, Ending.DONE, START_MOMENT, START_MOMENT, key) for key in keys]
+        judgement = check_history([*operations, *starts], self._model, budget, self._word_moments, may_overdraw)
+        evidence = tuple(each for each in judgement.evidence if each.began != START_MOMENT)
+        return replace(judgement, evidence=evidence, checked=judgement.checked - len(starts))
+
+    def _refuse_other_model(self) -> None:
+        misfit = self._misfit or self._find_unnamed_write() or find_shape_misfit(self.operations)
+        if misfit is not None:
+            raise HistoryError(f"{self.name_place(misfit.moment)}: not the history of a {self._model}: {misfit.reason}")
+        if self._may_have_keys:
+            by_key = self._check([_split_key(each) for each in self.operations], None)
+            if by_key.verdict is not Verdict.VIOLATED:
+                raise HistoryError(
+                    f"{self.name_place(self.operations[0].began)}: the values may be [key, value] or plain pairs, "
+                    "and the verdict depends on it; invoke the reads of a key with [key, null]"
+                )
+
+    def _find_unnamed_write(self) -> Misfit | None:
+        """Where only completions tell what was written, a write without one may have written anything."""
+        for each in self.operations if self._has_late_value else ():
+            if each.function != "read" and each.value is None and each.ending is Ending.UNKNOWN:
+                return Misfit(each.began, f"neither the value of this {each.function} is known, nor its outcome")
+        return None
+
+    def _suggest_overdraft(self) -> str | None:
+        if self._check(self.operations, None, may_overdraw=True).verdict is Verdict.VIOLATED:
+            return None
+        return "If this bank allows that, say so with --negative-balances."
+
+    def _suggest_initial(self, judgement: Judgement) -> str | None:
+        """Return the option by which a first value would explain the violation. Raises HistoryError if the history
+        itself shows that the register did not begin empty."""
+        of_key = [each for each in self.operations if each.key == judgement.evidence[0].key]
+        if self._model is Model.SET or any(each.function == "add" for each in of_key):
+            return None
+        for value in dict.fromkeys([*list_seen_values(of_key)[:1], *list_seen_values(judgement.evidence)]):
+            if value is None or self._check(of_key, value, HINT_BUDGET).verdict in _UNEXPLAINED:
+                continue
+            shown = clean_line(json.dumps(value), MAX_SHOWN_LENGTH)
+            option = f"--initial {shlex.quote(shown)}"
+            if was_there_before(value, self.operations):
+                place = self.name_place(judgement.evidence[-1].began)
+                raise HistoryError(f"{place}: the register holds {shown} before any write; say so with {option}")
+            return f"If the register held {shown} at first, say so with {option}."
+        return None
 
     def locate(self, moment: float) -> tuple[int, float | None]:
         """Return the line of an operation's `began` or `ended`, and its seconds if the file has times."""
         return self._lines[int(moment)], self._times[int(moment)] if self._has_times else None
 
     def _word_moments(self, moments: Collection[float]) -> dict[float, str]:
-        if not self._has_times:
-            return {moment: f"in {self.name_place(moment)}" for moment in moments}
-        words = word_seconds([self._times[int(moment)] for moment in moments])
-        return {moment: words[self._times[int(moment)]] for moment in moments}
+        events = [moment for moment in moments if moment != START_MOMENT]
+        if self._has_times:
+            by_seconds = word_seconds([self._times[int(moment)] for moment in events])
+            words = {moment: by_seconds[self._times[int(moment)]] for moment in events}
+        else:
+            words = {moment: f"in {self.name_place(moment)}" for moment in events}
+        return {**words, START_MOMENT: "before the history began"}
 
     def name_place(self, moment: float) -> str:
         """Return `line 7` for an event, or `event 7` if the whole file is one line."""
@@ -143,7 +221,7 @@ class History:
         return f"event {int(moment) + 1}" if is_one_line else f"line {self._lines[int(moment)]}"
 
     def _read_events(self, text: IO[str]) -> None:
-        for line, data in _list_values(text):
+        for line, data in list_values(text):
             try:
                 self._add_event(line, data)
             except ValueError as error:
@@ -173,7 +251,7 @@ class History:
             if event.process in self._open:
                 earlier = self.name_place(self._open[event.process][0])
                 raise ValueError(f"process {event.process} begins an operation, but that of {earlier} has not ended")
-            if event.f == "cas" and not _is_pair(event.value):
+            if event.f == "cas" and not is_pair(event.value):
                 raise ValueError("the value of a cas is [expected, new]")
             self._open[event.process] = number, event
         elif event.type not in _ENDING_BY_WORD:
@@ -192,11 +270,14 @@ class History:
 
     def _add_operation(self, began: int, invocation: _Event, ended: int, completion: _Event, ending: Ending) -> None:
         function, value, found, share = invocation.f, invocation.value, (), self._shared.setdefault
+        if self._misfit is None and (reason := describe_event_misfit(function, value, completion.value, ending)):
+            self._misfit = Misfit(began, reason)
         if function == "read":
-            self._has_keyed_read = self._has_keyed_read or (_is_pair(value) and value[1] is None)
+            self._has_keyed_read = self._has_keyed_read or (is_pair(value) and value[1] is None)
             value = completion.value if ending is Ending.DONE else None
         elif value is None and ending is Ending.DONE:
             value = completion.value
+            self._has_late_value = self._has_late_value or value is not None
         elif function == "cas" and ending is Ending.NOT_DONE and completion.found is not None:
             found = self._freeze(completion.found)
             if type(found) is not tuple or len(found) > 1:
@@ -219,7 +300,7 @@ class History:
         self._item_count += len(value)
         HISTORY_VALUES.check_count(self._item_count, "items in all values")
         if kind is dict:
-            return tuple((name, self._freeze(value[name], depth + 1)) for name in sorted(value))
+            return FrozenMap((name, self._freeze(value[name], depth + 1)) for name in sorted(value))
         if _PLAIN_TYPES.issuperset(map(type, value)):
             return tuple(value)
         return tuple(self._freeze(each, depth + 1) for each in value)
@@ -230,24 +311,25 @@ class History:
         for each in self.operations:
             if each.function == "read" and each.ending is not Ending.DONE:
                 continue
-            if each.key is not None or not _is_pair(each.value) or not isinstance(each.value[0], int | str):
+            if each.key is not None or not is_pair(each.value) or not isinstance(each.value[0], int | str):
                 return
-            if each.function == "cas" and not _is_pair(each.value[1]):
+            if each.function == "cas" and not is_pair(each.value[1]):
                 return
             is_keyed_read = each.function == "read" and isinstance(each.value[1], tuple | None)
             is_certain = is_certain or is_keyed_read or each.function == "cas"
-        for index, each in enumerate(self.operations if is_certain else ()):
-            if each.value is not None:
-                self.operations[index] = replace(each, key=each.value[0], value=each.value[1])
+        if is_certain:
+            self.operations = [_split_key(each) for each in self.operations]
+        self._may_have_keys = not is_certain
 
     def _check_bank(self) -> None:
-        """Raise HistoryError unless the operations are transfers, and reads of balances."""
+        """Raise HistoryError unless the operations are transfers, and reads of which some are of balances."""
         for each in self.operations:
             if each.function not in ("read", "transfer"):
                 other = Model.SET if each.function == "add" else Model.REGISTER
                 raise HistoryError(f"{self.name_place(each.began)}: a bank has no {each.function}; use --model {other}")
-            if each.function == "read" and each.ending is Ending.DONE and not _are_balances(each.value):
-                raise HistoryError(f"{self.name_place(each.ended)}: the read of a bank is {{account: whole balance}}")
+        reads = [each for each in self.operations if each.function == "read" and each.ending is Ending.DONE]
+        if reads and not any(_are_balances(each.value) for each in reads):
+            raise HistoryError(f"{self.name_place(reads[0].ended)}: the read of a bank is {{account: whole balance}}")
 
     def _check_models(self) -> None:
         """Raise HistoryError if the operations are not those of the model; keys of both models may be mixed."""
@@ -262,9 +344,10 @@ class History:
             other = Model.REGISTER if self._model is Model.SET else Model.SET
             place = self.name_place(writes[0].began)
             raise HistoryError(f"{place}: a {self._model} has no {writes[0].function}; use --model {other}")
-        for each in self.operations if any(is_set_by_key.values()) else ():
-            if each.function == "read" and is_set_by_key.get(each.key) and not isinstance(each.value, tuple | None):
-                raise HistoryError(f"{self.name_place(each.ended)}: the read of a set is a list of its elements")
+        answers = [each for each in self.operations if each.function == "read" and each.value is not None]
+        of_sets = [each for each in answers if is_set_by_key.get(each.key)]
+        if of_sets and not any(type(each.value) is tuple for each in of_sets):
+            raise HistoryError(f"{self.name_place(of_sets[0].ended)}: the read of a set is a list of its elements")
 
     def _order_by_time(self) -> None:
         times, ends = self._times, {each.ended for each in self.operations if each.ended != each.began}
@@ -280,82 +363,14 @@ class History:
         self._lines, self._times = array("q", (self._lines[n] for n in order)), array("d", (times[n] for n in order))
 
 
-def _is_pair(value: Any) -> bool:
-    return type(value) is tuple and len(value) == 2
+def _split_key(operation: Operation) -> Operation:
+    if operation.value is None:
+        return operation
+    return replace(operation, key=operation.value[0], value=operation.value[1])
 
 
 def _are_balances(value: Any) -> bool:
-    return type(value) is tuple and all(
-        _is_pair(each) and type(each[0]) in (int, str) and type(each[1]) is int and abs(each[1]) < 2**64
-        for each in value
-    )
-
-
-def _open_text(path: Path, files: ExitStack) -> IO[str]:
-    raw: Any = files.enter_context(path.open("rb"))
-    if raw.peek(2).startswith(GZIP_MARK):
-        raw = files.enter_context(gzip.GzipFile(fileobj=raw))
-    encoding = find_encoding(raw.peek(400)[:400])
-    return files.enter_context(io.TextIOWrapper(raw, encoding, "surrogateescape"))
-
-
-def _refuse_constant(name: str) -> None:
-    raise ValueError(f"{name} is no number")
-
-
-def _list_values(file: IO[str]) -> Iterator[tuple[int, Any]]:
-    """Yield each value of a JSON list, or of a text of one value after another, with its line. Raises HistoryError."""
-    decode = json.JSONDecoder(parse_constant=_refuse_constant).raw_decode
-    text, start, line, length, has_more = "", 0, 1, 0, True
-    brackets: str | None = None  # those of the list that were read; empty if the file is no list
-    while True:
-        position = _VALUE_GAP.match(text, start).end()  # type: ignore[union-attr] # the pattern matches everywhere
-        line, start = line + text.count("\n", start, position), position
-        first: str = text[start : start + 1]
-        if brackets is None and first != "":
-            brackets = "[" if first == "[" else ""
-            start += len(brackets)
-            continue
-        if first == "]" and brackets == "[":
-            brackets, start = "[]", start + 1
-            continue
-        if not first and not has_more:
-            break
-        try:
-            if first and brackets == "[]":
-                raise ValueError("there is more after the end of the list")
-            try:
-                value, position = decode(text, start)
-            except json.JSONDecodeError as error:
-                if not has_more or text.find("\n", error.pos) >= 0:  # no token goes on in the next line
-                    raise
-                HISTORY_EVENT.check_size(len(text) - start)
-                block = file.read(max(BLOCK_LENGTH, len(text) - start))
-                text, start, length, has_more = text[start:] + block, 0, length + len(block), bool(block)
-                HISTORY_FILE.check_size(length)
-                if not block.isascii() and (wrong := _NOT_TEXT.search(text)):
-                    line += text.count("\n", 0, wrong.start())
-                    raise ValueError("it is not UTF-8; save it as UTF-8") from None
-                continue
-        except (ValueError, RecursionError) as error:
-            raise _explain_error(error, text, start, line) from error
-        yield line, value
-        line, start = line + text.count("\n", start, position), position
-    if brackets in (None, "["):
-        raise HistoryError(
-            f"line {line}: the list has no end; is the file cut off?" if brackets else "line 1: it is empty"
-        )
-
-
-def _explain_error(error: Exception, text: str, start: int, line: int) -> HistoryError:
-    cause = f"nested deeper than {MAX_DEPTH} levels" if isinstance(error, RecursionError) else str(error)
-    if isinstance(error, json.JSONDecodeError):
-        line += text.count("\n", start, min(error.pos, len(text.rstrip())))
-        cause = (
-            f"not JSON: {error.msg.removesuffix(' at')} at {text[error.pos : error.pos + 20].partition(chr(10))[0]!r}"
-        )
-        if re.match(r"(#[\w.]+)?[({\s]+:", text[start : start + 100]):
-            cause = "this is EDN; convert it to JSON, for example with `jet --to json`"
-        elif not text[error.pos :].strip() or ("\n" not in text[error.pos :].strip() and "}" not in text[error.pos :]):
-            cause += "; is the file cut off?"
-    return HistoryError(f"line {line}: {clean_line(cause, 200)}")
+    """Return whether a value is the read of a bank, if perhaps a damaged one."""
+    if not isinstance(value, tuple) or not all(map(is_pair, value)):
+        return False
+    return any(type(account) in (int, str) and is_balance(balance) for account, balance in value)

@@ -11,7 +11,7 @@ import pytest
 
 from console.boundary.caps import Cap
 from console.cli.main import run as run_command
-from console.consistency import history
+from console.consistency import history, history_text
 from console.consistency.history import HistoryWriter
 from console.model.consistency import Ending, Operation
 
@@ -26,6 +26,13 @@ WRITE_1 = (0, "invoke", "write", 1), (0, "ok", "write", 1)
 READ_1 = (1, "invoke", "read", None), (1, "ok", "read", 1)
 STALE_READ = build_events(*WRITE_1, (0, "invoke", "cas", [1, 2]), (0, "ok", "cas", [1, 2]), *READ_1)
 LINES = format_lines(STALE_READ)
+EDN = """{:process 0, :type :invoke, :f :write, :value 1}
+{:process 0, :type :ok, :f :write, :value 1N}
+{:process 0, :type :invoke, :f :cas, :value [1 2]}
+{:process 0, :type :ok, :f :cas, :value [1 2]}
+{:process 1, :type :invoke, :f :read, :value nil}
+{:process 1, :type :ok, :f :read, :value 1}
+"""
 
 
 @pytest.fixture
@@ -49,11 +56,15 @@ def check(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Any:
         LINES.encode("utf-16"),
         gzip.compress(LINES.encode(), mtime=0),
         format_lines(e | {"type": f":{e['type']}", "f": f":{e['f']}"} for e in STALE_READ),
+        EDN,
+        f"; saved\n({EDN}) ; the end",
+        "[" + EDN.replace("{", "#jepsen.history.Op{") + "]",
     ],
-    ids=range(8),
+    ids=range(11),
 )
 def test_every_form_of_a_file_gets_the_same_verdict(check: Any, content: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(history, "BLOCK_LENGTH", 7)
+    monkeypatch.setattr(history_text, "BLOCK_LENGTH", 7)
+    monkeypatch.setattr(history_text, "HEAD_LENGTH", 50)
     code, output = check(content, "--json")
     answer = json.loads(output)
     assert (code, answer["verdict"], answer["checked"]) == (1, "violated", 3)
@@ -97,7 +108,11 @@ def test_jepsens_forms(check: Any, rows: Any, model: str, code: int) -> None:
         ("", "line 1: it is empty"),
         (LINES[:-20], "line 6: not JSON"),
         (json.dumps(STALE_READ)[:-1], "the list has no end"),
-        ("{:process 0, :type :invoke}", "this is EDN"),
+        ("{:process 0, :type :invoke}", "line 1: an event is an object"),
+        (EDN[:-9], "is the file cut off?"),
+        (EDN.replace("[1 2]", "[1 2)"), "line 3: not EDN: [ is closed by another bracket"),
+        ("{:value " + "#a [" * 100_000, "nested deeper"),
+        ("0\t:invoke\t:write\t[1 3]\n", "check the history.edn beside it"),
         (LINES + "7\n", "line 7: an event is an object"),
         (LINES.replace('"ok"', '"okay"'), "line 2: type is 'okay'"),
         (LINES.replace("cas", "txn"), "line 3: f is 'txn'"),
@@ -108,7 +123,7 @@ def test_jepsens_forms(check: Any, rows: Any, model: str, code: int) -> None:
         ("[" * 100_000, "nested deeper"),
         (LINES * 2, "line 11: more than 10 events"),
     ],
-    ids=range(13),
+    ids=range(17),
 )
 def test_what_cannot_be_read_is_one_line(check: Any, content: Any, cause: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(history, "HISTORY_FILE", Cap(1_000_000, 10))
@@ -133,3 +148,71 @@ def test_a_written_history_is_judged_with_its_clients_stores_and_times(check: An
         "violated: 2 operations checked, 1 unknown",
         "Client 3 found nothing in a swap on tikv2 at 12.4 s, although the write of 41 was acknowledged at 11.9 s.",
     ]
+
+
+def test_what_clojure_prints_beside_the_operations_is_skipped(check: Any) -> None:
+    nemesis = r"""{:process :nemesis, :type :info, :f :start, :value [:isolated {"n1" #{"n2" "n3"},
+     [1 2] (a/b \} \newline)}]
+     :error #error {:cause "a \"}\"
+     b", :at [clojure.lang.AFn$1 run "AFn.java" 22]}, :on #object[java.net.Socket 0x1f "S[a=/1]"], #_ :gone
+     :more [#inst "2024-01-01" ##Inf 1/2 -1.5E-3 2.5M #"\d+" #'a/b #:x{:y 1} #_ 7]}
+    """
+    assert check(nemesis + EDN)[0] == 1
+    bank = "{:process 0 :type :invoke :f :read}{:process 0 :type :ok :f :read :value {0 5, 1 5M}}"
+    assert check(bank * 2, "--model", "bank")[0] == 0
+    assert check(bank + bank.replace("5M", "nil"), "--model", "bank")[0] == 1
+
+
+def do(function: str, asked: Any, answered: Any = ..., ending: str = "ok") -> list[tuple[Any, ...]]:
+    """Return the two events of an operation."""
+    return [(0, "invoke", function, asked), (0, ending, function, asked if answered is ... else answered)]
+
+
+def read(answered: Any) -> list[tuple[Any, ...]]:
+    return do("read", None, answered)
+
+
+TRANSFER = do("transfer", {"from": 0, "to": 1, "amount": 5})
+BALANCES = read({"0": 5, "1": 5})
+FROM_ZERO = [*read(0), *do("cas", [0, 3]), *read(3)]
+CASES = {
+    "long fork": ([*do("write", [["w", 0, 1]]), *read([["r", 0, 1]])], "", 2, "steps of a transaction"),
+    "sequential": ([*do("write", 0), *do("read", 0, [0, ["0_0"]])], "", 2, "with an argument"),
+    "versions": ([*do("write", [None, 3], [1, 3]), *read([1, 3])], "", 2, "ends with another value"),
+    "dirty read": ([*do("write", 1), *do("write", 2), *do("read", 1), *do("read", 3, 3, "fail")], "", 2, "argument"),
+    "comments": ([*do("write", [1, 7]), *do("read", [1, None], [1, [7]])], "", 2, "every read gives a list"),
+    "rows with versions": ([*do("write", 1), *read({"value": 1, "version": 2})], "", 2, "every read gives a map"),
+    "several registers": ([*do("write", {"a": 1}), *do("write", {"b": 2}), *read({"a": 1, "b": 2})], "", 2, "maps"),
+    "keys or pairs": ([*do("write", [1, 3]), *do("write", [2, 4]), *read([1, 3])], "", 2, "[key, null]"),
+    "balances": (BALANCES, "", 2, "--model bank"),
+    "counter": ([*do("add", 1), *read(1)], "--model set", 2, "is a list"),
+    "unnamed add": ([*do("add", None, 1), *do("add", None, None, "info"), *read([1, 2])], "--model set", 2, "neither"),
+    "one damaged read": ([*do("write", 1), *read(1), *read([1])], "", 1, "no client wrote it"),
+    "invented value": ([*do("write", 1), *read(9)], "", 1, "no client wrote it.\n"),
+    "first value": (FROM_ZERO, "", 2, "--initial 0"),
+    "first value given": (FROM_ZERO, "--initial 0", 0, "3 operations"),
+    "first value again": ([*FROM_ZERO, *read(0)], "--initial 0", 1, "swap of 0 for 3"),
+    "first value lost": (read(None), "--initial 0", 1, "before the history began"),
+    "first value or a read of the future": ([*FROM_ZERO, *do("write", 0)], "", 1, "--initial 0"),
+    "first value is no JSON": (FROM_ZERO, "--initial zero", 2, "is no JSON"),
+    "register read early": ([*read(None), *do("write", 1), *do("write", 2)], "", 6, "after 2 of 2"),
+    "set read early": ([*do("add", 1), *read([1]), *do("add", 2)], "--model set", 6, "1 acknowledged element"),
+    "duplicate": ([*do("add", 1), *read([1, 1])], "--model set", 1, "1 2 times"),
+    "added twice": ([*do("add", 1), *do("add", 1), *read([1, 1])], "--model set", 0, "valid"),
+    "damaged set": ([*do("add", 1), *read([1]), *read(1)], "--model set", 1, "a set is a list"),
+    "bank read early": ([*BALANCES, *BALANCES, *TRANSFER], "--model bank", 6, "after 1 of 1"),
+    "bank read once": ([*TRANSFER, *BALANCES], "--model bank", 6, "only once"),
+    "no balance": ([*read({"0": 10, "1": None}), *BALANCES], "--model bank", 1, "read nothing in account 1"),
+    "no accounts": ([*BALANCES, *read(None)], "--model bank", 1, "a bank has accounts"),
+    "overdrawn": (read({"0": 11, "1": -1}), "--model bank", 1, "--negative-balances"),
+    "overdraft allowed": (read({"0": 11, "1": -1}), "--model bank --negative-balances", 0, "valid"),
+}
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_only_a_contradiction_is_violated_and_only_a_test_is_valid(check: Any, name: str) -> None:
+    rows, options, expected_code, words = CASES[name]
+    code, output = check(json.dumps(build_events(*rows)), *options.split())
+    assert code == expected_code, output
+    assert words in output
+    assert check(json.dumps(build_events(*rows)), "--json", *options.split())[0] == expected_code

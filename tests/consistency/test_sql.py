@@ -16,7 +16,8 @@ import msgspec
 import pytest
 
 from console.consistency.consent import preview_check
-from console.consistency.history import History, HistoryError
+from console.consistency.history import History
+from console.consistency.history_text import HistoryError
 from console.consistency.order import build_order
 from console.consistency.sql_client import SqlClient
 from console.demo.tape.virtual_session import SETTLE_S, LoopClock, run_in_virtual_time

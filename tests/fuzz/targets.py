@@ -20,7 +20,8 @@ from hypothesis import strategies as st
 
 from console.boundary import caps, json_text
 from console.boundary.signed_request import Forbidden
-from console.consistency.history import History, HistoryError
+from console.consistency.history import History
+from console.consistency.history_text import HistoryError
 from console.diagnose.llm.answer import parse_answer
 from console.diagnose.llm.message import DiagnosisFailed, Message
 from console.experiments import campaign_file, library, parser, validation
@@ -235,7 +236,8 @@ def _history_text() -> st.SearchStrategy[str]:
     histories.append(
         [{"process": 0, "type": t, "f": f, "value": [1, [2]]} for f in ("add", "read") for t in ("invoke", "ok")]
     )
-    return change_text(list(map(format_lines, histories))) | change_structure(histories).map(json.dumps)
+    edn = '#a.Op{:process 0, :type :invoke, :f :add, :value #{1 "a"}}\n{:process :nemesis, :value (1/2 #_ \\a)}\n'
+    return change_text([*map(format_lines, histories), edn]) | change_structure(histories).map(json.dumps)
 
 
 def read_model_answer(given: list[Any]) -> None:

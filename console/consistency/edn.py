@@ -1,0 +1,105 @@
+"""A reader of EDN as Clojure prints it, which is how Jepsen saves `history.edn`. It gives what JSON would.
+
+Keywords, symbols and characters become texts; lists, vectors and sets become lists; the keys of a map become texts. A
+tag is dropped, so a record is its map. Nothing is evaluated.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import Any
+
+from console.boundary.caps import MAX_DEPTH, Excess
+
+_TOKEN = re.compile(
+    r"""(?:[\s,]|;[^\n]*+)*+(?:
+        (?P<keyword>:[^\s,;"()\[\]{}]++)
+      | (?P<whole>[+-]?\d{1,400}+(?![^\s,;"()\[\]{}]))
+      | (?P<opening>[(\[{]|\#\{)
+      | (?P<closing>[)\]}])
+      | \#?(?P<text>"(?:[^"\\]++|\\.)*+")
+      | (?P<discard>\#_|\^)
+      | (?P<tag>\#(?![\#'"])[^\s,;"()\[\]{}]++)
+      | (?P<word>\\.\w*+|[^\s,;"()\[\]{}]++)
+    )""",
+    re.VERBOSE | re.DOTALL,
+)
+_NUMBER = re.compile(r"(?P<digits>[+-]?\d{1,400}(?P<fraction>(?:\.\d*)?(?:[eE][+-]?\d{1,2})?))[NM]?")
+_CLOSING_BY_OPENING = {"(": ")", "[": "]", "{": "}", "#{": "}"}
+_VALUE_BY_WORD = {"nil": None, "true": True, "false": False}
+
+
+class EdnError(json.JSONDecodeError):
+    """A text is no EDN. If it only ends too early, `pos` is its length."""
+
+
+def decode_edn(text: str, start: int) -> tuple[Any, int]:
+    """Return the value that begins at `start`, and where it ends. Raises EdnError and Excess."""
+    return _read_value(_find_token(text, start), 0)
+
+
+def _find_token(text: str, position: int) -> re.Match[str]:
+    token = _TOKEN.match(text, position)
+    if token is None:
+        raise EdnError("a value has no end", text, len(text))
+    return token
+
+
+def _read_value(token: re.Match[str], depth: int) -> tuple[Any, int]:
+    kind = token.lastgroup or ""
+    if kind == "keyword":
+        return token[kind][1:], token.end()
+    if kind == "whole":
+        return int(token[kind]), token.end()
+    if kind == "word":
+        return _read_word(token[kind]), token.end()
+    if kind == "text":
+        return _read_text(token[kind]), token.end()
+    if kind == "closing":
+        raise EdnError("a bracket closes nothing", token.string, token.start(kind))
+    if depth > MAX_DEPTH:
+        raise Excess(f"nested deeper than {MAX_DEPTH} levels")
+    if kind == "opening":
+        return _read_collection(token, depth + 1)
+    value, end = _read_value(_find_token(token.string, token.end()), depth + 1)
+    if kind == "discard":
+        return _read_value(_find_token(token.string, end), depth + 1)
+    return value, end
+
+
+def _read_collection(opening: re.Match[str], depth: int) -> tuple[Any, int]:
+    text = opening.string
+    bracket = opening["opening"]
+    items = []
+    token = _find_token(text, opening.end())
+    while token.lastgroup != "closing":
+        if token.lastgroup == "discard":
+            end = _read_value(_find_token(text, token.end()), depth)[1]
+        else:
+            item, end = _read_value(token, depth)
+            items.append(item)
+        token = _find_token(text, end)
+    if token["closing"] != _CLOSING_BY_OPENING[bracket]:
+        raise EdnError(f"{bracket} is closed by another bracket", text, token.start("closing"))
+    if bracket == "#{":
+        items.sort(key=repr)  # Equal sets may be printed in different orders.
+    if bracket != "{":
+        return items, token.end()
+    if len(items) % 2:
+        raise EdnError("a key has no value", text, token.start("closing"))
+    return dict(zip(map(str, items[::2]), items[1::2], strict=True)), token.end()
+
+
+def _read_word(word: str) -> Any:
+    number = _NUMBER.fullmatch(word)
+    if number is None:
+        return _VALUE_BY_WORD.get(word, word)
+    return float(number["digits"]) if number["fraction"] else int(number["digits"])
+
+
+def _read_text(quoted: str) -> str:
+    try:
+        return str(json.loads(quoted, strict=False))
+    except ValueError:  # A regular expression has escapes that JSON does not know.
+        return quoted[1:-1]

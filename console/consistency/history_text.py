@@ -1,0 +1,148 @@
+"""The text of a history's file, read as a stream of values: JSON or EDN, as one list or one value after another."""
+
+from __future__ import annotations
+
+import gzip
+import io
+import json
+import re
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from pathlib import Path
+from typing import IO, Any
+
+from console.boundary.caps import HISTORY_EVENT, HISTORY_FILE, MAX_DEPTH
+from console.boundary.text_file import GZIP_MARK, find_encoding
+from console.model.text import clean_line
+
+from .edn import EdnError, decode_edn
+
+BLOCK_LENGTH = 1 << 18  # characters that are read at once
+HEAD_LENGTH = 4096  # characters from which the format is told
+_JSON_GAP = re.compile(r"[\s,]*")
+_EDN_GAP = re.compile(r"(?:[\s,]|;[^\n]*\n)*+")
+_EDN_START = re.compile(r"(?:[\s\[(]|;[^\n]*+)*+(?:#[\w.$/-]+\s*)?\{\s*:")
+_TABLE_START = re.compile(r"\s*(?:\d+|:nemesis)\s+:(?:invoke|info)\s")
+_NOT_TEXT = re.compile("[\udc80-\udcff\0]")
+_CLOSING_BY_OPENING = {"[": "]", "(": ")"}
+
+
+class HistoryError(ValueError):
+    """A file is no history; the message is one line with the place and the cause."""
+
+
+def open_text(path: Path, files: ExitStack) -> IO[str]:
+    """Open a file in whatever encoding, also one that is packed by gzip. Raises OSError."""
+    raw: Any = files.enter_context(path.open("rb"))
+    if raw.peek(2).startswith(GZIP_MARK):
+        raw = files.enter_context(gzip.GzipFile(fileobj=raw))
+    encoding = find_encoding(raw.peek(400)[:400])
+    return files.enter_context(io.TextIOWrapper(raw, encoding, "surrogateescape"))
+
+
+def list_values(file: IO[str]) -> Iterator[tuple[int, Any]]:
+    """Yield each value with its line. Raises HistoryError."""
+    reader = _ValueReader(file)
+    try:
+        yield from reader.list_values()
+    except UnicodeError:
+        raise
+    except (ValueError, RecursionError) as error:
+        raise reader.explain_error(error) from error
+
+
+def _refuse_constant(name: str) -> None:
+    raise ValueError(f"{name} is no number")
+
+
+class _ValueReader:
+    """A window on the file that holds at least the present value."""
+
+    def __init__(self, file: IO[str]) -> None:
+        self._file = file
+        self._text = ""
+        self._start = 0  # of the part of `_text` that is still to be read
+        self._line = 1  # at `_start`
+        self._length = 0  # of all that was read
+        self._has_more = True
+        self._gap = _JSON_GAP
+        self._decode: Callable[[str, int], tuple[Any, int]]
+        self._decode = json.JSONDecoder(parse_constant=_refuse_constant).raw_decode
+
+    def list_values(self) -> Iterator[tuple[int, Any]]:
+        self._choose_format()
+        if not self._peek():
+            self._line = 1
+            raise ValueError("it is empty")
+        closing = _CLOSING_BY_OPENING.get(self._peek(), "")
+        self._advance(self._start + len(closing))
+        while (first := self._peek()) != closing:
+            if not first:
+                raise ValueError("the list has no end; is the file cut off?")
+            value, end = self._decode_next()
+            yield self._line, value
+            self._advance(end)
+        self._advance(self._start + len(closing))
+        if self._peek():
+            raise ValueError("there is more after the end of the list")
+
+    def _choose_format(self) -> None:
+        self._read_block(HEAD_LENGTH)
+        if _TABLE_START.match(self._text):
+            raise ValueError("this is Jepsen's history.txt, a table for people; check the history.edn beside it")
+        if _EDN_START.match(self._text):
+            self._decode = decode_edn
+            self._gap = _EDN_GAP
+
+    def _peek(self) -> str:
+        """Skip to the next value, and return its first character; an empty text at the end of the file."""
+        while True:
+            gap = self._gap.match(self._text, self._start)
+            assert gap is not None, "the pattern matches everywhere"
+            self._advance(gap.end())
+            first = self._text[self._start : self._start + 1]
+            is_open_comment = first == ";" and self._gap is _EDN_GAP
+            if first and not is_open_comment:
+                return first
+            if not self._has_more:
+                return ""
+            self._read_block(BLOCK_LENGTH)
+
+    def _decode_next(self) -> tuple[Any, int]:
+        while True:
+            try:
+                return self._decode(self._text, self._start)
+            except json.JSONDecodeError as error:
+                if not self._has_more or self._text.find("\n", error.pos) >= 0:  # No token goes on in the next line.
+                    raise
+            self._read_block(BLOCK_LENGTH)
+
+    def _advance(self, position: int) -> None:
+        self._line += self._text.count("\n", self._start, position)
+        self._start = position
+
+    def _read_block(self, length: int) -> None:
+        rest = self._text[self._start :]
+        HISTORY_EVENT.check_size(len(rest))
+        block = self._file.read(max(length, len(rest)))
+        self._text = rest + block
+        self._start = 0
+        self._length += len(block)
+        self._has_more = bool(block)
+        HISTORY_FILE.check_size(self._length)
+        if not block.isascii() and (wrong := _NOT_TEXT.search(self._text)):
+            self._advance(wrong.start())
+            raise ValueError("it is not UTF-8; save it as UTF-8")
+
+    def explain_error(self, error: Exception) -> HistoryError:
+        line = self._line
+        cause = f"nested deeper than {MAX_DEPTH} levels" if isinstance(error, RecursionError) else str(error)
+        if isinstance(error, json.JSONDecodeError):
+            line += self._text.count("\n", self._start, min(error.pos, len(self._text.rstrip())))
+            rest = self._text[error.pos :]
+            shown = rest[:20].partition("\n")[0]
+            language = "EDN" if isinstance(error, EdnError) else "JSON"
+            cause = f"not {language}: {error.msg.removesuffix(' at')} at {shown!r}"
+            if "\n" not in rest.strip() and "}" not in rest:
+                cause += "; is the file cut off?"
+        return HistoryError(f"line {line}: {clean_line(cause, 200)}")

@@ -1,0 +1,112 @@
+"""Whether the values of a history are those of the model that it is held to.
+
+Many of Jepsen's workloads call their operations `read`, `write` and `add`, and mean something else by them. Held to a
+register or a set they look violated, although no data contradict each other.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, NamedTuple
+
+from console.model.consistency import Ending, Operation
+
+from .search import NO_VALUE, find_effect
+
+_STEP_NAMES = frozenset(colon + name for colon in ("", ":") for name in ("r", "w", "read", "write", "append"))
+
+
+class FrozenMap(tuple[tuple[str, Any], ...]):
+    """A map that can be hashed: its items, sorted by key."""
+
+    __slots__ = ()
+
+
+class Misfit(NamedTuple):
+    """A sign that a history is of another workload."""
+
+    moment: float  # the event that shows it
+    reason: str
+
+
+def is_pair(value: Any) -> bool:
+    """Return whether a value is a list of two."""
+    return type(value) is tuple and len(value) == 2
+
+
+def describe_event_misfit(function: str, asked: Any, answered: Any, ending: Ending) -> str | None:
+    """Return why the values of an invocation and its completion are not those of one plain read or write."""
+    if _are_steps(asked) or _are_steps(answered):
+        return f"this {function} holds the steps of a transaction"
+    if asked is None:
+        return None
+    if function != "read":
+        is_changed = ending is Ending.DONE and isinstance(answered, tuple) and answered != asked
+        return f"this {function} ends with another value than it began with" if is_changed else None
+    if is_pair(asked) and asked[1] is None:
+        has_same_key = is_pair(answered) and answered[0] == asked[0]
+        return None if has_same_key or ending is not Ending.DONE else "this read does not end with its [key, value]"
+    # Some tools copy the answer of a read into its invocation.
+    return None if ending is Ending.DONE and asked == answered else "this read is invoked with an argument"
+
+
+def _are_steps(value: Any) -> bool:
+    if type(value) is not tuple or not value:
+        return False
+    return all(type(step) is tuple and len(step) == 3 and step[0] in _STEP_NAMES for step in value)
+
+
+def find_shape_misfit(operations: Sequence[Operation]) -> Misfit | None:
+    """Return a sign that the reads give another kind of thing than was written. A few such reads are damage."""
+    set_keys = {each.key for each in operations if each.function == "add"}
+    writes = [each for each in operations if each.function != "read"]
+    written = [each.value[1] if each.function == "cas" else each.value for each in writes]
+    if len({tuple(dict(value)) for value in written if isinstance(value, FrozenMap)}) > 1 and not set_keys:
+        return Misfit(writes[0].began, "the writes are maps with different keys, as of several registers at once")
+    shapes = {_name_shape(value) for value in written if value is not None}
+    misfit = None
+    for read in operations:
+        for value in _list_read_values(read, is_set=read.key in set_keys):
+            shape = _name_shape(value)
+            if shape in shapes or not (shapes or isinstance(value, tuple)):
+                return None
+            misfit = misfit or Misfit(read.ended, _describe_shape_misfit(shape, has_writes=bool(writes)))
+    return misfit
+
+
+def _list_read_values(operation: Operation, *, is_set: bool) -> Iterator[Any]:
+    if operation.function != "read" or operation.value is None:
+        return
+    if is_set and type(operation.value) is tuple:
+        yield from (element for element in operation.value if element is not None)
+    else:
+        yield operation.value
+
+
+def _name_shape(value: Any) -> str:
+    if isinstance(value, FrozenMap):
+        return "map"
+    return "list" if isinstance(value, tuple) else "single value"
+
+
+def _describe_shape_misfit(shape: str, *, has_writes: bool) -> str:
+    if has_writes:
+        return f"every read gives a {shape} where something else was written"
+    remedy = "; if those are balances, use --model bank" if shape == "map" else ""
+    return f"every read gives a {shape}, and nothing is written{remedy}"
+
+
+def list_seen_values(operations: Sequence[Operation]) -> list[Any]:
+    """Return the values that these operations certainly saw in a register, each once, in the order of their ends."""
+    certain = sorted((each for each in operations if each.ending is not Ending.UNKNOWN), key=lambda each: each.ended)
+    seen = (find_effect(each)[0] for each in certain)
+    return list(dict.fromkeys(value for value in seen if value is not NO_VALUE))
+
+
+def was_there_before(value: Any, operations: Sequence[Operation]) -> bool:
+    """Return whether a value that no client ever tried to write was seen before any write had ended."""
+    writes = [each for each in operations if each.function != "read"]
+    if any((each.value[1] if each.function == "cas" else each.value) == value for each in writes):
+        return False
+    first_end = min((each.ended for each in writes if each.ending is Ending.DONE), default=float("inf"))
+    return value in list_seen_values([each for each in operations if each.began < first_end])
