@@ -14,6 +14,7 @@ from . import criteria
 from .gates import RunEnding, find_blast_radius, judge_all_gates
 from .hardening import list_advice
 from .outage import describe_outage, summarize_outage
+from .run_conditions import describe_blindness
 from .run_state import RunState
 
 MANUAL_MARK = "manual:"
@@ -173,9 +174,8 @@ def _judge_status(
 ) -> tuple[Status, str]:
     if state.check is not None and state.check.judgement.verdict is Verdict.VIOLATED:  # however the run has ended
         return Status.REJECTED, f"consistency was violated: {state.check.judgement.reason.removesuffix('.')}"
-    stopped = _find_stop_reason(state)
-    if stopped:
-        return Status.FAILED, stopped
+    if failures := list(filter(None, (_find_stop_reason(state), describe_blindness(state.samples)))):
+        return Status.FAILED, "; ".join(failures)
     rejected = _find_rejection(state, verdicts)
     if rejected:
         return Status.REJECTED, rejected

@@ -14,6 +14,8 @@ from console.model.experiment import CriterionVerdict, MeasuredLoad, RunEffects,
 from console.model.incident import Incident
 from console.model.region_health import MoveSeries, hash_placement
 
+from .run_conditions import describe_bad_sight
+
 _CRITERION_PATTERN = re.compile(
     r"(?P<metric>[a-z_]+)\s*(?P<op><=|>=|<|>|=)\s*(?P<value>[A-Za-z0-9.]+)\s*(?P<unit>%|ms|s)?"
 )
@@ -42,6 +44,7 @@ def take_sample(cluster: Cluster, t: float, phase: str, incidents: Sequence[Inci
         cpu_percent=measures.measure_cluster("cpu", cluster),
         placement=hash_placement(cluster),
         outdated_percent=measures.measure_outdated_coverage(cluster),
+        bad_sight=describe_bad_sight(cluster),
     )
 
 

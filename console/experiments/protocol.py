@@ -19,11 +19,13 @@ from console.observe.supervised_source import run_meanwhile
 from . import criteria
 from .file_phases import FileHypothesis, FileRollbacks
 from .load_ramp import SETTLE_S, LoadNotMeasured, LoadRamp
+from .run_conditions import describe_catch_up, describe_drift, list_lost_majorities
 from .run_state import Interrupted, RunContext, RunState
 from .runtime_block import get_pauses, is_dry
 
 POLL_S = 1.0
 MAX_WARM_UP_S = 40.0  # a client may print only every 10 s, and a rate needs two lines
+MAX_SETTLING_S = 120.0  # that a baseline waits for a steady rate, beyond its own length
 CALM_SAMPLES = 3  # consecutive steady samples that count as recovered
 MONITORING_METRIC = "stale"  # the only metric that measures the console and not the cluster
 STANDING_CONDITIONS = (f"{MONITORING_METRIC} > 20 s",)
@@ -187,6 +189,11 @@ class Execution:
         self._ramp.begin()
         await self._wait_for(experiment.baseline_s)
         state.unsteady = criteria.list_deviations(state.samples[first:], experiment.limits)
+        if not state.unsteady:
+            first = await self._wait_for_steady_rate(first)
+            state.unsteady = criteria.list_deviations(state.samples[first:], experiment.limits)
+            if drift := describe_drift(state.samples[first:]):
+                state.unsteady.append(f"{drift}, also after {MAX_SETTLING_S:g} s")
         state.unsteady += [] if state.unsteady else await self._file.evaluate_before()
         state.steady_before = not state.unsteady
         del state.samples[:first]
@@ -194,6 +201,24 @@ class Execution:
             self._add_mark("refused", "not steady: " + "; ".join(state.unsteady))
             return False
         return not (experiment.canary and experiment.breaks) or await self._write_canary()
+
+    async def _wait_for_steady_rate(self, first: int) -> int:
+        """Move the baseline on until its rate is steady, or the time for that is over. Returns its first sample."""
+        samples = self.state.samples
+        length = len(samples) - first
+        deadline = self._context.now() + MAX_SETTLING_S
+        has_told = False
+        while self._context.now() < deadline and not self._context.find_halt_reason():
+            window = samples[first:]
+            reason = describe_catch_up(window, self._context.cluster().workload) or describe_drift(window)
+            if reason is None:
+                break
+            if not has_told:
+                self._add_mark("settling", f"{reason}; the baseline waits for a steady rate")
+                has_told = True
+            await self._context.sleep(POLL_S)
+            first = len(samples) - length
+        return first
 
     async def _write_canary(self) -> bool:
         """Write the canary records; return False if the run may not go on without them. Clients elsewhere are no reason
@@ -378,10 +403,12 @@ class Execution:
         state.phase, self._stop = "recovery", asyncio.Event()
         self._take_sample()
         first, end = len(state.samples) - 1, self._context.now() + experiment.recovery_s
+        baseline = [sample for sample in state.samples if sample.phase == "baseline"]
         while True:
             await self._context.sleep(POLL_S)
             recent = [s for s in state.samples[first:] if s.phase == "recovery"][-CALM_SAMPLES:]
             state.unsteady_after = criteria.list_deviations(recent, experiment.limits)
+            state.unsteady_after += list_lost_majorities(recent, baseline)
             if len(recent) == CALM_SAMPLES and not state.unsteady_after:
                 state.unsteady_after = await self._file.evaluate_again()
             if len(recent) == CALM_SAMPLES and not state.unsteady_after:

@@ -281,6 +281,7 @@ class Sample:
     cpu_percent: float | None = None
     placement: int | None = None  # a checksum of the numbers of leaders and replicas of each store
     outdated_percent: float = 0.0  # the part of `coverage_percent` whose leaders PD counts on lost stores
+    bad_sight: str = ""  # why the console could not see the cluster well
 
 
 @dataclass(frozen=True, slots=True)

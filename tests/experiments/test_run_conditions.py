@@ -1,0 +1,82 @@
+"""Test that a run waits for a steady rate, and gives no verdict on what the console did not see."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+import pytest
+
+from console.experiments.criteria import measure_baseline
+from console.model.changed_copy import replace
+from console.model.cluster import Cluster, Probe
+from console.model.experiment import Status
+from console.model.observation import Reach
+
+from .test_protocol import FakeWorld, run_experiment
+
+
+@dataclass
+class CatchingUp(FakeWorld):
+    until: float = 0.0
+    target: str = ""
+
+    def cluster(self) -> Cluster:
+        self.ops = 10_000.0 if self.t < self.until else 3_000.0
+        cluster = super().cluster()
+        return replace(cluster, workload=replace(cluster.workload, properties={"target": self.target}))
+
+
+@pytest.mark.parametrize(("until", "target"), [(7, ""), (90, "3000")])
+async def test_a_catch_up_is_no_baseline(until: float, target: str) -> None:
+    run = await run_experiment(CatchingUp(until=until, target=target))
+    assert run.status is Status.CONFIRMED
+    assert measure_baseline(run.samples) == 3_000
+    assert "settling" in [mark.what for mark in run.marks]
+
+
+class Growing(FakeWorld):
+    def cluster(self) -> Cluster:
+        self.ops = 100 * 1.05**self.t
+        return super().cluster()
+
+
+async def test_nothing_is_injected_while_the_rate_never_settles() -> None:
+    world = Growing()
+    run = await run_experiment(world)
+    assert "throughput went from" in run.why
+    assert world.injected is None
+
+
+@dataclass
+class Starved(FakeWorld):
+    seconds: float = 0.0
+
+    def cluster(self) -> Cluster:
+        cluster = super().cluster()
+        if self.injected is None or not 0 < self.t - self.injected - 5 < self.seconds:
+            return cluster
+        return replace(cluster, observer=replace(cluster.observer, sick_until=self.t + 3, late_ms=2500))
+
+
+@pytest.mark.parametrize("loss", [0.1, 0.9])
+async def test_a_console_that_saw_badly_neither_confirms_nor_rejects(loss: float) -> None:
+    run = await run_experiment(Starved(seconds=15, loss=loss))
+    assert run.status is Status.FAILED
+    assert "the console itself saw badly" in run.why
+    assert "2.5 s late" in run.why
+
+
+async def test_one_late_pulse_spoils_no_run() -> None:
+    assert (await run_experiment(Starved(seconds=3))).status is Status.CONFIRMED
+
+
+class WithoutPd(FakeWorld):
+    def cluster(self) -> Cluster:
+        cluster = super().cluster()
+        lost = {name: {"status": Probe(reach=Reach.REFUSED, misses=5)} for name in cluster.members}
+        return cluster if self.reverted_at is None else replace(cluster, probes={**cluster.probes, **lost})
+
+
+async def test_a_cluster_without_its_majority_has_not_come_back() -> None:
+    run = await run_experiment(WithoutPd())
+    assert "only 0 of 3 PD members are well" in run.why
