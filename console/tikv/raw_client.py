@@ -45,7 +45,7 @@ _RAW_MESSAGES = build_messages({
     "Error": "1 message string, 2 not_leader NotLeader, 4 key_not_in_region Empty, 5 epoch_not_match Empty,"
              "8 store_not_match Empty",
     "Context": "1 region_id uint64, 2 region_epoch Epoch, 3 peer Peer, 17 stale_read bool",
-    "Pair": "2 key bytes, 3 value bytes",
+    "Pair": "1 error Empty, 2 key bytes, 3 value bytes",
     "RawGet": "1 context Context, 2 key bytes",
     "RawGetAnswer": f"{_ANSWER_FIELDS}, 3 value bytes, 4 not_found bool",
     "RawPut": "1 context Context, 2 key bytes, 3 value bytes, 6 for_cas bool",
@@ -160,6 +160,8 @@ class RawClient:
             result, answer = await self._call("RawScan", start, fields, region=region)
             if answer is None:
                 return result
+            if any(pair.HasField("error") for pair in answer.kvs):  # A failed scan has one pair, with its error.
+                return RawResult(Ending.NOT_DONE, result.store, error=f"{result.store}: the scan failed")
             keys += (pair.key for pair in answer.kvs if start <= pair.key < stop)
             start = keys[-1] + b"\0" if keys and len(answer.kvs) >= SCAN_LIMIT and keys[-1] >= start else stop
             if start >= end or len(keys) >= most:

@@ -31,7 +31,7 @@ MESSAGES = build_messages({
     "Error": "1 message string, 2 not_leader NotLeader, 3 region_not_found Empty, 4 key_not_in_region Empty,"
              "5 epoch_not_match Empty, 7 stale_command Empty, 8 store_not_match Empty, 15 disk_full Empty",
     "Context": "1 region_id uint64, 2 region_epoch Epoch, 3 peer Peer, 17 stale_read bool",
-    "Pair": "2 key bytes, 3 value bytes",
+    "Pair": "1 error Empty, 2 key bytes, 3 value bytes",
     "RawGet": "1 context Context, 2 key bytes",
     "RawGetResponse": f"{_ERRORS}, 3 value bytes, 4 not_found bool",
     "RawPut": "1 context Context, 2 key bytes, 3 value bytes",
