@@ -123,6 +123,8 @@ class SqlSettings(msgspec.Struct, forbid_unknown_fields=True):
 
     user: str = "root"
     password: str = ""
+    tls: bool = False  # encrypt the connection
+    ca: str = ""  # the file of the authority that has signed TiDB's certificate; it implies `tls`
 
 
 class AlertRoute(msgspec.Struct, forbid_unknown_fields=True):

@@ -39,11 +39,15 @@ def record(seconds: float, is_raw: bool, stale_reads: bool, dry_run: bool, as_js
         return ExitCode.OK
     judgement = state.judgement
     if as_json:
-        figures = {name: getattr(state, name) for name in ("run", "not_done", "longest_gap_s", "history", "trouble")}
+        figures = {
+            name: getattr(state, name) for name in ("run", "not_done", "longest_gap_s", "history", "trouble", "unled")
+        }
         emit_json({**msgspec.to_builtins(judgement), **figures})
     else:
         lines = (format_counts(judgement), judgement.reason, f"longest without a write: {state.longest_gap_s:.1f} s")
-        click.echo("\n".join(filter(None, (*lines, f"history: {state.history}", state.trouble))))
+        click.echo(
+            "\n".join(filter(None, (*lines, state.describe_unled(), f"history: {state.history}", state.trouble)))
+        )
     return EXIT_CODE_BY_VERDICT.get(judgement.verdict, ExitCode.NOT_RUN)
 
 

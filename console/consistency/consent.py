@@ -45,7 +45,7 @@ async def preview_check(lab: Lab, containers: Sequence[ContainerFacts], request:
         ("keys", f"raw keys that begin with {KEY_PREFIX}; they are removed afterwards, also after a crash"),
         (
             "splits",
-            f"regions at {KEY_PREFIX}00 to .{ranges:02}, so that {ranges} stores lead some; PD merges them later",
+            f"regions at {KEY_PREFIX}00 to .{ranges:02}, and asks PD to let each store lead one; PD merges them later",
         ),
     )
     refusal = describe_forbidden(containers, stores, lab.missing_permission) if stores else "no store is known"
@@ -61,7 +61,7 @@ def _preview_sql(servers: Sequence[ContainerFacts], request: CheckRequest, refus
             "of registers as they were a second ago: the check is meant to fail" if request.stale_reads else "fresh",
         ),
         ("keys", f"rows of a new database {DATABASE_PREFIX}…, which is dropped afterwards, also after a crash"),
-        ("splits", "its tables into regions, so that every store leads some; PD merges them later"),
+        ("splits", "its tables into regions, and asks PD to let each store lead some; PD merges them later"),
     )
     return CheckPreview(rows, refusal, through_sql=True)
 

@@ -45,20 +45,24 @@ async def split_ranges(pd: PdClient, parts: int) -> None:
     raise PlatformError(f"PD did not split the key ranges ({failure})")
 
 
-async def spread_leaders(pd: PdClient, parts: int, stores: Sequence[int]) -> bool:
-    """Ask PD for the next step towards a leader on each store. Returns whether nothing is left to do."""
-    is_spread = True
-    for part in range(parts if stores else 0):
-        region, store = await ask_region(pd, format_range_start(part)), stores[part % len(stores)]
-        if region is not None and region.leader != store and region.start == format_range_start(part):
-            is_spread, follower = False, next((s for s in region.peers if s != region.leader), region.leader)
-            step = (
-                {"name": "transfer-leader"}
-                if store in region.peers
-                else {"name": "transfer-peer", "from_store_id": follower}
-            )
-            await pd.ask_any("POST", "/operators", {**step, "region_id": region.id, "to_store_id": store})
-    return is_spread
+async def list_leaders(pd: PdClient, parts: int) -> set[int] | None:
+    """Return the stores that lead one of the ranges; None if PD does not tell."""
+    regions = [await ask_region(pd, format_range_start(part)) for part in range(parts)]
+    leaders = [region.leader for region in regions if region is not None]
+    return set(leaders) if len(leaders) == parts else None
+
+
+async def spread_leaders(pd: PdClient, parts: int, stores: Sequence[int]) -> None:
+    """Ask PD for the next step towards a leader on each store."""
+    for part, store in zip(range(parts), cycle(stores)):
+        region = await ask_region(pd, format_range_start(part))
+        if region is None or region.leader == store or region.start != format_range_start(part):
+            continue
+        step: dict[str, object] = {"name": "transfer-leader"}
+        if store not in region.peers:
+            follower = next((peer for peer in region.peers if peer != region.leader), region.leader)
+            step = {"name": "transfer-peer", "from_store_id": follower}
+        await pd.ask_any("POST", "/operators", {**step, "region_id": region.id, "to_store_id": store})
 
 
 async def spread_regions(pd: PdClient, regions: Sequence[int], stores: Sequence[int]) -> None:

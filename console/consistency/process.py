@@ -23,19 +23,22 @@ from console.model.platform import PlatformError
 from console.model.text import clean_line, pluralize
 from console.storage import Database, StorageError, audit
 from console.storage.check_keys import add_keys, forget_keys
+from console.storage.journal import Journal
 from console.tikv.address import STORE_PORT
 from console.tikv.command_line import find_bound_port
 from console.tikv.raw_client import RawClient, StoreEndpoint
 from console.tikv.tls import TlsError
 
 from . import keys
+from .coverage import FaultCoverage
 from .history import HistoryWriter
 from .order import HISTORY_FOLDER, REMOVE_TIMEOUT_S, CheckOrder
 from .recorder import MAX_OPERATIONS, HistorySink, Recorder
 from .sql_client import SqlClient
 
 TICK_S = 1.0
-SPREAD_TIMEOUT_S, SPREAD_PERIOD_S = 10.0, 30.0
+SPREAD_TIMEOUT_S = 10.0
+SPREAD_PERIOD_S = 2.0
 FINAL_READ_TIMEOUT_S = 30.0
 _log = logging.getLogger("chaos-console.recorder")
 
@@ -57,6 +60,9 @@ class CheckProcess:
         self._sql = SqlClient(lab, order.run, order.settings.sql) if order.through_sql else None
         self._state = CheckState(order.run, began=self._now(), stale_reads=order.stale_reads)
         self._recorder: Recorder | None = None
+        self._journal = Journal(db, order.lab)
+        self._coverage = FaultCoverage(())
+        self._sql_leaders: dict[int, int] = {}  # store by region
         self._stop = asyncio.Event()
         self._rows: dict[int, dict[str, Any]] = {}  # PD's stores by id, kept for times when PD is away
 
@@ -142,7 +148,10 @@ class CheckProcess:
         await self._split_ranges()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(SPREAD_TIMEOUT_S):
-                await self._spread_leaders(only_leading=False)
+                while await self._list_unled():
+                    await self._spread_leaders()
+                    await asyncio.sleep(TICK_S / 2)
+        self._coverage = FaultCoverage(await self._journal.list_recent())
         folder = Path(order.database).parent / HISTORY_FOLDER / order.run
         with contextlib.ExitStack() as stack:
             folder.mkdir(parents=True, exist_ok=True)
@@ -170,37 +179,70 @@ class CheckProcess:
     async def _run_until_stopped(self, recorder: Recorder) -> None:
         recording, stopped = asyncio.create_task(recorder.record()), asyncio.create_task(self._stop.wait())
         spreading = asyncio.create_task(self._keep_spreading())
+        covering = asyncio.create_task(self._keep_covering(recorder, self._coverage))
         await asyncio.wait({recording, stopped}, return_when=asyncio.FIRST_COMPLETED)
-        for task in (stopped, spreading):
+        for task in (stopped, spreading, covering):
             task.cancel()
         recorder.stop()
         try:
             await recording
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from errors
+        await self._note_faults(recorder, self._coverage)
+        self._coverage.finish()
         if not self._stop.is_set():
             self._note_trouble(f"it ended by itself after {MAX_OPERATIONS:,} operations")
 
-    async def _spread_leaders(self, *, only_leading: bool) -> None:
-        """`only_leading`: do nothing while a store is away or leads no region, which may be a fault's intent."""
-        while True:
-            stores = await self._list_serving()
-            if only_leading and (len(stores) < len(self._rows) or not all(self._rows[s]["leaders"] for s in stores)):
-                return
-            if self._sql:
-                await keys.spread_regions(self._lab.pd, await self._sql.list_regions(), stores)
-                return
-            if await keys.spread_leaders(self._lab.pd, self._order.parts, stores):
-                return
-            await asyncio.sleep(TICK_S / 2)
+    async def _list_unled(self) -> list[int]:
+        """Return the stores that run and lead none of the keys. Where that cannot be told, nothing changes."""
+        stores = await self._list_serving()
+        if self._sql:
+            self._sql_leaders = await self._sql.map_leaders() or self._sql_leaders
+            leaders = set(self._sql_leaders.values())
+        else:
+            leaders = await keys.list_leaders(self._lab.pd, self._order.parts) or set()
+        if not leaders:
+            return []
+        unled = [store for store in stores if store not in leaders]
+        self._state = replace(self._state, unled=tuple(self._rows[store]["component"] for store in unled))
+        return unled
+
+    async def _spread_leaders(self) -> None:
+        """Take one step towards a leader on each store."""
+        stores = await self._list_serving()
+        if self._sql:
+            await keys.spread_regions(self._lab.pd, list(self._sql_leaders), stores)
+        else:
+            await keys.split_ranges(self._lab.pd, self._order.parts)  # PD may have merged them.
+            await keys.spread_leaders(self._lab.pd, self._order.parts, stores)
 
     async def _keep_spreading(self) -> None:
-        """PD gives a store that was away any leaders, and the next fault on it is to meet ours too."""
+        """PD moves leaders as it likes, and gives none to a store that has just returned. A fault is not opposed."""
         while True:
-            await asyncio.sleep(SPREAD_PERIOD_S / self._order.speed)
-            with contextlib.suppress(TimeoutError, PlatformError):
+            await asyncio.sleep(SPREAD_PERIOD_S)
+            with contextlib.suppress(TimeoutError, PlatformError, StorageError):
                 async with asyncio.timeout(SPREAD_TIMEOUT_S):
-                    await self._spread_leaders(only_leading=True)
+                    if any(not each.state.undone for each in await self._journal.list_live()):
+                        # The lack of leaders is then the fault's doing, and would betray a secret one.
+                        self._state = replace(self._state, unled=())
+                    elif await self._list_unled():
+                        await self._spread_leaders()
+
+    async def _keep_covering(self, recorder: Recorder, coverage: FaultCoverage) -> None:
+        while True:
+            await asyncio.sleep(TICK_S)
+            await self._note_faults(recorder, coverage)
+
+    async def _note_faults(self, recorder: Recorder, coverage: FaultCoverage) -> None:
+        served = set(recorder.served)
+        recorder.served.clear()
+        if served:  # Through SQL the servers are TiDBs, which have asked the leaders.
+            served |= {self._rows[store]["component"] for store in self._sql_leaders.values() if store in self._rows}
+        stores = {row["component"] for row in self._rows.values()}
+        try:
+            coverage.add_look(await self._journal.list_recent(), served, stores)
+        except StorageError as error:
+            _log.warning("check %s: the journal could not be read: %s", self._order.run, error)
 
     async def _remove_keys(self) -> None:
         order = self._order
@@ -242,6 +284,8 @@ class CheckProcess:
         state, recorder = replace(self._state, ticks=()), self._recorder
         if recorder is not None:
             judgement = recorder.judge()
+            if judgement.verdict is Verdict.VALID and (unmet := self._coverage.describe_unmet()):
+                judgement = replace(judgement, verdict=Verdict.NOT_TESTED, reason=unmet)
             is_new = judgement.verdict is Verdict.VIOLATED and state.violated_at is None
             state = replace(
                 state,

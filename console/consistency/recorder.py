@@ -121,6 +121,7 @@ class Recorder:
         self._ticked_at = now()
         self._is_stopping = False
         self.endings = Counter[Ending]()
+        self.served: set[str] = set()  # the servers that have served an operation since this was last cleared
         self.longest_gap_s = 0.0
         self.stale_reads = False
 
@@ -289,6 +290,8 @@ class Recorder:
         del self._waiting[int(operation.client)]
         key.operations.append(operation)
         self._recent.append(operation)
+        if operation.ending is Ending.DONE:
+            self.served.add(operation.node)
         self._changed[key] = None
         self.endings[Ending.DONE if operation.found else operation.ending] += 1  # a refused swap has read its key
         self._sinks[key.model].add_completion(operation)

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
+import ssl
 import warnings
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Sequence
@@ -22,7 +24,7 @@ from console.faults.lab import Lab, read_loop_time
 from console.model.component import Role
 from console.model.consistency import ACCOUNTS, DATABASE_PREFIX, OPENING_BALANCE, Ending, format_database
 from console.model.platform import PlatformError
-from console.model.text import clean_line
+from console.model.text import SQL_PASSWORD_VARIABLE, clean_line, register_secret
 from console.observe.container_facts import ContainerFacts
 from console.settings import SqlSettings
 from console.tikv.command_line import find_bound_port
@@ -33,10 +35,14 @@ from .keys import RETRY_S
 LOGIN_DEADLINE_S = 10.0
 SCHEMA_DEADLINE_S = 90.0  # after the death of a TiDB, changes of the schema wait until its lease of a minute has ended
 LIST_PERIOD_S = 1.0  # between two looks at the platform's TiDBs
-USER_VARIABLE, PASSWORD_VARIABLE = "CHAOS_CONSOLE_SQL_USER", "CHAOS_CONSOLE_SQL_PASSWORD"
+USER_VARIABLE = "CHAOS_CONSOLE_SQL_USER"
 # TiDB's "Error Codes": deadlock, a changed row of SELECT FOR UPDATE, a commit that is safe to retry, write conflict.
 CONFLICT_CODES = (1213, 8002, 8022, 9007)
 NO_DATABASE_CODE = 1008
+TLS_REQUIRED_CODE = 3159
+LEADER_COLUMN = 4  # LEADER_STORE_ID of SHOW TABLE REGIONS
+# At READ COMMITTED, which may be the server's default, FOR UPDATE does not lock a row that is missing.
+_SESSION_SETUP = "SET innodb_lock_wait_timeout = 1, transaction_isolation = 'REPEATABLE-READ'"
 _STALE_CLAUSE = "AS OF TIMESTAMP NOW(3) - INTERVAL 1 SECOND"
 _Work = Callable[[Any], Awaitable[tuple[Any, ...] | None]]
 
@@ -61,19 +67,14 @@ class SqlClient:
         self._kv, self._bank = f"{self._database}.kv", f"{self._database}.bank"
         self._idle: dict[str, list[Any]] = defaultdict(list)  # connections by TiDB
         self._may_exist = True  # the database, unless its creation was denied
-        self._login: dict[str, str] = {}
+        self._login: dict[str, Any] = {}
         self.sent = Counter[str]()  # by TiDB
         warnings.filterwarnings("ignore", category=aiomysql.Warning)
 
     async def check_reach(self) -> None:
         """Raise PlatformError unless a TiDB lets the user in."""
         if error := (await self._run(lambda connection: _ask_one(connection, "SELECT 1"), LOGIN_DEADLINE_S)).error:
-            remedy = (
-                "see [sql] in the settings"
-                if "denied" in error or "password" in error
-                else "is its SQL port published?"
-            )
-            raise PlatformError(f"TiDB cannot be used from here ({error}); {remedy}")
+            raise PlatformError(f"TiDB cannot be used from here ({error}); {_suggest_remedy(error)}")
 
     async def create_tables(self, range_starts: Sequence[bytes]) -> None:
         """Create the database, with a region for each range and each account. Raises PlatformError."""
@@ -106,13 +107,15 @@ class SqlClient:
     async def _change_schema(self, statement: str) -> str:
         return (await self._run(partial(_ask_one, statement=statement), SCHEMA_DEADLINE_S)).error
 
-    async def list_regions(self) -> list[int]:
-        """Return the ids of the tables' regions in the order of their keys, as far as TiDB tells them."""
-        regions = []
+    async def map_leaders(self) -> dict[int, int]:
+        """Return the leading store of each region of the tables, in the order of their keys, as far as TiDB tells."""
+        leaders = {}
         for table in (self._kv, self._bank):
             result = await self._run(partial(_ask_one, statement=f"SHOW TABLE {table} REGIONS"))
-            regions += [row[0] for rows in result.found for row in rows if isinstance(row[0], int)]
-        return regions
+            for row in result.found[0] if result.found else ():
+                if len(row) > LEADER_COLUMN and isinstance(row[0], int) and isinstance(row[LEADER_COLUMN], int):
+                    leaders[row[0]] = row[LEADER_COLUMN]
+        return leaders
 
     async def get(self, key: bytes, _store: int | None = None, *, is_stale: bool = False) -> RawResult:
         """Read a key. `is_stale`: as it was a second ago."""
@@ -211,7 +214,7 @@ class SqlClient:
         except Exception as error:  # noqa: BLE001 - the library raises whatever its parser meets in garbage
             is_conflict = isinstance(error, aiomysql.Error) and bool(error.args) and error.args[0] in CONFLICT_CODES
             ending = Ending.UNKNOWN if is_committing and not is_conflict else Ending.NOT_DONE
-            reason = " ".join(map(str, error.args)) or "no answer in time"
+            reason = _describe_error(error)
             return RawResult(ending, name, error=clean_line(f"{name}: {reason}" if name else reason, 200))
         finally:
             if connection is not None:
@@ -227,9 +230,7 @@ class SqlClient:
         self._login = self._login or await asyncio.to_thread(_read_login, self._settings)
         number = find_bound_port(server.command, "-P") or Role.TIDB.traits.client_port
         host, port = await self._lab.open_port(server, number)
-        return await aiomysql.connect(
-            host=host, port=port, autocommit=True, init_command="SET innodb_lock_wait_timeout = 1", **self._login
-        )
+        return await aiomysql.connect(host=host, port=port, autocommit=True, init_command=_SESSION_SETUP, **self._login)
 
     async def close(self) -> None:
         """Close all connections."""
@@ -242,9 +243,50 @@ async def _ask_one(connection: Any, statement: str) -> tuple[Any, ...]:
     return (await _ask(connection, statement),)
 
 
-def _read_login(settings: SqlSettings) -> dict[str, str]:
+def _read_login(settings: SqlSettings) -> dict[str, Any]:
+    """Return the arguments of a connection that come from the settings. Raises PlatformError."""
     try:
-        password = os.environ.get(PASSWORD_VARIABLE) or resolve_secret(settings.password)
+        password = os.environ.get(SQL_PASSWORD_VARIABLE) or resolve_secret(settings.password)
     except NoSecret as error:
         raise PlatformError(f"sql.password: {error}") from error
-    return {"user": os.environ.get(USER_VARIABLE) or settings.user, "password": password}
+    # aiomysql encodes a password as Latin-1, so each byte of its UTF-8 is given as one character.
+    as_sent = password.encode(errors="surrogateescape").decode("latin-1")
+    register_secret(password, as_sent)
+    return {"user": os.environ.get(USER_VARIABLE) or settings.user, "password": as_sent, "ssl": _build_tls(settings)}
+
+
+def _build_tls(settings: SqlSettings) -> ssl.SSLContext | None:
+    """TiDB is reached at forwarded ports, and makes its own certificate by default. So its name is never checked, and
+    its certificate only against `ca`."""
+    if not (settings.tls or settings.ca):
+        return None
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    if not settings.ca:
+        context.verify_mode = ssl.CERT_NONE
+        return context
+    try:
+        context.load_verify_locations(os.path.expanduser(settings.ca))
+    except OSError as error:
+        raise PlatformError(f"sql.ca: {settings.ca} cannot be read as a certificate ({error.strerror})") from error
+    return context
+
+
+def _describe_error(error: Exception) -> str:
+    if isinstance(error, UnicodeError):  # Its arguments hold the whole text, which may be a password.
+        return "a text could not be converted"
+    words = " ".join(map(str, error.args)) or "no answer in time"
+    return f"{words}: {error.__cause__}" if isinstance(error.__cause__, ssl.SSLError) else words
+
+
+def _suggest_remedy(error: str) -> str:
+    if f": {TLS_REQUIRED_CODE} " in error:
+        return "it wants TLS: set `tls = true` under [sql] in the settings"
+    if "SSL" in error:
+        return "see `tls` and `ca` under [sql] in the settings"
+    if "denied" in error or "sha2" in error:
+        return "see [sql] in the settings; a user with caching_sha2_password or REQUIRE SSL needs `tls = true` there"
+    if "sql." in error:
+        return "see [sql] in the settings"
+    has_answered = re.search(r": [1389]\d{3} ", error)  # Codes from 2000 to 2999 are the client's own.
+    return "see [sql] in the settings, and TiDB's log" if has_answered else "is its SQL port published?"

@@ -9,7 +9,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from .text import pluralize
+from .text import join_words, pluralize
 
 CLIENTS = 9
 KEY_PREFIX = "chaos-console-check."
@@ -104,7 +104,7 @@ class CheckState(Struct, frozen=True):
     """A check that runs or has ended. Times are on the session clock. An observation holds only the newest tick.
 
     `longest_gap_s`: the longest time in which one of its key ranges took no write. `trouble`: why it could not go on,
-    or why keys remain. `history`: the path of its history.
+    or why keys remain. `history`: the path of its history. `unled`: the stores that lead none of its keys.
     """
 
     run: str
@@ -118,11 +118,18 @@ class CheckState(Struct, frozen=True):
     ticks: tuple[CheckTick, ...] = ()
     history: str = ""
     trouble: str = ""
+    unled: tuple[str, ...] = ()
 
     @property
     def is_running(self) -> bool:
         """Whether its process is still at work."""
         return self.phase is not CheckPhase.ENDED
+
+    def describe_unled(self) -> str:
+        """Return the warning about stores that lead none of its keys; empty if there is none."""
+        if not self.unled:
+            return ""
+        return f"no key of the check is led by {join_words(self.unled)}, so a fault there would test nothing"
 
     def draw_lanes(self, began: float, cell_s: float, cells: int) -> list[str]:
         """Return a lane for each client from `began` on. A cell shows the worst that happened in it."""

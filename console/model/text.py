@@ -97,6 +97,7 @@ class _CleanBytes(io.RawIOBase):
             self._stream.flush()
 
 
+SQL_PASSWORD_VARIABLE = "CHAOS_CONSOLE_SQL_PASSWORD"  # noqa: S105 - only its name
 MIN_SECRET_LENGTH = 4  # characters; replacing a shorter value would damage every text
 _KNOWN_SECRETS: set[str] = set()
 _SINGLE_WORD = re.compile(r"[\w.-]+")
@@ -126,8 +127,10 @@ def register_credentials(url: str) -> str:
 
 
 def register_environment_secrets() -> None:
-    """Register the secrets in environment variables: the model's API keys, and credentials in addresses."""
-    register_secret(*(os.environ.get(name, "") for name in ("ANTHROPIC_API_KEY", "ANTHROPIC_AUTH_TOKEN")))
+    """Register the secrets in environment variables: API keys, TiDB's password, and credentials in addresses."""
+    register_secret(
+        *(os.environ.get(name, "") for name in ("ANTHROPIC_API_KEY", "ANTHROPIC_AUTH_TOKEN", SQL_PASSWORD_VARIABLE))
+    )
     register_credentials(os.environ.get("ANTHROPIC_BASE_URL", ""))
     register_credentials(os.environ.get("DOCKER_HOST", ""))
 

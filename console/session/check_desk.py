@@ -132,6 +132,8 @@ class CheckDesk:
             self._has_begun.set()
         elif before is not None and before.run == state.run and before.stale_reads != state.stale_reads:
             self._tell(Noted(now, "check", f"stale reads are {'on' if state.stale_reads else 'off'}", "act"))
+        if state.unled and before is not None and state.unled != before.unled:
+            self._tell(Noted(now, "check", state.describe_unled(), "warn"))
         if not state.is_running:
             text = "; ".join(filter(None, (format_counts(state.judgement), state.judgement.reason, state.trouble)))
             is_good = state.judgement.verdict is Verdict.VALID and not state.trouble

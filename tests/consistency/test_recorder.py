@@ -6,10 +6,11 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 
-from console.consistency import recorder
+from console.consistency import keys, recorder
 from console.consistency.order import build_order
 from console.demo.tape.virtual_session import (
     SETTLE_S,
@@ -22,12 +23,15 @@ from console.demo.tape.world_lab import WorldLab
 from console.demo.tape.world_recorder import WorldRawClient, WorldRecorder
 from console.faults.fault_catalogue import FAULTS
 from console.model.consistency import MIN_TESTED_OPERATIONS, CheckPhase, CheckRequest, CheckState, Ending, Verdict
+from console.model.fault import InjectionRequest, Refusal
 from console.model.vocabulary import FaultWord
+from console.session.live import Session
 from console.settings import Settings
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from console.sim.physics.kernel.kernel import ClusterSpec, PlantedBug
 from console.sim.physics.world import World
 from console.storage import Database
+from console.tikv import raw_client
 
 FAULT_S = 25.0  # longer than an election
 TARGETS_BY_ACT: dict[str, tuple[str, ...]] = {
@@ -195,3 +199,55 @@ def test_it_writes_nothing_without_consent(obstacle: str, reason: str) -> None:
             assert (insisted.refusal == "") is (obstacle == "unknown load")
 
     run_in_virtual_time(play())
+
+
+async def wait_for_leaders(session: Session, count: int) -> None:
+    raft = get_world_lab(session).world.raft
+    async with asyncio.timeout(30):
+        while len({r.leader for r in raft.regions.values() if r.start[:5] == r.end[:5] == b"chaos"}) != count:  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
+
+
+@pytest.mark.parametrize("may_lead", [True, False])
+def test_a_store_gets_keys_again_or_a_fault_on_it_is_not_tested(
+    monkeypatch: pytest.MonkeyPatch, may_lead: bool
+) -> None:
+    async def decline(*_: object) -> None:
+        """PD moves no leader."""
+
+    async def play() -> CheckState | None:
+        async with open_virtual_session(1, cluster=ClusterSpec(target=200)) as session:
+            await asyncio.sleep(5)
+            desk = session.consistency
+            assert await desk.start(CheckRequest()) == ""
+            if not may_lead:
+                monkeypatch.setattr(keys, "spread_leaders", decline)
+            world = get_world_lab(session).world
+            first, second, _ = sorted(world.stores)
+            for region in world.raft.regions.values():
+                if region.leader == first and region.start.startswith(b"chaos"):
+                    world.raft.transfer_leader(region, second)
+            await wait_for_leaders(session, 2)
+            await asyncio.sleep(6)
+            assert desk.state.unled == (() if may_lead else ("tikv0",))
+            assert not isinstance(await session.operations.inject(InjectionRequest("pause", "tikv0")), Refusal)
+            await asyncio.sleep(3)
+            await session.operations.revert_all("enough", disarm=False)
+            return await desk.stop()
+
+    monkeypatch.setattr(recorder, "BEAT_S", 3 * recorder.BEAT_S)
+    judgement = run_in_virtual_time(play()).judgement
+    assert judgement.verdict is (Verdict.VALID if may_lead else Verdict.NOT_TESTED)
+    assert ("pause on tikv0 met no operation" in judgement.reason) is not may_lead
+
+
+def test_a_scan_that_failed_is_no_empty_set(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def fail(*_: object) -> Any:
+        return raw_client._RAW_MESSAGES["RawScanAnswer"].FromString(b"\x12\x05\x0a\x03\x1a\x01x")  # kvs.error.abort
+
+    async def play() -> Ending:
+        async with open_virtual_session(1) as session:
+            return (await WorldRawClient(get_world_lab(session)).scan(b"key", 10)).ending
+
+    monkeypatch.setattr(WorldRawClient, "_exchange", fail)
+    assert run_in_virtual_time(play()) is Ending.NOT_DONE

@@ -25,6 +25,7 @@ from console.demo.tape.world_lab import WorldLab
 from console.demo.tape.world_recorder import WorldRecorder
 from console.model.component import Role
 from console.model.consistency import CheckRequest, CheckState, Ending, Model, Verdict
+from console.model.platform import PlatformError
 from console.observe.container_facts import ALLOW_LABEL, ContainerFacts
 from console.settings import Settings, SqlSettings
 from console.sim.physics.kernel.kernel import ClusterSpec
@@ -57,7 +58,8 @@ class SqlStandIn:
         self.logins: list[tuple[str, str]] = []
 
     async def connect(self, **given: Any) -> StandInConnection:
-        self.logins.append((given["user"], given["password"]))
+        self.logins.append((given["user"], given["password"].encode("latin-1").decode()))
+        assert "REPEATABLE-READ" in given["init_command"]
         return StandInConnection(self)
 
 
@@ -175,9 +177,9 @@ def test_only_a_conflict_tells_that_a_commit_was_not_done(
         assert (await client.put(b"k", b"1")).ending is ending
         assert (await client.get(b"k")).found == (None,)
 
-    monkeypatch.setenv("OF_TIDB", "a-password-of-tidb")
+    monkeypatch.setenv("OF_TIDB", "Grüße-密码")
     run_in_virtual_time(play())
-    assert server.logins == [("checker", "a-password-of-tidb")] * 2  # the connection that failed was not used again
+    assert server.logins == [("checker", "Grüße-密码")] * 2  # the connection that failed was not used again
 
 
 @pytest.mark.parametrize(
@@ -227,3 +229,29 @@ def test_a_bank_keeps_its_accounts_and_overdraws_none(tmp_path: Path, second: An
 def test_a_read_of_something_else_is_no_history_of_a_bank(tmp_path: Path, value: Any) -> None:
     with pytest.raises(HistoryError, match="line 2: the read of a bank is"):
         History(write_reads(tmp_path / "h", value), Model.BANK)
+
+
+@pytest.mark.parametrize(
+    ("error", "remedy"),
+    [
+        (aiomysql.OperationalError(3159, "Connections using insecure transport are prohibited"), "it wants TLS"),
+        (aiomysql.OperationalError(1045, "Access denied with 密码-2026"), "caching_sha2_password"),
+        (aiomysql.OperationalError(1040, "Too many connections"), "TiDB's log"),
+        (aiomysql.OperationalError(2003, "Can't connect"), "is its SQL port published?"),
+        (UnicodeEncodeError("latin-1", "密码-2026", 0, 2, "out of range"), "could not be converted"),
+    ],
+)
+@pytest.mark.usefixtures("server")
+def test_a_failed_login_names_its_remedy_and_no_password(
+    monkeypatch: pytest.MonkeyPatch, error: Exception, remedy: str
+) -> None:
+    async def refuse(**_: Any) -> None:
+        raise error
+
+    async def play() -> None:
+        await SqlClient(build_lab(), "a", SqlSettings(password="密码-2026")).check_reach()
+
+    monkeypatch.setattr(aiomysql, "connect", refuse)
+    with pytest.raises(PlatformError, match=re.escape(remedy)) as raised:
+        run_in_virtual_time(play())
+    assert "2026" not in str(raised.value)

@@ -115,7 +115,10 @@ def build_check_bar(check: CheckState, columns: int) -> list[Line]:
     ]
     shown = join_parts(parts if check.history else (), columns - measure_width(head))
     is_roomy = measure_width(head) + measure_width(shown) + measure_width(tail) < columns
-    reason = check.trouble or (judgement.reason if judgement.evidence or not check.is_running else "")
+    has_reason = judgement.checked or not check.is_running
+    reason = check.trouble or (judgement.reason if has_reason else "")
+    if not reason and check.is_running:
+        reason = check.describe_unled()
     under = [line(" ", *fit_words(reason, columns - 2, "bad" if tone == "bad" else "warn"))] if reason else []
     return [join_ends(line(*head, *shown), tail if is_roomy else EMPTY_LINE, columns), *under]
 

@@ -1,0 +1,65 @@
+"""Which faults have met the operations of a check. A fault on a store that leads none of its keys tests nothing."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Sequence
+
+from console.model.fault import Injection, InjectionState
+from console.model.text import join_words
+
+_IN_FORCE = (InjectionState.INTENT, InjectionState.APPLYING, InjectionState.APPLIED, InjectionState.VERIFIED)
+
+
+class FaultCoverage:
+    """Compares the journal's faults with the stores that served the check, at looks about a second apart."""
+
+    def __init__(self, earlier: Iterable[Injection]) -> None:
+        """`earlier`: the journal's newest injections when the check begins."""
+        self._seen = {each.id for each in earlier if each.state not in _IN_FORCE}
+        self._waiting: list[list[Injection]] = []  # faults that have met nothing so far, each with all its targets
+        self._served_before: Collection[str] = ()
+        self.unmet: list[str] = []  # faults that have ended so, such as `kill on tikv0`
+
+    def add_look(self, injections: Sequence[Injection], served: Collection[str], stores: Collection[str]) -> None:
+        """Take the journal's newest injections, and the stores that served keys since the last look.
+
+        Args:
+            stores: all that may lead. A fault on anything else meets the check wherever its keys are.
+        """
+        begun = defaultdict[str, list[Injection]](list)
+        for each in injections:
+            if each.id not in self._seen and each.component in stores:
+                begun[each.kind].append(each)
+            self._seen.add(each.id)
+        # A fault is seen up to one look late, and its target may have served nothing since.
+        recent = {*served, *self._served_before}
+        self._served_before = served
+        faults = [*self._waiting, *(fault for fault in begun.values() if not _is_met(fault, recent))]
+        in_force = {each.id for each in injections if each.state in _IN_FORCE}
+        self._waiting = []
+        for fault in faults:
+            if not any(each.id in in_force for each in fault):
+                self.unmet.append(_describe_fault(fault))
+            elif not _is_met(fault, served):
+                self._waiting.append(fault)
+
+    def finish(self) -> None:
+        """Note that no more operations will come."""
+        self.unmet += map(_describe_fault, self._waiting)
+        self._waiting = []
+
+    def describe_unmet(self) -> str | None:
+        """Return why the check has not tested every fault."""
+        if not self.unmet:
+            return None
+        more = f" (and so did {len(self.unmet) - 1} more)" if len(self.unmet) > 1 else ""
+        return f"{self.unmet[0]} met no operation, because no key of the check was led there{more}"
+
+
+def _is_met(fault: Sequence[Injection], served: Collection[str]) -> bool:
+    return any(each.component in served for each in fault)
+
+
+def _describe_fault(fault: Sequence[Injection]) -> str:
+    return f"{fault[0].kind} on {join_words(sorted(each.component for each in fault))}"
