@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, NamedTuple
 
 import click
 import msgspec
 
 from console.model.consistency import CheckRequest, CheckState, Verdict, format_counts
+from console.model.crash import Crash
 from console.model.exit_codes import ExitCode
 from console.session.options import Options
 
@@ -15,6 +16,11 @@ from .common import Failure, Seconds, build_options, cluster_options, emit_json,
 
 EXIT_CODE_BY_VERDICT = {Verdict.VALID: ExitCode.OK, Verdict.VIOLATED: ExitCode.CHECK_FAILED}
 raw_option = click.option("--raw", "is_raw", is_flag=True, help="Say that the cluster holds no transactional data.")
+
+
+class _Recording(NamedTuple):
+    state: CheckState
+    crashes: tuple[Crash, ...]
 
 
 @click.command()
@@ -26,7 +32,8 @@ raw_option = click.option("--raw", "is_raw", is_flag=True, help="Say that the cl
 @click.option("--json", "as_json", is_flag=True, help="One JSON object.")
 def record(seconds: float, is_raw: bool, stale_reads: bool, dry_run: bool, as_json: bool, **given: Any) -> int:
     """Read and write keys of our own, and check that nothing is lost; inject faults meanwhile from another terminal.
-    With a TiDB it uses SQL. Exit 0: valid, 1: violated, 3: refused, 6: unknown or not tested.
+    With a TiDB it uses SQL. Exit 0: valid, 1: violated or a server crashed, 3: refused, 6: unknown or not
+    tested.
 
     \b
     Examples:
@@ -34,24 +41,33 @@ def record(seconds: float, is_raw: bool, stale_reads: bool, dry_run: bool, as_js
       chaos-console history record --stale-reads --json
     """
     options = build_options(**given, detached=True, record=False)
-    state = run_async(_record_history(options, CheckRequest(is_raw, stale_reads), 0 if dry_run else seconds, as_json))
-    if state is None:
+    recording = run_async(
+        _record_history(options, CheckRequest(is_raw, stale_reads), 0 if dry_run else seconds, as_json)
+    )
+    if recording is None:
         return ExitCode.OK
+    state, crashes = recording
     judgement = state.judgement
     if as_json:
         figures = {
             name: getattr(state, name) for name in ("run", "not_done", "longest_gap_s", "history", "trouble", "unled")
         }
-        emit_json({**msgspec.to_builtins(judgement), **figures})
+        emit_json({**msgspec.to_builtins(judgement), **figures, "crashes": [crash.to_data() for crash in crashes]})
     else:
         lines = (format_counts(judgement), judgement.reason, f"longest without a write: {state.longest_gap_s:.1f} s")
         click.echo(
             "\n".join(filter(None, (*lines, state.describe_unled(), f"history: {state.history}", state.trouble)))
         )
+        for crash in crashes:
+            click.echo("\n    ".join((crash.summary, *crash.words.excerpt)))
+        if crashes:
+            click.echo("rejected: keep the log and a copy of the data of each server that crashed")
+    if crashes:
+        return ExitCode.CHECK_FAILED
     return EXIT_CODE_BY_VERDICT.get(judgement.verdict, ExitCode.NOT_RUN)
 
 
-async def _record_history(options: Options, request: CheckRequest, seconds: float, as_json: bool) -> CheckState | None:
+async def _record_history(options: Options, request: CheckRequest, seconds: float, as_json: bool) -> _Recording | None:
     """Print the preview, and record for so many seconds unless that is 0. Raises Failure."""
     async with run_session(options, "the history was recorded") as session:
         desk = session.consistency
@@ -65,4 +81,8 @@ async def _record_history(options: Options, request: CheckRequest, seconds: floa
         if not seconds:
             return None
         await session.wait_until(lambda: not desk.is_running, session.components.clock.to_real_seconds(seconds))
-        return await desk.stop()
+        state = await desk.stop()
+        if state is None:
+            return None
+        # Whoever records a history may well kill servers by hand.
+        return _Recording(state, await session.list_crashes(state.began, allows_kills=True))

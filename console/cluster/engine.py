@@ -5,10 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+import msgspec
 from msgspec.structs import replace
 
 from console.model.cluster import Cluster, Container, ContainerStats, EngineEvent
 from console.model.component import Role
+from console.model.crash import Crash, LastWords
+from console.model.finite_number import read_finite
 from console.model.observation import Observation, read_network_event
 from console.tikv.names import extract_service_name, guess_role
 
@@ -166,6 +169,25 @@ def _fold_network_event(cluster: Cluster, t: float, action: str, container_id: s
         return cluster
     container = replace(container, networks=networks)
     return replace(cluster, containers={**cluster.containers, container.service: container})
+
+
+def fold_last_words(cluster: Cluster, obs: Observation) -> Cluster:
+    """Fold `last-words`. They belong to the latest end of their server before they were `noticed`."""
+    try:
+        words = msgspec.convert(obs.data, LastWords)
+    except msgspec.ValidationError:
+        return cluster
+    container = cluster.containers.get(str(obs.data.get("service")))
+    if container is None:
+        return cluster
+    noticed = min(read_finite(obs.data.get("noticed")) or obs.t, obs.t)
+    ends = [e.t for e in cluster.events if e.service == container.service and e.action == "die" and e.t <= noticed]
+    if container.state in (*ENDED_STATES, "restarting") and container.since <= noticed:
+        is_told = bool(ends) and ends[-1] >= (container.started_at or 0.0)
+        if not is_told:  # no event tells of an end before the session
+            ends.append(container.since)
+    crash = Crash(container.service, max(ends, default=noticed), words)
+    return replace(cluster, crashes=(*cluster.crashes[-MAX_EVENTS + 1 :], crash))
 
 
 def fold_stats(cluster: Cluster, obs: Observation) -> Cluster:

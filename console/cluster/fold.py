@@ -20,6 +20,7 @@ from console.model.cluster import (
 from console.model.component import PLAIN_ROLES, Role
 from console.model.component_health import is_stranger
 from console.model.consistency import CheckState
+from console.model.crash import LAST_WORDS_KIND
 from console.model.finite_number import read_finite
 from console.model.observation import CHECK, CONSOLE, LAB, PLATFORM_SOURCES, YCSB, HttpAnswer, Observation, Reach
 from console.model.platform import PLATFORM_BY_SOURCE
@@ -121,6 +122,7 @@ _FOLDERS_OF_PLATFORMS: dict[str, _Folder] = {
     "event": engine.fold_event,
     "containers": engine.fold_containers,
     "stats/": engine.fold_stats,
+    LAST_WORDS_KIND: engine.fold_last_words,
 }
 _FOLDERS_BY_SOURCE: dict[str, dict[str, _Folder]] = {
     **dict.fromkeys(PLATFORM_SOURCES, _FOLDERS_OF_PLATFORMS),

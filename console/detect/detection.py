@@ -13,6 +13,7 @@ from typing import Any
 
 from console.cluster import fold
 from console.model.cluster import Cluster
+from console.model.crash import LAST_WORDS_KIND
 from console.model.incident import Finding, Incident
 from console.model.observation import CONSOLE, LAB, PLATFORM_SOURCES, YCSB, Observation, is_urgent
 from console.tikv.address import get_host, is_ip_address
@@ -54,7 +55,7 @@ def reduce_to_data_plane(obs: Observation) -> Observation | None:
     """
     if obs.src == LAB:
         return None
-    if obs.src not in PLATFORM_SOURCES:
+    if obs.src not in PLATFORM_SOURCES or obs.kind == LAST_WORDS_KIND:  # those are the server's own
         return obs
     if obs.kind == "event":
         return _reduce_event(obs)
@@ -138,7 +139,7 @@ class Detection:
         if obs.kind in PROBE_KINDS:
             self._answered.add((obs.src, obs.kind))
         self._fold_observation(seen)
-        if obs.kind == "event":  # a death is judged at once in a cluster of any size
+        if obs.kind in ("event", LAST_WORDS_KIND):  # a death is judged at once in a cluster of any size
             self._last_full_run_t = -math.inf
         self._has_news = self._has_news or is_urgent(obs)
         self._has_store_news = self._has_store_news or _is_store_news(obs)

@@ -15,7 +15,7 @@ AFTERMATH_S, NEW_AFTERMATH_S = 25.0, 12.0
 DEATH_GAP_S = 60.0  # from a start to the next death, in one crash loop
 # These witnesses pause while their cause goes on: a client complains in bursts, and some requests get through a loss.
 _PAUSE_S_BY_WITNESSES = {(Witness.CLIENT, Witness.CLIENT): SHORT_S, (Witness.TIMEOUT, Witness.TIMEOUT): MOMENT_S}
-_DEATH_SYMPTOMS = (Symptom.EXITED, Symptom.OOM, Symptom.RESTARTING)
+_DEATH_SYMPTOMS = (Symptom.EXITED, Symptom.CRASHED, Symptom.OOM, Symptom.RESTARTING)
 
 
 class Ruling(IntEnum):
@@ -59,6 +59,8 @@ def join_crash_loop(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
     deaths = [e for e in cause.own if e.finding.symptom in _DEATH_SYMPTOMS and e.finding.component == finding.component]
     if not deaths or deaths[-1].finding.fault in ORDERLY_ENDS or finding.onset - deaths[-1].end > DEATH_GAP_S:
         return None
+    if (finding.fault is FaultWord.CRASH) != (deaths[-1].finding.fault is FaultWord.CRASH):
+        return None  # a kill and a crash have two causes
     is_automatic = deaths[-1].is_short or any(e.finding.symptom is Symptom.RESTARTING for e in deaths)
     return Ruling.OWN if is_automatic or is_own_exit(finding) else None
 

@@ -144,6 +144,7 @@ def _complaint(words: str, standing: Standing = Standing.ECHO) -> SymptomRow:
 _sign, _echo, _spread = (partial(SymptomRow, s) for s in (Standing.SIGN, Standing.ECHO, Standing.SPREAD))
 # fmt: off
 SYMPTOMS: Mapping[Symptom, SymptomRow] = {
+    Symptom.CRASHED: _fact(Witness.STATE, Kind.OUTAGE, '{it} crashed with "{other}"'),
     Symptom.EXITED: _fact(Witness.STATE, Kind.OUTAGE, "{container} {other}"),
     Symptom.RESTARTING: _fact(Witness.STATE, Kind.OUTAGE, "{container} [keeps|kept] being restarted"),
     Symptom.STOPPING: _fact(Witness.ENGINE, Kind.OUTAGE, "{container} was asked to stop"),

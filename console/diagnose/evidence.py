@@ -9,7 +9,7 @@ from statistics import fmean, median, pstdev
 from console.cluster.workload import MIN_USUAL_INTERVALS, compare_throughput
 from console.detect.cause import SHORT_S
 from console.detect.detectors.containers import RESTART_S
-from console.detect.symptoms import MOMENT_S, SYMPTOMS, Standing, Witness, is_own_exit
+from console.detect.symptoms import MOMENT_S, SYMPTOMS, Standing, Witness
 from console.model.cluster import Cluster, Store, name_vantage
 from console.model.cluster_level import CLIENT_SYMPTOMS
 from console.model.component import Role
@@ -117,8 +117,6 @@ def _add_finding(evidence: Evidence, finding: Finding, began: float, end: float)
     evidence.add_clue(finding.symptom, line)
     if not finding.alone and SYMPTOMS[finding.symptom].witness in _NOISY_WITNESSES:
         evidence.weak.add(finding.symptom)
-    if is_own_exit(finding):
-        evidence.add_clue(Clue.OWN_EXIT)
     if finding.symptom in _OUTAGE_SYMPTOMS and finding.times > 1:
         line = format_evidence(finding, began, f"it came and went {finding.times} times")
         evidence.add_clue(Clue.FLAPS if finding.times >= MIN_FLAPS else Clue.TWICE, line)

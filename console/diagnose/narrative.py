@@ -102,7 +102,7 @@ def diagnose(
         headline = "Most likely " + (headline if signature.during.startswith(("{", "PD")) else _lower_first(headline))
     sentences = (
         headline,
-        *_tell_reasons(best, names, incident, cluster.traits.noun),
+        *_tell_reasons(best, names, incident, cluster.traits.noun, signature.during),
         "" if fault == FaultWord.INCONSISTENCY else _tell_clients(incident, cluster),  # their speed says nothing of it
         *_tell_response(best, names, incident, cluster),
         _tell_rivals(best, rivals if fault == best.fault else hypotheses),
@@ -162,21 +162,31 @@ def _build_words(names: list[str], incident: Incident, cluster: Cluster, known_s
         "was": "was" if len(names) == 1 else "were",
         "age": duration,
         "lasted": duration,
+        "last_words": _quote_last_words(names[0], incident),
     }
+
+
+def _quote_last_words(name: str, incident: Incident) -> str:
+    words = (f.other for f in incident.findings if f.symptom is Symptom.CRASHED and f.component == name)
+    return next(words, "").rstrip(".")
 
 
 def _lower_first(text: str) -> str:
     return text[:1].lower() + text[1:]
 
 
-def _tell_reasons(best: Hypothesis, names: list[str], incident: Incident, noun: str) -> Iterator[str]:
-    """Yield how we know: the strongest findings, one of each witness; of several components one each."""
+def _tell_reasons(best: Hypothesis, names: list[str], incident: Incident, noun: str, headline: str) -> Iterator[str]:
+    """Yield how we know: the strongest findings, one of each witness; of several components one each.
+
+    `headline`: the template of the first sentence, whose words are not repeated.
+    """
     signature = load_signatures()[best.fault]
     for name in names[:MAX_NAMED]:
         findings = [
             f
             for f in list_findings(incident, name)
             if f.symptom not in _TOLD_APART
+            and not (f.symptom is Symptom.CRASHED and name == names[0] and "{last_words}" in headline)
             and (f.fault or (f.alone and incident.facts) or signature.weights.get(f.symptom, f.alone) > 0)
         ]
         findings.sort(key=lambda f: (SYMPTOMS[f.symptom].standing, -signature.weights.get(f.symptom, 0.0)))

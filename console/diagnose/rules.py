@@ -46,6 +46,7 @@ REASSURING_CLUES = frozenset(
 )
 _LOSS_FAULTS = (
     FaultWord.KILL,
+    FaultWord.CRASH,
     FaultWord.STOP,
     FaultWord.PAUSE,
     FaultWord.PARTITION,
@@ -154,7 +155,11 @@ def _read_facts(incident: Incident, evidence: Evidence) -> ScoredSignature:
     findings = list_findings(incident, evidence.component)
     facts = sorted((f for f in findings if f.fault), key=lambda f: (f.symptom is Symptom.EXITED, f.seen))
     is_loop = any(f.symptom is Symptom.EXITED and f.times > 1 for f in facts)
-    fault = FaultWord.CRASH_LOOP if is_loop else facts[-1].fault or FaultWord.UNKNOWN
+    fault = facts[-1].fault or FaultWord.UNKNOWN
+    if is_loop:
+        fault = FaultWord.CRASH_LOOP
+    elif any(f.symptom is Symptom.CRASHED for f in facts):
+        fault = FaultWord.CRASH
     effects = sorted((f for f in findings if f.alone and not f.fault), key=lambda f: SYMPTOMS[f.symptom].standing)
     lines = tuple(format_evidence(f, incident.began, platform=evidence.platform) for f in (*reversed(facts), *effects))
     return ScoredSignature(load_signatures()[fault], evidence, 0.0, lines[:MAX_LINES])

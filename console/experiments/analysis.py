@@ -103,6 +103,7 @@ def judge_run(state: RunState, setting: RunSetting) -> Run:
         effects=state.effects,
         manual_steps=tuple(list_manual_steps(experiment)) if state.began is not None else (),
         check=state.judge_check(),
+        crashes=state.crashes,
     )
 
 
@@ -164,6 +165,8 @@ def _describe_diagnoses(state: RunState) -> str:
 
 
 def _find_refusal_code(state: RunState) -> str:
+    if state.crashes:  # the guard refuses further faults once a server is down
+        return ""
     if state.refusal is not None and state.refusal.code != "NOT_APPLIED":
         return state.refusal.code
     return "NOT_STEADY" if state.steady_before is False else ""
@@ -174,6 +177,8 @@ def _judge_status(
 ) -> tuple[Status, str]:
     if state.check is not None and state.check.judgement.verdict is Verdict.VIOLATED:  # however the run has ended
         return Status.REJECTED, f"consistency was violated: {state.check.judgement.reason.removesuffix('.')}"
+    if state.crashes:
+        return Status.REJECTED, f"the server {state.crashes[0].summary}"
     if failures := list(filter(None, (_find_stop_reason(state), describe_blindness(state.samples)))):
         return Status.FAILED, "; ".join(failures)
     rejected = _find_rejection(state, verdicts)

@@ -85,6 +85,7 @@ def build_journal(run: Run) -> dict[str, Any]:
             ],
             "connections": [errors._asdict() for errors in run.effects.connections],
             "consistency": summarize_check(run),
+            "crashes": [crash.to_data(start) for crash in run.crashes],
             "manual_steps": list(run.manual_steps),
             "intended": list(run.intended),
             "deviated": list(run.deviated),

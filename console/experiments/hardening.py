@@ -46,7 +46,7 @@ _NO_ELECTION = (
 
 def list_advice(state: RunState, verdicts: Sequence[CriterionVerdict], unintended: Sequence[str]) -> tuple[str, ...]:
     """Return recommendations; empty if everything held."""
-    recommendations = _advise_on_stop(state)
+    recommendations = _advise_on_crashes(state) or _advise_on_stop(state)
     by_metric = _get_advice_table(find_outage(state.fault_samples))
     recommendations += [
         by_metric[m] for v in verdicts if v.passed is False and (m := v.criterion.split()[0]) in by_metric
@@ -89,6 +89,11 @@ def _advise_on_run_outage(state: RunState, given: Sequence[str]) -> list[str]:
         [] if has_criterion else ["say how much may be lost: no success criterion limits throughput or throughput_min"]
     )
     return [*(r for r in recommendations if r not in given), *more]
+
+
+def _advise_on_crashes(state: RunState) -> list[str]:
+    names = dict.fromkeys(crash.component for crash in state.crashes)
+    return [f"keep the log and a copy of the data of {name}, and report its crash with them" for name in names]
 
 
 def _advise_on_stop(state: RunState) -> list[str]:

@@ -82,11 +82,25 @@ class Execution:
         if completed and state.check is not None:  # otherwise it ends with the session
             state.check = await self._context.stop_check() or state.check
             self._add_mark("checked", format_counts((state.judge_check() or state.check).judgement))
+        if completed:
+            await self._note_crashes()
         ended = {"status": state.toolkit_status, "deviated": bool(state.deviated)}
         try:
             await self._context.apply_controls("experiment", "after", state=ended)
         except RuntimeError as error:
             state.minor_failures.append(f"controls after the experiment: {error}")
+
+    async def _note_crashes(self) -> None:
+        """Note the servers that have crashed. The file's own actions, and a fault that was applied in part, may have
+        killed any of them."""
+        state = self.state
+        steps = (*state.experiment.method, *state.experiment.rollbacks)
+        has_own_actions = any(step.acts and not step.injects and not step.reverts for step in steps)
+        is_partly_applied = state.refusal is not None and state.refusal.code == "NOT_APPLIED"
+        allows_kills = has_own_actions or is_partly_applied
+        state.crashes = await self._context.list_crashes(state.list_ordered_ends(), allows_kills=allows_kills)
+        for crash in state.crashes[:1]:
+            self._add_mark("crashed", crash.summary)
 
     async def _apply_controls(self, level: str, scope: str, step: Step | None = None, said: str = "") -> bool:
         """Apply the file's controls; return False if they ended the run or failed. `said`: why a step failed."""

@@ -11,10 +11,12 @@ from typing import Any, Protocol
 
 import msgspec
 
+from console.detect.crashes import OrderedEnd, list_ordered_ends
 from console.model.cluster import ClientComplaint, Cluster, Store
 from console.model.component import Role
 from console.model.component_health import Condition, judge_components
 from console.model.consistency import CheckState
+from console.model.crash import Crash
 from console.model.experiment import (
     ConnectionErrors,
     Experiment,
@@ -127,6 +129,9 @@ class RunContext(Protocol):
 
     def list_incidents(self) -> Sequence[Incident]: ...
 
+    async def list_crashes(self, ordered: Sequence[OrderedEnd], *, allows_kills: bool) -> tuple[Crash, ...]:
+        """Return the crashes of servers since the run began."""
+
     def find_diagnosis(self, incident: str) -> tuple[str, str, float] | None:
         """Return the present diagnosis of an incident: fault, component, confidence."""
 
@@ -215,6 +220,17 @@ class RunState:
     unchecked: str = ""  # why no canary was written although the file leaves it open
     effect_watch: EffectWatch = field(default_factory=EffectWatch)
     check: CheckState | None = None  # the consistency check of this run
+    crashes: tuple[Crash, ...] = ()  # known at the end of the run
+
+    def list_ordered_ends(self) -> list[OrderedEnd]:
+        """Return when the faults of this run may end processes: each from its call until its revert is verified."""
+        reverted = [mark.t for mark in self.marks if mark.what in ("reverted", "put back")]
+        ordered = []
+        for injection in self.injections:
+            called = injection.called or self.began or 0.0
+            until = min((t for t in reverted if t >= called), default=math.inf)
+            ordered += list_ordered_ends(injection, called, until)
+        return ordered
 
     def judge_check(self) -> CheckState | None:
         """Return the check with its verdict on the time of the fault, which needs operations that met it."""

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, ClassVar, Protocol, TypeVar
 
 from console.model.component import Role
+from console.model.crash import LastWords
 from console.model.observation import PROXY_FORBIDS
 from console.model.platform import PlatformError
 from console.observe.container_facts import MISSING_PERMISSION, ContainerFacts
@@ -189,6 +190,10 @@ class Lab(ABC):
     async def read_log_tail(self, container: str, lines: int) -> str:
         """Return the last lines of a container's output."""
         return ""
+
+    async def read_last_words(self, ended: ContainerFacts) -> LastWords | None:
+        """Return the reason that a process gave for its end; None if it gave none. Another may run in its place."""
+        return None
 
     def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:
         """Yield the lines of a container's output as they are written; only the load generator's are followed."""

@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from .component import Role
 from .consistency import CheckState
+from .crash import Crash
 from .observation import DOCKER, PLATFORM_SOURCES, Reach
 from .platform import DEFAULT_PLATFORM, Traits, load_traits
 from .vocabulary import Complaint
@@ -363,6 +364,7 @@ class Cluster(Struct, frozen=True):
     region_list: RegionList = RegionList()  # asked for only while somebody looks at it
     workload: Workload = Workload()
     events: tuple[EngineEvent, ...] = ()
+    crashes: tuple[Crash, ...] = ()  # the latest ends of servers that left last words, oldest first
     sources: Mapping[str, SourceHealth] = EMPTY_MAPPING
     observer: Observer = Observer()
     platform: str = DEFAULT_PLATFORM

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from .cluster import EMPTY_MAPPING
 from .consistency import CheckState
+from .crash import Crash
 from .exit_codes import ExitCode
 from .fault import Outcome
 from .vocabulary import Complaint
@@ -382,6 +383,7 @@ class Run:
     outage_s: float | None = None  # the longest time without any operation; None: not measured
     outage: str = ""  # the sentence that stands beside the verdict, such as "Nothing was served for 10 s"
     check: CheckState | None = None  # the consistency check, with its verdict on the time of the fault
+    crashes: tuple[Crash, ...] = ()  # of servers; any of them rejects the run
 
     @property
     def start(self) -> float:

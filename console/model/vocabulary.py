@@ -29,6 +29,7 @@ class Symptom(StrEnum):
     """The kinds of findings: one deviation from the normal state, as one vantage point sees it."""
 
     # the engine
+    CRASHED = "crashed"  # the process gave a reason for its own end
     EXITED = "exited"
     PAUSED = "paused"
     RESTARTING = "restarting"
@@ -148,6 +149,7 @@ class FaultWord(StrEnum):
     BUSY_HOST = "busy-host"  # the machine that all components share is short of CPU or disk time: no fault of theirs
     UNSTABLE_LEADER = "unstable-leader"  # PD's leader keeps changing
     INCONSISTENCY = "inconsistency"  # a write was lost, or a read was stale
+    CRASH = "crash"  # the process has ended itself: with last words, or with an exit code of its own
     SHUFFLE_LEADER = "shuffle-leader"
     SHUFFLE_REGION = "shuffle-region"
     RANDOM_MERGE = "random-merge"

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from dataclasses import dataclass
 from typing import Any, Protocol
 
+from console.model.crash import LastWords
 from console.model.observation import PLATFORM, Observation, build_container_event
 
 from .addresses import ComponentAddresses
@@ -48,6 +49,10 @@ class ContainerReader(Protocol):
 
     async def read_log_tail(self, container: str, lines: int) -> str:
         """Return the last lines of a container's output."""
+        ...
+
+    async def read_last_words(self, ended: ContainerFacts) -> LastWords | None:
+        """Return the reason that a process gave for its end; None if it gave none."""
         ...
 
     def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:

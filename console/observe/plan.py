@@ -19,6 +19,7 @@ from .addresses import ComponentAddresses
 from .clock import Clock
 from .container_source import ContainerReader, SourceOutlet
 from .host_pressure import HostSource
+from .last_words import LastWordsSource
 from .pace import PERIODS, Pace, RepeatedQuestion, Tempo
 from .pd import SQL_QUESTION, PdMemberProbe, StoreListTurn, reduce_answer
 from .regions import RegionSource, choose_period_s
@@ -117,6 +118,7 @@ class Sources:
         self._is_proxied = plan.containers is not None and load_traits(plan.containers.platform).is_proxied
         self.regions = RegionSource(lambda path, count: self.pd.ask_any("GET", path, count_only=count), clock, emit)
         self._region_watchers = 0
+        self._last_words: LastWordsSource | None = None
 
     @property
     def asks_in_round(self) -> bool:
@@ -130,7 +132,9 @@ class Sources:
         self._tasks.start("join", self._start_probes())
         if self._plan.containers is not None:
             self._emit(Observation(self._clock.now(), CONSOLE, "platform", self._plan.containers.platform))
-            outlet = SourceOutlet(self.directory, self._clock, self._emit, self._pace)
+            read = self._plan.containers.read_last_words
+            self._last_words = LastWordsSource(read, self.directory.containers, self._clock, self._emit)
+            outlet = SourceOutlet(self.directory, self._clock, self._last_words.pass_on, self._pace)
             self._tasks.start("containers", self._plan.containers.observe(outlet))
             load = YcsbSource(self._plan.containers, lambda: self.directory.load, self._clock, self._emit)
             self._tasks.start("ycsb", load.run())
@@ -143,6 +147,11 @@ class Sources:
     def set_operator_idle(self, idle: bool) -> None:
         """Set whether the operator is idle: then a calm cluster is asked less often."""
         self._pace.set_operator_idle(idle)
+
+    async def wait_for_last_words(self) -> None:
+        """Wait until it is known of every server that has ended whether it left last words."""
+        if self._last_words is not None:
+            await self._last_words.wait_until_read()
 
     def watch_regions(self, is_watching: bool) -> None:
         """Count one watcher of the regions more, or one less; PD is asked for them while there is any."""
@@ -157,6 +166,8 @@ class Sources:
     async def close(self) -> None:
         """Stop all sources, and wait until they have ended."""
         await self._tasks.close()
+        if self._last_words is not None:
+            await self._last_words.close()
         self._gathered.flush()
         await self.pd.close()
 

@@ -21,6 +21,7 @@ from console.storage.tickets import INJECTED_ENTRY
 
 DOWN_SYMPTOMS = frozenset(
     (
+        Symptom.CRASHED,
         *(Symptom.EXITED, Symptom.PAUSED, Symptom.RESTARTING, Symptom.NO_NETWORK, Symptom.OOM, Symptom.REFUSED),
         *(Symptom.SILENT, Symptom.UNREACHABLE, Symptom.HANGS, Symptom.OUT_OF_REACH, Symptom.DISCONNECTED),
     )

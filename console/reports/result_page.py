@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from importlib.resources import files
 from itertools import groupby
+from typing import Any
 from xml.etree.ElementTree import Element, SubElement, tostring
 
 from console.model.consistency import EVIDENCE_CELL, FAILED_CELL, UNKNOWN_CELL
@@ -82,6 +83,7 @@ def _build_run(run: StoredRun, number: int, heading: str) -> Element:
         tag("p", facts.get("hypothesis"), class_="hypothesis"),
         _build_verdict(_TONES.get(code, "bad"), status, run.outage, f"{run.why[:1].upper()}{run.why[1:]}"),
         _build_section("Left for a person", _build_list(facts.get("manual_steps", ()))),
+        _build_section("Crashes", _build_crashes(facts.get("crashes", ()))),
         _build_figures(run),
         _build_section("Throughput", draw_chart(facts), _build_legend(run)),
         _build_section("Consistency", _build_consistency(run)),
@@ -136,6 +138,15 @@ def _build_consistency(run: StoredRun) -> Element | None:
     reason = tag("p", tag("b", check["reason"])) if check["reason"] else None
     legend = tag("p", LANES_LEGEND, class_="legend")
     return tag("div", tag("p", check["summary"]), reason, tag("pre", *lanes, class_="lanes"), legend)
+
+
+def _build_crashes(crashes: Sequence[Mapping[str, Any]]) -> Element | None:
+    parts = []
+    for crash in crashes:
+        parts.append(tag("p", tag("b", crash["component"]), f" at {crash['t']:.1f} s: {crash['message']}"))
+        if crash["excerpt"]:
+            parts.append(tag("pre", "\n".join(crash["excerpt"]), class_="lanes"))
+    return tag("div", *parts) if parts else None
 
 
 def _build_timeline(run: StoredRun) -> Element | None:

@@ -131,12 +131,26 @@ def _build_consistency(run: Run) -> list[str]:
     return [*lines, "```", *check["lanes"], "```", "", LANES_LEGEND, ""]
 
 
+def _build_crashes(run: Run) -> list[str]:
+    """Return each crash with the end of its log, which is indented: outside text could close a fence."""
+    if not run.crashes:
+        return []
+    lines = ["## Crashes", ""]
+    for crash in run.crashes[:MAX_ROWS]:
+        lines += [f"At {crash.t - run.start:.1f} s, {_escape_text(crash.summary)}", ""]
+        if crash.words.excerpt:
+            lines += [f"    {clean_line(line)}" for line in crash.words.excerpt]
+            lines.append("")
+    return lines
+
+
 def build_report(run: Run) -> str:
     """Return the whole report."""
     parts = (
         _build_head,
         _build_execution,
         _build_results,
+        _build_crashes,
         _build_consistency,
         _build_load_steps,
         _build_detection,

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass, field
 from typing import Any, cast
 
 from console.boundary import caps
+from console.detect.crashes import OrderedEnd, list_crashes, list_ordered_ends
 from console.diagnose.pipeline import JudgedIncident
 from console.extras import load_extra
 from console.model.cluster import REGION_LIST_KIND, Cluster
 from console.model.cluster_level import judge_level
 from console.model.component_health import is_load_running
+from console.model.crash import Crash
 from console.model.fault import Injection, Revert
 from console.model.incident import Incident
 from console.model.observation import Observation
@@ -185,10 +187,7 @@ class Session:
         """Date an incident from before the session by what an earlier process has stored."""
         began_wall = await find_earlier_start(self.components, self.desks.tickets.lab, incident)
         if began_wall is not None:
-            clock = self.components.clock
-            self.components.pipeline.set_known_start(
-                incident.id, self.now() - (clock.wall() - began_wall) * clock.speed
-            )
+            self.components.pipeline.set_known_start(incident.id, self._to_session_time(began_wall))
             self.changes.note_change()
 
     def _follow_incidents(self) -> None:
@@ -297,6 +296,27 @@ class Session:
     async def inspect_component(self, component: str) -> ComponentDetails:
         """Return the engine's description and the end of the log of one component, cleaned and redacted."""
         return await self.inspector.inspect_component(component)
+
+    async def list_crashes(
+        self, since: float, ordered: Sequence[OrderedEnd] = (), *, allows_kills: bool
+    ) -> tuple[Crash, ...]:
+        """Return the crashes of servers from `since` on, once the logs of all that have ended are read.
+
+        `ordered`: the ends that the caller's own faults order. Those of other consoles are taken from the journal.
+        """
+        await self.sources.wait_for_last_words()
+        ordered = [*ordered]
+        actor = self.components.actor
+        for injection in actor.injections if actor is not None else ():
+            if injection.called is None:
+                began = self._to_session_time(injection.began_wall)
+                ordered += list_ordered_ends(injection, began, self._to_session_time(injection.expires_wall))
+        incidents = [judged.incident for judged in self.judged]
+        return list_crashes(self.components.pipeline.cluster, incidents, since, ordered, allows_kills=allows_kills)
+
+    def _to_session_time(self, wall: float) -> float:
+        clock = self.components.clock
+        return self.now() - (clock.wall() - wall) * clock.speed
 
     async def run_deciding_test(self) -> str:
         """Run the deciding test of the present contradiction, add its result to the timeline and return it."""

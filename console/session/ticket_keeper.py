@@ -13,10 +13,13 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from console.detect.crashes import list_incident_crashes
 from console.diagnose.pipeline import JudgedIncident
+from console.model.cluster import Cluster
 from console.model.cluster_level import judge_level
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection
+from console.model.incident import Incident
 from console.model.session_events import (
     DiagnosisDone,
     FaultRemoved,
@@ -206,10 +209,7 @@ class TicketKeeper:
             severity=judged.diagnosis.severity,
             began_wall=self._to_wall_time(incident.began),
             now_wall=self._components.clock.wall(),
-            evidence=[
-                f"{f.seen - incident.began:+.1f} s {f.vantage.value}: {f.text}"
-                for f in sorted(incident.findings, key=lambda f: f.seen)[:MAX_EVIDENCE_LINES]
-            ],
+            evidence=_list_evidence(incident, self._components.pipeline.cluster),
             diagnosis=_build_diagnosis_data("rules", judged.diagnosis),
             record=str(recording.path) if recording is not None else "",
         )
@@ -303,6 +303,15 @@ class TicketKeeper:
             return ()
         mine = own.ticket if own is not None else ""
         return tuple(_describe_ticket(t, present=t.id == mine) for t in alike if t.id != mine or t.count > 1)
+
+
+def _list_evidence(incident: Incident, cluster: Cluster) -> list[str]:
+    """Return the first findings, and the end of the log of the first server that crashed."""
+    findings = sorted(incident.findings, key=lambda f: f.seen)[:MAX_EVIDENCE_LINES]
+    lines = [f"{f.seen - incident.began:+.1f} s {f.vantage.value}: {f.text}" for f in findings]
+    for crash in list_incident_crashes(incident, cluster)[:1]:
+        lines += [f"log of {crash.component}: {line}" for line in crash.words.excerpt]
+    return lines
 
 
 def _build_diagnosis_data(author: str, diagnosis: Diagnosis) -> Mapping[str, object]:

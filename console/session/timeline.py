@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections import deque
 
+from console.boundary.shapes import read_mapping
 from console.model.cluster import Cluster, name_vantage
 from console.model.consistency import CHECKED_COMPONENT
+from console.model.crash import LAST_WORDS_KIND
 from console.model.fault import Outcome
 from console.model.incident import Incident
 from console.model.observation import CONSOLE, PLATFORM_SOURCES, Observation
@@ -76,6 +78,9 @@ class Timeline:
         self._cluster = cluster
         if obs.src in PLATFORM_SOURCES and obs.kind == "event":
             self._add_engine_event(obs.src, cluster)
+        elif obs.kind == LAST_WORDS_KIND and "error" in read_mapping(obs.data):
+            text = f"it is not known whether {obs.data.get('service')} crashed: {obs.data['error']}"
+            self.add_event(obs.t, obs.src, text, "warn")
         elif obs.src == CONSOLE and obs.kind.startswith("source/"):
             self._add_source_changes(obs.t, cluster)
         elif cluster.leader != self._leader:

@@ -46,7 +46,6 @@ STEADY_INTERVALS = tuple(Interval(INCIDENT_START + n, 1.0, 900, 900.0, None, 0, 
 MADE: dict[Clue, Evidence] = {
     Clue.RUNNING: collect_evidence(cluster=build_running_cluster()),
     Clue.ALIVE_BUT_REFUSED: collect_evidence(build_finding(Symptom.REFUSED), cluster=build_running_cluster()),
-    Clue.OWN_EXIT: collect_evidence(build_finding(Symptom.EXITED, value=101)),
     Clue.CAME_BACK: collect_evidence(build_finding(Symptom.REFUSED, cleared=INCIDENT_START + 3)),
     Clue.LONG_SILENCE: collect_evidence(build_finding(Symptom.SILENT)),
     Clue.TWICE: collect_evidence(build_finding(Symptom.SILENT, times=2)),

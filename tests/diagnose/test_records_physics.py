@@ -145,7 +145,7 @@ def test_a_start_that_fails_does_not_rename_the_stop_before_it() -> None:
     recorder.feed(stream.run(40, 60))
     recorder.feed([build_event(60.0, "start", "tikv1"), build_event(60.2, "die", "tikv1", exitCode="1")])
     recorder.feed(stream.run(60.25, 64))
-    assert [(j.diagnosis.fault, j.incident.began) for j in recorder.watch.judged] == [("stop", 40), ("kill", 60.2)]
+    assert [(j.diagnosis.fault, j.incident.began) for j in recorder.watch.judged] == [("stop", 40), ("crash", 60.2)]
 
 
 def test_pds_operators_name_the_store_that_is_emptied() -> None:

@@ -147,7 +147,7 @@ def test_a_process_that_ends_with_a_code_of_its_own_was_killed_by_nobody() -> No
     for obs in stream.run(30.25, 40):
         watch.feed(obs)
     (judged,) = watch.judged
-    assert judged.diagnosis.fault == "kill"
+    assert judged.diagnosis.fault == "crash"
     assert judged.diagnosis.narrative.startswith("tikv1 crashed")
     assert judged.diagnosis.commands[0].startswith("docker logs")
 

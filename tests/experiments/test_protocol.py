@@ -96,6 +96,9 @@ class FakeWorld:
         over = self.reverted_at if not self.sick_after else None
         return [Incident("i1", self.injected, at, (found,), self.blame, over)] if self.t >= at else ()
 
+    async def list_crashes(self, ordered: object, *, allows_kills: bool) -> tuple[()]:
+        return ()
+
     def find_diagnosis(self, incident: str) -> tuple[str, str, float] | None:
         return ("kill", "tikv1", 0.97) if incident == "i1" else None
 

@@ -3,7 +3,7 @@
 from console.detect.ledger import Detector
 
 from .clients import ClientLatencyDetector, ClientLogDetector, ThroughputDetector, ViolationDetector
-from .containers import ContainerDetector, LimitDetector
+from .containers import ContainerDetector, CrashDetector, LimitDetector
 from .load import CarrierDetector, ForeignLoadDetector
 from .metrics import MetricsDetector
 from .path import EgressDetector, PathDetector
@@ -16,7 +16,7 @@ from .slow_score import SlowScoreDetector
 from .store_links import StoreLinksDetector
 
 DETECTORS: tuple[type[Detector], ...] = (
-    *(LimitDetector, ContainerDetector),
+    *(LimitDetector, ContainerDetector, CrashDetector),
     *(PortDetector, PatchyDetector, RoundTripDetector, EgressDetector, PathDetector),
     *(MetricsDetector, StoreLinksDetector, SlowScoreDetector),
     *(PdConfigDetector, PdMemberDetector, PdLeaderDetector, PdStoreDetector, PdPeersDetector),

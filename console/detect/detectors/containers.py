@@ -12,6 +12,7 @@ from console.detect.symptoms import EXIT_CODE_OF_KILL, EXIT_CODES_OF_STOP, MOMEN
 from console.model.cluster import Cluster, Container, ContainerStats, EngineEvent
 from console.model.component import SERVER_ROLES, Role
 from console.model.component_health import MAX_EVENT_DELAY_S, is_leftover, is_stranger
+from console.model.crash import Crash
 from console.model.vocabulary import FaultWord, Symptom
 
 RESTART_S = 6.0  # where a platform states no commands, an orderly exit and a start within this time are a restart
@@ -55,7 +56,7 @@ class ContainerDetector(Detector):
         if not is_down:
             self._ran.add(name)
         self._judge_stop_request(c, events, is_down, cluster.t, ledger)
-        self._judge_exit(c, events, is_down and not self._is_end_harmless(c, cluster), cluster.t, ledger)
+        self._judge_exit(c, events, is_down and not self._is_end_harmless(c, cluster), cluster, ledger)
         is_cut = c.networks == () and c.state in ("running", "paused")
         cut_at = _find_latest(events, "connect", "disconnect")
         pause = FaultWord.CLIENT_PAUSED if c.role is Role.LOAD else FaultWord.PAUSE
@@ -79,7 +80,9 @@ class ContainerDetector(Detector):
         else:
             ledger.clear(Symptom.STOPPING, c.service, t)
 
-    def _judge_exit(self, c: Container, events: list[EngineEvent], is_down: bool, t: float, ledger: Ledger) -> None:
+    def _judge_exit(
+        self, c: Container, events: list[EngineEvent], is_down: bool, cluster: Cluster, ledger: Ledger
+    ) -> None:
         name, known = c.service, ledger.find(Symptom.EXITED, c.service)
         has_died_again, self._deaths[name] = c.died > self._deaths.get(name, c.died), c.died
         if known is not None and has_died_again and c.started_at is not None and c.started_at > known.onset:
@@ -92,11 +95,13 @@ class ContainerDetector(Detector):
         code = known.value if known and known.value is not None else None if reason else c.exit_code
         back_at = None if is_down else max(c.since, died_at)
         fault = _name_exit(c, events, code, died_at, back_at, ledger)
+        if fault is not FaultWord.MEMORY and any(x.component == name and x.t >= died_at for x in cluster.crashes):
+            fault = FaultWord.CRASH
         how = "was removed" if code is None and c.state == "removed" else "exited"
         other = reason or how if code is None else f"{how} with code {code:.0f}"
         ledger.report(Symptom.EXITED, name, died_at, value=code, other=other, fault=fault)
         # That it was a restart, or that the container is a new one, is told only after the start.
-        if back_at is not None and t - back_at >= MAX_EVENT_DELAY_S:
+        if back_at is not None and cluster.t - back_at >= MAX_EVENT_DELAY_S:
             ledger.clear(Symptom.EXITED, name, back_at)
 
     def _is_end_harmless(self, c: Container, cluster: Cluster) -> bool:
@@ -133,9 +138,51 @@ def _name_exit(
     if _find_latest(run, "restart") >= died_at:
         return FaultWord.RESTART
     if not was_asked and code not in EXIT_CODES_OF_STOP:
-        return FaultWord.KILL
+        return FaultWord.KILL if was_signalled or code in (None, EXIT_CODE_OF_KILL) else FaultWord.CRASH
     is_back_soon = back_at is not None and back_at - died_at <= RESTART_S
     return FaultWord.RESTART if is_back_soon and not was_signalled else FaultWord.STOP
+
+
+class CrashDetector(Detector):
+    """Detector over last words. They are read after the end, by when a supervisor may have started the server again."""
+
+    raises = (Symptom.CRASHED,)
+
+    def __init__(self) -> None:
+        self._samples = Samples()
+        self._lasting: dict[str, Crash] = {}  # by component: the crash from which it has not returned yet
+
+    def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
+        """Report each new crash, and clear it with the next start of its server."""
+        for crash in cluster.crashes:
+            if self._samples.take(crash.component, crash.t):
+                self._clear_returned(cluster, ledger)
+                self._report_crash(crash, cluster, ledger)
+        self._clear_returned(cluster, ledger)
+
+    def _report_crash(self, crash: Crash, cluster: Cluster, ledger: Ledger) -> None:
+        if is_leftover(cluster, crash.component) or is_stranger(cluster, crash.component):
+            return
+        self._lasting[crash.component] = crash
+        ledger.report(Symptom.CRASHED, crash.component, crash.t, other=crash.words.summary, fault=FaultWord.CRASH)
+
+    def _clear_returned(self, cluster: Cluster, ledger: Ledger) -> None:
+        for name, crash in list(self._lasting.items()):
+            back_at = _find_return(crash, cluster)
+            if back_at is None and (is_leftover(cluster, name) or is_stranger(cluster, name)):
+                back_at = WITHDRAWN
+            if back_at is not None:
+                ledger.clear(Symptom.CRASHED, name, back_at)
+                del self._lasting[name]
+
+
+def _find_return(crash: Crash, cluster: Cluster) -> float | None:
+    """Return when a server ran again after its crash; None if it has not."""
+    for event in cluster.events:
+        if event.service == crash.component and event.action == "start" and event.t >= crash.t:
+            return event.t
+    container = cluster.containers[crash.component]
+    return container.since if container.state in ("running", "paused") else None
 
 
 THROTTLING_WINDOW = 4  # samples: throttling comes in bursts

@@ -27,7 +27,6 @@ class Clue(StrEnum):
 
     RUNNING = "running"
     ALIVE_BUT_REFUSED = "alive-but-refused"
-    OWN_EXIT = "own-exit"
     CAME_BACK = "came-back"  # its port answered again within seconds
     LONG_SILENCE = "long-silence"
     TWICE = "twice"

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from console import __version__
+from console.detect.crashes import OrderedEnd
 from console.experiments import chaoslib_runner, library
 from console.experiments.analysis import RunSetting, judge_run
 from console.experiments.chaoslib_journal import build_journal
@@ -25,6 +26,7 @@ from console.faults.guard import describe_disarmed
 from console.model.cluster import Cluster
 from console.model.consistency import CheckRequest, CheckState
 from console.model.correlation import use_correlation_id
+from console.model.crash import Crash
 from console.model.data_folder import make_private_folder
 from console.model.experiment import Experiment, HypothesisState, Run, Sample, Status, Step
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert
@@ -50,11 +52,12 @@ StepListener = Callable[[str, str], None]
 class SessionContext:
     """The session as an experiment uses it; see `experiments.run_context.RunContext`."""
 
-    def __init__(self, session: Session, experiment: Experiment) -> None:
+    def __init__(self, session: Session, experiment: Experiment, watched_since: float | None = None) -> None:
         actor = session.components.actor
         assert actor is not None, "an experiment needs something to act through"
         self._session, self._actor, self._experiment = session, actor, experiment
         self._ids: list[str] = []
+        self._watched_since = session.now() if watched_since is None else watched_since
         self._was_armed = actor.disarmed == ""
         self._canary = Canary()
         self._toolkit = chaoslib_runner.ToolkitProcess(experiment.raw, experiment.runtime)
@@ -83,6 +86,9 @@ class SessionContext:
 
     def list_incidents(self) -> Sequence[Incident]:
         return self._session.view().incidents
+
+    async def list_crashes(self, ordered: Sequence[OrderedEnd], *, allows_kills: bool) -> tuple[Crash, ...]:
+        return await self._session.list_crashes(self._watched_since, ordered, allows_kills=allows_kills)
 
     def find_diagnosis(self, incident: str) -> tuple[str, str, float] | None:
         for judged in self._session.components.pipeline.judged:
@@ -181,16 +187,17 @@ async def run_experiment(
     tell: StepListener,
     run_id: str = "",
     seen: SampleListener = lambda _: None,
+    watched_since: float | None = None,
 ) -> Run:
     """Run an experiment, write its rows and files. `run_id`: a new one by default; `seen` is called with the run's
-    state at the beginning and at every sample. Raises StorageError if a row cannot be written; without the first row
-    nothing is started."""
+    state at the beginning and at every sample. `watched_since`: a crash counts from then on; by default from now.
+    Raises StorageError if a row cannot be written; without the first row nothing is started."""
     began = time.time()
     run_id = run_id or create_run_id(began)
     folder = home / "experiments" / run_id
     await runs_begun.add_begun_run(db, run_id, experiment, _build_location(session), began, str(folder))
     try:
-        context = SessionContext(session, experiment)
+        context = SessionContext(session, experiment, watched_since)
         try:
             with use_correlation_id(
                 run_id

@@ -70,6 +70,7 @@ class Exploration:
         self, session: Session, home: Path, tell: StepListener, tell_run: Callable[[Run], None]
     ) -> None:
         began = session.now()
+        watched_since = began  # a crash between two rounds counts for the second
         while not self.ended:
             number, run_id = len(self.runs) + 1, create_run_id(time.time())
             left_s = (self.budget.time_s or 0.0) - self.spent.time_s - BASELINE_S
@@ -87,8 +88,9 @@ class Exploration:
             tell(f"round {number}", ", ".join(f"{f.kind} on {f.selector} for {f.duration_s:g} s" for f in schedule))
             states: list[RunState] = []
             run = await run_experiment(
-                session, experiment, home, session.components.database, tell, run_id, states.append
+                session, experiment, home, session.components.database, tell, run_id, states.append, watched_since
             )
+            watched_since = run.marks[-1].t if run.marks else watched_since
             await asyncio.to_thread(path.write_text, yaml.safe_dump(data, sort_keys=False), "utf-8")
             self.spent += calculate_spending(
                 states[0], began + self.spent.time_s, session.now(), self.budget.slo, session.components.clock.speed

@@ -11,12 +11,14 @@ from datetime import datetime
 from typing import Any
 
 from console.faults.lab import Lab, Machine, build_tls
+from console.model.crash import LastWords
 from console.model.finite_number import parse_whole
 from console.observe.container_facts import HELPER_LABEL, ContainerFacts
 from console.observe.container_source import SourceOutlet
 from console.settings import Settings
 from console.tikv.tls import NO_TLS, TlsAccess
 
+from . import last_words
 from .engine import Engine, EngineEndpoint, EngineError, parse_container
 from .engine.endpoint import format_addresses
 from .engine.project import ComponentMap, ComposeProject
@@ -127,6 +129,9 @@ class DockerLab(Lab):
 
     async def read_log_tail(self, container: str, lines: int) -> str:
         return await self.find_control(container).read_log_tail(container, lines)
+
+    async def read_last_words(self, ended: ContainerFacts) -> LastWords | None:
+        return await last_words.read_last_words(self.compose.engines.get(ended.host, self.engine), ended)
 
     def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:
         return self.find_control(container).follow_log(container, tail)

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Mapping
 from typing import Any, ClassVar
 
 from console.faults.lab import Lab, ProcessControl, build_tls
+from console.model.crash import LastWords
 from console.model.platform import PlatformError
 from console.observe.container_facts import ALLOW_LABEL, ContainerFacts
 from console.observe.container_source import SourceOutlet
 from console.settings import Settings
+from console.tikv.last_words import find_last_words
 from console.tikv.tls import NO_TLS
 
 from .faults.chaos_objects import list_objects
@@ -64,6 +67,9 @@ class KubeLab(Lab):
 
     async def read_log_tail(self, container: str, lines: int) -> str:
         return await self.pods.read_log_tail(container, lines)
+
+    async def read_last_words(self, ended: ContainerFacts) -> LastWords | None:
+        return await asyncio.to_thread(find_last_words, await self.pods.read_last_output(ended))
 
     def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:
         return self.pods.follow_log(container, tail)

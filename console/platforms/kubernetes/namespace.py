@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Any
 from urllib.parse import unquote
 
+from console.boundary import caps
 from console.boundary.shapes import read_list, read_mapping
 from console.model.component import Role, natural_sort_key
 from console.model.own_process import allow_files_for
@@ -156,14 +157,45 @@ class KubePods:
         """Return the last lines of the main container's output."""
         return "\n".join([line async for line in self._read_log(container, lines, follow=False)])
 
+    async def read_last_output(self, ended: ContainerFacts) -> list[str]:
+        """Return the last lines of a process that has ended; none if its pod is gone, which takes them along."""
+        try:
+            if not await self._is_restarted(ended):
+                lines = await self._read_end(ended.id, previous=False)
+                if not await self._is_restarted(ended):  # or these were the lines of its successor
+                    return lines
+            return await self._read_end(ended.id, previous=True)
+        except PlatformError as error:
+            if error.missing:
+                return []
+            raise
+
+    async def _is_restarted(self, ended: ContainerFacts) -> bool:
+        present = parse_pod(await self.inspect(ended.id), self.permissions)
+        if present.id != ended.id:
+            raise PlatformError(f"the pod {ended.name} was replaced", 404)
+        return present.started_at != ended.started_at
+
+    async def _read_end(self, uid: str, *, previous: bool) -> list[str]:
+        lines = []
+        size = 0
+        async for line in self._read_log(uid, caps.LAST_OUTPUT.most_items, follow=False, previous=previous):
+            lines.append(line)
+            size += len(line)
+            if size > caps.KUBE_OBJECT.most_bytes:
+                raise PlatformError(f"the end of the log has more than {caps.KUBE_OBJECT.size_text}")
+        return lines
+
     def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:
         """Yield the lines of the main container's output as they are written, until it ends."""
         return self._read_log(container, tail, follow=True)
 
-    async def _read_log(self, uid: str, lines: int, *, follow: bool) -> AsyncIterator[str]:
+    async def _read_log(self, uid: str, lines: int, *, follow: bool, previous: bool = False) -> AsyncIterator[str]:
         pod = self.get_pod(uid)
         name = _get_name(pod)
         asked = {"container": get_container_name(pod), "tailLines": str(lines), "follow": str(follow).lower()}
+        if previous:
+            asked["previous"] = "true"
         async with self.api.open("GET", f"{self.path}/{name}/log", parameters=asked) as answer:
             if answer.status != 200:
                 raise PlatformError(f"the log of {name} cannot be read: HTTP {answer.status}", answer.status)
@@ -172,7 +204,8 @@ class KubePods:
                 *whole, rest = (rest + piece).split(b"\n")
                 for line in whole:
                     yield line.decode("utf-8", "replace")
-                rest = rest[-LOG_LINE_LIMIT:]
+                if len(rest) > LOG_LINE_LIMIT:  # a panic has its message before its backtrace, and its place after it
+                    rest = rest[: LOG_LINE_LIMIT // 2] + rest[-LOG_LINE_LIMIT // 2 :].lstrip(b'\\"')
             if rest:
                 yield rest.decode("utf-8", "replace")
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+import sys
+import time
 import tomllib
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
@@ -30,6 +32,7 @@ KEPT_VARIABLES = (
     *("GODEBUG", "GOGC", "GOMAXPROCS", "GOMEMLIMIT", "PD_SERVICE_MODE"),
 )
 _PLAYGROUND_PATTERN = re.compile(r"(?:tiup-)?playground(-ng)?")
+_PROGRAM_PATTERN = re.compile("|".join(name for role in SERVER_ROLES for name in role.traits.programs).encode())
 # The places of a value, of which the first that is given counts: options without their dashes, and keys of the file.
 _CLIENT_PLACES = (
     *("advertise-addr", "advertise-client-urls", "server.advertise-addr", "flash.service_addr", "proxy.addr"),
@@ -57,6 +60,12 @@ class Instance(Struct, frozen=True):
     log: str = ""
     data: str = ""
     host: str = ""
+    errors: str = ""  # the file behind its standard error, where a panic of Go goes
+
+    @property
+    def files(self) -> tuple[str, ...]:
+        """The files in which it may leave last words."""
+        return tuple(dict.fromkeys(file for file in (self.log, self.errors) if file))
 
     @property
     def id(self) -> str:
@@ -104,6 +113,10 @@ class LocalServer(Struct, frozen=True):
     playground: Playground | None = None
     is_child: bool = False
 
+    def open_file(self, path: str) -> int:
+        """Return a descriptor for reading one of its files. Raises OSError."""
+        return os.open(path, os.O_RDONLY | os.O_NONBLOCK)
+
 
 def identify_process(process: psutil.Process) -> ProcessId:
     """Return the identity of a process. On Linux its start is counted from the boot, which no clock changes."""
@@ -115,11 +128,31 @@ def format_start(process: psutil.Process) -> str:
     return datetime.fromtimestamp(process.create_time(), UTC).isoformat()
 
 
+def read_start_error() -> float:
+    """Return by how many seconds `format_start` is early: Linux tells the time of its boot in whole seconds."""
+    if sys.platform != "linux":
+        return 0.0
+    return time.time() - time.clock_gettime(time.CLOCK_BOOTTIME) - psutil.boot_time()
+
+
+def _may_be_server(pid: int) -> bool:
+    """Return whether the name of a server is in a command line, at a tenth of the cost of reading it by psutil."""
+    if sys.platform != "linux":
+        return True
+    file = os.open(f"/proc/{pid}/cmdline", os.O_RDONLY)
+    try:
+        return _PROGRAM_PATTERN.search(os.read(file, caps.MAX_TEXT_LENGTH)) is not None
+    finally:
+        os.close(file)
+
+
 def find_servers(known: frozenset[ProcessId] = frozenset()) -> list[LocalServer]:
     """Return the servers that run outside containers, except known ones, in the order of their addresses."""
     found = []
     for pid in psutil.pids():
         with contextlib.suppress(psutil.Error, OSError):
+            if not _may_be_server(pid):
+                continue
             process = psutil.Process(pid)
             command = process.cmdline()
             role = find_program_role("", [_name_program(command), *command[1:3]]) if command else Role.OTHER
@@ -180,7 +213,7 @@ def _read_server(process: psutil.Process, role: Role, command: list[str]) -> Loc
     name = read(("name",)) or os.path.basename(data.removesuffix("/data") or folder)
     playground = _find_playground(process, folder)
     return LocalServer(
-        Instance(name, role, (client, *peers), status, log or output, data or folder),
+        Instance(name, role, (client, *peers), status, log or output, data or folder, errors=output),
         identify_process(process),
         format_start(process),
         tuple(command),

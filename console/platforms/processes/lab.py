@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import copy
 import json
+import math
 import time
 from abc import abstractmethod
 from collections.abc import Mapping
 from dataclasses import replace
+from functools import cached_property
 from pathlib import Path
 from shlex import quote
 from typing import Any, Self
 
 from console.faults.kind import Order, Undo
 from console.faults.lab import Lab, ProcessControl
+from console.model.crash import LastWords
 from console.model.finite_number import parse_whole
 from console.model.observation import PLATFORM, Observation
 from console.model.platform import PlatformError
@@ -24,6 +27,7 @@ from console.tikv.address import PD_API, split_address
 from console.tikv.pd_client import PdClient, read_cluster_id
 
 from .discovery import LOOPBACK_HOST, Instance
+from .log_files import LogFiles
 from .shell import Shell
 
 CLUSTER_FOLDER = "clusters"  # in the data folder
@@ -33,7 +37,7 @@ NO_MEMORY_LIMIT = 1 << 62  # cgroup v1 writes none as a number above this
 SHOW_LIMITS = """show() { for f; do if [ -r "$group/$f" ] && read -r v <"$group/$f"; then echo "$f=$v"; fi; done; }
 find_group $pid cpu; show cpu.max cpu.cfs_quota_us cpu.cfs_period_us
 if [ -r "$group/cpu.stat" ]; then while read -r k v; do echo "$k=$v"; done <"$group/cpu.stat"; fi
-find_group $pid memory; show memory.max memory.limit_in_bytes
+find_group $pid memory; show memory.max memory.limit_in_bytes; printf 'memory_group=%s\\n' "$group"
 """
 
 
@@ -47,6 +51,18 @@ class ProcessLab(Lab, ProcessControl):
     shells: Mapping[str, Shell]
     needs_root = False  # to signal and start its servers
     here = ""  # the host that `at_host` chose
+
+    @cached_property
+    def log_files(self) -> LogFiles:
+        """The files in which the servers leave their last words."""
+        return LogFiles(self.run_as_server, self.get_instance)
+
+    async def run_as_server(self, instance: Instance, script: str) -> str:
+        """Return the output of a script on the host of a server. Raises PlatformError."""
+        return await self.get_shell(instance.host).run(script)
+
+    async def read_last_words(self, ended: ContainerFacts) -> LastWords | None:
+        return await self.log_files.read_last_words(ended, ended.started_s or math.inf)
 
     @property
     def hosts(self) -> tuple[str, ...]:

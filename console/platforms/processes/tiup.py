@@ -116,7 +116,14 @@ def _parse_topology(meta: Mapping[str, Any], key: Path) -> Deployment:
             log, data = (posixpath.join(".", deployed, str(row.get(f"{n}_dir") or n)) for n in ("log", "data"))
             dialled = tuple(join_address(address, p) for p in (port, *more))
             instance = Instance(
-                f"{family}{number}", role, dialled, join_address(address, status), f"{log}/{unit}.log", data, host
+                f"{family}{number}",
+                role,
+                dialled,
+                join_address(address, status),
+                f"{log}/{unit}.log",
+                data,
+                host,
+                errors=f"{log}/{unit}_stderr.log",
             )
             if instance.id in instances:
                 raise ValueError(f"{place}: {dialled[0]} is listed twice")
@@ -264,6 +271,7 @@ class TiupLab(lab.ProcessLab):
                     raise
                 health.report_ok()
                 await publish(host, [c for c, _ in answers])
+                await self.log_files.mark_processes(c for c, _ in answers)
                 for container, shown in answers:
                     if "stat" in shown:
                         lab.emit_usage(outlet, container.name, *_read_usage(shown), shown)

@@ -14,9 +14,10 @@ from console.sim.physics.engine.engine import SimEngine
 from console.sim.physics.engine.execs import ExecRegistry
 from console.sim.physics.engine.networks import NetworkCalls, build_mac_address, list_addresses
 from console.sim.physics.engine.usage import ContainerUsage
-from console.sim.physics.kernel.kernel import SimKernel
+from console.sim.physics.kernel.kernel import PlantedBug, SimKernel
 from console.sim.physics.network.fabric import Fabric
 from console.sim.physics.network.netns import Netns
+from console.sim.physics.panics import plant_snapshot_panic
 from console.sim.physics.pd.cluster import PdCluster
 from console.sim.physics.pd.member import PdMember
 from console.sim.physics.programs.chx import run_chx
@@ -89,6 +90,8 @@ class World:
             lambda: self.inspections.refresh(self.raft, self.now),
         ]
         _build_cluster(self)
+        if self.spec.bug is PlantedBug.SNAPSHOT_PANIC:
+            plant_snapshot_panic(self.engine, self.raft, list(self.stores.values()))
 
     # -- time ------------------------------------------------------------------------------------------------------
 

@@ -194,13 +194,29 @@ class Engine:
             return {c: sample for c, sample in found.items() if sample is not None}
         return await self._call(f"stats {' '.join(map(shorten_id, containers))}"[:80], work, deadline_s=within)
 
-    async def read_log_tail(self, container: str, lines: int = 200) -> str:
+    async def read_log_tail(self, container: str, lines: int = 200, *, with_times: bool = False) -> str:
         """Return the last lines of a container's output, both streams, with undecodable bytes replaced."""
         raw = await self._call(
             f"logs {shorten_id(container)}",
-            lambda api: bytes(api.logs(container, stdout=True, stderr=True, tail=lines, stream=False)),
+            lambda api: bytes(api.logs(container, stdout=True, stderr=True, tail=lines, timestamps=with_times)),
         )
         return raw.decode("utf-8", "replace")
+
+    async def read_file_end(self, container: str, path: str, size: int) -> str:
+        """Return the last bytes of a file in a container, which need not run. The engine sends the whole file."""
+        until = time.monotonic() + self.deadline_s
+
+        def read(api: docker.APIClient) -> bytes:
+            kept = b""
+            for piece in api.get_archive(container, path, chunk_size=caps.ENGINE_PIECE.most_bytes)[0]:
+                if time.monotonic() > until:
+                    raise EngineError(f"{path} is too long")
+                kept = (kept + piece)[-size:]
+            return kept
+
+        raw = await self._call(f"archive {shorten_id(container)}", read)
+        # Zeroes end the head of the archive, and fill it up after the file.
+        return raw.rstrip(b"\0").rpartition(b"\0")[2].decode("utf-8", "replace")
 
     async def follow_events(self, labels: dict[str, str]) -> AsyncIterator[dict[str, Any]]:
         """Yield container events with these labels, and network events, until the stream breaks."""

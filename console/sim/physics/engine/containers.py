@@ -166,11 +166,13 @@ class SimContainer:
     status: str = "created"
     pid: int = 0
     exit_code: int = 0
+    last_exit_code: int | None = None  # it outlasts the next start
     oom_killed: bool = False
     error: str = ""
     started_at: float | None = None
     finished_at: float | None = None
     attached_at: float = 0.0  # when it last joined a network
+    starts_ns: tuple[int, int] = (0, 0)  # Unix times of the start before the latest, and of the latest
     restart_count: int = 0
     stopped_by_hand: bool = False
     log: ContainerLog = field(default_factory=ContainerLog)

@@ -164,6 +164,7 @@ class SimEngine:
             container.clock_offset = 0.0  # it belonged to the process before
             container.started_at, container.exit_code, container.oom_killed = self.kernel.now, 0, False
             container.error = ""
+            container.starts_ns = (container.starts_ns[1], self.kernel.get_wall_time_ns())
             container.process.start()
 
     def end_process(self, container: SimContainer, code: int, oom: bool = False) -> None:
@@ -176,6 +177,7 @@ class SimEngine:
                 self.emit(container, "oom")
             container.status, container.pid, container.exit_code = "exited", 0, code
             container.oom_killed, container.finished_at = oom, self.kernel.now
+            container.last_exit_code = code
             container.process.handle_exit()
             left = self._leave_networks(container)
             if not container.shares_netns_of:

@@ -17,11 +17,12 @@ GIB = 1 << 30
 
 
 class PlantedBug(StrEnum):
-    """A defect of the simulated stores, for the consistency check to find."""
+    """A defect of the simulated stores, for the consistency check or an experiment to find."""
 
     LOST_WRITE = "lost-write"  # a leader acknowledges a write before its followers have it
     DEPOSED_READ = "deposed-read"  # a leader that was cut off goes on answering reads after the election
     DOUBLE_SWAP = "double-swap"  # some swaps are applied twice
+    SNAPSHOT_PANIC = "snapshot-panic"  # a store panics when another has returned and needs a snapshot from it
 
 
 @dataclass(frozen=True, slots=True)

@@ -63,10 +63,18 @@ def build_pod(world: World, container: SimContainer, uid: str, *, is_replaced: b
                 "name": component, "image": PAUSE_IMAGE if is_replaced else container.image.tag, "ready": ready,
                 "restartCount": container.restart_count, "containerID": f"containerd://{container.id}",
                 "state": _build_state(world, container, is_replaced),
-                "lastState": {"terminated": {"exitCode": 128, "reason": "StartError"}} if is_replaced else {},
+                "lastState": _build_last_state(container, is_replaced),
             }],
         },
     }  # fmt: skip
+
+
+def _build_last_state(container: SimContainer, is_replaced: bool) -> dict[str, Any]:
+    if is_replaced:
+        return {"terminated": {"exitCode": 128, "reason": "StartError"}}
+    if container.alive and container.last_exit_code is not None:
+        return {"terminated": {"exitCode": container.last_exit_code}}
+    return {}
 
 
 def _build_state(world: World, container: SimContainer, is_replaced: bool) -> dict[str, Any]:

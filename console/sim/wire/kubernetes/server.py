@@ -240,7 +240,11 @@ class KubeServer:
         self._find("pods", parts[0])
         container = self.state.find_container(parts[0])
         assert container is not None
-        lines = [line.text for line in container.log]
+        earlier_ns, latest_ns = container.starts_ns  # the kubelet keeps one log for each process
+        if asked.get_parameter("previous") == "true":
+            lines = [line.text for line in container.log if earlier_ns <= line.at_ns < latest_ns]
+        else:
+            lines = [line.text for line in container.log if latest_ns <= line.at_ns]
         tail = asked.get_parameter("tailLines")
         lines = lines[-int(tail) :] if tail.isdecimal() and int(tail) else lines
         response = web.StreamResponse(headers={"Content-Type": "text/plain"})

@@ -1,0 +1,87 @@
+"""The ends of servers that no fault ordered, which reject an experiment and a consistency check."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from console.model.cluster import Cluster
+from console.model.component import SERVER_ROLES
+from console.model.crash import Crash, LastWords
+from console.model.fault import Injection
+from console.model.incident import Finding, Incident
+from console.model.vocabulary import FaultWord, Symptom
+from console.tikv.names import find_role
+
+from .symptoms import MOMENT_S, ORDERLY_ENDS
+
+_ENDING_FAULTS = (
+    *(FaultWord.KILL, FaultWord.STOP, FaultWord.RESTART),
+    *(FaultWord.CRASH_LOOP, FaultWord.ROLLING_RESTART, FaultWord.MEMORY),
+)
+
+
+class OrderedEnd(NamedTuple):
+    """A time in which a fault may end the process of a component."""
+
+    component: str
+    since: float
+    until: float
+
+
+def list_ordered_ends(injection: Injection, since: float, until: float = math.inf) -> list[OrderedEnd]:
+    """Return the ends that an injection orders between two times; none if it leaves processes running."""
+    if injection.kind not in _ENDING_FAULTS:
+        return []
+    return [OrderedEnd(target.service, since, until) for target in injection.targets]
+
+
+def list_crashes(
+    cluster: Cluster,
+    incidents: Iterable[Incident],
+    since: float,
+    ordered: Sequence[OrderedEnd],
+    *,
+    allows_kills: bool,
+) -> tuple[Crash, ...]:
+    """Return the crashes from `since` on, oldest first. Last words always tell a crash, since no fault orders a panic.
+
+    `allows_kills`: a SIGKILL of unknown origin is somebody's fault by hand, and no crash.
+    """
+    crashes = [crash for crash in cluster.crashes if crash.t >= since]
+    for incident in incidents:
+        told = {f.component for f in incident.findings if f.symptom is Symptom.CRASHED}
+        for end in incident.facts:
+            if end.symptom is not Symptom.EXITED or end.component is None or end.component in told:
+                continue
+            if end.fault in ORDERLY_ENDS or (allows_kills and end.fault is FaultWord.KILL):
+                continue
+            # A finding that came again has the name and the exit code of its latest time.
+            t = end.onset if end.again is None else end.again
+            is_server = find_role(cluster, end.component) in SERVER_ROLES
+            if is_server and t >= since and not _is_ordered(end.component, t, ordered):
+                crashes.append(Crash(end.component, t, LastWords(_describe_silent_end(end))))
+    return tuple(sorted(crashes, key=lambda crash: crash.t))
+
+
+def _is_ordered(component: str, t: float, ordered: Sequence[OrderedEnd]) -> bool:
+    return any(end.component == component and end.since - MOMENT_S <= t <= end.until for end in ordered)
+
+
+def _describe_silent_end(end: Finding) -> str:
+    if end.fault is FaultWord.MEMORY:
+        return "the kernel killed it for lack of memory"
+    return f"it {end.other}, and no fault ordered that"
+
+
+def list_incident_crashes(incident: Incident, cluster: Cluster) -> list[Crash]:
+    """Return the crashes with last words that belong to an incident."""
+    crashes = []
+    for finding in incident.findings:
+        if finding.symptom is Symptom.CRASHED:
+            latest = finding.again or finding.seen
+            crashes += [
+                c for c in cluster.crashes if c.component == finding.component and finding.onset <= c.t <= latest
+            ]
+    return crashes

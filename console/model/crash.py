@@ -1,0 +1,43 @@
+"""Crashes: the words with which a server has ended itself."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+LAST_WORDS_KIND = "last-words"  # of the observation
+
+
+class LastWords(Struct, frozen=True):
+    """The reason that a server gave for its own end. All of it is outside text."""
+
+    message: str
+    place: str = ""  # in its source code: `raft.rs:701`
+    excerpt: tuple[str, ...] = ()  # the lines of its output that say so, and a few before them
+
+    @property
+    def summary(self) -> str:
+        """The message with its place."""
+        return f"{self.message} ({self.place})" if self.place else self.message
+
+
+class Crash(Struct, frozen=True):
+    """The end of a server that was not ordered, with what is known of its reason."""
+
+    component: str
+    t: float  # of the end, on the session's clock
+    words: LastWords
+
+    @property
+    def summary(self) -> str:
+        """The crash in one line."""
+        return f"{self.component} crashed: {self.words.summary}"
+
+    def to_data(self, zero: float = 0.0) -> dict[str, object]:
+        """Return the crash for JSON, with its time counted from `zero`."""
+        return {
+            "component": self.component,
+            "t": round(self.t - zero, 1),
+            "message": self.words.message,
+            "place": self.words.place,
+            "excerpt": list(self.words.excerpt),
+        }

@@ -1,0 +1,116 @@
+"""The source of last words: whenever the process of a server has ended, the end of its output is read.
+
+It does not know why a process ended, so it reads after an injected kill too, and finds nothing there.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any
+
+import msgspec
+
+from console.model.component import SERVER_ROLES
+from console.model.crash import LAST_WORDS_KIND, LastWords
+from console.model.observation import Observation
+from console.model.platform import PlatformError
+
+from .clock import Clock
+from .container_facts import ContainerFacts
+from .record import TIME_DIGITS
+from .supervised_source import Emit, Tasks
+
+LOG = logging.getLogger(__name__)
+READ_DEADLINE_S = 20.0
+MAX_PARALLEL_READS = 4
+WordReader = Callable[[ContainerFacts], Awaitable[LastWords | None]]
+
+
+class LastWordsSource:
+    """Stands between the source of a platform and the session, and adds the last words of the servers that end."""
+
+    def __init__(self, read: WordReader, containers: Mapping[str, ContainerFacts], clock: Clock, emit: Emit) -> None:
+        """`containers`: the present facts by component, which the platform's source keeps up to date."""
+        self._read = read
+        self._containers = containers
+        self._clock = clock
+        self._emit = emit
+        self._ends = EndedProcesses()
+        self._tasks = Tasks()
+        self._gate = asyncio.Semaphore(MAX_PARALLEL_READS)
+        self._pending = 0
+        self._is_idle = asyncio.Event()
+        self._is_idle.set()
+
+    def pass_on(self, obs: Observation) -> None:
+        """Emit an observation of the platform, and begin to read the output of each process that it shows ended."""
+        self._emit(obs)
+        if obs.kind != "containers":
+            return
+        for ended in self._ends.take_new(self._containers):
+            self._pending += 1
+            self._is_idle.clear()
+            self._tasks.start(f"{ended.id} {ended.started_at}", self._tell_words(obs.src, ended))
+
+    async def wait_until_read(self) -> None:
+        """Wait until the output of every process that has ended so far was read."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(READ_DEADLINE_S):
+                await self._is_idle.wait()
+
+    async def close(self) -> None:
+        """Stop reading."""
+        await self._tasks.close()
+
+    async def _tell_words(self, source: str, ended: ContainerFacts) -> None:
+        noticed = self._clock.now()
+        try:
+            async with self._gate, asyncio.timeout(READ_DEADLINE_S):
+                words = await self._read(ended)
+            if words is not None:
+                data = build_last_words(ended.service, noticed, words)
+                self._emit(Observation(self._clock.now(), source, LAST_WORDS_KIND, data))
+        except (PlatformError, TimeoutError) as error:
+            reason = str(error) or f"no answer within {READ_DEADLINE_S:g} s"
+            LOG.warning("the last output of %s cannot be read: %s", ended.service, reason)
+            failure = {"service": ended.service, "error": reason}
+            self._emit(Observation(self._clock.now(), source, LAST_WORDS_KIND, failure))
+        finally:
+            self._pending -= 1
+            if not self._pending:
+                self._is_idle.set()
+
+
+class EndedProcesses:
+    """Tells each process of a server once, when it has ended. Its container and its start time identify a process."""
+
+    def __init__(self) -> None:
+        self._known: dict[str, ContainerFacts] = {}  # by component
+
+    def take_new(self, containers: Mapping[str, ContainerFacts]) -> list[ContainerFacts]:
+        """Return the processes that have ended since the last call, or before the first."""
+        ended = []
+        for name, now in containers.items():
+            before = self._known.get(name)
+            if now is before or now.role not in SERVER_ROLES or now.state == "unobservable":
+                continue
+            self._known[name] = now
+            is_same = before is not None and (before.id, before.started_at) == (now.id, now.started_at)
+            if before is not None and _is_alive(before) and not (is_same and _is_alive(now)):
+                ended.append(before)
+            if not is_same and not _is_alive(now) and now.state != "created":
+                ended.append(now)  # it was never seen running
+        return ended
+
+
+def _is_alive(facts: ContainerFacts) -> bool:
+    return facts.state in ("running", "paused")
+
+
+def build_last_words(component: str, noticed: float, words: LastWords) -> dict[str, Any]:
+    """Return the data of the observation. `noticed`: when the end was seen, which tells it from a later one."""
+    fields = msgspec.structs.asdict(words)
+    return {"service": component, "noticed": round(noticed, TIME_DIGITS), **fields, "excerpt": list(words.excerpt)}

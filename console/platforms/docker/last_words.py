@@ -1,0 +1,60 @@
+"""The last words of a container's process: from its output, or from the file that `--log-file` names."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from datetime import datetime
+
+from console.boundary import caps
+from console.model.crash import LastWords
+from console.observe.container_facts import ContainerFacts
+from console.tikv.command_line import read_flags
+from console.tikv.last_words import find_last_words, select_logged_since
+
+from .engine import Engine, EngineError, parse_container
+
+# The engine notes a start a moment after the process has begun to write, and restarts none sooner than this.
+START_MARGIN_S = 0.1
+
+
+async def read_last_words(engine: Engine, ended: ContainerFacts) -> LastWords | None:
+    """Return the last words of a process; None if it left none, or its container is gone. Raises EngineError."""
+    try:
+        output = await engine.read_log_tail(ended.id, caps.LAST_OUTPUT.most_items, with_times=True)
+        present = parse_container(await engine.inspect(ended.id), engine.where)
+        since = (ended.started_s or 0.0) - START_MARGIN_S
+        until = math.inf if present.started_at == ended.started_at else present.started_s or math.inf
+        words = await asyncio.to_thread(lambda: find_last_words(_select_lines(output, since, until)))
+        return words or await _read_log_file(engine, ended, since)
+    except EngineError as error:
+        if error.missing:
+            return None
+        raise
+
+
+def _select_lines(output: str, since: float, until: float) -> list[str]:
+    """Return the lines that were written between two times of the engine, without those times."""
+    selected = []
+    for line in output.split("\n"):
+        stamp, _, text = line.partition(" ")
+        try:
+            written = datetime.fromisoformat(stamp).timestamp()
+        except ValueError:
+            continue
+        if since <= written < until:
+            selected.append(_join_pieces(text.removesuffix("\r"), stamp))
+    return selected
+
+
+def _join_pieces(text: str, stamp: str) -> str:
+    """The engine keeps a long line in pieces of 16 kB, and repeats the time before each."""
+    return text.replace(f"{stamp} ", "")
+
+
+async def _read_log_file(engine: Engine, ended: ContainerFacts, since: float) -> LastWords | None:
+    path = read_flags(ended.command).get("--log-file", "")
+    if not path.startswith("/"):
+        return None
+    text = await engine.read_file_end(ended.id, path, caps.LAST_OUTPUT.most_bytes)
+    return await asyncio.to_thread(lambda: find_last_words(select_logged_since(text.split("\n"), since)))

@@ -1,0 +1,69 @@
+"""Test that the last words of a container are read from a real engine, and only those of the process that ended."""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import subprocess
+import tarfile
+import uuid
+from collections.abc import Iterator
+
+import pytest
+
+from console.platforms.docker.engine import Engine, find_endpoint, parse_container
+from console.platforms.docker.last_words import read_last_words
+from tests.tikv.test_last_words import SNAPSHOT_PANIC, SNAPSHOT_WORDS
+
+from . import images
+from .conftest import ENGINE_URL, explain_no_standins
+
+LONG_PANIC = SNAPSHOT_PANIC.replace("   1: <unknown>", "   1: a frame\\n" * 8000).partition("] ")[2]
+# The first process panics when it is told to, and the next one only logs its start.
+SERVER = """exec >>"$1"; echo Welcome to TiKV
+[ ! -e /data/has-run ] || exec sleep 600
+touch /data/has-run; while [ ! -e /data/go ]; do sleep 0.05; done
+printf '[%s.999 +00:00] ' "$(date -u '+%Y/%m/%d %H:%M:%S')"; cat /panic; sleep 1; exit 1"""
+
+
+def run_docker(*words: str, given: bytes = b"") -> str:
+    done = subprocess.run(["docker", "-H", ENGINE_URL, *words], input=given, capture_output=True, check=True)
+    return done.stdout.decode().strip()
+
+
+@pytest.fixture
+def image() -> Iterator[str]:
+    if reason := explain_no_standins():
+        pytest.skip(reason)
+    packed = io.BytesIO()
+    with tarfile.open(fileobj=packed, mode="w") as tar:
+        tree = images._Tree(tar)
+        tree.add_shell()
+        tree.add_content("panic", LONG_PANIC.encode(), 0o644)
+    name = f"chaos-console-test-words-{uuid.uuid4().hex[:8]}"
+    run_docker("import", "-", name, given=packed.getvalue())
+    yield name
+    run_docker("rm", "-f", name)
+    run_docker("rmi", name)
+
+
+@pytest.mark.parametrize("log", ["/dev/stdout", "/data/tikv.log"])
+async def test_a_long_panic_is_read_after_a_restart_and_not_again_after_a_kill(image: str, log: str) -> None:
+    option = [] if log == "/dev/stdout" else [f"--log-file={log}"]
+    limits = ("--memory=64m", "--network=none", "--restart=on-failure:1")
+    run_docker("run", "-d", "--name", image, *limits, image, "/bin/sh", "-c", SERVER, "tikv-server", log, *option)
+    engine = Engine(find_endpoint(ENGINE_URL))
+    try:
+        first = second = parse_container(await engine.inspect(image), engine.where)
+        run_docker("exec", image, "touch", "/data/go")
+        async with asyncio.timeout(60):
+            while second.started_at == first.started_at or second.state != "running":
+                await asyncio.sleep(0.1)
+                second = parse_container(await engine.inspect(image), engine.where)
+        words = await read_last_words(engine, first)
+        assert words is not None
+        assert words.summary == SNAPSHOT_WORDS
+        await engine.kill(image)
+        assert await read_last_words(engine, second) is None
+    finally:
+        await engine.close()

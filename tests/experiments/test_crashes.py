@@ -1,0 +1,132 @@
+"""Test a crash from the simulated server's log to diagnosis, ticket, replay, and the verdicts that it rejects."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+
+import pytest
+import pytest_asyncio
+
+from console.detect.crashes import OrderedEnd
+from console.diagnose.pipeline import DiagnosisPipeline
+from console.observe.record import read_record
+from console.session.factory import open_session
+from console.session.live import Session
+from console.session.options import Options
+from console.sim.physics.kernel.kernel import PlantedBug
+from console.sim.physics.panics import panic
+from console.sim.physics.world import World
+from console.sim.server import SimServer
+from console.storage import tickets
+from tests.faults.journal_file import kill_watchdog
+from tests.tikv.test_last_words import SNAPSHOT_WORDS
+
+from .served import ConsoleRunner, build_short_experiment, open_runner, wait_until
+
+PATIENCE_S = 60
+
+
+@pytest.fixture(params=["docker", "kubernetes"])
+def server(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator[SimServer]:
+    with SimServer(seed=3, speed=10.0, warmup=30.0, kube=request.param == "kubernetes") as started:
+        monkeypatch.setenv("KUBECONFIG", started.addresses.kubeconfig)
+        monkeypatch.setenv("DOCKER_HOST", started.addresses.docker_host)
+        yield started
+
+
+@pytest_asyncio.fixture
+async def session(server: SimServer, tmp_path: Path) -> AsyncIterator[Session]:
+    address = {"address": "kube:///tidb/"} if server.kube else {}
+    opened = await open_session(Options(home=tmp_path / "state", **address))
+    await opened.start()
+    assert await opened.wait_until(lambda: len(opened.view().cluster.containers) == 7, PATIENCE_S)
+    yield opened
+    await opened.close("the test is over")
+    kill_watchdog(tmp_path / "state" / "console.db")
+
+
+def panic_under_supervisor(world: World, name: str) -> None:
+    container = world.find_container(name)
+    container.limits.restart_policy = "always"
+    panic(world.engine, container)
+
+
+def list_named(judged: object, component: str) -> list[str]:
+    return [j.diagnosis.fault for j in judged if j.diagnosis.component == component and j.incident.facts]
+
+
+async def test_a_crash_that_a_supervisor_has_mended_is_told_and_kept(server: SimServer, session: Session) -> None:
+    server.call(lambda world: panic_under_supervisor(world, "tikv1"))
+    assert await session.wait_until(lambda: session.view().cluster.crashes, PATIENCE_S)
+    assert await session.wait_until(lambda: server.call(lambda w: w.find_container("tikv1").running), PATIENCE_S)
+    assert await session.wait_until(lambda: session.view().cluster.containers["tikv1"].state == "running", PATIENCE_S)
+    diagnosis = next(j.diagnosis for j in session.judged if j.diagnosis.fault == "crash")
+    assert diagnosis.narrative.startswith(f"tikv1 crashed: {SNAPSHOT_WORDS}.")
+    assert diagnosis.action.startswith("Keep the log and a copy of the data of tikv1")
+
+    server.call(lambda world: world.crash(world.find_container("tikv1")))
+    assert await session.wait_until(lambda: list_named(session.judged, "tikv1") == ["crash", "kill"], PATIENCE_S)
+    assert len(await session.list_crashes(0.0, allows_kills=True)) == 1
+    unordered = await session.list_crashes(0.0, allows_kills=False)
+    assert unordered[1].summary == "tikv1 crashed: it exited with code 137, and no fault ordered that"
+    assert (
+        await session.list_crashes(0.0, [OrderedEnd("tikv1", 0.0, session.now())], allows_kills=False) == unordered[:1]
+    )
+
+    await session.ticket_keeper.write_tickets(last=True)
+    alike = await tickets.find_similar_tickets(session.components.db, session.ticket_keeper.lab, "tikv1", "crashed")
+    (ticket,) = (t for t in alike if t.symptom == "crashed")
+    assert any(line.startswith("log of tikv1: ") and "[FATAL]" in line for line in ticket.evidence)
+
+    await session.close("the record is read")
+    for blind in (False, True):
+        replay = DiagnosisPipeline(blind=blind)
+        for obs in read_record(session.components.recording.path).observations:
+            replay.feed(obs)
+        assert list_named(replay.judged, "tikv1") == ["crash", "kill"]
+
+
+async def test_a_panic_of_pd_is_told(server: SimServer, session: Session) -> None:
+    server.call(lambda world: panic(world.engine, world.find_container("pd2")))
+    assert await session.wait_until(lambda: session.view().cluster.crashes, PATIENCE_S)
+    (crash,) = await session.list_crashes(0.0, allows_kills=False)
+    assert (
+        crash.summary
+        == "pd2 crashed: runtime error: invalid memory address or nil pointer dereference (cluster.go:1712)"
+    )
+
+
+@pytest.fixture
+def buggy(tmp_path: Path) -> Iterator[tuple[SimServer, ConsoleRunner]]:
+    with SimServer(seed=3, speed=10.0, warmup=30.0, bug=PlantedBug.SNAPSHOT_PANIC) as started:
+        for store in started.call(lambda world: list(world.stores.values())):
+            store.container.limits.restart_policy = "always"
+        with open_runner(tmp_path / "state", started.addresses.docker_host) as runner:
+            yield started, runner
+
+
+def test_a_crash_after_the_revert_rejects_the_experiment(
+    buggy: tuple[SimServer, ConsoleRunner], tmp_path: Path
+) -> None:
+    file = tmp_path / "kill.json"
+    file.write_text(json.dumps(build_short_experiment("domain-n-1", duration=2)))
+    code, output = buggy[1].run("experiment", "run", str(file), "--live")
+    assert (code, f"crashed: {SNAPSHOT_WORDS}" in output) == (1, True), output
+    (folder,) = (tmp_path / "state" / "experiments").iterdir()
+    report = (folder / "report.md").read_text()
+    assert "**Status: HYPOTHESIS_REJECTED**" in report
+    assert "[FATAL]" in report.partition("## Crashes")[2]
+    assert "keep the log and a copy of the data" in report
+    assert json.loads((folder / "report.json").read_text())["chaos-console"]["crashes"][0]["place"] == "raft.rs:701"
+
+
+def test_a_crash_rejects_a_recorded_history(buggy: tuple[SimServer, ConsoleRunner], tmp_path: Path) -> None:
+    server, runner = buggy
+    recording = runner.start("history", "record", "--raw", "--for", "4s", "--json")
+    wait_until(lambda: any((tmp_path / "state").glob("histories/*/*.jsonl")), "history", PATIENCE_S)
+    server.call(lambda world: panic(world.engine, world.find_container("tikv0")))
+    output = recording.communicate(timeout=PATIENCE_S)[0]
+    assert recording.returncode == 1, output
+    assert json.loads(output)["crashes"][0]["component"] == "tikv0"

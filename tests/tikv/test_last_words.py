@@ -1,0 +1,120 @@
+"""Test how the reason of a crash is found in the output of a server."""
+
+from __future__ import annotations
+
+import json
+import random
+from pathlib import Path
+
+import pytest
+
+from console.tikv.last_words import MAX_EXCERPT_WIDTH, find_closing_words, find_last_words
+
+SAMPLES = Path(__file__).parents[1] / "records" / "crashes"
+SNAPSHOT_PANIC = (SAMPLES / "snapshot-panic.log").read_text()
+SNAPSHOT_WORDS = "failed to get snapshot after 5 times (raft.rs:701)"
+GO_PANIC = """panic: assignment to entry in nil map [recovered]
+\tpanic: assignment to entry in nil map
+
+goroutine 7 [running]:
+panic({0x2c1e0a0?, 0x3a6b5d0?})
+\t/usr/local/go/src/runtime/panic.go:785 +0x132
+github.com/tikv/pd/server.(*Server).campaignLeader(0xc000a3e000)
+\t/workspace/pd/server/server.go:1712 +0x64
+created by github.com/tikv/pd/server.(*Server).startServerLoop in goroutine 1
+\t/workspace/pd/server/server.go:640 +0x105
+"""
+GO_WORDS = "assignment to entry in nil map (server.go:1712)"
+PD_STACK = "github.com/tikv/pd/pkg/utils/logutil.LogPanic\n\t/pd/pkg/utils/logutil/log.go:92\nrun\n\t/pd/tso/tso.go:33"
+
+
+def log(time: str, level: str, rest: str) -> str:
+    return f"[2026/12/26 {time}.000 +00:00] [{level}] [main.go:7] {rest}\n"
+
+
+def summarize(text: str) -> str | None:
+    words = find_last_words(text.split("\n"))
+    return words.summary if words else None
+
+
+@pytest.mark.parametrize(
+    ("output", "summary"),
+    [
+        (SNAPSHOT_PANIC, SNAPSHOT_WORDS),
+        (SNAPSHOT_PANIC.replace("   1: <unknown>", "   1: raft::step\\n" * 20_000), SNAPSHOT_WORDS),
+        (SNAPSHOT_PANIC + log("19:32:07", "INFO", "[late]"), SNAPSHOT_WORDS),
+        (SNAPSHOT_PANIC + log("19:32:21", "INFO", '["Welcome to TiKV"]'), SNAPSHOT_WORDS),
+        (SNAPSHOT_PANIC[:400], "failed to get snapshot after 5 times (lib.rs:481)"),
+        (
+            (SAMPLES / "disk-hang.log").read_text(),
+            "fail-fast: disk probe timed out, shutting down to avoid serving on an unhealthy disk (fail_fast.rs:222)",
+        ),
+        (GO_PANIC, GO_WORDS),
+        ("fatal error: runtime: out of memory\n", "runtime: out of memory"),
+        (
+            GO_PANIC.partition("\n\n")[2].partition("\n")[2] + "\ngoroutine 9 [select]:\n",
+            "its output ends in a dump of its goroutines",
+        ),
+        (
+            log("10:00:00", "FATAL", '["run server failed"] [error="no space"]'),
+            "run server failed: no space (main.go:7)",
+        ),
+        (log("10:00:00", "FATAL", f"[panic] [recover=oops] [stack={json.dumps(PD_STACK)}]"), "panic: oops (tso.go:33)"),
+        (
+            '{"time":"2026/12/26 10:00:00.000 +00:00","level":"FATAL","caller":"lib.rs:4","message":"bad \\"term\\"",'
+            '"location":"src/peer.rs:12"}',
+            'bad "term" (peer.rs:12)',
+        ),
+        ("thread 'main' panicked at src/main.rs:5:9:\nno config\n", "no config (main.rs:5)"),
+        ("memory allocation of 4096 bytes failed\n", "memory allocation of 4096 bytes failed"),
+        (
+            "terminate called after throwing an instance of 'std::bad_alloc'\n  what():  std::bad_alloc",
+            "std::bad_alloc",
+        ),
+    ],
+    ids=lambda value: value[-30:],
+)
+def test_a_crash_is_told_by_its_message_and_place(output: str, summary: str) -> None:
+    assert summarize(output) == summary
+
+
+@pytest.mark.parametrize(
+    "output",
+    [
+        "",
+        log("10:00:00", "ERROR", '["panic in the recoverable goroutine"] [stack="panic: x"]'),
+        log("10:00:00", "INFO", '["a query"] [sql="[FATAL] [x.rs:1] [y]"]'),
+        "2026/12/26 10:00:00 http: panic serving 10.0.0.1:5: oops\ngoroutine 5 [running]:\nserved on\n",
+        log("10:00:00", "FATAL", '["lock is held"]') + log("10:00:09", "INFO", '["the first process goes on"]'),
+    ],
+)
+def test_what_a_server_survives_is_no_crash(output: str) -> None:
+    assert summarize(output) is None
+
+
+def test_in_a_file_of_several_processes_only_the_end_counts() -> None:
+    for earlier in (SNAPSHOT_PANIC + log("19:32:07", "INFO", '["Welcome to TiKV"]'), GO_PANIC + "a later warning\n"):
+        assert find_closing_words(earlier.split("\n")) is None
+    assert find_closing_words((GO_PANIC.replace("nil map", "old") + GO_PANIC).split("\n")).summary == GO_WORDS
+
+
+def test_the_excerpt_is_short_printable_and_without_secrets() -> None:
+    output = (
+        log("10:00:00", "INFO", "[password=hunter2]") + f"panic: \x1b[2Jtoken=hunter2 {'x' * 99_999}\n" + "\ta\n" * 999
+    )
+    words = find_last_words(output.split("\n"))
+    text = "".join((words.summary, *words.excerpt))
+    assert "hunter2" not in text
+    assert text.isprintable()
+    assert len(words.excerpt) <= 20
+    assert max(map(len, words.excerpt)) == MAX_EXCERPT_WIDTH
+
+
+def test_output_that_is_cut_anywhere_raises_nothing() -> None:
+    chance = random.Random(4)
+    for _ in range(300):
+        text = chance.choice((SNAPSHOT_PANIC, GO_PANIC))
+        first, last = sorted(chance.choices(range(len(text)), k=2))
+        for find in (find_last_words, find_closing_words):
+            words = find((text[:first] + text[last:]).split("\n"))
+            assert words is None or words.summary.isprintable()
