@@ -16,7 +16,14 @@ from .main import cli
 
 CompletionFunction = Callable[[click.Context, click.Parameter, str], list[CompletionItem]]
 PACKAGE_FOLDER = Path(__file__).parents[1]
-ANSWER_ONLY_KINDS = ("unknown", "planned", "busy-host", "unstable-leader", "inconsistency", "crash")  # only in diagnoses
+ANSWER_ONLY_KINDS = (
+    "unknown",
+    "planned",
+    "busy-host",
+    "unstable-leader",
+    "inconsistency",
+    "crash",
+)  # only in diagnoses
 SUPPORTED_SHELLS = ("bash", "zsh", "fish")
 COMPLETION_VARIABLE = "_CHAOS_CONSOLE_COMPLETE"
 

@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import dataclasses
 import itertools
+import math
 import os
 import re
 import signal
@@ -16,6 +17,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -27,8 +29,10 @@ from console.boundary.shapes import read_list, read_mapping
 from console.boundary.text_file import read_file
 from console.faults.kind import Order, Undo
 from console.model.component import Role, natural_sort_key
+from console.model.crash import LastWords
 from console.model.exit_codes import ExitCode
 from console.model.observation import PLATFORM
+from console.model.own_process import BEAT_S, calculate_beat_delay
 from console.model.platform import LOCAL_SCHEME, OpenError, PlatformError
 from console.observe.container_facts import ContainerFacts
 from console.observe.container_source import ListPublisher, SourceOutlet
@@ -41,17 +45,26 @@ from console.tikv.tls import TlsAccess
 
 from . import discovery, lab
 from .discovery import Instance, LocalServer
+from .process_watch import OomCounter, ProcessWatch, ShutdownLog, read_status
 from .shell import DEADLINE_S, Shell
 
-POLL_S = 0.1  # between two looks at the known processes
+SIGNAL_POLL_S = 0.02  # between two looks at a process that was sent a signal
 SEARCH_PERIOD_S, URGENT_SEARCH_PERIOD_S = 5.0, 0.5  # between two searches for new ones; while a server is dead
 SILENT_END = "ended without a shutdown"
-_SHUTDOWN_PATTERN = re.compile(rb"receive signal|got signal to exit")  # in the logs of TiKV; of PD and TiDB
-_START_MARK = b"Welcome to"
 # Starts a server, and prints its pid. A playground does not know it, so this script ends it with the playground.
 _KEEPER_SCRIPT = """playground=$1 output=$2; shift 2
 ( "$@" >>"$output" 2>&1 & server=$!; echo $server; exec >/dev/null 2>&1
   while [ "$playground" ] && kill -0 $server; do kill -0 "$playground" || kill -9 $server; sleep 1; done; wait ) &"""
+
+
+@dataclasses.dataclass
+class _ProcessLife:
+    """The facts about one process that its state does not tell."""
+
+    log: ShutdownLog
+    limits: dict[str, int] = dataclasses.field(default_factory=dict)
+    oom_kills: OomCounter = dataclasses.field(default_factory=OomCounter)
+    is_oom_killed: bool | None = None  # None while it runs
 
 
 class LocalLab(lab.ProcessLab):
@@ -63,8 +76,7 @@ class LocalLab(lab.ProcessLab):
         self.option = "--local" if project == "local" else f"--local {project}"
         self._servers: dict[str, LocalServer] = {}
         self._searching, self._searched_at = asyncio.Lock(), -SEARCH_PERIOD_S
-        self._limits: dict[str, dict[str, int]] = {}
-        self._logs: dict[discovery.ProcessId, tuple[int, bool]] = {}  # how far each was read, and what it said
+        self._lives: dict[discovery.ProcessId, _ProcessLife] = {}
 
     def get_instance(self, container: str) -> Instance:
         return self._get_server(container).instance
@@ -76,9 +88,17 @@ class LocalLab(lab.ProcessLab):
 
     # -- looking ----------------------------------------------------------------------------------------------------
 
-    async def list_containers(self, urgent_search_period_s: float = 0.0) -> list[ContainerFacts]:
+    async def list_containers(self) -> list[ContainerFacts]:
+        return await self._list_servers(0.0)
+
+    async def _list_servers(
+        self, urgent_search_period_s: float, published: Sequence[ContainerFacts] = ()
+    ) -> list[ContainerFacts]:
+        """`published`: the last list. How one of its processes has ended is told before a successor is looked for."""
         async with self._searching:
             listed = await asyncio.to_thread(self._read_facts)
+            if {c.id for c in published if c.running} & {c.id for c in listed if not c.running}:
+                return listed
             period_s = SEARCH_PERIOD_S if listed and all(c.running for c in listed) else urgent_search_period_s
             if time.monotonic() - self._searched_at < period_s:
                 return listed
@@ -129,61 +149,94 @@ class LocalLab(lab.ProcessLab):
             await asyncio.to_thread(lab.write_whole, _get_roster_path(self.cluster_id), roster)
 
     def _read_facts(self) -> list[ContainerFacts]:
-        listed = []
-        for server in sorted(self._servers.values(), key=lambda s: natural_sort_key(s.instance.name)):
-            facts = self.build_facts(server.instance, started_at=server.started_at, command=server.command)
-            status = _read_status(server)
-            was_asked = self._follow_log(server, is_running=status is not None)
-            if status is None:
-                state = {"state": "exited", "running": False, "reason": "" if was_asked else SILENT_END}
-            else:
-                is_paused, limits = status == psutil.STATUS_STOPPED, self._limits.get(facts.id, {})
-                state = {"state": "paused" if is_paused else "running", "paused": is_paused, "stopping": was_asked}
-                state |= {"pid": server.process.pid, "limits": limits}
-            listed.append(dataclasses.replace(facts, **state))  # type: ignore[arg-type]
-        return listed
+        servers = sorted(self._servers.values(), key=lambda s: natural_sort_key(s.instance.name))
+        for process in self._lives.keys() - {server.process for server in servers}:
+            self._lives.pop(process).log.close()
+        return [self._read_server_facts(server) for server in servers]
 
-    def _follow_log(self, server: LocalServer, *, is_running: bool) -> bool:
-        """Return whether a process was asked to end. Only its parent learns its exit code, so its log has to tell."""
-        offset, was_asked = self._logs.get(server.process, (None, False))
-        with contextlib.suppress(OSError):
-            size = os.stat(server.instance.log).st_size
-            if size != offset and (offset is not None or not is_running):
-                with open(os.open(server.instance.log, os.O_NONBLOCK), "rb") as log:
-                    log.seek(max(offset if offset is not None and offset < size else 0, size - lab.MAX_LOG_BYTES))
-                    was_asked |= bool(_SHUTDOWN_PATTERN.search(log.read(lab.MAX_LOG_BYTES).rpartition(_START_MARK)[2]))
-            self._logs[server.process] = size, was_asked
-        return was_asked
+    def _read_server_facts(self, server: LocalServer) -> ContainerFacts:
+        facts = self.build_facts(server.instance, started_at=server.started_at, command=server.command)
+        status = read_status(server.process)
+        if server.process not in self._lives:
+            self._lives[server.process] = _ProcessLife(ShutdownLog(server, is_running=status is not None))
+        life = self._lives[server.process]
+        if life.is_oom_killed is None:
+            life.log.update()
+        if status is None:
+            if life.is_oom_killed is None:
+                life.is_oom_killed = not life.log.was_asked and life.oom_kills.has_risen()
+                life.log.close()
+            reason = "" if life.log.was_asked else SILENT_END
+            return dataclasses.replace(facts, state="exited", running=False, reason=reason, oom=life.is_oom_killed)
+        is_paused = status == psutil.STATUS_STOPPED
+        return dataclasses.replace(
+            facts,
+            state="paused" if is_paused else "running",
+            paused=is_paused,
+            stopping=life.log.was_asked,
+            pid=server.process.pid,
+            limits=life.limits,
+        )
+
+    async def read_last_words(self, ended: ContainerFacts) -> LastWords | None:
+        """The start in the facts may be a second early, in which time the process before may have crashed."""
+        return await self.log_files.read_last_words(ended, (ended.started_s or math.inf) + discovery.read_start_error())
 
     async def observe(self, outlet: SourceOutlet) -> None:
         publisher = ListPublisher(PLATFORM, outlet, outlet.pace.get_period(RepeatedQuestion.CONTAINERS))
+        with contextlib.closing(ProcessWatch()) as watch:
+            await supervise(PLATFORM, publisher.health, partial(self._follow_processes, watch, publisher, outlet))
 
-        async def poll() -> None:
-            due = 0.0
-            while True:
-                listed = await self.list_containers(URGENT_SEARCH_PERIOD_S)
-                if listed != publisher.last or outlet.clock.now() >= due:
-                    publisher.health.period_s = outlet.pace.get_period(RepeatedQuestion.STATISTICS)
-                    publisher.publish(listed)
-                if outlet.clock.now() >= due:
-                    due = outlet.clock.now() + publisher.health.period_s
-                    await self._read_usage([c for c in listed if c.running], outlet)
-                await outlet.clock.sleep(POLL_S)
+    async def _follow_processes(self, watch: ProcessWatch, publisher: ListPublisher, outlet: SourceOutlet) -> None:
+        due = 0.0
+        while True:
+            listed = await self._list_servers(URGENT_SEARCH_PERIOD_S, publisher.last)
+            running = [c for c in listed if c.running]
+            processes = {s.process.pid: s.process for s in self._servers.values()}
+            watch.watch(processes[c.pid] for c in running if c.pid in processes)
+            is_due = outlet.clock.now() >= due
+            has_changed = listed != publisher.last
+            if is_due or has_changed:
+                publisher.health.period_s = outlet.pace.get_period(RepeatedQuestion.STATISTICS)
+                publisher.publish(listed)
+            await self.log_files.mark_processes(running)
+            if is_due:
+                due = outlet.clock.now() + publisher.health.period_s
+                await self._read_usage(running, outlet)
+            # A second look confirms the marks of new processes, and publishes their limits.
+            is_settled = listed and len(running) == len(listed) and not has_changed
+            wait_s = min(due - outlet.clock.now(), SEARCH_PERIOD_S if is_settled else URGENT_SEARCH_PERIOD_S)
+            await self._wait_for_change(watch, {c.pid for c in running if c.paused}, wait_s)
 
-        await supervise(PLATFORM, publisher.health, poll)
+    async def _wait_for_change(self, watch: ProcessWatch, paused: set[int], seconds: float) -> None:
+        until = time.monotonic() + seconds
+        while True:
+            await watch.wait_for_end(calculate_beat_delay(BEAT_S))
+            if time.monotonic() >= until or watch.list_paused() != paused:
+                return
+            if any(life.log.has_news() for life in list(self._lives.values())):
+                return
 
     async def _read_usage(self, running: Sequence[ContainerFacts], outlet: SourceOutlet) -> None:
         script = f"for pid in {' '.join(str(c.pid) for c in running)}; do {lab.SHOW_LIMITS}echo '#'; done"
-        blocks = lab.parse_blocks(await self.shells[""].run(script)) if sys.platform == "linux" else ()
-        for container, shown in itertools.zip_longest(running, blocks, fillvalue=None):
-            assert container is not None
-            shown = shown or {}
-            self._limits[container.id] = lab.read_limits(shown)
-            with contextlib.suppress(psutil.Error):
+        blocks = lab.parse_blocks(await self.shells[""].run(script)) if sys.platform == "linux" else []
+        lives = {process.pid: life for process, life in list(self._lives.items()) if life.is_oom_killed is None}
+        for container, block in itertools.zip_longest(running, blocks[: len(running)]):
+            shown = block or {}
+            with contextlib.suppress(psutil.Error, KeyError):
                 process = psutil.Process(container.pid)
                 with contextlib.suppress(psutil.AccessDenied, AttributeError):  # macOS does not count it
                     shown["write_bytes"] = str(process.io_counters().write_bytes)
-                lab.emit_usage(outlet, container.name, sum(process.cpu_times()[:2]), process.memory_info().rss, shown)
+                memory = process.memory_info().rss
+                if memory:  # a process that is ending has none, and shows the limits of the machine
+                    lives[container.pid].limits = lab.read_limits(shown)
+                    lives[container.pid].oom_kills.look(shown.get("memory_group", ""))
+                    lab.emit_usage(outlet, container.name, sum(process.cpu_times()[:2]), memory, shown)
+
+    async def disconnect(self) -> None:
+        await super().disconnect()
+        for life in list(self._lives.values()):
+            life.log.close()
 
     # -- acting -----------------------------------------------------------------------------------------------------
 
@@ -231,10 +284,10 @@ class LocalLab(lab.ProcessLab):
         try:
             if process := server.process.find_process():
                 process.send_signal(number)
-            while not has_effect(_read_status(server)):
+            while not has_effect(read_status(server.process)):
                 if time.monotonic() > deadline:
                     return False
-                await asyncio.sleep(POLL_S / 5)
+                await asyncio.sleep(SIGNAL_POLL_S)
         except psutil.NoSuchProcess:
             return True
         except psutil.Error as error:
@@ -251,13 +304,6 @@ class LocalLab(lab.ProcessLab):
                 except (OSError, ValueError, subprocess.SubprocessError, psutil.Error) as error:
                     raise PlatformError(f"{server.instance.name} did not start: {error}") from error
                 await self._store_roster()
-
-
-def _read_status(server: LocalServer) -> str | None:
-    """Return the status of a server's process; None if it has ended."""
-    with contextlib.suppress(psutil.Error):
-        return process.status() if (process := server.process.find_process()) else None
-    return None
 
 
 def _start_again(server: LocalServer) -> LocalServer:

@@ -1,0 +1,213 @@
+"""Notices at little cost that a process of this machine has ended, is frozen, or has begun to shut down.
+
+The kernel tells of an end through a pidfd. It tells only a parent of a stop or an exit code, so the state and the log
+of each process are kept open and looked at on the console's beat.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import re
+import threading
+from collections.abc import Iterable
+from pathlib import Path
+
+import psutil
+
+from console.boundary import caps
+from console.model.finite_number import parse_whole
+from console.tikv.last_words import START_MARK
+
+from .discovery import LocalServer, ProcessId
+
+_SHUTDOWN_PATTERN = re.compile(rb"receive signal|got signal to exit", re.IGNORECASE)  # of TiKV; of PD and TiDB
+_STAT_BYTES = 128  # the number, the name and the state come first
+
+
+def read_status(process: ProcessId) -> str | None:
+    """Return the status of a process; None if it has ended."""
+    with contextlib.suppress(psutil.Error):
+        if found := process.find_process():
+            return found.status()
+    return None
+
+
+class ProcessWatch:
+    """The running processes of a cluster."""
+
+    def __init__(self) -> None:
+        self._watched: dict[ProcessId, _WatchedProcess] = {}
+        self._has_ended = asyncio.Event()
+
+    def watch(self, processes: Iterable[ProcessId]) -> None:
+        """Watch these processes, and no others."""
+        wanted = set(processes)
+        for process in self._watched.keys() - wanted:
+            self._watched.pop(process).close()
+        for process in wanted - self._watched.keys():
+            self._watched[process] = _WatchedProcess(process, self._has_ended)
+
+    async def wait_for_end(self, seconds: float) -> None:
+        """Wait until the kernel tells of an end, or for so many seconds."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._has_ended.wait()
+        self._has_ended.clear()
+
+    def list_paused(self) -> set[int] | None:
+        """Return the numbers of the frozen processes; None if one has ended."""
+        statuses = {process.pid: watched.read_status() for process, watched in self._watched.items()}
+        if None in statuses.values():
+            return None
+        return {pid for pid, status in statuses.items() if status == psutil.STATUS_STOPPED}
+
+    def close(self) -> None:
+        """Watch nothing any more."""
+        self.watch(())
+
+
+class _WatchedProcess:
+    """The descriptors of one process. A system without them is asked through psutil."""
+
+    def __init__(self, process: ProcessId, has_ended: asyncio.Event) -> None:
+        self._process = process
+        self._has_ended = has_ended
+        self._pidfd: int | None = None
+        self._stat: int | None = None
+        with contextlib.suppress(OSError):  # the file of the whole process would sum up its hundreds of threads
+            self._stat = os.open(f"/proc/{process.pid}/task/{process.pid}/stat", os.O_RDONLY)
+        with contextlib.suppress(OSError, AttributeError):  # Linux has it since 5.3
+            self._pidfd = os.pidfd_open(process.pid)
+        if process.find_process() is None:  # the number may be another process's by now
+            self.close()
+            has_ended.set()
+        elif self._pidfd is not None:
+            asyncio.get_running_loop().add_reader(self._pidfd, self._note_end)
+
+    def _note_end(self) -> None:
+        self.close()
+        self._has_ended.set()
+
+    def read_status(self) -> str | None:
+        if self._stat is None:
+            return read_status(self._process)
+        try:
+            state = os.pread(self._stat, _STAT_BYTES, 0).rpartition(b") ")[2][:1]
+        except OSError:
+            return None
+        if state in (b"Z", b"X"):
+            return None
+        return psutil.STATUS_STOPPED if state == b"T" else psutil.STATUS_RUNNING
+
+    def close(self) -> None:
+        if self._pidfd is not None:
+            asyncio.get_running_loop().remove_reader(self._pidfd)
+            os.close(self._pidfd)
+        if self._stat is not None:
+            os.close(self._stat)
+        self._pidfd = None
+        self._stat = None
+
+
+class ShutdownLog:
+    """The log of one process, which says whether it was asked to end. Any thread may use it."""
+
+    def __init__(self, server: LocalServer, *, is_running: bool) -> None:
+        self.was_asked = False
+        self._server = server
+        self._lock = threading.Lock()
+        self._file = self._open()
+        self._changed_ns = 0  # the time of the file's last change that was looked at
+        self._offset = 0
+        if is_running and self._file is not None:
+            self._offset = os.fstat(self._file).st_size
+
+    def _open(self) -> int | None:
+        if self._server.instance.log:
+            with contextlib.suppress(OSError):  # without a log every end is a kill
+                return self._server.open_file(self._server.instance.log)
+        return None
+
+    def has_news(self) -> bool:
+        """Read what is new without opening anything; return whether `update` has more to do or to tell."""
+        if not self._lock.acquire(blocking=False):
+            return False
+        try:
+            was_asked = self.was_asked
+            return self._read_new_lines() or self.was_asked != was_asked
+        finally:
+            self._lock.release()
+
+    def update(self) -> None:
+        """Read what is new, in the next file too if the log was rotated. It may block."""
+        with self._lock:
+            if self._file is not None and not self._read_new_lines():
+                return
+            rotated = self._file
+            self._file = self._open()
+            if rotated is None or self._file is None or not os.path.sameopenfile(rotated, self._file):
+                self._offset = 0
+            if rotated is not None:
+                os.close(rotated)
+            if self._file is not None:
+                self._changed_ns = os.fstat(self._file).st_ctime_ns
+                self._read_new_lines()
+
+    def _read_new_lines(self) -> bool:
+        """Return whether the file was changed other than by a write, as by a new name."""
+        if self._file is None:
+            return False
+        try:
+            status = os.fstat(self._file)
+            if status.st_size != self._offset:
+                offset = self._offset if self._offset < status.st_size else 0
+                offset = max(offset, status.st_size - caps.LAST_OUTPUT.most_bytes)
+                text = os.pread(self._file, status.st_size - offset, offset)
+                self._offset = status.st_size
+                self._take_text(text)
+        except OSError:
+            return False
+        return status.st_ctime_ns not in (status.st_mtime_ns, self._changed_ns)
+
+    def _take_text(self, text: bytes) -> None:
+        if _SHUTDOWN_PATTERN.search(text.rpartition(START_MARK.encode())[2]):
+            self.was_asked = True
+
+    def close(self) -> None:
+        """Close the file."""
+        with self._lock:
+            if self._file is not None:
+                os.close(self._file)
+            self._file = None
+
+
+class OomCounter:
+    """Tells whether the kernel has killed for lack of memory since the last look: in the control group of a process,
+    or on the machine where that group has ended with it."""
+
+    def __init__(self) -> None:
+        self._files: list[Path] = []
+        self._counts: list[int | None] = []
+
+    def look(self, group: str) -> None:
+        """Note the counts while the process runs. `group`: the folder of its memory's control group."""
+        own = [Path(group, name) for name in ("memory.events", "memory.oom_control")] if group else []
+        self._files = [*own, Path("/proc/vmstat")]
+        self._counts = [_read_oom_kills(file) for file in self._files]
+
+    def has_risen(self) -> bool:
+        """Return whether the nearest count that can still be read has risen."""
+        for file, before in zip(self._files, self._counts, strict=True):
+            now = _read_oom_kills(file)
+            if before is not None and now is not None:
+                return now > before
+        return False
+
+
+def _read_oom_kills(file: Path) -> int | None:
+    with contextlib.suppress(OSError):
+        if found := re.search(r"^oom_kill (\d+)$", file.read_text(), re.MULTILINE):
+            return parse_whole(found[1])
+    return None

@@ -1,0 +1,111 @@
+"""Test that the crash of a bare process is told by its own words, and a kill is not."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import subprocess
+from pathlib import Path
+
+import psutil
+import pytest
+
+from console.platforms.processes.discovery import identify_process
+from console.platforms.processes.process_watch import OomCounter, ProcessWatch
+from console.session.live import Session
+from tests.tikv.test_last_words import GO_PANIC, GO_WORDS, SNAPSHOT_PANIC, SNAPSHOT_WORDS
+
+from .conftest import DEADLINE_S, StandIns, inject, open_console, revert, wait_for_name
+from .test_tiup import hosts  # noqa: F401  (a fixture)
+
+
+def crash(servers: StandIns, name: str, file: str, words: str) -> None:
+    with (servers.folder[name] / file).open("a") as output:
+        output.write(words)
+    servers.find(name).kill()
+
+
+async def wait_for_marks(session: Session) -> None:
+    """Wait until the console knows where the output of each running process begins."""
+    files = session.components.actor.lab.log_files
+    running = lambda: [c for c in session.sources.directory.containers.values() if c.pid]  # noqa: E731
+    assert await session.wait_until(
+        lambda: all(getattr(files._find_mark(c), "is_confirmed", 0) for c in running()), DEADLINE_S
+    )
+
+
+async def list_summaries(session: Session) -> list[str]:
+    return [crash.summary for crash in await session.list_crashes(0.0, allows_kills=True)]
+
+
+async def test_a_panic_is_a_crash_and_the_next_kill_is_not(servers: StandIns) -> None:
+    servers.start()
+    async with open_console(f"local://{servers.id}") as session:
+        await wait_for_marks(session)
+        crash(servers, "tikv0", "tikv.log", SNAPSHOT_PANIC)
+        await wait_for_name(session, "crash", "tikv0")
+        assert session.judged[0].diagnosis.narrative.startswith(f"tikv0 crashed: {SNAPSHOT_WORDS}.")
+        await session.components.actor.lab.start(f"store@{servers.address['tikv0']}")
+        servers.wait()
+        assert await session.wait_until(lambda: session.view().cluster.containers["tikv0"].started, DEADLINE_S)
+        await inject(session, "kill", "tikv0")
+        await wait_for_name(session, "kill", "tikv0")
+        assert await list_summaries(session) == [f"tikv0 crashed: {SNAPSHOT_WORDS}"]
+        await revert(session)
+
+
+@pytest.mark.parametrize("has_panicked", [True, False])
+async def test_a_panic_of_go_is_in_the_standard_error(servers: StandIns, has_panicked: bool) -> None:
+    errors = servers.folder["tikv2"] / "errors"
+    errors.write_text(GO_PANIC.replace("nil map", "a map of an earlier process"))
+    servers.start("pd0", "tikv0", "tikv1")
+    with errors.open("a") as output:
+        subprocess.Popen(servers.build_command("tikv2"), cwd=servers.folder["tikv2"], stderr=output)
+    servers.wait()
+    async with open_console(f"local://{servers.id}") as session:
+        crash(servers, "tikv2", "errors", GO_PANIC if has_panicked else "")
+        await wait_for_name(session, "crash" if has_panicked else "kill", "tikv2")
+        assert await list_summaries(session) == ([f"tikv2 crashed: {GO_WORDS}"] if has_panicked else [])
+
+
+async def test_a_crash_before_the_session_is_told(servers: StandIns) -> None:
+    servers.start()
+    async with open_console(f"local://{servers.id}"):
+        pass
+    crash(servers, "tikv1", "tikv.log", SNAPSHOT_PANIC)
+    async with open_console(f"local://{servers.id}") as session:
+        await wait_for_name(session, "crash", "tikv1")
+
+
+async def test_the_panic_of_a_unit_is_read_on_its_host(hosts: StandIns) -> None:  # noqa: F811
+    async with open_console("tiup://lab") as session:
+        await wait_for_marks(session)
+        crash(hosts, "tikv1", "tikv_stderr.log", GO_PANIC)
+        await wait_for_name(session, "crash", "tikv1")
+        assert await list_summaries(session) == [f"tikv1 crashed: {GO_WORDS}"]
+
+
+def test_a_kill_for_memory_is_counted_in_the_nearest_group(tmp_path: Path) -> None:
+    events = tmp_path / "memory.events"
+    events.write_text("oom 3\noom_kill 1\n")
+    counter = OomCounter()
+    counter.look(str(tmp_path))
+    assert not counter.has_risen()
+    events.write_text("oom 4\noom_kill 2\n")
+    assert counter.has_risen()
+
+
+@pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="it needs Linux")
+async def test_an_end_wakes_the_watch_and_a_pause_shows() -> None:
+    with subprocess.Popen(["sleep", "600"]) as sleeper:
+        process = psutil.Process(sleeper.pid)
+        watch = ProcessWatch()
+        watch.watch([identify_process(process)])
+        assert watch.list_paused() == set()
+        process.suspend()
+        os.waitpid(sleeper.pid, os.WUNTRACED)
+        assert watch.list_paused() == {sleeper.pid}
+        process.kill()
+        await asyncio.wait_for(watch.wait_for_end(10 * DEADLINE_S), DEADLINE_S)
+        assert watch.list_paused() is None
+        watch.close()
