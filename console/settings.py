@@ -36,9 +36,11 @@ class SettingsError(Exception):
 
 
 class ObserveSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """`poll`: seconds between two requests for data that PD's leader serves."""
+    """`poll`: seconds between two requests for data that PD's leader serves; `reads`: whether the console reads from
+    the stores to measure what clients feel; `auto` does so where faults are allowed."""
 
     poll: float = 2.0
+    reads: Literal["auto", "on", "off"] = "auto"
 
 
 class SafetySettings(msgspec.Struct, forbid_unknown_fields=True):

@@ -24,9 +24,10 @@ from console.model.crash import LAST_WORDS_KIND
 from console.model.finite_number import read_finite
 from console.model.observation import CHECK, CONSOLE, LAB, PLATFORM_SOURCES, YCSB, HttpAnswer, Observation, Reach
 from console.model.platform import PLATFORM_BY_SOURCE
+from console.model.reads import PAUSE_KIND, READER, ROUND_KIND
 from console.tikv.names import find_role
 
-from . import engine, pd, servers, workload
+from . import engine, pd, reads, servers, workload
 from .servers import add_answer, add_store
 
 SICK_LAG_MS = 200.0  # docs/facts/diagnosis.md 3.1: a longer lag means that the console itself is stalled
@@ -93,6 +94,7 @@ def _fold_check(cluster: Cluster, obs: Observation) -> Cluster:
     except msgspec.ValidationError:
         return cluster
     earlier = before.ticks if before is not None and before.run == state.run else ()
+    cluster = servers.add_check_interval(cluster, state, obs.t)
     return replace(cluster, consistency=replace(state, ticks=(*earlier, *state.ticks)[-MAX_CHECK_TICKS:]))
 
 
@@ -127,6 +129,7 @@ _FOLDERS_OF_PLATFORMS: dict[str, _Folder] = {
 _FOLDERS_BY_SOURCE: dict[str, dict[str, _Folder]] = {
     **dict.fromkeys(PLATFORM_SOURCES, _FOLDERS_OF_PLATFORMS),
     CHECK: {"state": _fold_check},
+    READER: {ROUND_KIND: reads.fold_round, PAUSE_KIND: reads.fold_pause},
     YCSB: {"line": workload.fold_line, "suppressed": workload.fold_suppressed},
     CONSOLE: {"tick": _fold_tick, "host": _fold_host, "source/": _fold_source, "platform": _fold_platform},
 }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Mapping
 
@@ -22,6 +23,7 @@ from console.model.cluster import (
 )
 from console.model.component import Role
 from console.model.component_health import Condition, is_load_running, judge_components
+from console.model.consistency import CheckPhase, CheckState
 from console.model.observation import HttpAnswer, Observation, Reach
 from console.tikv.address import name_by_address
 from console.tikv.names import guess_role
@@ -95,6 +97,7 @@ MIN_INTERVAL_S = 4.5  # stores are scraped every five seconds, each at its own m
 CLIENT_SILENT_S = 30.0  # a client prints every ten seconds at the latest, and two summaries make an interval
 SCRAPED_S = 15.0  # of a session: after it, each store that can be asked has been scraped twice
 MIN_SERVED = 1.0  # requests/s, from which on a load is taken to be there although the known client has ended
+MIN_TICK_S = 0.5  # the first tick of a check may be shorter, and tells no rate
 SQL_SILENT_S = 660.0  # longer than any fault; after so long without a statement the stores count again
 
 
@@ -122,6 +125,26 @@ def add_served_interval(cluster: Cluster, t: float) -> Cluster:
     return replace(cluster, workload=replace(load, intervals=(*load.intervals, interval)[-MAX_INTERVALS:]))
 
 
+def add_check_interval(cluster: Cluster, check: CheckState, t: float) -> Cluster:
+    """Add an interval with what the clients of the consistency check got, unless a load generator is heard."""
+    load = cluster.workload
+    if check.phase is not CheckPhase.RECORDING:
+        return replace(cluster, workload=replace(load, finished=True)) if load.by_check else cluster
+    tick = check.ticks[-1] if check.ticks else None
+    if tick is None or tick.served is None or not MIN_TICK_S <= tick.ended - tick.began < math.inf:
+        return cluster
+    is_generator_heard = not (load.by_stores or load.by_check or load.finished) and _is_client_heard(cluster, t)
+    if is_generator_heard:
+        return cluster
+    if not load.by_check or load.finished:
+        load = replace(start_anew(load, by_stores=False), by_check=True)
+    seconds = tick.ended - tick.began
+    mean_us = 1e6 * tick.served_s / tick.served if tick.served else None
+    interval = _build_interval(t, seconds, tick.tested / seconds, (tick.tested - tick.served) / seconds, mean_us)
+    load = replace(load, intervals=(*load.intervals, interval)[-MAX_INTERVALS:], last_summary=t)
+    return replace(cluster, workload=load)
+
+
 def _count_statements(cluster: Cluster, t: float, latest: float | None) -> Interval | None:
     """Return what the TiDBs served; None without a load of SQL, or while a live one has no fresh figures. A lost one
     serves nothing."""
@@ -145,6 +168,8 @@ def _has_served_sql(load: Workload, t: float) -> bool:
 def _is_client_heard(cluster: Cluster, t: float) -> bool:
     """Return whether a client has told its figures of late, or may begin to."""
     load, source = cluster.workload, cluster.sources.get("ycsb")
+    if load.by_check and load.finished:
+        return False
     if load.last_summary is not None and t - load.last_summary <= CLIENT_SILENT_S:
         return True
     if not is_load_running(cluster) or (source is not None and not source.ok):

@@ -8,6 +8,7 @@ from statistics import median
 
 from msgspec.structs import replace
 
+from console.model.client_account import MIN_USUAL_INTERVALS, RECENT_INTERVALS, USUAL_INTERVALS
 from console.model.cluster import ClientComplaint, Cluster, Container, Interval, Workload
 from console.model.observation import Observation
 from console.model.redaction import REDACTED_TEXT
@@ -27,7 +28,6 @@ from .summary_reader import SummaryReader
 
 MAX_INTERVALS = 600
 MAX_COMPLAINTS = 200
-USUAL_INTERVALS, MIN_USUAL_INTERVALS, RECENT_INTERVALS = 60, 8, 3
 _STORE_ADDRESS = re.compile(r"\[(?:target|store|addr)=([\w.-]+:\d+)\]")
 _PROPERTY_LINE = re.compile(r'^"([\w.-]+)"="(.*)"$')
 _PD_ADDRESS = re.compile(r"(?:address|stream-addr|url)=https?://([\w.-]+)")
@@ -82,7 +82,8 @@ def fold_line(cluster: Cluster, obs: Observation) -> Cluster:
 def start_anew(load: Workload, *, by_stores: bool, by_sql: bool = False) -> Workload:
     """Return the workload without its past, because the figures of two witnesses cannot be compared."""
     counters = replace(load.counters, restarts=load.counters.restarts + 1)
-    return replace(load, by_stores=by_stores, by_sql=by_sql, intervals=(), counters=counters, finished=False)
+    load = replace(load, by_stores=by_stores, by_sql=by_sql, by_check=False)
+    return replace(load, intervals=(), counters=counters, finished=False)
 
 
 def _add_unknown_line(load: Workload, line: str) -> Workload:
@@ -108,7 +109,7 @@ def _add_property(load: Workload, line: str) -> Workload:
 def _add_summary(load: Workload, t: float, summary: Sequence[SummaryRow]) -> Workload:
     if not summary:
         return replace(load, malformed=load.malformed + 1)
-    if load.by_stores:
+    if load.witness != "client":
         load = start_anew(load, by_stores=False)
     reader = SummaryReader(load.counters, load.intervals)
     if not reader.read(summary, t):
@@ -125,7 +126,7 @@ def _add_summary(load: Workload, t: float, summary: Sequence[SummaryRow]) -> Wor
 
 def _add_interval(load: Workload, t: float, row: IntervalRow) -> Workload:
     """Add an interval that the client has measured itself, or another of its operations to the latest."""
-    if load.by_stores:
+    if load.witness != "client":
         load = start_anew(load, by_stores=False)
     latest = load.intervals[-1] if load.intervals else None
     kept = load.intervals

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from console.faults.lab import Lab, read_loop_time
 from console.faults.platform import load_platform
+from console.faults.store_endpoint import open_store_endpoint
 from console.model.consistency import CheckPhase, CheckState, Ending, Model, Verdict, format_database
 from console.model.platform import PlatformError
 from console.model.text import clean_line, pluralize
@@ -25,7 +26,6 @@ from console.storage import Database, StorageError, audit
 from console.storage.check_keys import add_keys, forget_keys
 from console.storage.journal import Journal
 from console.tikv.address import STORE_PORT
-from console.tikv.command_line import find_bound_port
 from console.tikv.raw_client import RawClient, StoreEndpoint
 from console.tikv.tls import TlsError
 
@@ -109,8 +109,7 @@ class CheckProcess:
         container = next((c for c in containers if row and c.service == row["component"]), None)
         if row is None or container is None:
             raise PlatformError(f"no container is known for the store {row['addr'] if row else store}")
-        host, port = await self._lab.open_port(container, find_bound_port(container.command, "--addr") or STORE_PORT)
-        return StoreEndpoint(container.service, host, port, (row["addr"], container.service, container.name))
+        return await open_store_endpoint(self._lab, container, row["addr"])
 
     async def _list_serving(self) -> list[int]:
         """Return the ids of the stores that run and may lead."""

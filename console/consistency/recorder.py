@@ -189,9 +189,11 @@ class Recorder:
                 lanes[int(op.client)][first : last + 1] = consistency.WAITING_CELL * (last - first) + mark
             elif mark != consistency.WAITING_CELL:  # a quick one has not waited, though it may span two cells
                 lanes[int(op.client)][last] = mark
+        served = [op.ended - op.began for op in self._recent if op.ending is Ending.DONE or op.found]
         sent, tested, self._recent = dict(self._client.sent), len(self._recent), []
         self._client.sent.clear()
-        return CheckTick(round(began, 3), round(self._ticked_at, 3), tuple(map("".join, lanes)), sent, tested)
+        tick = CheckTick(round(began, 3), round(self._ticked_at, 3), tuple(map("".join, lanes)), sent, tested)
+        return replace(tick, served=len(served), served_s=round(sum(served), 4))
 
     def _note_gaps(self) -> None:
         if not self._is_stopping:

@@ -11,11 +11,12 @@ from pathlib import Path
 
 from console import __version__
 from console.experiments.chaoslib_journal import build_journal
-from console.experiments.criteria import RunMeasures, parse_criterion
+from console.experiments.criteria import RunMeasures, is_load_heard, parse_criterion
 from console.experiments.hardening import advise_on_outage
 from console.experiments.outage import describe_outage, summarize_outage
 from console.experiments.runs.experiment import create_run_id, write_run_files
 from console.faults.revert_procedure import find_worst_outcome
+from console.model.client_account import measure_read_stall
 from console.model.experiment import CriterionVerdict, Experiment, Run, RunMark, Sample, Status
 from console.model.fault import Revert
 from console.model.listed_rows import DEMO_TITLE_PREFIX
@@ -78,12 +79,25 @@ def _build_samples(view: View, timer: Timer | None) -> tuple[Sample, ...]:
         at_the_time = (i for i in view.incidents if i.began <= t and (i.ended is None or t <= i.ended))
         return tuple(sorted({c for i in at_the_time for c in i.components}))
 
-    return tuple(
+    load = view.cluster.workload
+    samples = [
         Sample(
-            i.t, find_phase(i.t), i.ops, None if i.mean_us is None else i.mean_us / 1000, deviating=list_deviating(i.t)
+            interval.t,
+            find_phase(interval.t),
+            interval.ops,
+            None if interval.mean_us is None else interval.mean_us / 1000,
+            deviating=list_deviating(interval.t),
+            counted_by=load.witness,
         )
-        for i in view.cluster.workload.intervals
-    )
+        for interval in load.intervals
+    ]
+    if is_load_heard(samples):
+        return tuple(samples)
+    rounds = view.cluster.reads.rounds
+    for count, result in enumerate(rounds, 1):
+        stalled_s = measure_read_stall(rounds[:count]).present_s if result.is_stall else 0.0
+        samples.append(Sample(result.t, find_phase(result.t), deviating=list_deviating(result.t), stalled_s=stalled_s))
+    return tuple(sorted(samples, key=lambda sample: sample.t))
 
 
 def _judge_criteria(

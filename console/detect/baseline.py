@@ -46,6 +46,11 @@ class Baseline:
         return [value for _, value in self._recent]
 
     @property
+    def latest_at(self) -> float:
+        """The time of the latest value."""
+        return self._recent[-1][0]
+
+    @property
     def level(self) -> float:
         """The median of the latest values that deviate."""
         return median([value for value in self.values if self.deviates(value)] or self.values)

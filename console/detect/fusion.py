@@ -12,9 +12,9 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 
+from console.model.cluster_level import STALL_SYMPTOMS
 from console.model.component import Role
 from console.model.incident import Finding, Incident, Vantage
-from console.model.vocabulary import Symptom
 from console.tikv.names import guess_role
 
 from .cause import SHORT_S, Cause, Episode, Identity
@@ -195,7 +195,7 @@ def _rank_episode(episode: Episode) -> tuple[Standing, tuple[bool, ...], bool, f
 def _can_found(episode: Episode) -> bool:
     """Return whether an episode may open an incident. Slowness may outlast a cause for reasons of its own, such as
     leaders that have not spread again; a stall has no such reason."""
-    is_slowness = episode.standing is Standing.SPREAD and episode.finding.symptom is not Symptom.STALLED
+    is_slowness = episode.standing is Standing.SPREAD and episode.finding.symptom not in STALL_SYMPTOMS
     return episode.finding.alone and not (episode.is_rest and is_slowness)
 
 

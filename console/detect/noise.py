@@ -8,7 +8,7 @@ from functools import cached_property
 
 from console.cluster.pd import OLD_HEARTBEATS_S, is_pd_leader_known
 from console.model.cluster import Cluster, Probe
-from console.model.cluster_level import is_console_delayed, is_host_busy
+from console.model.cluster_level import STALL_SYMPTOMS, is_console_delayed, is_host_busy
 from console.model.component_health import is_waiting_for_scrape, may_wait_for_scrape
 from console.model.incident import Finding
 from console.model.observation import Reach
@@ -34,7 +34,7 @@ class Doubt(Enum):
     BUSY_HOST = "the host is short of CPU time, which slows every process"
 
 
-_TIMED_WITNESSES = (Witness.TIMEOUT, Witness.DELAY, Witness.PD, Witness.HEARTBEATS, Witness.PACE)
+_TIMED_WITNESSES = (Witness.TIMEOUT, Witness.DELAY, Witness.PD, Witness.HEARTBEATS, Witness.PACE, Witness.READS)
 _SLOWED_BY_HOST = (Witness.WAITS, Witness.SCORES, Witness.HEARTBEATS, Witness.PACE)
 _OF_NETWORK = (Witness.DELAY, Witness.LINKS)
 
@@ -47,7 +47,7 @@ class Noise:
         strong = [f for f in active if f.alone]
         rows = [SYMPTOMS[f.symptom] for f in strong if f.component in cluster.stores]
         is_out = any(row.standing <= Standing.ECHO and row.shows & (Kind.OUTAGE | Kind.PEER_LINK) for row in rows)
-        is_stalled = any(f.symptom is Symptom.STALLED for f in strong)
+        is_stalled = any(f.symptom in STALL_SYMPTOMS for f in strong)
         self._stalled_at: float = cluster.t if is_stalled else before._stalled_at if before else -RETRYING_S
         self._out_at: float = cluster.t if is_out or is_stalled else before._out_at if before else -CATCH_UP_S
         # A process that is stated to be out, or whose packets are lost, has a better reason for silence than a scrape.

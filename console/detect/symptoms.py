@@ -58,6 +58,7 @@ class Witness(Enum):
     SCORES = auto()  # how slow the stores rate their disks
     CLIENT = auto()  # its log, and whether it gets anything done
     PACE = auto()  # its throughput and latency
+    READS = auto()  # whether the console's own reads are served
 
     @property
     def vantage(self) -> Vantage:
@@ -68,7 +69,7 @@ class Witness(Enum):
 _VANTAGE_BY_WITNESS = {
     **dict.fromkeys((Witness.STATE, Witness.ENGINE, Witness.TRAFFIC), Vantage.DOCKER),
     **dict.fromkeys((Witness.MEMBERS, Witness.PD, Witness.HEARTBEATS, Witness.SCORES), Vantage.PD),
-    **dict.fromkeys((Witness.CLIENT, Witness.PACE), Vantage.WORKLOAD),
+    **dict.fromkeys((Witness.CLIENT, Witness.PACE, Witness.READS), Vantage.WORKLOAD),
 }
 
 
@@ -190,6 +191,9 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.PEERS_LOST: _sign(
         Witness.METRICS, _BY_SAMPLE, Kind.PEER_LINK, _PROCESS_KINDS,
         "the other stores [report|reported] no link to {it}"),
+    Symptom.LINK_CUT: _sign(
+        Witness.READS, _BY_ANSWERS, Kind.PEER_LINK, _PROCESS_KINDS,
+        "{it} [cannot|could not] confirm the reads of {other}"),
     Symptom.THROTTLED: _sign(
         Witness.ENGINE, _BY_COUNT, Kind.CPU, _NO_KIND, "{it} [is|was] throttled for {value} % of its working time"),
     Symptom.FEWER_CORES: _sign(
@@ -243,7 +247,13 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.HOST_WAITS: _spread(
         Witness.METRICS, _DRAWN_OUT, Kind.LOAD, _HARM_KINDS,
         "all stores [wait|waited] at least {value} times as long as usual"),
-    Symptom.STALLED: _spread(Witness.CLIENT, _AS_FELT, _HARM_KINDS, _NO_KIND, "the clients [get|got] nothing done"),
+    Symptom.STALLED: _spread(Witness.CLIENT, _AS_FELT, _HARM_KINDS, _NO_KIND, "{other} [get|got] nothing done"),
+    Symptom.UNSERVED: _spread(
+        Witness.READS, _AS_FELT, _HARM_KINDS, _NO_KIND,
+        "{value} of {other} sampled regions [serve|served] no read, most of them led by {it}"),
+    Symptom.READS_SLOW: _spread(
+        Witness.PACE, _BY_TREND, _HARM_KINDS, _NO_KIND,
+        "a read from {it} [takes|took] {value} ms (normally {usual} ms)"),
     Symptom.FALLEN: _spread(
         Witness.PACE, _AS_FELT, _HARM_KINDS, _NO_KIND, "throughput [is|was] {value} ops/s (normally {usual})"),
     Symptom.CLIENT_SLOW: _spread(
@@ -251,6 +261,8 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
 
     Symptom.HANGS: _hint(Witness.TIMEOUT, _PROCESS_KINDS, "{it} [accepts|accepted] connections at its own address too"),
     Symptom.OUT_OF_REACH: _hint(Witness.TIMEOUT, _PROCESS_KINDS, "packets to {its} own address [are|were] lost"),
+    Symptom.UNCONFIRMED: _hint(
+        Witness.READS, _RAFT_KINDS, "{it} [answers|answered] reads that no follower [can|could] confirm", _AS_FELT),
     Symptom.LONG_TAIL: _hint(Witness.DELAY, _WORK_KINDS | _RAFT_KINDS, "some of {its} answers [take|took] {value} ms"),
     Symptom.ALL_LATE: _hint(Witness.DELAY, _NO_KIND, "most components [answer|answered] late in the same seconds"),
     Symptom.QUEUED: _hint(Witness.PATH, _PROCESS_KINDS, "{its} packets [wait|waited] in a queue for up to {value} ms"),

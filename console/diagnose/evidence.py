@@ -6,10 +6,11 @@ import math
 from dataclasses import dataclass, field
 from statistics import fmean, median, pstdev
 
-from console.cluster.workload import MIN_USUAL_INTERVALS, compare_throughput
+from console.cluster.workload import compare_throughput
 from console.detect.cause import SHORT_S
 from console.detect.detectors.containers import RESTART_S
 from console.detect.symptoms import MOMENT_S, SYMPTOMS, Standing, Witness
+from console.model.client_account import MIN_USUAL_INTERVALS
 from console.model.cluster import Cluster, Store, name_vantage
 from console.model.cluster_level import CLIENT_SYMPTOMS
 from console.model.component import Role
@@ -139,6 +140,7 @@ def _add_witnesses(evidence: Evidence, cluster: Cluster, blind: bool) -> None:
         ((Witness.METRICS, Witness.WAITS), has_metrics),
         ((Witness.PD, Witness.MEMBERS), bool(cluster.members)),
         ((Witness.HEARTBEATS,), bool(cluster.members) and store is not None),
+        ((Witness.READS,), cluster.reads.find_present_round(cluster.t) is not None),
         ((Witness.CLIENT,), len(cluster.workload.intervals) >= MIN_USUAL_INTERVALS),
     ):
         evidence.witnesses.update(witnesses if is_present else ())
@@ -155,7 +157,10 @@ def _add_what_is_well(evidence: Evidence, cluster: Cluster, began: float) -> Non
     measured = compare_throughput(cluster.workload, began) if evidence.elapsed > MOMENT_S else None
     is_felt = any(symptom in clues for symptom in CLIENT_SYMPTOMS)
     if measured is not None and not is_felt and measured[1] >= HEALTHY_THROUGHPUT * measured[0]:
-        evidence.add_clue(Clue.CLIENTS_FINE, "the clients keep their throughput")
+        by_servers = "the servers count as many requests as before"
+        evidence.add_clue(
+            Clue.CLIENTS_FINE, by_servers if cluster.workload.by_stores else "the clients keep their throughput"
+        )
     if (store := cluster.stores.get(name)) is None:
         return
     is_missed = any(symptom in clues for symptom in (*_OUTAGE_SYMPTOMS, Symptom.PATCHY))

@@ -5,15 +5,12 @@ Where two explanations exclude each other, it names both and the test that decid
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator, Mapping, Sequence
-from statistics import fmean, median
 
-from console.cluster.workload import MIN_USUAL_INTERVALS, RECENT_INTERVALS
-from console.detect.detectors.clients import MAX_STALLED_SHARE, THROUGHPUT_TUNING
-from console.detect.symptoms import SYMPTOMS, Standing, describe_finding, format_figure
+from console.detect.symptoms import MOMENT_S, SYMPTOMS, Standing, describe_finding
+from console.model.client_account import ClientAccount, build_account
 from console.model.cluster import Cluster
-from console.model.cluster_level import CLIENT_SYMPTOMS, find_lost_majority, is_host_busy
+from console.model.cluster_level import CLIENT_SYMPTOMS, STALL_SYMPTOMS, find_lost_majority, is_host_busy
 from console.model.component import SERVER_ROLES, Role, natural_sort_key
 from console.model.diagnosis import Contest, Diagnosis, Hypothesis
 from console.model.incident import Finding, Incident
@@ -21,6 +18,7 @@ from console.model.text import join_words, pluralize
 from console.model.vocabulary import LOAD_FAULTS, FaultWord, Symptom
 from console.tikv.names import find_role
 
+from .client_words import describe_account, format_duration
 from .commands import fill_commands, find_component
 from .evidence import UNKNOWN_COMPONENT, list_findings, read_findings
 from .rules import is_stop_unsettled
@@ -30,12 +28,10 @@ UNKNOWN_FAULT = FaultWord.UNKNOWN
 MIN_RIVAL_CONFIDENCE = 0.1  # a less likely rival does not count
 MIN_CERTAIN_CONFIDENCE = 0.6  # below this the first sentence says that the name is uncertain
 MAX_NAMED, MAX_REASONS = 3, 2  # components in a sentence; sentences on how we know
-MIN_NORMAL_SHARE, MIN_SLOWDOWN = 0.75, 2.0  # of the usual throughput and latency, beyond which clients feel something
-MIN_STALL_S = 1.5  # a single empty interval is no stall
 # Sentences of their own tell these.
 _TOLD_APART = (
     *(*CLIENT_SYMPTOMS, Symptom.LEADERS_LEFT, Symptom.DISCONNECTED, Symptom.LEADER_LOST, Symptom.LEADER_MOVED),
-    *(Symptom.CLOSED, Symptom.STOPPING),
+    *(Symptom.CLOSED, Symptom.STOPPING, Symptom.READS_SLOW),
 )
 
 
@@ -100,10 +96,12 @@ def diagnose(
     headline = (signature.after if is_over else signature.during).format(**words)
     if best.confidence < MIN_CERTAIN_CONFIDENCE and fault != FaultWord.UNKNOWN:
         headline = "Most likely " + (headline if signature.during.startswith(("{", "PD")) else _lower_first(headline))
+    account = build_account(cluster, incident.began, incident.ended)
     sentences = (
         headline,
         *_tell_reasons(best, names, incident, cluster.traits.noun, signature.during),
-        "" if fault == FaultWord.INCONSISTENCY else _tell_clients(incident, cluster),  # their speed says nothing of it
+        # The speed of clients says nothing about wrong data.
+        "" if fault == FaultWord.INCONSISTENCY else _tell_clients(incident, account, cluster.t),
         *_tell_response(best, names, incident, cluster),
         _tell_rivals(best, rivals if fault == best.fault else hypotheses),
     )
@@ -126,6 +124,7 @@ def diagnose(
         onset=incident.began if known_start is None else known_start,
         contest=None if is_over else find_contest(hypotheses),
         is_over=is_over,
+        stalled_s=None if account.stalled_s is None else round(account.stalled_s, 1),
     )
 
 
@@ -133,20 +132,13 @@ def _is_harmless(best: Hypothesis, incident: Incident, cluster: Cluster) -> bool
     """Return whether nobody has to be woken: for a brief symptom, a stop that may be a restart, load that no client
     feels, and slowness on a busy host that no fault explains well."""
     strong = {f.symptom for f in incident.findings if f.alone}
-    is_vague = all(SYMPTOMS[s].standing is Standing.SPREAD and s is not Symptom.STALLED for s in strong) and (
+    is_vague = all(SYMPTOMS[s].standing is Standing.SPREAD and s not in STALL_SYMPTOMS for s in strong) and (
         best.fault == FaultWord.UNKNOWN or best.confidence < MIN_CERTAIN_CONFIDENCE
     )
     is_unfelt = best.fault in LOAD_FAULTS and not any(f.symptom in CLIENT_SYMPTOMS for f in incident.findings)
     return (
         not incident.sure or is_unfelt or is_stop_unsettled(incident, cluster.t) or (is_vague and is_host_busy(cluster))
     )
-
-
-def format_duration(seconds: float) -> str:
-    """Return a duration as one reads it aloud: whole seconds, from two minutes on whole minutes or hours."""
-    if seconds < 120:
-        return f"{max(1, round(seconds))} s"
-    return f"{seconds / 60:.0f} min" if seconds < 7200 else f"{seconds / 3600:.0f} h"
 
 
 def _build_words(names: list[str], incident: Incident, cluster: Cluster, known_start: float | None) -> dict[str, str]:
@@ -208,61 +200,14 @@ def _tell_finding(finding: Finding, incident: Incident, noun: str, *, is_named: 
     return f"{text if starts_with_name else text[:1].upper() + text[1:]}.{count}"
 
 
-def _tell_clients(incident: Incident, cluster: Cluster) -> str:
-    """Return what the clients feel now and felt at worst, by their own intervals; empty without a measurement."""
+def _tell_clients(incident: Incident, account: ClientAccount, now: float) -> str:
+    """Return what the clients feel now and felt at worst, as far as that was measured."""
     if any(f.symptom is Symptom.NO_LINES or f.fault is FaultWord.CLIENT_PAUSED for f in incident.findings):
         return "The throughput of that time is unknown." if incident.cause_ended else "The throughput is unknown."
-    intervals, is_open = cluster.workload.intervals, incident.ended is None
-    before = [i for i in intervals if i.t <= incident.began][-THROUGHPUT_TUNING.window :]
-    since = [
-        i
-        for i in intervals
-        if incident.began < i.t - i.seconds / 2 <= (math.inf if is_open else (incident.ended or 0) + i.seconds)
-    ]
-    if not since or (is_open and cluster.t - since[-1].t > RECENT_INTERVALS * since[-1].seconds):
-        return ""
-    now = since[-1].ops
-    usual = median(i.ops for i in before) if len(before) >= MIN_USUAL_INTERVALS else None
-    stalled_s = sum(i.seconds for i in since if i.ops <= MAX_STALLED_SHARE * (usual or 0.0))
-    stall = format_duration(stalled_s)
-    if is_open and now <= MAX_STALLED_SHARE * (usual or 0.0):
-        idle = "The stores serve no requests." if cluster.workload.by_stores else "Clients get nothing done."
-        return f"Clients have been stalled for {stall}." if usual else idle
-    if not usual:
-        return f"Clients get {_format_rate(now)} ops/s." if is_open else ""
-    runs = [since[n : n + RECENT_INTERVALS] for n in range(max(1, len(since) - RECENT_INTERVALS + 1))]
-    lowest = min(fmean(i.ops for i in run) for run in runs)
-    if stalled_s > MIN_STALL_S or lowest < MIN_NORMAL_SHARE * usual:
-        return _tell_loss(stall if stalled_s > MIN_STALL_S else "", min(lowest, now), now if is_open else None, usual)
-    usual_ms = median([i.mean_us for i in before if i.mean_us] or [math.inf]) / 1000
-    delays = [median(i.mean_us or 0.0 for i in run) / 1000 for run in runs]
-    if is_open and delays[-1] > MIN_SLOWDOWN * usual_ms:
-        delay = f"{format_figure(delays[-1])} ms (normally {format_figure(usual_ms)} ms)"
-        return f"Clients get {_format_rate(now)} ops/s, but an operation takes {delay}."
-    if max(delays) > MIN_SLOWDOWN * usual_ms:
-        return f"Clients kept their throughput, but an operation took up to {format_figure(max(delays))} ms."
-    if len(since) < RECENT_INTERVALS:
-        return ""
-    return f"Clients feel nothing and get {_format_rate(now)} ops/s." if is_open else "Clients felt nothing."
-
-
-def _tell_loss(stall: str, lowest: float, now: float | None, usual: float) -> str:
-    """Return the worst that the clients felt, and what they get `now`; that is None after the recovery."""
-    of_usual = f"of their usual {_format_rate(usual)} ops/s"
-    if now is None:
-        return f"Clients stalled for {stall}." if stall else f"Clients got {_format_rate(lowest)} {of_usual} at worst."
-    worst = f"stalled for {stall}" if stall else f"got {_format_rate(lowest)} ops/s at worst"
-    if now >= MIN_NORMAL_SHARE * usual:
-        state = "catching up" if MIN_NORMAL_SHARE * now > usual else "back"
-        return f"Clients {worst} and are {state} at {_format_rate(now)} ops/s."
-    if not stall and lowest >= MIN_NORMAL_SHARE * now:
-        return f"Clients get {_format_rate(now)} {of_usual}."
-    return f"Clients {worst} and now get {_format_rate(now)} {of_usual}."
-
-
-def _format_rate(ops: float) -> str:
-    """Return a rate with its first two digits."""
-    return f"{float(f'{ops:.2g}'):,.0f}"
+    is_open = incident.ended is None
+    if is_open and now - incident.began < MOMENT_S and (account.load is None or not account.load.is_by_client):
+        return ""  # no stall can have been measured yet
+    return describe_account(account, is_open=is_open)
 
 
 def _tell_response(best: Hypothesis, names: list[str], incident: Incident, cluster: Cluster) -> Iterator[str]:

@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from console.model import measures
+from console.model.client_account import measure_present_stall
 from console.model.cluster import Cluster
 from console.model.consistency import CheckState, Verdict
 from console.model.experiment import CriterionVerdict, MeasuredLoad, RunEffects, Sample, SteadyStateLimits
@@ -21,6 +22,7 @@ _CRITERION_PATTERN = re.compile(
 )
 _LEVEL_ORDER = ("GREEN", "YELLOW", "ORANGE", "RED")
 _NO_EFFECTS = RunEffects()
+_NO_CLIENT = "only the servers counted, and they cannot know the worst that a client felt; `y` starts a load"
 MAX_ELECTION_S = 20.0  # from the loss of a leader until its successor reports to PD (docs/facts/tikv.md, 2.2)
 
 
@@ -45,6 +47,8 @@ def take_sample(cluster: Cluster, t: float, phase: str, incidents: Sequence[Inci
         placement=hash_placement(cluster),
         outdated_percent=measures.measure_outdated_coverage(cluster),
         bad_sight=describe_bad_sight(cluster),
+        counted_by=cluster.workload.witness,
+        stalled_s=measure_present_stall(cluster),
     )
 
 
@@ -81,12 +85,15 @@ class CriterionMetric:
     """A quantity that criteria can compare, with its unit and the function that reads it.
 
     `list_decisive`: for a coverage, the samples in which PD must be up to date for a criterion to pass.
+    `read_stall`: for the worst that a client felt, its value if the console's own reads stalled for so many seconds.
+    Without such a stall, only a client's own count lets the criterion pass.
     """
 
     unit: str
     help: str
     read_value: Callable[[RunMeasures], float | str | None]
     list_decisive: Callable[[RunMeasures], Sequence[Sample]] | None = None
+    read_stall: Callable[[float], float] | None = None
 
 
 def _list_injected_samples(m: RunMeasures) -> list[Sample]:
@@ -204,7 +211,10 @@ CRITERION_METRICS: Mapping[str, CriterionMetric] = {
         _build_share_reader(_build_late_reader("ops", statistics.median)),
     ),
     "throughput_min": CriterionMetric(
-        "%", "share of the baseline, lowest during the fault", _build_share_reader(_build_fault_reader("ops", min))
+        "%",
+        "share of the baseline, lowest during the fault",
+        _build_share_reader(_build_fault_reader("ops", min)),
+        read_stall=lambda _: 0.0,
     ),
     "throughput_after": CriterionMetric(
         "%", "share of the baseline, at the end", _build_share_reader(_build_last_reader("ops"))
@@ -213,7 +223,10 @@ CRITERION_METRICS: Mapping[str, CriterionMetric] = {
         "%", "highest share of failed operations during the fault", _build_fault_reader("errors_percent", max)
     ),
     "latency": CriterionMetric(
-        "ms", "highest mean of an interval during the fault", _build_fault_reader("latency_ms", max)
+        "ms",
+        "highest mean of an interval during the fault",
+        _build_fault_reader("latency_ms", max),
+        read_stall=lambda seconds: 1000 * seconds,
     ),
     "latency_late": CriterionMetric(
         "ms", "mean in the second half of the fault", _build_late_reader("latency_ms", statistics.median)
@@ -294,16 +307,23 @@ class Criterion:
 
     def judge(self, measures: RunMeasures) -> CriterionVerdict:
         """Return the verdict: passed, failed, or not measured."""
-        actual = CRITERION_METRICS[self.metric].read_value(measures)
+        metric = CRITERION_METRICS[self.metric]
+        stalled_s = _find_deciding_stall(measures)
+        if metric.read_stall is not None and stalled_s:
+            value = metric.read_stall(stalled_s)
+            how = f"{metric.help}; the console's own reads stalled for {stalled_s:.0f} s"
+            return CriterionVerdict(
+                str(self), _format_value(value, metric.unit), _compare(value, self.op, self.value), how
+            )
+        actual = metric.read_value(measures)
         if actual is None:
-            return CriterionVerdict(str(self), "not measured", None, CRITERION_METRICS[self.metric].help)
-        shown, passed = (
-            _format_value(actual, CRITERION_METRICS[self.metric].unit),
-            _compare(actual, self.op, self.value),
-        )
+            return CriterionVerdict(str(self), "not measured", None, metric.help)
+        passed = _compare(actual, self.op, self.value)
+        if passed and metric.read_stall is not None and not is_counted_by_client(measures.samples):
+            return CriterionVerdict(str(self), "not measured", None, _NO_CLIENT)
         if passed and (doubt := self._find_doubt(measures)):
             return CriterionVerdict(str(self), "not measured", None, doubt)
-        return CriterionVerdict(str(self), shown, passed, CRITERION_METRICS[self.metric].help)
+        return CriterionVerdict(str(self), _format_value(actual, metric.unit), passed, metric.help)
 
     def _find_doubt(self, measures: RunMeasures) -> str:
         """Return why a coverage that passes may be PD's state from before the fault; empty if it can be trusted."""
@@ -317,6 +337,24 @@ class Criterion:
             if covered is not None and outdated and not _compare(covered - outdated, self.op, self.value):
                 return f"PD still counted the leaders of {outdated:.0f}% of the regions on lost stores"
         return ""
+
+
+def is_counted_by_client(samples: Sequence[Sample]) -> bool:
+    """Return whether every throughput in these samples is a client's own count."""
+    return all(sample.is_by_client for sample in samples if sample.ops is not None)
+
+
+def is_load_heard(samples: Sequence[Sample]) -> bool:
+    """Return whether a load generator has told its own count, which is the best account of what clients felt."""
+    counted = [sample.counted_by for sample in samples if sample.ops is not None]
+    return bool(counted) and all(witness == "client" for witness in counted)
+
+
+def _find_deciding_stall(measures: RunMeasures) -> float | None:
+    """Return the longest stall of the console's own reads during the fault, unless a load generator is heard."""
+    if is_load_heard(measures.samples):
+        return None
+    return _build_fault_reader("stalled_s", max)(measures)
 
 
 def parse_criterion(text: str) -> Criterion:

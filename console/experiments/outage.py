@@ -19,19 +19,22 @@ MIN_OUTAGE_S = 1.0  # samples are too coarse for a shorter outage
 class RunOutage:
     """Seconds without any operation, seconds below half of the baseline (including those), and the operations lost
     against the baseline in that time. `baseline`: operations/s before the injection; `longest_s`: the longest time
-    without any operation."""
+    without any operation. `is_by_reads`: it is a stall of the console's own reads, and nobody counted operations."""
 
     none_s: float
     low_s: float
     lost: float
     baseline: float
     longest_s: float = 0.0
+    is_by_reads: bool = False
 
 
 def measure_outage(samples: Sequence[Sample]) -> RunOutage | None:
-    """Return the outage from the injection until the end of the recovery; None if there is no baseline."""
+    """Return the outage from the injection until the end of the recovery, by the best source; None if none can tell."""
+    if not criteria.is_load_heard(samples) and (stall := _measure_read_stall(samples)) is not None:
+        return stall
     before = criteria.measure_baseline(samples)
-    if not before:
+    if not before or not criteria.is_counted_by_client(samples):
         return None
     none = low = lost = current = longest = 0.0
     for a, b in pairwise(s for s in samples if s.phase != "baseline" and s.ops is not None):
@@ -42,6 +45,15 @@ def measure_outage(samples: Sequence[Sample]) -> RunOutage | None:
             low, lost = low + seconds, lost + (before - ops) * seconds
             none += seconds if ops == 0 else 0.0
     return RunOutage(none, low, lost, before, longest)
+
+
+def _measure_read_stall(samples: Sequence[Sample]) -> RunOutage | None:
+    """Return the stall of the console's own reads; None if they had none. Each sample has the length of it so far."""
+    lengths = [s.stalled_s for s in samples if s.phase != "baseline" and s.stalled_s is not None]
+    stretches = [length for length, following in pairwise([*lengths, 0.0]) if following < length]
+    if not stretches:
+        return None
+    return RunOutage(sum(stretches), sum(stretches), 0.0, 0.0, max(stretches), is_by_reads=True)
 
 
 def find_outage(samples: Sequence[Sample]) -> RunOutage | None:
@@ -55,12 +67,13 @@ def summarize_outage(samples: Sequence[Sample]) -> tuple[float | None, str]:
     verdict. The sentence is empty if nothing was injected, or if throughput stayed above half of the baseline."""
     later = [s.ops for s in samples if s.phase != "baseline"]
     found = measure_outage(samples)
-    if found is None or all(ops is None for ops in later):
-        return None, "Throughput was not measured, so an outage would not show" if later else ""
+    if found is None or (all(ops is None for ops in later) and not found.is_by_reads):
+        return None, _describe_unmeasured(samples) if later else ""
     sentence = ""
     if found.longest_s >= MIN_OUTAGE_S:
         total = f" at a stretch, {found.none_s:.0f} s in all" if round(found.none_s) > round(found.longest_s) else ""
-        sentence = f"Nothing was served for {found.longest_s:.0f} s{total}"
+        what = "The console's own reads stalled" if found.is_by_reads else "Nothing was served"
+        sentence = f"{what} for {found.longest_s:.0f} s{total}"
         if found.low_s > 2 * found.none_s:
             sentence += f", and less than half of the baseline for {found.low_s:.0f} s"
     elif found.low_s >= MIN_OUTAGE_S:
@@ -68,11 +81,21 @@ def summarize_outage(samples: Sequence[Sample]) -> tuple[float | None, str]:
     return round(found.longest_s, 1), sentence
 
 
+def _describe_unmeasured(samples: Sequence[Sample]) -> str:
+    if any(s.stalled_s is not None for s in samples if s.phase == "fault"):
+        return "The console's own reads did not stall; other clients were not measured"
+    if criteria.is_counted_by_client(samples):
+        return "Throughput was not measured, so an outage would not show"
+    return "What clients felt was not measured: the servers' counters may not show an outage"
+
+
 def describe_outage(samples: Sequence[Sample]) -> list[str]:
     """Return one line about the outage in a list, or an empty list."""
     found = find_outage(samples)
     if found is None:
         return []
+    if found.is_by_reads:
+        return [f"the console's own reads stalled for {found.none_s:.0f} s; clients' operations were not counted"]
     cost = (
         f"about {format_number(float(round(found.lost)))} operations lost against a baseline of "
         f"{format_number(found.baseline)} ops/s"

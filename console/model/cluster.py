@@ -16,6 +16,7 @@ from .consistency import CheckState
 from .crash import Crash
 from .observation import DOCKER, PLATFORM_SOURCES, Reach
 from .platform import DEFAULT_PLATFORM, Traits, load_traits
+from .reads import OwnReads
 from .vocabulary import Complaint
 
 REGION_LIST_KIND = "region-list"  # of the observation
@@ -268,6 +269,9 @@ class SummaryCounters(Struct, frozen=True):
 MAX_UNREAD_LINES = 20  # of a client in a row, without a summary between them: its output is not understood
 
 
+CLIENT_WITNESSES = ("client", "check")  # those that count their own operations
+
+
 class Workload(Struct, frozen=True):
     """The load generator, as its output describes it; where no client is heard, what the servers count themselves."""
 
@@ -284,11 +288,14 @@ class Workload(Struct, frozen=True):
     finished: bool = False
     by_stores: bool = False  # the intervals are of the servers' counters, and a count is of requests
     by_sql: bool = False  # those servers are the TiDBs, and a request is a statement
+    by_check: bool = False  # the intervals are of the clients of the consistency check
 
     @property
     def witness(self) -> str:
-        """The source of the intervals: `client`, `tidb` or `stores`."""
-        return "tidb" if self.by_sql else "stores" if self.by_stores else "client"
+        """The source of the intervals: `client`, `check`, `tidb` or `stores`."""
+        if self.by_stores:
+            return "tidb" if self.by_sql else "stores"
+        return "check" if self.by_check else "client"
 
 
 class EngineEvent(Struct, frozen=True):
@@ -363,6 +370,7 @@ class Cluster(Struct, frozen=True):
     regions: Regions = Regions()
     region_list: RegionList = RegionList()  # asked for only while somebody looks at it
     workload: Workload = Workload()
+    reads: OwnReads = OwnReads()
     events: tuple[EngineEvent, ...] = ()
     crashes: tuple[Crash, ...] = ()  # the latest ends of servers that left last words, oldest first
     sources: Mapping[str, SourceHealth] = EMPTY_MAPPING

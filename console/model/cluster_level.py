@@ -84,7 +84,8 @@ MIN_HEARD_S = 5.0  # before that, a session may not have heard of every componen
 STARVED_DELAY_MS, STARVED_S = 1000.0, 5.0  # one delay, or a row of delays, after which the console sees too little
 FRESH_S = 5.0
 UNKNOWN_STATE, LOST_MAJORITY = "unobservable", "lost-majority"  # kinds of reasons
-CLIENT_SYMPTOMS = (Symptom.STALLED, Symptom.FALLEN, Symptom.CLIENT_SLOW)
+STALL_SYMPTOMS = (Symptom.STALLED, Symptom.UNSERVED)
+CLIENT_SYMPTOMS = (*STALL_SYMPTOMS, Symptom.FALLEN, Symptom.CLIENT_SLOW)
 
 
 def judge_level(cluster: Cluster, incidents: Sequence[Incident]) -> Level:

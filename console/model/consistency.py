@@ -98,6 +98,8 @@ class CheckTick(Struct, frozen=True):
     lanes: tuple[str, ...] = ()
     sent: dict[str, int] = {}
     tested: int = 0
+    served: int | None = None  # of those operations, the ones that got a proper answer; None in older records
+    served_s: float = 0.0  # the sum of their durations
 
 
 class CheckState(Struct, frozen=True):

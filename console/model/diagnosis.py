@@ -105,6 +105,7 @@ class Diagnosis:
     contest: Contest | None = None
     suggested: tuple[str, ...] = ()  # commands that a model suggests; nothing has checked them
     is_over: bool = False  # its cause has ended, so its action is not offered any more
+    stalled_s: float | None = None  # the clients' longest stall by the best source; None if that was not measured
 
     @property
     def summary(self) -> str:

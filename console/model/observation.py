@@ -9,6 +9,7 @@ from typing import Any
 
 from .crash import LAST_WORDS_KIND
 from .finite_number import read_finite
+from .reads import READER
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +41,8 @@ def is_urgent(obs: Observation) -> bool:
     """Return whether it needs a look at once: a client summary or complaint, an engine event, or a failed request."""
     if obs.src == CHECK:
         return False
+    if obs.src == READER:
+        return isinstance(obs.data, dict) and "waited_s" in obs.data
     if obs.src == YCSB:
         return isinstance(obs.data, str) and ("TOTAL" in obs.data or "error" in obs.data)
     if obs.src in PLATFORM_SOURCES:

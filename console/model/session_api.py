@@ -263,6 +263,9 @@ class SessionApi(Capabilities, Protocol):
     def watch_regions(self, is_watching: bool) -> None:
         """Begin or end to watch the regions, in pairs of calls; PD is asked for them while anybody does."""
 
+    def set_reading(self, is_wanted: bool) -> str:
+        """Start or stop the console's own reads, and return one line of reply."""
+
     @property
     def desks(self) -> DesksApi:
         """The stored data and the services beside the cluster."""

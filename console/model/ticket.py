@@ -101,9 +101,18 @@ class Ticket:
         return f"{fault} {confidence:.2f}" if fault and isinstance(confidence, (int, float)) else str(fault or "")
 
 
-def format_end(lasted_s: float, lost: float | None) -> str:
-    """Return the history entry for the end of an incident; `lost`: operations that the clients missed."""
-    return f"recovered after {lasted_s:.1f} s" + (f", {lost:.0f} operations lost" if lost else "")
+def format_end(lasted_s: float, lost: float | None, stalled_s: float = 0.0) -> str:
+    """Return the history entry for the end of an incident.
+
+    Args:
+        lasted_s: The duration of the incident.
+        lost: The operations that a client missed, by its own count.
+        stalled_s: For how long the console's own reads stalled.
+    """
+    entry = f"recovered after {lasted_s:.1f} s"
+    if lost:
+        return f"{entry}, {lost:.0f} operations lost"
+    return f"{entry}, the console's own reads stalled for {stalled_s:.0f} s" if stalled_s else entry
 
 
 def parse_lost_operations(entry: str) -> float | None:

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
-from typing import Any
+from typing import Any, Protocol
 
 from console.model.observation import CONSOLE, Observation
 from console.model.text import clean_line
@@ -22,6 +22,13 @@ HEALTH_REPEAT_S = 2.0  # interval at which unchanged health is reported again, s
 
 class SourceError(Exception):
     """A source cannot observe at the moment; the message is one line for the operator."""
+
+
+class FailureSink(Protocol):
+    """The receiver of the failures of a supervised source."""
+
+    def report_failure(self, why: str) -> None:
+        """Report that the source failed, and why."""
 
 
 class HealthReporter:
@@ -66,7 +73,7 @@ async def repeat_every(
         await clock.sleep_until_due(began, period)
 
 
-async def supervise(name: str, health: HealthReporter, work: Callable[[], Awaitable[None]]) -> None:
+async def supervise(name: str, health: FailureSink, work: Callable[[], Awaitable[None]]) -> None:
     """Run `work` for ever: each error is reported, and the work restarted after growing pauses."""
     pause, last_reason = FIRST_BACKOFF_S, ""
     while True:

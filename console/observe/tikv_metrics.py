@@ -71,6 +71,7 @@ _INTERNAL_REQUESTS = frozenset(
         "kv_gc",
         "unsafe_destroy_range",
         "split_region",
+        "raw_checksum",  # of backups, and of the console's own reads
     }
 )
 # Results of the engine that a client gets as an error. Others only tell it where a region is now, or whose a lock is.

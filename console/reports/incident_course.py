@@ -9,10 +9,12 @@ from statistics import median
 
 from console.cluster import fold
 from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident
+from console.model.client_account import ClientAccount, build_account
 from console.model.cluster import Cluster, Interval
 from console.model.diagnosis import Diagnosis
 from console.model.incident import Finding, Vantage
 from console.model.observation import CONSOLE, DOCKER, LAB, YCSB, Observation
+from console.model.reads import READER
 from console.model.ticket import WHOLE_CLUSTER
 from console.observe.record import FlightRecord
 from console.observe.record_truth import list_injections
@@ -28,7 +30,7 @@ def find_vantage(obs: Observation) -> Vantage | None:
     """Return the vantage point of an observation; None if it has none (the injector, the console)."""
     if obs.src == DOCKER:
         return Vantage.DOCKER
-    if obs.src == YCSB:
+    if obs.src in (YCSB, READER):
         return Vantage.WORKLOAD
     if obs.src in (LAB, CONSOLE):
         return None
@@ -96,6 +98,7 @@ class IncidentReport:
     diagnosis: Diagnosis
     impact: ClientImpact | None
     injector: tuple[tuple[float, str], ...] = ()
+    account: ClientAccount = ClientAccount()  # noqa: RUF009 - it is frozen
 
 
 def build_incident_report(
@@ -126,6 +129,7 @@ def build_incident_report(
         diagnosis=found.diagnosis,
         impact=measure_impact(list_client_intervals(record), incident.began, incident.ended),
         injector=tuple(_list_injector_acts(record, incident.began, incident.ended)),
+        account=build_account(pipeline.cluster, incident.began, incident.ended),
     )
 
 

@@ -57,6 +57,7 @@ class Components:
     experiments: Experiments | None = None
     embedded: bool = False  # the cluster is simulated within this process, and ends with it
     keeps_history: bool = True  # whether it writes tickets; a short command leaves that to the open console
+    is_short: bool = False  # it ends within seconds, and so does not begin to read from the stores
     start_recorder: Callable[[CheckOrder], RunningRecorder] = RecorderProcess
     closers: tuple[Callable[[], Awaitable[None]], ...] = ()
 

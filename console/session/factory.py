@@ -141,6 +141,7 @@ async def open_on_lab(
         db=db,
         embedded=lab.is_embedded,
         keeps_history=keeps_history,
+        is_short=options.is_short,
         closers=(*closers, db.close),
     )
     session = build_session(components)
@@ -202,6 +203,7 @@ async def _open_pd_only(options: Options) -> Session:
         no_actor_reason="only PD is known (--pd), and faults need a platform: Docker, --kube, --local or --tiup",
         recording=recording,
         no_record_reason=unrecorded,
+        is_short=options.is_short,
     )
     return build_session(components)
 

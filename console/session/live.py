@@ -38,6 +38,7 @@ from .diagnoser import Diagnoser, ModelTools
 from .diagnosis_policy import DiagnosisPolicy
 from .game_master import remove_opinion
 from .operations import Operations
+from .own_reads import ReadingSupervisor
 from .sinks import ChangeCounter, IncidentChanges, Sinks
 from .stuck_client import StuckClientCare
 from .ticket_keeper import TicketKeeper
@@ -62,6 +63,7 @@ class Session:
     sinks: Sinks
     ticket_keeper: TicketKeeper
     sources: Sources
+    reading: ReadingSupervisor
     usage: UsageHistory
     inspector: ComponentInspector
     timing: DetectionTiming
@@ -94,6 +96,8 @@ class Session:
             await self.components.keeper.revert_leftovers(self)
             self.tasks.start("keeper", self.components.keeper.run(self))
         self.sources.start()
+        if not self.components.is_short:
+            self.tasks.start("reads", self.reading.run())
         if self.components.owns_injections and self.components.actor is not None:
             self.tasks.start(
                 "begun", self.components.actor.record_action("session", **self.components.build_audit_data())
@@ -231,6 +235,13 @@ class Session:
     def watch_regions(self, is_watching: bool) -> None:
         """Begin or end to watch the regions; PD is asked for them while anybody does."""
         self.sources.watch_regions(is_watching)
+
+    def set_reading(self, is_wanted: bool) -> str:
+        """Start or stop the console's own reads, and return one line of reply."""
+        self.reading.set_wanted(is_wanted)
+        reply = f"the console's own reads are {'on' if is_wanted else 'off'}"
+        self.note(reply)
+        return reply
 
     def is_probed(self, component: str) -> bool:
         """Return whether a store's own port is probed within seconds."""

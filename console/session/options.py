@@ -33,6 +33,11 @@ class Options:
     home: Path = field(default_factory=get_state_dir)
 
     @property
+    def is_short(self) -> bool:
+        """Whether the session serves a command that only looks, or that injects and leaves."""
+        return self.brief or self.detached or not self.record
+
+    @property
     def wanted_address(self) -> str:
         """The given address; else the namespace of the settings, unless an option names another cluster."""
         kube = self.settings.kube

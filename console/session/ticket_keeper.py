@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 
 from console.detect.crashes import list_incident_crashes
 from console.diagnose.pipeline import JudgedIncident
+from console.model.client_account import build_account
 from console.model.cluster import Cluster
 from console.model.cluster_level import judge_level
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
@@ -217,14 +218,18 @@ class TicketKeeper:
             await acquire_lease(db, self.lab, self._lease_name, self.who, 0.0)  # valid while this process runs
         name = await tickets.record_sighting(db, self.who, sighting)
         if incident.ended is not None:
-            from console.reports.incident_course import measure_impact  # it can replay records, which no start needs
-
-            intervals = self._components.pipeline.cluster.workload.intervals
-            impact = measure_impact(intervals, incident.began, incident.ended)
-            said = format_end(incident.ended - incident.began, None if impact is None else impact.lost)
-            await tickets.record_end(db, self.who, name, self._to_wall_time(incident.ended), said)
+            entry = self._describe_end(incident.began, incident.ended)
+            await tickets.record_end(db, self.who, name, self._to_wall_time(incident.ended), entry)
         self._written[incident.id] = self._build_written_state(name, judged)
         self._desk.incidents[name] = incident.id
+
+    def _describe_end(self, began: float, ended: float) -> str:
+        from console.reports.incident_course import measure_impact  # it can replay records, which no start needs
+
+        cluster = self._components.pipeline.cluster
+        impact = None if cluster.workload.by_stores else measure_impact(cluster.workload.intervals, began, ended)
+        reads = build_account(cluster, began, ended).reads
+        return format_end(ended - began, None if impact is None else impact.lost, reads.stall.total_s if reads else 0.0)
 
     async def _end_merged(self) -> None:
         """Close the tickets of incidents that turned out to be part of another one."""

@@ -20,6 +20,7 @@ from .diagnoser import PROMPTS_FOLDER, UNRECORDED_FOLDER, Diagnoser, ModelTools
 from .diagnosis_policy import DiagnosisPolicy
 from .live import Session
 from .operations import Operations
+from .own_reads import ReadingSupervisor
 from .sinks import ChangeCounter, LogSink, RecordSink, Sinks
 from .stuck_client import StuckClientCare
 from .ticket_keeper import TicketKeeper
@@ -103,6 +104,7 @@ def build_session(components: Components) -> Session:
         sinks=sinks,
         ticket_keeper=ticket_keeper,
         sources=sources,
+        reading=ReadingSupervisor(components, sources, feed),
         usage=usage,
         inspector=inspector,
         timing=timing,

@@ -15,6 +15,7 @@ from aiohttp import web
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.network.fabric import NetworkPath, draw_wire_delay, get_steady_delay
 from console.sim.physics.pd.member import CLIENT_PORT, PdMember
+from console.sim.physics.store.raw_data import RawAnswer, RawRequest
 from console.sim.physics.store.service import BYTES_OUT
 from console.sim.physics.store.store import StoreNode
 from console.sim.physics.world import World
@@ -25,7 +26,7 @@ from console.sim.wire.pd.server import PdPort
 from console.sim.wire.reachability import find_port_state
 from console.sim.wire.tikv.server import StatusPort
 
-from .physics.store.numbers import STATUS_PORT
+from .physics.store.numbers import STATUS_PORT, STORE_PORT
 
 POLL_PERIOD_S = 0.05
 ROUND_TRIP_S = 0.0008  # a round trip through the published port, connect and answer (docs/facts/diagnosis.md 3.2)
@@ -127,12 +128,13 @@ _FAKE_REQUEST = cast(web.BaseRequest, _FakeRequest())
 
 
 class VirtualClient:
-    """Sends requests to PD members and stores. `published`: through the engine's proxy, else to their own addresses."""
+    """Sends requests to PD members and stores. `published`: through the engine's proxy, else to their own addresses.
+    `name`: of its own stream of random numbers."""
 
-    def __init__(self, world: World, published: bool = True) -> None:
+    def __init__(self, world: World, published: bool = True, name: str = "asker") -> None:
         self.world, self.published = world, published
         self.clock = WorldClock(world)
-        self.chance = world.kernel.chance("asker")
+        self.chance = world.kernel.chance(name)
         self._members: dict[str, PdPort] = {}
         self._stores: dict[str, StatusPort] = {}
 
@@ -153,6 +155,19 @@ class VirtualClient:
             return port.answer_request(asked)
 
         self._ask_container(node.container, STATUS_PORT, answer, port.draw_cpu_delay, deadline_s, on_end)
+
+    def send_raw(self, node: StoreNode, request: RawRequest, deadline_s: float, on_end: OutcomeHandler) -> None:
+        """Send a request to a store's raw API. Its outcome has the status 200 if it was served."""
+        port = self._stores.setdefault(node.name, StatusPort(self.world, self.clock, node))
+
+        async def answer() -> WireAnswer:
+            answers: list[RawAnswer] = []
+            self.world.raw.serve(node.id, request, answers.append)
+            while not answers:
+                await self.clock.sleep(deadline_s / 2)
+            return WireAnswer(503 if answers[0].error else 200, b"")
+
+        self._ask_container(node.container, STORE_PORT, answer, port.draw_cpu_delay, deadline_s, on_end)
 
     def _ask_container(
         self,

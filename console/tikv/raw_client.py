@@ -29,6 +29,7 @@ from console.model.platform import PlatformError
 
 from .address import join_address
 from .pd_client import PdClient
+from .region_answers import is_learner
 from .tls import NO_TLS, TlsAccess
 
 DEADLINE_S = 2.0
@@ -44,8 +45,8 @@ _RAW_MESSAGES = build_messages({
     "NotLeader": "2 leader Peer",
     "Error": "1 message string, 2 not_leader NotLeader, 4 key_not_in_region Empty, 5 epoch_not_match Empty,"
              "8 store_not_match Empty",
-    "Context": "1 region_id uint64, 2 region_epoch Epoch, 3 peer Peer, 17 stale_read bool",
     "Pair": "1 error Empty, 2 key bytes, 3 value bytes",
+    "Context": "1 region_id uint64, 2 region_epoch Epoch, 3 peer Peer, 12 replica_read bool, 17 stale_read bool",
     "RawGet": "1 context Context, 2 key bytes",
     "RawGetAnswer": f"{_ANSWER_FIELDS}, 3 value bytes, 4 not_found bool",
     "RawPut": "1 context Context, 2 key bytes, 3 value bytes, 6 for_cas bool",
@@ -57,6 +58,9 @@ _RAW_MESSAGES = build_messages({
     "RawScanAnswer": "1 region_error Error, 2 kvs Pair[]",
     "RawBatchDelete": "1 context Context, 2 keys bytes[], 4 for_cas bool",
     "RawBatchDeleteAnswer": _ANSWER_FIELDS,
+    "KeyRange": "1 start_key bytes, 2 end_key bytes",
+    "RawChecksum": "1 context Context, 3 ranges KeyRange[]",
+    "RawChecksumAnswer": _ANSWER_FIELDS,
 })  # fmt: skip
 
 
@@ -127,6 +131,10 @@ class RawClient:
         """Return the stores that are known to hold a key."""
         return next((list(r.peers) for r in self._regions if r.holds(key)), [])
 
+    def set_routes(self, regions: list[RegionRoute]) -> None:
+        """Replace all known routes by these, which PD has just told."""
+        self._regions = regions
+
     def find_former_leader(self, key: bytes) -> int | None:
         """Return a store that has led the region of a key, and has not yet denied that it still does."""
         return next((r.former for r in self._regions if r.holds(key)), None)
@@ -137,6 +145,21 @@ class RawClient:
         if answer is None:
             return result
         return RawResult(Ending.DONE, result.store, (None if answer.not_found else answer.value,))
+
+    async def touch(self, key: bytes, store: int, *, is_follower_read: bool) -> RawResult:
+        """Let a store read a key, without fetching its value. A follower read is answered after asking the leader.
+
+        The request is for the key's checksum. It takes the way of every read, and the stores count it under a type
+        that no workload uses, so it is never taken for load.
+        """
+        region = await self.find_region(key)
+        if region is not None and store not in region.peers:
+            return RawResult(Ending.NOT_DONE, error=f"store {store} no longer holds the region")
+        fields = {"ranges": [{"start_key": key, "end_key": key + b"\0"}]}
+        result, answer = await self._call("RawChecksum", key, fields, region, store, is_follower_read=is_follower_read)
+        if region is not None and answer is not None and not is_follower_read:
+            region.note_leader(store)
+        return result
 
     async def put(self, key: bytes, value: bytes) -> RawResult:
         """Write a key. A swap is atomic only if every write of its key sets `for_cas`."""
@@ -212,6 +235,7 @@ class RawClient:
         region: RegionRoute | None = None,
         store: int | None = None,
         is_stale: bool = False,
+        is_follower_read: bool = False,
     ) -> tuple[RawResult, Any]:
         """Send one request, once. Returns its outcome, and the answer if it was served."""
         region = region or await self.find_region(key)
@@ -220,7 +244,8 @@ class RawClient:
         is_to_leader = store is None or store not in region.peers
         store = region.leader if store is None or is_to_leader else store
         peer = {"id": region.peers[store], "store_id": store}
-        context = {"region_id": region.id, "region_epoch": region.epoch, "peer": peer, "stale_read": is_stale}
+        context = {"region_id": region.id, "region_epoch": region.epoch, "peer": peer}
+        context |= {"stale_read": is_stale, "replica_read": is_follower_read}
         try:
             name, channel = await self.connect(store)
         except PlatformError as error:
@@ -231,8 +256,9 @@ class RawClient:
             async with asyncio.timeout(DEADLINE_S):
                 answer = await self._exchange(channel, method, _RAW_MESSAGES[method](context=context, **fields))
         except (OSError, GRPCError, ProtocolError, StreamTerminatedError, H2Error, DecodeError) as error:
-            if self._channels.get(store, ("", None))[1] is channel:  # the store may come back at another port
-                self._channels.pop(store)[1].close()
+            waits_for_leader = is_follower_read and isinstance(error, TimeoutError)  # its connection may be sound
+            if not waits_for_leader and self._channels.get(store, ("", None))[1] is channel:
+                self._channels.pop(store)[1].close()  # the store may come back at another port
             _try_next_peer(region, store)
             return RawResult(Ending.UNKNOWN, name, error=f"{name}: {_describe_error(error)}"), None
         if answer.HasField("region_error"):
@@ -278,7 +304,7 @@ async def ask_region(pd: PdClient, key: bytes) -> RegionRoute | None:
         answer = await pd.ask_any("GET", f"/region/key/{quote(key, safe='')}")
     except PlatformError:
         return None
-    region = _parse_region(answer.body) if answer.ok else None
+    region = parse_region(answer.body) if answer.ok else None
     return region if region is not None and region.holds(key) else None
 
 
@@ -302,9 +328,11 @@ def _describe_error(error: Exception) -> str:
     return "no answer in time" if isinstance(error, TimeoutError) else (str(error) or type(error).__name__)[:200]
 
 
-def _parse_region(body: Any) -> RegionRoute | None:
+def parse_region(body: Any) -> RegionRoute | None:
+    """Return the route in PD's description of a region; None if it has none. Learners, as of TiFlash, are left out."""
     row = read_mapping(body)
-    listed = ((p.get("store_id"), p.get("id")) for p in map(read_mapping, read_list(row.get("peers"))))
+    voters = (peer for peer in map(read_mapping, read_list(row.get("peers"))) if not is_learner(peer))
+    listed = ((peer.get("store_id"), peer.get("id")) for peer in voters)
     peers: dict[Any, Any] = {store: peer for store, peer in listed if _is_id(store) and _is_id(peer)}
     epoch = {name: read_mapping(row.get("epoch")).get(name, 0) for name in ("conf_ver", "version")}
     leader = parse_whole(read_mapping(row.get("leader")).get("store_id")) or 0

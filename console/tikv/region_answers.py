@@ -34,8 +34,8 @@ def reduce_region(body: Any) -> dict[str, Any]:
         "start": str(region.get("start_key") or "")[: caps.MAX_KEY_DIGITS],
         "end": str(region.get("end_key") or "")[: caps.MAX_KEY_DIGITS],
         "leader": parse_whole(read_mapping(region.get("leader")).get("store_id")),
-        "voters": _list_stores([p for p in peers if not _is_learner(p)]),
-        "learners": _list_stores([p for p in peers if _is_learner(p)]),
+        "voters": _list_stores([p for p in peers if not is_learner(p)]),
+        "learners": _list_stores([p for p in peers if is_learner(p)]),
         "pending": _list_stores(_list_objects(region.get("pending_peers"), caps.MAX_PEERS)),
         "down": _list_stores(down),
         "size_mb": parse_whole(region.get("approximate_size")),
@@ -47,7 +47,8 @@ def _list_objects(value: Any, limit: int) -> list[Mapping[str, Any]]:
     return [x for x in value[:limit] if isinstance(x, Mapping)] if isinstance(value, list) else []
 
 
-def _is_learner(peer: Mapping[str, Any]) -> bool:
+def is_learner(peer: Mapping[str, Any]) -> bool:
+    """Return whether a peer in PD's description of a region has no vote."""
     return bool(peer.get("is_learner")) or peer.get("role_name") == "Learner"
 
 

@@ -60,6 +60,13 @@ def _add_note(app: Workplace, command: Command) -> None:
         app.show_notice("note added to the timeline", "good")
 
 
+def _set_reading(app: Workplace, command: Command) -> None:
+    if not command.text:
+        app.show_notice("missing word; use: reads on, or reads off", "warn")
+    elif app.session is not None:
+        app.show_notice(app.session.set_reading(command.text == "on"), "info")
+
+
 def _cancel_diagnosis(app: Workplace, _: Command) -> None:
     if not app.operator.cancel_diagnosis():
         app.show_notice("no diagnosis is being written", "info")
@@ -105,6 +112,7 @@ _COMMAND_HANDLERS: dict[str, CommandHandler] = {
     "check": lambda app, command: app.operator.control_check(command.text),
     "theme": _select_theme,
     "note": _add_note,
+    "reads": _set_reading,
     "details": lambda app, command: app.show_details(command.target),
     "logs": lambda app, command: app.show_details(command.target, only_log=True),
     "regions": lambda app, _: app.show_screen("regions"),

@@ -20,7 +20,7 @@ from console.ui.overlays.inject import list_targets
 from .keys import Key, list_command_keys
 
 MAX_SUGGESTIONS = 8
-WORDS_BY_VERB = {"theme": THEME_NAMES, "check": ("start", "raw", "stale", "fresh", "stop")}
+WORDS_BY_VERB = {"theme": THEME_NAMES, "reads": ("on", "off"), "check": ("start", "raw", "stale", "fresh", "stop")}
 
 
 @dataclass(frozen=True, slots=True)

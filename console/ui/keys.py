@@ -129,6 +129,7 @@ KEY_TABLE: tuple[Key, ...] = (
     Key("stores", "", "stores", "the stores on the whole screen", _W.SCREEN, verb="stores"),
     Key("logs", "", "logs", "follow the log of a component", _W.SCREEN, verb="logs", usage="COMPONENT"),
     Key("note", "", "note", "add a note to the timeline", _W.SCREEN, verb="note", usage="TEXT"),
+    Key("reads", "", "reads", "start or stop the console's own reads", _W.SCREEN, verb="reads", usage="on|off"),
     Key("screenshot", "s", "screenshot", "save the screen as SVG", _W.SCREEN, verb="screenshot"),
     Key("theme", "T", "theme", "next colour theme", _W.SCREEN, verb="theme", usage="NAME"),
     Key("suspend", "ctrl+z", "suspend", "suspend the console; fg resumes it", _W.SCREEN),

@@ -61,7 +61,7 @@ def find_load_state(view: View) -> LoadState:
         return LoadState.SQL if work.by_sql else LoadState.SERVED if last.count else LoadState.IDLE
     if work.finished:
         return LoadState.DONE
-    if view.load_on is False:
+    if view.load_on is False and not work.by_check:
         return LoadState.OFF
     if work.not_understood >= MAX_UNREAD_LINES:
         return LoadState.UNREAD

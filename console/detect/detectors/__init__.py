@@ -6,6 +6,7 @@ from .clients import ClientLatencyDetector, ClientLogDetector, ThroughputDetecto
 from .containers import ContainerDetector, CrashDetector, LimitDetector
 from .load import CarrierDetector, ForeignLoadDetector
 from .metrics import MetricsDetector
+from .own_reads import LinkCutDetector, OwnReadsDetector
 from .path import EgressDetector, PathDetector
 from .pd_config import PdConfigDetector, SlowHoldDetector
 from .pd_members import PdLeaderDetector, PdMemberDetector
@@ -21,7 +22,14 @@ DETECTORS: tuple[type[Detector], ...] = (
     *(MetricsDetector, StoreLinksDetector, SlowScoreDetector),
     *(PdConfigDetector, PdMemberDetector, PdLeaderDetector, PdStoreDetector, PdPeersDetector),
     *(ThroughputDetector, ClientLatencyDetector, ClientLogDetector, CarrierDetector, ForeignLoadDetector),
-    *(SlowHoldDetector, ViolationDetector),
+    *(OwnReadsDetector, LinkCutDetector, SlowHoldDetector, ViolationDetector),
 )
 # These do not look at every store, so they run at every tick in a cluster of any size.
-PROMPT_DETECTORS = (PdMemberDetector, PdLeaderDetector, ThroughputDetector, ClientLatencyDetector, ClientLogDetector)
+PROMPT_DETECTORS = (
+    PdMemberDetector,
+    PdLeaderDetector,
+    ThroughputDetector,
+    ClientLatencyDetector,
+    ClientLogDetector,
+    OwnReadsDetector,
+)

@@ -9,6 +9,7 @@ from statistics import median
 from console.detect.baseline import Baseline, Tuning
 from console.detect.ledger import Detector, Ledger
 from console.detect.symptoms import Witness
+from console.model.client_account import MAX_STALLED_SHARE
 from console.model.cluster import Cluster, Interval, Workload
 from console.model.component import SERVER_ROLES, Role
 from console.model.consistency import CHECKED_COMPONENT
@@ -17,7 +18,7 @@ from console.model.vocabulary import SYMPTOM_BY_COMPLAINT, Complaint, FaultWord,
 from console.tikv.names import find_role
 
 THROUGHPUT_TUNING = Tuning(ratio=0.55, run=5, warm_up=8, window=120, adapts=True)
-MAX_STALLED_SHARE, MIN_RESUMED_SHARE = 0.02, 0.3  # of the usual throughput
+MIN_RESUMED_SHARE = 0.3  # of the usual throughput
 MIN_OWN_AVERAGE = 0.9  # a client with a target works faster after an outage, and then at its average again
 # The fastest of a run counts, because a short stall of the host spares one interval.
 LATENCY_TUNING = Tuning(ratio=2.5, least=2.0, run=6, warm_up=20, window=120, adapts=True)
@@ -36,7 +37,8 @@ class _IntervalDetector(Detector):
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Judge the intervals that are new."""
         load = cluster.workload
-        if load.counters.restarts != self._run or load.finished or is_load_off(cluster):
+        is_off = is_load_off(cluster) and not load.by_check
+        if load.counters.restarts != self._run or load.finished or is_off:
             self._run, self._series = load.counters.restarts, Baseline(self.tuning)
             ledger.clear_all(self.raises)
         for interval in find_newer_intervals(load, self._judged_at):
@@ -58,12 +60,14 @@ class ThroughputDetector(_IntervalDetector):
     def _judge_interval(self, now: Interval, load: Workload, ledger: Ledger) -> None:
         series, alone = self._series, not load.by_stores
         # The client's own total tells what it did before the session.
-        average = (load.counters.count or 0) / max(1.0, load.counters.takes_s) if alone else 0.0
+        average = (load.counters.count or 0) / max(1.0, load.counters.takes_s) if load.witness == "client" else 0.0
         usual = series.usual or average
         low = list(takewhile(lambda i: i.ops < MIN_RESUMED_SHARE * usual, reversed(load.intervals)))
         stalled = sum(i.ops <= MAX_STALLED_SHARE * usual for i in low)
         if stalled:
-            ledger.report(Symptom.STALLED, None, _estimate_onset(low[-1], usual), alone=alone and stalled > 1)
+            who = "the clients" if alone else "the servers"
+            onset = _estimate_onset(low[-1], usual)
+            ledger.report(Symptom.STALLED, None, onset, other=who, alone=alone and stalled > 1)
         elif not low:
             ledger.clear(Symptom.STALLED, None, now.t - now.seconds / 2)
         series.add_value(now.t - now.seconds / 2, now.ops, learn=not stalled)
@@ -124,7 +128,11 @@ class ClientLogDetector(Detector):
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Judge the age of the last line, and each complaint."""
         load = cluster.workload
-        if load.last_summary is not None and len(load.intervals) >= THROUGHPUT_TUNING.warm_up:
+        if (
+            load.last_summary is not None
+            and load.witness == "client"
+            and len(load.intervals) >= THROUGHPUT_TUNING.warm_up
+        ):
             _judge_silence(load.last_summary, cluster, ledger)
         self._first_line = load.last_line if self._first_line is None else self._first_line
         present = {key: c for key, c in load.complaints.items() if cluster.t - c.at <= COMPLAINT_LASTS_S}

@@ -135,7 +135,7 @@ def _read_requests(cluster: Cluster, after: float) -> _Round | None:
             if store.metrics.at <= after or "grpc_n" not in store.metrics.rates:
                 return None
             scrapes[name] = store.metrics
-    if not scrapes or cluster.workload.by_stores:
+    if not scrapes or cluster.workload.witness != "client":
         return None
     began, ended = min(m.at - m.seconds for m in scrapes.values()), max(m.at for m in scrapes.values())
     intervals = find_newer_intervals(cluster.workload, began - MOMENT_S)  # a scrape counts requests a little late

@@ -13,7 +13,9 @@ from dataclasses import dataclass, field
 from secrets import token_hex
 from statistics import median
 
+from console.diagnose.client_words import describe_account
 from console.diagnose.commands import KnownComponent, find_component
+from console.model.client_account import build_account, find_telling_round
 from console.model.cluster import Cluster, Probe
 from console.model.component import natural_sort_key
 from console.model.component_health import list_plain_servers
@@ -197,7 +199,10 @@ def _add_load(lines: _Lines, cluster: Cluster, zero: float, usual: Mapping[str, 
     before = [i.ops for i in cluster.workload.intervals if i.t < zero][-USUAL_SAMPLES:]
     usual_ops = usual.get("throughput", median(before) if before else None)
     since = " ".join(f"{i.ops:.0f}" for i in cluster.workload.intervals[-10:] if i.t >= zero) or "none yet"
-    lines.add_evidence(f"throughput in ops/s{_format_usual(usual_ops)}, last intervals: {since}")
+    by_servers = " by the servers' counters, which cannot show a stall," if cluster.workload.by_stores else ""
+    lines.add_evidence(f"throughput in ops/s{by_servers}{_format_usual(usual_ops)}, last intervals: {since}")
+    if find_telling_round(cluster) is not None or cluster.workload.by_stores:
+        lines.add_evidence(describe_account(build_account(cluster, zero, None), is_open=True))
     for name in sorted(cluster.containers, key=natural_sort_key):
         stats = cluster.containers[name].stats
         if stats and stats.cpu_pct is not None and cluster.containers[name].state == "running":

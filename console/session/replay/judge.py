@@ -11,7 +11,7 @@ from console.diagnose.pipeline import JudgedIncident
 from console.model.cluster import Workload
 from console.model.incident import Vantage
 from console.model.observation import LAB, Observation
-from console.model.vocabulary import is_correct_diagnosis, is_usually_invisible
+from console.model.vocabulary import FaultWord, is_correct_diagnosis, is_usually_invisible
 from console.observe.record import FlightRecord
 from console.observe.record_truth import list_injections
 from console.reports.incident_course import judge_record
@@ -74,6 +74,7 @@ def _build_incident(judged: JudgedIncident) -> dict[str, Any]:
             }
             for h in d.hypotheses
         ],
+        "stalled_s": d.stalled_s,
         "narrative": d.narrative,
         "action": d.action,
     }
@@ -110,7 +111,10 @@ def _score_incidents(injected: dict[str, Any] | None, incidents: list[dict[str, 
         return {"detected": False, "right": is_usually_invisible(str(injected["fault"])), "false_incidents": 0}
     best = min(incidents, key=lambda i: abs(i["began_s"] - injected["began_s"]))
     first = min(best["detected_s"].values(), default=None)
-    kind, place = is_correct_diagnosis(best["fault"], str(injected["fault"])), best["component"] == injected["target"]
+    kind = is_correct_diagnosis(best["fault"], str(injected["fault"]))
+    place = best["component"] == injected["target"]
+    if injected["fault"] == FaultWord.CUT_BETWEEN:  # its target is one end, and the diagnosis names both
+        place = injected["target"] in best["component"].split(",")
     return {
         "detected": True,
         "fault": kind,

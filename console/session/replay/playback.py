@@ -49,6 +49,11 @@ class ShownSession:
     def watch_regions(self, is_watching: bool) -> None:
         """Do nothing: the regions are those that were recorded."""
 
+    def set_reading(self, is_wanted: bool) -> str:
+        """Refuse: the reads are those that were recorded."""
+        del is_wanted
+        return "this is a record: it has the reads of its session"
+
     @cached_property
     def desks(self) -> Desks:
         """Desks without stored data: only the console's own texts can be searched."""

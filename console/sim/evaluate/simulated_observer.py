@@ -31,6 +31,7 @@ from console.tikv.address import PD_PING
 from console.tikv.pd_client import DEADLINE_S, decode_answer
 
 from .engine_view import EngineView, ObserverStalls
+from .simulated_reader import SimReader
 
 MIN_PAUSE_S = 0.01  # between an answer and the next question
 
@@ -171,6 +172,7 @@ class SimObserver:
         if session:
             self._call_later(PERIODS[RepeatedQuestion.TICK].full, self._emit_tick)
             self._repeat(HEALTH_REPEAT_S, self._emit_source_health)
+            SimReader(self.world, self.emit).start()
 
     def _watch_member(self, member: PdMember) -> None:
         if self.style == "recorder":

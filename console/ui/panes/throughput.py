@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections import Counter, deque
+from collections.abc import Sequence
 
 from console.model.changed_copy import replace
+from console.model.client_account import find_telling_round
 from console.model.cluster import Cluster, Interval
 from console.model.experiment import ERROR_CLASSES
 from console.model.measures import measure_stores_p99_ms
+from console.model.reads import ReadRound
 from console.ui.formatting import (
     LATENCY_NOISE,
     OPS_NOISE,
@@ -29,6 +32,7 @@ from console.ui.styled_text import EMPTY_LINE, Line, join_parts, line, pad
 from console.ui.widgets.chart import PLOT_REACH_S, draw_large_digits, draw_plot, draw_throughput_line, read_mean_ms
 from console.ui.widgets.listing import Row
 
+from . import own_reads
 from .base import Pane
 
 PRESENT_ERRORS_S = 10.0  # for so long after its last line, a burst of the client's errors is shown
@@ -75,28 +79,56 @@ class Throughput(Pane):
 
     def build_rows(self, columns: int) -> list[Row]:
         height = self.body_height
-        last = self._read_last_interval()
-        if last is None:
+        cluster = self.view.cluster
+        has_room = height >= 9 and columns >= 44
+        intervals: Sequence[Interval] = cluster.workload.intervals
+        if (latest := find_telling_round(cluster)) is not None:
+            rows = self._build_read_figures(latest, columns, has_room=has_room)
+            intervals = own_reads.list_plotted_intervals(cluster)
+        elif (last := self._read_last_interval()) is not None:
+            rows = self._build_large_figures(last, columns) if has_room else [self._build_small_figures(last, columns)]
+        else:
             return [Row(r) for r in self._build_no_data(columns)]
-        rows = (
-            self._build_large_figures(last, columns)
-            if height >= 9 and columns >= 44
-            else [self._build_small_figures(last, columns)]
-        )
-        work, now = self.view.cluster.workload, self.view.now
+        now = self.view.now
         left = height - len(rows)
         latency_rows = left // 3 if left >= MIN_TWO_PLOT_ROWS else 0
         full_width = latency_rows and self.size.width == self.app.size.width  # a zoomed pane shows all stored intervals
         reach = max(PLOT_REACH_S, now) if full_width else PLOT_REACH_S
-        rows += draw_plot(work.intervals, self.view.marks, now, columns, left - latency_rows, reach_s=reach)
+        rows += draw_plot(intervals, self.view.marks, now, columns, left - latency_rows, reach_s=reach)
         if latency_rows:
             points = self._p99.list_until(self.view.cluster)
             legend = (("  ━", "info"), (" 99th percentile at the stores", "dim")) if points else ()
             rows.append(line(("milliseconds: ", "dim"), ("▆", "area"), (" mean", "dim"), *legend))
-            rows += draw_plot(
-                work.intervals, (), now, columns, latency_rows - 1, read_mean_ms, points=points, reach_s=reach
-            )
+            rows += draw_plot(intervals, (), now, columns, latency_rows - 1, read_mean_ms, points=points, reach_s=reach)
         return [Row(r) for r in rows]
+
+    def _build_read_figures(self, latest: ReadRound, columns: int, *, has_room: bool) -> list[Line]:
+        """Return the share of regions that serve the console's own reads, in large digits if there is room."""
+        percent = f"{latest.serving_percent:.0f}"
+        share, wait, counters, whose = self._build_read_parts(latest)
+        if not has_room:
+            return [join_parts([line((f"{percent} ", "strong"), *share), wait, whose, counters], columns)]
+        room = columns - FIGURES_WIDTH - 2
+        digits = draw_large_digits(percent, "area-zero" if latest.is_stall else "strong")
+        beside = (join_parts([share, wait], room), whose, join_parts([counters or self._build_load_hint()], room))
+        return [(*pad(row, FIGURES_WIDTH + 2), *text) for row, text in zip(digits, beside, strict=True)]
+
+    def _build_read_parts(self, latest: ReadRound) -> tuple[Line, Line, Line, Line]:
+        """Return the words of the share, the wait, the servers' counters, and whose reads these are."""
+        cluster = self.view.cluster
+        ms = latest.slowest_ms
+        steady_ms = None if ms is None else self._steady(("read",), ms, latest.t, LATENCY_NOISE)
+        return (
+            own_reads.build_share_words(latest),
+            own_reads.build_wait_words(cluster, steady_ms),
+            own_reads.build_counter_words(cluster),
+            line((own_reads.WHOSE_READS, "dim")),
+        )
+
+    def _build_load_hint(self) -> Line:
+        """Return the state of the load, with the key that starts it."""
+        hint = line((" · ", "dim"), ("y", "key"), (" starts it", "dim")) if self.view.load_on is False else EMPTY_LINE
+        return line((find_load_state(self.view).value, "dim"), *hint)
 
     def _read_last_interval(self) -> Interval | None:
         """Return the last interval with the steady figures that are on screen."""
@@ -148,6 +180,8 @@ class Throughput(Pane):
         if state is not LoadState.FLOWS:
             hint = line(("y", "key"), (" starts it", "dim")) if self.view.load_on is False else EMPTY_LINE
             return join_parts([line((state.value, "dim")), hint], room)
+        if self.view.cluster.workload.by_check:
+            return line(("ops/s ", "strong"), ("of the check's clients", "dim"))
         return line(
             ("ops/s ", "strong"),
             ("in the last second" if last.seconds < 1.5 else f"over the last {last.seconds:.0f} s", "dim"),
@@ -170,7 +204,9 @@ class Throughput(Pane):
         """Return four parts: mean latency of the interval, the stores' present 99th percentile if they serve it, the
         99th percentile of go-ycsb since its start, and errors."""
         p99 = "—" if last.p99_us is None else format_milliseconds(last.p99_us / 1000)
-        own_p99 = EMPTY_LINE if self.view.cluster.workload.by_stores else line(("p99 since start ", "dim"), p99)
+        own_p99 = (
+            line(("p99 since start ", "dim"), p99) if self.view.cluster.workload.witness == "client" else EMPTY_LINE
+        )
         stores = measure_stores_p99_ms(self.view.cluster)
         if stores is not None:
             stores = self._steady(("p99",), stores, self.view.cluster.t, LATENCY_NOISE)
@@ -190,8 +226,11 @@ class Throughput(Pane):
         )
 
     def build_footer(self) -> Line:
-        """Return the client's present connection errors by class."""
-        cluster, counts = self.view.cluster, Counter[str]()
+        """Return the client's present connection errors by class, or why nothing measures what clients feel."""
+        cluster = self.view.cluster
+        if cluster.workload.by_stores and cluster.reads.pause_reason:
+            return line((f"no own reads: {cluster.reads.pause_reason}", "dim"))
+        counts = Counter[str]()
         for burst in cluster.workload.complaints.values():
             if cluster.t - burst.at <= PRESENT_ERRORS_S:
                 counts[ERROR_CLASSES[burst.kind]] += burst.count
@@ -199,6 +238,12 @@ class Throughput(Pane):
         return line(("client: ", "dim"), *join_parts(parts, self.body_width - 10)) if counts else EMPTY_LINE
 
     def build_summary(self) -> list[Line]:
+        if (latest := find_telling_round(self.view.cluster)) is not None:
+            intervals = own_reads.list_plotted_intervals(self.view.cluster)
+            share, wait, counters, whose = self._build_read_parts(latest)
+            spark = draw_throughput_line(intervals, self.view.now, SPARKLINE_WIDTH)
+            headline = line(*spark, (f" {latest.serving_percent:.0f} ", "strong"), *share)
+            return [part for part in (headline, wait, whose, counters) if part]
         last = self._read_last_interval()
         if last is None:
             return [line((find_load_state(self.view).value, "dim"))]

@@ -45,6 +45,8 @@ class RawRequest:
     changes: Mapping[bytes, bytes | None] | None = None
     expected: tuple[bytes | None, ...] = ()
     is_stale: bool = False
+    is_follower_read: bool = False
+    is_load: bool = True  # False for a checksum, which the stores count apart from the requests of clients
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,16 +71,20 @@ class RawData:
         raft.on_leader.append(self._handle_new_leader)
 
     def serve(self, store: int, request: RawRequest, reply: Callable[[RawAnswer], None]) -> None:
-        """Serve a request that has reached a store. `reply` is called once, now or later; a write that was proposed
-        takes its course whether or not anybody still waits."""
+        """Serve a request that has reached a store. `reply` is called at most once, now or later; a write that was
+        proposed takes its course whether or not anybody still waits."""
         counters = self.raft.stores[store].counters
-        (counters.get if request.changes is None else counters.put).add(1, SERVICE_S)
+        if request.is_load:
+            (counters.get if request.changes is None else counters.put).add(1, SERVICE_S)
         if (error := self._check_route(store, request)) is not None:
             return reply(RawAnswer(error))
         region = self.raft.regions[request.region]
         region.awake_until = self.kernel.now + AWAKE_S
         if request.changes is None and (request.is_stale or self._reads_as_deposed(region, store)):
             return reply(self._read_own_data(region, store, request))
+        if region.leader != store and request.is_follower_read:
+            has_leader = region.healthy and self.raft.is_linked(store, region.leader)
+            return reply(self._apply(region, request)) if has_leader else None  # else it waits for its leader in vain
         if region.leader != store:
             is_known = bool(region.leader) and self.raft.is_linked(store, region.leader)
             leader = (region.leader, region.peers[region.leader]) if is_known else None

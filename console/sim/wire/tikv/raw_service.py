@@ -30,8 +30,8 @@ MESSAGES = build_messages({
     "NotLeader": "1 region_id uint64, 2 leader Peer",
     "Error": "1 message string, 2 not_leader NotLeader, 3 region_not_found Empty, 4 key_not_in_region Empty,"
              "5 epoch_not_match Empty, 7 stale_command Empty, 8 store_not_match Empty, 15 disk_full Empty",
-    "Context": "1 region_id uint64, 2 region_epoch Epoch, 3 peer Peer, 17 stale_read bool",
     "Pair": "1 error Empty, 2 key bytes, 3 value bytes",
+    "Context": "1 region_id uint64, 2 region_epoch Epoch, 3 peer Peer, 12 replica_read bool, 17 stale_read bool",
     "RawGet": "1 context Context, 2 key bytes",
     "RawGetResponse": f"{_ERRORS}, 3 value bytes, 4 not_found bool",
     "RawPut": "1 context Context, 2 key bytes, 3 value bytes",
@@ -43,6 +43,9 @@ MESSAGES = build_messages({
     "RawScanResponse": "1 region_error Error, 2 kvs Pair[]",
     "RawBatchDelete": "1 context Context, 2 keys bytes[]",
     "RawBatchDeleteResponse": _ERRORS,
+    "KeyRange": "1 start_key bytes, 2 end_key bytes",
+    "RawChecksum": "1 context Context, 3 ranges KeyRange[]",
+    "RawChecksumResponse": f"{_ERRORS}, 4 total_kvs uint64",
 })  # fmt: skip
 
 
@@ -60,6 +63,12 @@ def _format_scan(asked: Any, found: dict[bytes, bytes]) -> dict[str, Any]:
     return {"kvs": [{"key": key, "value": b"" if asked.key_only else value} for key, value in pairs]}
 
 
+def _parse_checksum(asked: Any) -> dict[str, Any]:
+    """Return the fields of a request for a checksum. Only its first range is read."""
+    first = asked.ranges[0] if asked.ranges else MESSAGES["KeyRange"]()
+    return {"start": first.start_key, "end": first.end_key, "is_load": False}
+
+
 # For each call: the fields of its `RawRequest`, and those of its answer.
 _CALLS: dict[str, tuple[Callable[[Any], dict[str, Any]], Callable[[Any, dict[bytes, bytes]], dict[str, Any]]]] = {
     "RawGet": (
@@ -72,6 +81,7 @@ _CALLS: dict[str, tuple[Callable[[Any], dict[str, Any]], Callable[[Any, dict[byt
         _format_swap,
     ),
     "RawScan": (lambda asked: {"start": asked.start_key, "end": asked.end_key}, _format_scan),
+    "RawChecksum": (_parse_checksum, lambda _asked, found: {"total_kvs": len(found)}),
     "RawBatchDelete": (
         lambda asked: {"start": min(asked.keys, default=b""), "changes": dict.fromkeys(asked.keys)},
         lambda _asked, _found: {},
@@ -83,7 +93,8 @@ def parse_request(call: str, asked: Any) -> RawRequest:
     """Return the request in the message of a call."""
     context = asked.context
     route = context.region_id, context.region_epoch.version, context.peer.store_id
-    return RawRequest(*route, is_stale=context.stale_read, **_CALLS[call][0](asked))
+    fields = _CALLS[call][0](asked)
+    return RawRequest(*route, is_stale=context.stale_read, is_follower_read=context.replica_read, **fields)
 
 
 def format_response(call: str, asked: Any, answer: RawAnswer) -> Any:

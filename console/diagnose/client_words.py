@@ -1,0 +1,122 @@
+"""The sentences on what clients felt. Each names whose requests were measured, and says nothing beyond them."""
+
+from __future__ import annotations
+
+from console.detect.symptoms import format_figure
+from console.model.client_account import RECENT_INTERVALS, ClientAccount, LoadAccount, ReadAccount, Stall, Waits
+from console.model.text import pluralize
+
+MIN_NORMAL_SHARE = 0.75  # of the usual throughput; below it clients feel something
+MIN_SLOWDOWN = 2.0  # times the usual latency; above it clients feel something
+NOT_MEASURED = "What clients felt was not measured."
+OTHERS_NOT_MEASURED = "Other clients were not measured."
+_OWN_READS = "The console's own reads"
+
+
+def describe_account(account: ClientAccount, *, is_open: bool) -> str:
+    """Return what clients feel now, or felt while an incident lasted."""
+    load, reads = account.load, account.reads
+    has_reads_stall = reads is not None and reads.stall.has_happened
+    if load is not None and load.is_by_client:
+        sentences = [_describe_client(load, is_open=is_open)]
+        if reads is not None and has_reads_stall and not load.stall.has_happened:  # its keys lie in other regions
+            sentences.append(_describe_read_stall(reads, is_open=is_open))
+    elif reads is not None and has_reads_stall:
+        sentences = [_describe_read_stall(reads, is_open=is_open)]
+    elif reads is not None and reads.is_whole:
+        sentences = [_describe_served_reads(reads.waits, is_open=is_open), _describe_counters(load, is_open=is_open)]
+        sentences.append(OTHERS_NOT_MEASURED)
+    else:
+        sentences = [_describe_counters(load, is_open=is_open), NOT_MEASURED]
+    return " ".join(filter(None, sentences))
+
+
+def format_duration(seconds: float) -> str:
+    """Return a duration as one reads it aloud: whole seconds, from two minutes on whole minutes or hours."""
+    if seconds < 120:
+        return f"{max(1, round(seconds))} s"
+    return f"{seconds / 60:.0f} min" if seconds < 7200 else f"{seconds / 3600:.0f} h"
+
+
+def _describe_read_stall(reads: ReadAccount, *, is_open: bool) -> str:
+    where = f"in {reads.most_stalled} of {pluralize(reads.regions, 'region')}"
+    if is_open and reads.stall.present_s:
+        return f"{_OWN_READS} have been stalled for {format_duration(reads.stall.present_s)}, {where}."
+    again = ", and are served again" if is_open else ""
+    return f"{_OWN_READS} stalled for {_format_stall(reads.stall)}, {where}{again}."
+
+
+def _describe_served_reads(waits: Waits, *, is_open: bool) -> str:
+    usual = f"(normally {format_figure(waits.usual_ms)} ms)"
+    if is_open and _is_slow(waits.latest_ms, waits):
+        return f"{_OWN_READS} take {format_figure(waits.latest_ms)} ms {usual}."
+    if _is_slow(waits.worst_ms, waits):
+        return f"{_OWN_READS} took up to {format_figure(waits.worst_ms)} ms {usual}."
+    return f"{_OWN_READS} are served." if is_open else f"{_OWN_READS} did not stall."
+
+
+def _describe_counters(load: LoadAccount | None, *, is_open: bool) -> str:
+    """Return a fall of the servers' counters, as the servers' figure; empty if they did not fall."""
+    if load is None or not load.usual:
+        return ""
+    rate = load.latest if is_open else load.lowest
+    if rate >= MIN_NORMAL_SHARE * load.usual:
+        return ""
+    counter, unit = ("TiDB's", "statements/s") if load.witness == "tidb" else ("The stores'", "requests/s")
+    verb = "have fallen" if is_open else "fell"
+    return f"{counter} counters {verb} from {_format_rate(load.usual)} to {_format_rate(rate)} {unit}."
+
+
+def _describe_client(load: LoadAccount, *, is_open: bool) -> str:
+    """Return what a client has counted itself; empty while that is too little to say anything."""
+    who = "The check's clients" if load.witness == "check" else "Clients"
+    latest = _format_rate(load.latest)
+    if is_open and load.stall.present_s:
+        if not load.usual:
+            return f"{who} get nothing done."
+        return f"{who} have been stalled for {format_duration(load.stall.present_s)}."
+    if not load.usual:
+        return f"{who} get {latest} ops/s." if is_open else ""
+    if load.stall.has_happened or load.lowest < MIN_NORMAL_SHARE * load.usual:
+        return f"{who} {_describe_loss(load, load.usual, is_open=is_open)}."
+    waits = load.waits
+    if is_open and _is_slow(waits.latest_ms, waits):
+        delay = f"{format_figure(waits.latest_ms)} ms (normally {format_figure(waits.usual_ms)} ms)"
+        return f"{who} get {latest} ops/s, but an operation takes {delay}."
+    if _is_slow(waits.worst_ms, waits):
+        return f"{who} kept their throughput, but an operation took up to {format_figure(waits.worst_ms)} ms."
+    if load.intervals < RECENT_INTERVALS:
+        return ""
+    return f"{who} feel nothing and get {latest} ops/s." if is_open else f"{who} felt nothing."
+
+
+def _describe_loss(load: LoadAccount, usual: float, *, is_open: bool) -> str:
+    """Return the worst that the clients felt, and while the incident is open what they get now, as a predicate."""
+    of_usual = f"of their usual {_format_rate(usual)} ops/s"
+    lowest = _format_rate(load.lowest)
+    latest = _format_rate(load.latest)
+    stalled = f"stalled for {_format_stall(load.stall)}" if load.stall.has_happened else ""
+    if not is_open:
+        return stalled or f"got {lowest} {of_usual} at worst"
+    worst = stalled or f"got {lowest} ops/s at worst"
+    if load.latest >= MIN_NORMAL_SHARE * usual:
+        state = "catching up" if MIN_NORMAL_SHARE * load.latest > usual else "back"
+        return f"{worst} and are {state} at {latest} ops/s"
+    if not stalled and load.lowest >= MIN_NORMAL_SHARE * load.latest:
+        return f"get {latest} {of_usual}"
+    return f"{worst} and now get {latest} {of_usual}"
+
+
+def _is_slow(ms: float, waits: Waits) -> bool:
+    return ms > MIN_SLOWDOWN * waits.usual_ms
+
+
+def _format_stall(stall: Stall) -> str:
+    longest = format_duration(stall.longest_s)
+    total = format_duration(stall.total_s)
+    return total if longest == total else f"{total} in all, {longest} at a stretch"
+
+
+def _format_rate(ops: float) -> str:
+    """Return a rate with its first two digits."""
+    return f"{float(f'{ops:.2g}'):,.0f}"

@@ -1,0 +1,71 @@
+"""The console's own reads as data: which regions served them in each round, and how long they waited."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+READER = "reading client"  # the source of its observations; no component has a blank in its name
+ROUND_KIND, PAUSE_KIND = "round", "pause"
+MAX_SAMPLED_REGIONS = 32
+
+
+class ServedRead(Struct, frozen=True, array_like=True):
+    """A read that a leader has answered."""
+
+    store: int  # the id of the region's leader
+    ms: float  # until the leader answered
+
+
+class AskedFollower(Struct, frozen=True, array_like=True):
+    """A follower that was asked first to confirm a read, in a region that then served."""
+
+    leader: int
+    follower: int
+    is_heard: bool  # False if another follower had to confirm the read
+
+
+class ReadRound(Struct, frozen=True, omit_defaults=True):
+    """The state of the sampled regions at the end of one round, which lasts a second."""
+
+    seconds: float
+    regions: int  # in the sample
+    served: tuple[ServedRead, ...] = ()
+    unanswered: tuple[int, ...] = ()  # for each region that no leader serves, the store that led it last
+    unconfirmed: tuple[int, ...] = ()  # the same for each region whose leader answers, but has no majority
+    links: tuple[AskedFollower, ...] = ()
+    waited_s: float = 0.0  # for how long the oldest of those reads has been open, in whole rounds
+    t: float = 0.0  # the end of the round; the fold takes it from the observation
+
+    @property
+    def stalled(self) -> tuple[int, ...]:
+        """The last leader of each region that does not serve."""
+        return self.unanswered + self.unconfirmed
+
+    @property
+    def is_stall(self) -> bool:
+        """Whether a read has outlasted a whole round after it was repeated. One that is only slow does not."""
+        return self.waited_s > self.seconds
+
+    @property
+    def serving_percent(self) -> float:
+        """The share of the sampled regions that serve."""
+        return 100 * (self.regions - len(self.stalled)) / self.regions
+
+    @property
+    def slowest_ms(self) -> float | None:
+        """The longest wait of a read that was served; None if none was."""
+        return max((read.ms for read in self.served), default=None)
+
+
+class OwnReads(Struct, frozen=True):
+    """All that is known from the console's own reads."""
+
+    rounds: tuple[ReadRound, ...] = ()  # the latest ones, oldest first
+    pause_reason: str = ""  # why the console does not read now; empty while it does, and in older records
+
+    def find_present_round(self, now: float) -> ReadRound | None:
+        """Return the latest round, unless the console has stopped reading or has missed rounds since."""
+        if not self.rounds or self.pause_reason:
+            return None
+        latest = self.rounds[-1]
+        return latest if now - latest.t <= 3 * latest.seconds else None

@@ -1,0 +1,205 @@
+"""The rounds of the reading client, without I/O: which requests it sends, and what their answers mean.
+
+A region serves if its leader answers a read, and enough followers for a majority then answer a follower read. The
+second step matters because a leader that is cut off goes on answering reads for the nine seconds of its lease, while
+no write gets through (docs/facts/tikv.md 2.2). A follower answers only after it has asked the leader.
+
+A round begins one read for each store that leads a sampled region. In the middle of the round, a read that is still
+open is sent to every store of its region, as a real client looks for a new leader. If a read outlasts its round, the
+next round reads the whole sample, to learn how many regions are hit.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from console.model.reads import MAX_SAMPLED_REGIONS, AskedFollower, ReadRound, ServedRead
+
+ROUND_S = 1.0
+SAMPLE_PERIOD_S = 20.0  # between two samples
+MAX_READS_PER_ROUND = 8  # that are begun while all regions serve; further stores take turns
+
+
+@dataclass(eq=False, slots=True)
+class SampledRegion:
+    """A region of the sample, known by the key that is read in it."""
+
+    key: bytes
+    leader: int  # the store that answered last, or else the one that PD named
+    read_in_round: int = -1  # the round in which its latest read began
+
+
+@dataclass(eq=False, slots=True)
+class OpenRead:
+    """A read that its region has not served yet."""
+
+    region: SampledRegion
+    began: float
+    leader_ms: float | None = None  # None until a leader has answered
+    first_followers: list[int] = field(default_factory=list)  # that were asked before the read was repeated
+    confirmed_by: set[int] = field(default_factory=set)
+    has_asked_all: bool = False  # whether its present step has gone to every store that can answer it
+    is_repeated: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class ReadRequest:
+    """One request of a read. Its sender reports the outcome to `ReadRounds.take_answer`."""
+
+    read: OpenRead
+    store: int
+    is_follower_read: bool
+
+    @property
+    def key(self) -> bytes:
+        """The key that is read."""
+        return self.read.region.key
+
+
+def choose_sample(leaders: Mapping[bytes, int]) -> dict[bytes, int]:
+    """Return at most `MAX_SAMPLED_REGIONS` of these keys with their leaders, taking from each store in turn."""
+    counts: dict[int, int] = defaultdict(int)
+    turns: dict[bytes, int] = {}
+    for key, store in leaders.items():
+        turns[key] = counts[store]
+        counts[store] += 1
+    chosen = sorted(leaders, key=turns.__getitem__)[:MAX_SAMPLED_REGIONS]
+    return {key: leaders[key] for key in chosen}
+
+
+class ReadRounds:
+    """The reads of one session. Its owner calls `begin_round`, `repeat_open_reads` and `end_round` in turn.
+
+    Args:
+        list_voters: Returns the stores that hold the region of a key; empty just after a split.
+        send: Sends a request, and returns before it is answered.
+        now: Returns the seconds on the clock by which waits are measured.
+    """
+
+    def __init__(
+        self,
+        list_voters: Callable[[bytes], Sequence[int]],
+        send: Callable[[ReadRequest], None],
+        now: Callable[[], float],
+    ) -> None:
+        self._list_voters = list_voters
+        self._send = send
+        self._now = now
+        self._sample: dict[bytes, SampledRegion] = {}
+        self._open: dict[bytes, OpenRead] = {}
+        self._served: list[ServedRead] = []
+        self._links: list[AskedFollower] = []
+        self._round = 0
+        self.has_served = False  # whether any region has ever served
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether a read is open."""
+        return bool(self._open)
+
+    def set_sample(self, leaders: Mapping[bytes, int]) -> None:
+        """Read these keys from now on, each first at the store given. A key that stays keeps its known leader."""
+        self._sample = {key: self._sample.get(key) or SampledRegion(key, store) for key, store in leaders.items()}
+        self._open = {key: read for key, read in self._open.items() if key in self._sample}
+
+    def begin_round(self) -> None:
+        """Begin a read for each store, in its region that was read longest ago; in all regions when a stall begins."""
+        is_stall_beginning = self._count_rounds_open() == 1
+        self._round += 1
+        idle = [region for key, region in self._sample.items() if key not in self._open]
+        oldest_by_store: dict[int, SampledRegion] = {}
+        for region in sorted(idle, key=lambda region: region.read_in_round):
+            oldest_by_store.setdefault(region.leader, region)
+        for region in idle if is_stall_beginning else list(oldest_by_store.values())[:MAX_READS_PER_ROUND]:
+            self._begin_read(region)
+
+    def repeat_open_reads(self) -> None:
+        """Send each open read to all stores of its region."""
+        for read in list(self._open.values()):
+            read.is_repeated = True
+            self._ask_all(read)
+
+    def end_round(self, seconds: float) -> ReadRound:
+        """Return the result of the round, which has lasted so long."""
+        unanswered = tuple(read.region.leader for read in self._open.values() if read.leader_ms is None)
+        unconfirmed = tuple(read.region.leader for read in self._open.values() if read.leader_ms is not None)
+        size = len(self._sample)
+        result = ReadRound(
+            seconds=seconds,
+            regions=size,
+            served=tuple(self._served[:size]),
+            unanswered=unanswered,
+            unconfirmed=unconfirmed,
+            links=tuple(self._links[:size]),
+            waited_s=self._count_rounds_open() * seconds,
+        )
+        self._served.clear()
+        self._links.clear()
+        return result
+
+    def take_answer(self, request: ReadRequest, *, is_served: bool) -> None:
+        """Take the outcome of a request. That of an earlier step, or of a read that has ended, changes nothing."""
+        read = request.read
+        is_of_present_step = request.is_follower_read == (read.leader_ms is not None)
+        if self._open.get(request.key) is not read or not is_of_present_step:
+            return
+        if not is_served:
+            if not read.has_asked_all:
+                self._ask_all(read)
+            return
+        if request.is_follower_read:
+            read.confirmed_by.add(request.store)
+        else:
+            self._take_leader_answer(read, request.store)
+        if len(read.confirmed_by) >= self._count_needed_followers(read):
+            self._end_read(read)
+
+    def _count_rounds_open(self) -> int:
+        """Return in how many rounds the oldest open read has been open, with the present one."""
+        return max((self._round - read.region.read_in_round + 1 for read in self._open.values()), default=0)
+
+    def _begin_read(self, region: SampledRegion) -> None:
+        region.read_in_round = self._round
+        read = OpenRead(region, self._now())
+        self._open[region.key] = read
+        self._send(ReadRequest(read, region.leader, is_follower_read=False))
+
+    def _take_leader_answer(self, read: OpenRead, store: int) -> None:
+        read.region.leader = store
+        read.leader_ms = round(1000 * (self._now() - read.began), 1)
+        read.has_asked_all = False
+        self._served.append(ServedRead(store, read.leader_ms))
+        if read.is_repeated:
+            self._ask_all(read)
+            return
+        followers = self._list_followers(read)
+        turns = range(self._round, self._round + self._count_needed_followers(read))
+        read.first_followers = [followers[turn % len(followers)] for turn in turns]
+        for follower in read.first_followers:
+            self._send(ReadRequest(read, follower, is_follower_read=True))
+
+    def _ask_all(self, read: OpenRead) -> None:
+        read.has_asked_all = True
+        if read.leader_ms is None:
+            for store in self._list_voters(read.region.key) or [read.region.leader]:
+                self._send(ReadRequest(read, store, is_follower_read=False))
+        else:
+            for store in self._list_followers(read):
+                self._send(ReadRequest(read, store, is_follower_read=True))
+
+    def _end_read(self, read: OpenRead) -> None:
+        del self._open[read.region.key]
+        self.has_served = True
+        if read.region.read_in_round == self._round:  # else its leader may have changed meanwhile
+            for follower in read.first_followers:
+                self._links.append(AskedFollower(read.region.leader, follower, follower in read.confirmed_by))
+
+    def _list_followers(self, read: OpenRead) -> list[int]:
+        return [store for store in self._list_voters(read.region.key) if store != read.region.leader]
+
+    def _count_needed_followers(self, read: OpenRead) -> int:
+        """Return how many followers make a majority with the leader."""
+        voters = len(self._list_followers(read)) + 1
+        return voters // 2

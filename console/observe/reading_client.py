@@ -1,0 +1,125 @@
+"""The reading client: it sends the requests of `read_rounds.py` to the stores, and emits the result of each round."""
+
+from __future__ import annotations
+
+import asyncio
+from urllib.parse import quote
+
+import msgspec
+
+from console.boundary import caps
+from console.boundary.shapes import read_list, read_mapping
+from console.model.consistency import Ending
+from console.model.observation import Observation
+from console.model.platform import PlatformError
+from console.model.reads import READER, ROUND_KIND
+from console.tikv.pd_client import PdClient
+from console.tikv.raw_client import RawClient, RegionRoute, parse_region
+
+from .clock import Clock
+from .read_rounds import ROUND_S, SAMPLE_PERIOD_S, ReadRequest, ReadRounds, choose_sample
+from .supervised_source import Emit, SourceError, run_meanwhile
+
+MIN_REAL_ROUND_S = 0.5  # however fast a simulated cluster runs, its answers take real time
+MAX_ROUNDS_UNSERVED = 5  # at the start; reads that have never worked tell nothing about the cluster
+KEY_SUFFIX = b"\0chaos-console"
+
+
+def choose_key(region: RegionRoute) -> bytes:
+    """Return a key of the region that is unlikely to exist, or its first key if it is too narrow for that."""
+    key = region.start + KEY_SUFFIX
+    return key if region.holds(key) else region.start
+
+
+class ReadingClient:
+    """Reads from a sample of the regions, and writes nothing."""
+
+    def __init__(self, pd: PdClient, client: RawClient, clock: Clock, emit: Emit) -> None:
+        self._pd = pd
+        self._client = client
+        self._clock = clock
+        self._emit = emit
+        self._round_s = max(ROUND_S, MIN_REAL_ROUND_S * clock.speed)
+        # Waits are in real time, as those of all probes are.
+        self._rounds = ReadRounds(client.list_stores, self._send_request, asyncio.get_running_loop().time)
+        self._requests: set[asyncio.Task[None]] = set()
+        self._last_error = ""
+        self._next_page = b""  # the first key of the regions that are sampled next
+
+    async def run(self, stores: list[int]) -> None:
+        """Read until cancelled. `stores`: those that should be in reach. Raises SourceError if reads do not work."""
+        try:
+            await self._take_first_sample(stores)
+            async with run_meanwhile("sample", self._keep_sampling()):
+                await self._run_rounds()
+        finally:
+            for request in self._requests:
+                request.cancel()
+            await asyncio.gather(*self._requests, return_exceptions=True)
+            await self._client.close()
+
+    async def _run_rounds(self) -> None:
+        began = await self._clock.sleep_until_due(self._clock.now(), self._round_s)
+        unserved_rounds = 0
+        while True:
+            self._rounds.begin_round()
+            await self._clock.sleep(began + self._round_s / 2 - self._clock.now())
+            self._rounds.repeat_open_reads()
+            repeated_at = self._clock.now()
+            due = await self._clock.sleep_until_due(began, self._round_s)
+            result = self._rounds.end_round(self._round_s)
+            # If the console itself was late, the stores had too little time, or their answers have not been read yet.
+            lateness_s = max(repeated_at - began - self._round_s / 2, self._clock.now() - due)
+            if not self._rounds.has_served:
+                unserved_rounds += 1
+                if unserved_rounds == MAX_ROUNDS_UNSERVED:
+                    raise SourceError(f"no region has served a read ({self._last_error or 'no answer'})")
+            elif lateness_s < self._round_s / 4:
+                self._emit(Observation(self._clock.now(), READER, ROUND_KIND, msgspec.to_builtins(result)))
+            began = due
+
+    def _send_request(self, request: ReadRequest) -> None:
+        task = asyncio.create_task(self._exchange(request))
+        self._requests.add(task)
+        task.add_done_callback(self._requests.discard)
+
+    async def _exchange(self, request: ReadRequest) -> None:
+        result = await self._client.touch(request.key, request.store, is_follower_read=request.is_follower_read)
+        self._last_error = result.error or self._last_error
+        self._rounds.take_answer(request, is_served=result.ending is Ending.DONE)
+
+    async def _keep_sampling(self) -> None:
+        """Follow splits and merges. The sample stays while a read waits, and while PD is away."""
+        while True:
+            await self._clock.sleep(SAMPLE_PERIOD_S * self._round_s / ROUND_S)
+            regions = await self._list_regions()
+            if regions and not self._rounds.is_waiting:
+                self._take_sample(regions)
+
+    async def _take_first_sample(self, stores: list[int]) -> None:
+        """Take the first sample. A store out of reach would look like a stall, so it raises SourceError."""
+        regions = await self._list_regions()
+        if not regions:
+            raise SourceError("PD lists no region")
+        needed = {store for key in self._take_sample(regions) for store in self._client.list_stores(key)}
+        for store in sorted(needed.intersection(stores)):
+            try:
+                await self._client.connect(store)
+            except PlatformError as error:
+                raise SourceError(f"a store cannot be reached from here: {error}") from error
+
+    def _take_sample(self, regions: list[RegionRoute]) -> dict[bytes, int]:
+        by_key = {choose_key(region): region for region in regions}
+        sample = choose_sample({key: region.leader for key, region in by_key.items()})
+        self._client.set_routes([by_key[key] for key in sample])
+        self._rounds.set_sample(sample)
+        return sample
+
+    async def _list_regions(self) -> list[RegionRoute]:
+        """Return the next page of PD's regions. The pages of a large cluster take turns, and so do its stores."""
+        path = f"/regions/key?limit={caps.MAX_LISTED_REGIONS}&key={quote(self._next_page, safe='')}"
+        answer = await self._pd.ask_any("GET", path)
+        rows = read_list(read_mapping(answer.body).get("regions"))[: caps.MAX_LISTED_REGIONS] if answer.ok else []
+        regions = [region for region in map(parse_region, rows) if region is not None]
+        self._next_page = regions[-1].end if regions else b""
+        return regions

@@ -1,0 +1,106 @@
+"""Runs the reading client of a session wherever it may read."""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+from typing import TYPE_CHECKING
+
+from console.faults.guard import describe_forbidden
+from console.model.component import Role
+from console.model.observation import Observation
+from console.model.platform import PlatformError
+from console.model.reads import PAUSE_KIND, READER
+from console.model.text import clean_line
+from console.observe.plan import Sources
+from console.observe.supervised_source import Emit, run_meanwhile, supervise
+from console.tikv.address import STORE_PORT, split_address
+
+from .components import Components
+
+if TYPE_CHECKING:
+    from console.tikv.raw_client import StoreEndpoint
+
+PERMISSION_PERIOD_S = 2.0
+TURNED_OFF = "they are turned off; `:reads on` starts them"
+NOT_ALLOWED = "faults are not allowed here, and a read wakes a hibernating region; `:reads on` starts them"
+
+
+class ReadingSupervisor:
+    """Starts and stops the reading client, as the settings, the operator and the cluster's consent say."""
+
+    def __init__(self, components: Components, sources: Sources, feed: Emit) -> None:
+        self._components = components
+        self._sources = sources
+        self._feed = feed
+        self._choice = components.settings.observe.reads
+
+    def set_wanted(self, is_wanted: bool) -> None:
+        """Read or do not read for the rest of the session, whatever the settings say."""
+        self._choice = "on" if is_wanted else "off"
+
+    async def run(self) -> None:
+        """Supervise the reading client until cancelled."""
+        while True:
+            await self._wait_a_turn()
+            if not self._list_up_stores():
+                continue
+            if reason := self._find_refusal():
+                self.report_failure(reason)
+                continue
+            async with run_meanwhile(READER, supervise(READER, self, self._read)):
+                while not self._find_refusal():
+                    await self._wait_a_turn()
+
+    def report_failure(self, why: str) -> None:
+        """Report why the console does not read. The cluster is observed all the same, so no source has failed."""
+        reason = clean_line(why, 300)
+        if reason != self._components.pipeline.cluster.reads.pause_reason:
+            self._feed(Observation(self._components.clock.now(), READER, PAUSE_KIND, reason))
+
+    async def _wait_a_turn(self) -> None:
+        clock = self._components.clock
+        await clock.sleep_until_due(clock.now(), PERMISSION_PERIOD_S)
+
+    def _find_refusal(self) -> str | None:
+        if self._choice != "auto":
+            return TURNED_OFF if self._choice == "off" else None
+        containers = list(self._sources.directory.containers.values())
+        stores = [container for container in containers if container.role is Role.STORE]
+        if self._components.read_only or describe_forbidden(containers, stores, "no consent"):
+            return NOT_ALLOWED
+        return None
+
+    def _list_up_stores(self) -> list[int]:
+        """Return the ids of the stores that PD calls up, without those that are known not to run."""
+        cluster = self._components.pipeline.cluster
+        ended = {name for name, container in cluster.containers.items() if container.state != "running"}
+        listed = (store.pd for name, store in cluster.stores.items() if name not in ended)
+        return [pd.id for pd in listed if pd is not None and pd.state == "Up"]
+
+    async def _read(self) -> None:
+        # gRPC takes a tenth of a second to load, for which the probes must not wait.
+        await asyncio.to_thread(importlib.import_module, "console.observe.reading_client")
+        from console.faults.lab import build_tls
+        from console.observe.reading_client import ReadingClient
+        from console.tikv.raw_client import RawClient
+
+        components = self._components
+        load_tls = build_tls if components.actor is None else components.actor.lab.load_tls
+        client = RawClient(self._sources.pd, self._find_endpoint, load_tls(components.settings))
+        await ReadingClient(self._sources.pd, client, components.clock, self._feed).run(self._list_up_stores())
+
+    async def _find_endpoint(self, store_id: int) -> StoreEndpoint:
+        """Return where a store is reached: through its platform, or without one at the address that it advertises."""
+        from console.faults.store_endpoint import open_store_endpoint
+        from console.tikv.raw_client import StoreEndpoint
+
+        stores = self._components.pipeline.cluster.stores.values()
+        store = next((store for store in stores if store.pd is not None and store.pd.id == store_id), None)
+        if store is None or store.pd is None:
+            raise PlatformError(f"PD lists no store {store_id}")
+        container = self._sources.directory.containers.get(store.name)
+        if self._components.actor is not None and container is not None:
+            return await open_store_endpoint(self._components.actor.lab, container, store.pd.address)
+        host, port = split_address(store.pd.address)
+        return StoreEndpoint(store.name, host, port or STORE_PORT, (store.pd.address,))

@@ -1,0 +1,74 @@
+"""The reading client over a simulated world: the real rounds, with requests that need no sockets."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import msgspec
+
+from console.model.reads import READER, ROUND_KIND
+from console.observe.read_rounds import ROUND_S, SAMPLE_PERIOD_S, ReadRequest, ReadRounds, choose_sample
+from console.sim.physics.store.raw_data import RawRequest
+from console.sim.physics.store.region import Region
+from console.sim.physics.world import World
+from console.sim.virtual_client import Outcome, VirtualClient
+
+DEADLINE_S = 2.0  # of one request, as in `tikv/raw_client.py`, which would load gRPC
+
+
+class SimReader:
+    """Emits what `observe/reading_client.py` would. Its routes are always up to date, but not its leaders."""
+
+    def __init__(self, world: World, emit: Callable[[str, str, Any], None]) -> None:
+        self._world = world
+        self._emit = emit
+        self._client = VirtualClient(world, name="reader")
+        self._rounds = ReadRounds(self._list_voters, self._send_request, lambda: world.now)
+        self._regions: dict[bytes, Region] = {}
+
+    def start(self) -> None:
+        """Begin to read."""
+        self._take_sample()
+        self._begin_round()
+
+    def _take_sample(self) -> None:
+        self._world.kernel.call_later(SAMPLE_PERIOD_S, self._take_sample)
+        if not self._rounds.is_waiting:
+            self._regions = {region.start: region for region in self._world.raft.regions.values()}
+            self._rounds.set_sample(choose_sample({key: region.reported for key, region in self._regions.items()}))
+
+    def _begin_round(self) -> None:
+        self._rounds.begin_round()
+        self._world.kernel.call_later(ROUND_S / 2, self._rounds.repeat_open_reads)
+        self._world.kernel.call_later(ROUND_S, self._end_round)
+
+    def _end_round(self) -> None:
+        result = self._rounds.end_round(ROUND_S)
+        if self._rounds.has_served:
+            self._emit(READER, ROUND_KIND, msgspec.to_builtins(result))
+        self._begin_round()
+
+    def _find_region(self, key: bytes) -> Region:
+        if not self._regions[key].holds(key):  # it was split
+            self._regions[key] = next(region for region in self._world.raft.regions.values() if region.holds(key))
+        return self._regions[key]
+
+    def _list_voters(self, key: bytes) -> list[int]:
+        return list(self._find_region(key).peers)
+
+    def _send_request(self, request: ReadRequest) -> None:
+        def take_outcome(outcome: Outcome) -> None:
+            self._rounds.take_answer(request, is_served=outcome.get("status") == 200)
+
+        region = self._find_region(request.key)
+        raw_request = RawRequest(
+            region.id,
+            region.version,
+            request.store,
+            start=request.key,
+            end=request.key + b"\0",
+            is_follower_read=request.is_follower_read,
+            is_load=False,
+        )
+        self._client.send_raw(self._world.stores[request.store], raw_request, DEADLINE_S, take_outcome)

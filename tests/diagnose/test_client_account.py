@@ -1,0 +1,145 @@
+"""Test what is said of clients that the console cannot hear, against the count of the simulated client itself."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from console.cluster import fold
+from console.diagnose.client_words import NOT_MEASURED, describe_account
+from console.diagnose.pipeline import DiagnosisPipeline
+from console.model.client_account import build_account
+from console.model.cluster import Cluster
+from console.model.observation import CHECK, YCSB, Observation
+from console.model.reads import READER
+from console.observe.record import read_record
+from console.reports.incident_course import judge_record
+from console.sim.evaluate.simulated_observer import SimObserver
+from console.sim.evaluate.staged_faults import ACT_BY_NAME
+from console.sim.physics.kernel.kernel import ClusterSpec
+from console.sim.physics.world import World
+
+MAX_ERROR_S = 2.0
+CLAIMS = ("felt nothing", "feel nothing", "kept their throughput", "at worst", "Clients")
+
+
+class UnheardClient:
+    """A simulated cluster whose client reports to `truth`, and not to the console."""
+
+    def __init__(self, seed: int) -> None:
+        self.world = World(ClusterSpec(seed=seed, stores=3, regions=12, target=3000))
+        self.world.advance(40)
+        self.pipeline = DiagnosisPipeline()
+        self.truth = Cluster()
+        self.observer = SimObserver(self.world, self._feed)
+
+    def _feed(self, obs: Observation) -> None:
+        if obs.src == YCSB:
+            self.truth = fold(self.truth, obs)
+        elif obs.kind == "containers":
+            self.pipeline.feed(replace(obs, data=[row for row in obs.data if "ycsb" not in row["name"]]))
+        elif "ycsb" not in obs.kind:
+            self.pipeline.feed(obs)
+
+    def stage(self, act: str, component: str, after_s: float) -> float:
+        """Stage a fault, and return the longest stall by the client's own count."""
+        self.world.advance(self.world.now + after_s)
+        began = self.observer.t
+        target = next(c for c in self.world.engine.containers.values() if c.service == component)
+        undo = ACT_BY_NAME[act](self.world, [target], 1.0)
+        self.world.advance(self.world.now + 24)
+        stalled_s = build_account(self.truth, began, self.observer.t).stalled_s
+        undo()
+        self.world.advance(self.world.now + 5)
+        return stalled_s
+
+
+def check_stall(act: str, seed: int) -> None:
+    run = UnheardClient(seed)
+    true_s = run.stage(act, f"tikv{seed % 3}", after_s=11 + 0.37 * seed)
+    (judged,) = (j for j in run.pipeline.judged if j.incident.sure)
+    narrative = judged.diagnosis.narrative
+    assert abs(judged.diagnosis.stalled_s - true_s) <= MAX_ERROR_S, narrative
+    assert ("own reads stalled" in narrative) == (true_s > 0)
+    assert not any(claim in narrative for claim in CLAIMS)
+
+
+@pytest.mark.parametrize("act", ["kill", "isolate-peers", "stop"])
+def test_the_stall_that_is_said_is_the_true_one(act: str) -> None:
+    check_stall(act, seed=0)
+
+
+@pytest.mark.parametrize("seed", range(1, 5))
+@pytest.mark.parametrize("act", ["kill", "pause", "partition", "isolate-peers", "flapping", "stop", "latency"])
+def test_the_stall_that_is_said_is_the_true_one_with_any_seed(act: str, seed: int) -> None:
+    check_stall(act, seed)
+
+
+def test_the_counters_of_a_real_record_say_nothing_of_clients(records: Path) -> None:
+    """Its client got nothing for 10 s under the kill of tikv1, and the stores' counters hardly show that."""
+    judged = judge_record(read_record(records / "tikv_bare_processes.jsonl.gz")).judged
+    assert len(judged) == 12
+    for diagnosis in (j.diagnosis for j in judged):
+        assert NOT_MEASURED in diagnosis.narrative
+        assert diagnosis.stalled_s is None
+        assert not any(claim in diagnosis.narrative for claim in CLAIMS)
+
+
+def fold_rounds(rounds: dict[int, dict]) -> Cluster:
+    cluster = Cluster()
+    for t, fields in rounds.items():
+        data = {"seconds": 1.0, "regions": 9, "served": [[1, 2.0]], **fields}
+        cluster = fold(cluster, Observation(t, READER, "round", data))
+    return cluster
+
+
+def build_stall(first: int, last: int) -> dict[int, dict]:
+    return {t: {"unanswered": [1, 1, 1], "waited_s": t - first + 1} for t in range(first, last + 1)}
+
+
+CALM = {t: {} for t in range(1, 41)}
+
+
+@pytest.mark.parametrize(
+    ("rounds", "sentence"),
+    [
+        (CALM, "The console's own reads did not stall. Other clients were not measured."),
+        (CALM | build_stall(15, 15), "The console's own reads did not stall. Other clients were not measured."),
+        (CALM | build_stall(15, 26), "The console's own reads stalled for 12 s, in 3 of 9 regions."),
+        (
+            CALM | build_stall(15, 18) | build_stall(25, 27),
+            "The console's own reads stalled for 7 s in all, 4 s at a stretch, in 3 of 9 regions.",
+        ),
+        (
+            CALM | {t: {"served": [[1, 110.0]]} for t in range(15, 25)},
+            "The console's own reads took up to 110 ms (normally 2 ms). Other clients were not measured.",
+        ),
+        ({t: {} for t in CALM if not 15 <= t <= 25}, NOT_MEASURED),
+        ({t: {"regions": 0} for t in CALM}, NOT_MEASURED),
+        ({t: {"unanswered": [1] * 10} for t in CALM}, NOT_MEASURED),
+        ({t: {"served": "none"} for t in CALM}, NOT_MEASURED),
+    ],
+)
+def test_the_sentence_follows_the_rounds(rounds: dict[int, dict], sentence: str) -> None:
+    assert describe_account(build_account(fold_rounds(rounds), 10.0, 35.0), is_open=False) == sentence
+
+
+def test_the_clients_of_the_check_count_while_no_other_is_heard() -> None:
+    cluster = Cluster()
+    for t in range(1, 31):
+        served = 0 if 20 <= t < 26 else 100
+        tick = {"began": t - 1, "ended": t, "tested": 100, "served": served, "served_s": served * 0.004}
+        cluster = fold(cluster, Observation(t, CHECK, "state", {"run": "a", "phase": "recording", "ticks": [tick]}))
+    assert describe_account(build_account(cluster, 18.0, 28.0), is_open=False) == "The check's clients stalled for 6 s."
+    assert (cluster.workload.witness, cluster.workload.intervals[-1].mean_us) == ("check", pytest.approx(4000))
+    assert fold(cluster, Observation(31, CHECK, "state", {"run": "a", "phase": "ended"})).workload.finished
+
+
+def test_a_cut_between_two_stores_is_found_by_the_followers() -> None:
+    run = UnheardClient(seed=0)
+    assert run.stage("cut-between", "tikv1", after_s=11) == 0
+    (diagnosis,) = (j.diagnosis for j in run.pipeline.judged)
+    assert diagnosis.narrative.startswith("tikv0 and tikv1 were cut off from each other for 2")
+    assert (diagnosis.fault, diagnosis.severity, diagnosis.stalled_s) == ("isolate-peers", "warning", 0)

@@ -1,0 +1,55 @@
+"""Test that criteria and the outage of a run claim of clients only what a source has measured."""
+
+from __future__ import annotations
+
+import pytest
+
+from console.experiments.criteria import RunMeasures, parse_criterion
+from console.experiments.outage import summarize_outage
+from console.model.experiment import Sample
+
+NO_READS = [None] * 10
+NO_STALL = [0.0] * 10
+STALL = [0.0, 0.0, 2.0, 3.0, 4.0, 5.0, 6.0, 0.0, 0.0, 0.0]
+
+
+def build_samples(counted_by: str, stalls: list[float | None], ops: float = 90.0) -> list[Sample]:
+    before = [Sample(t, "baseline", 100.0, 5.0, counted_by=counted_by) for t in range(5)]
+    during = [Sample(5 + t, "fault", ops, 5.0, counted_by=counted_by, stalled_s=s) for t, s in enumerate(stalls)]
+    return before + during
+
+
+@pytest.mark.parametrize("criterion", ["throughput_min >= 50%", "latency < 100 ms"])
+@pytest.mark.parametrize(
+    ("counted_by", "stalls", "passed"),
+    [
+        ("client", NO_READS, True),
+        ("client", STALL, True),  # its keys lie in other regions
+        ("check", NO_STALL, True),
+        ("check", STALL, False),
+        ("stores", NO_READS, None),
+        ("tidb", NO_READS, None),
+        ("stores", NO_STALL, None),
+        ("stores", STALL, False),
+    ],
+)
+def test_the_worst_case_passes_only_by_a_count_of_clients(
+    criterion: str, counted_by: str, stalls: list[float | None], passed: bool | None
+) -> None:
+    measures = RunMeasures(build_samples(counted_by, stalls), None, None, 0, 0)
+    assert parse_criterion(criterion).judge(measures).passed is passed
+
+
+def test_counters_that_fall_far_enough_fail_the_lowest_throughput() -> None:
+    measures = RunMeasures(build_samples("stores", NO_READS, ops=30.0), None, None, 0, 0)
+    assert parse_criterion("throughput_min >= 50%").judge(measures).passed is False
+
+
+@pytest.mark.parametrize(
+    ("stalls", "seconds", "words"),
+    [(STALL, 6.0, "own reads stalled for 6 s"), (NO_STALL, None, "did not stall"), (NO_READS, None, "not measured")],
+)
+def test_counters_never_give_the_outage(stalls: list[float | None], seconds: float | None, words: str) -> None:
+    outage_s, sentence = summarize_outage(build_samples("stores", stalls))
+    assert outage_s == seconds
+    assert words in sentence

@@ -1,0 +1,107 @@
+"""Test the rounds of the reading client against stores that answer as a test tells them to."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import pytest
+
+from console.model.reads import MAX_SAMPLED_REGIONS, ReadRound
+from console.observe.read_rounds import MAX_READS_PER_ROUND, ReadRequest, ReadRounds, choose_sample
+
+
+class Stores:
+    """Stores that hold every region, and answer at once or never."""
+
+    def __init__(self, count: int = 3, regions: int = 9) -> None:
+        self.ids = list(range(1, count + 1))
+        self.leaders = {b"%03d" % n: self.ids[n % count] for n in range(regions)}
+        self.silent: set[int] = set()
+        self.cut_from_peers: set[int] = set()
+        self.sent: list[ReadRequest] = []
+        self._answered = 0
+        self.rounds = ReadRounds(lambda key: self.ids, self.sent.append, lambda: 0.0)
+        self.rounds.set_sample(dict(self.leaders))
+
+    def play_round(self) -> ReadRound:
+        self.rounds.begin_round()
+        self._answer()
+        self.rounds.repeat_open_reads()
+        self._answer()
+        return self.rounds.end_round(1.0)
+
+    def elect(self, old: int, new: int) -> None:
+        self.leaders = {key: new if store == old else store for key, store in self.leaders.items()}
+
+    def _answer(self) -> None:
+        while self._answered < len(self.sent):
+            request = self.sent[self._answered]
+            self._answered += 1
+            leader = self.leaders[request.key]
+            if request.store in self.silent:
+                continue
+            if request.store == leader or not request.is_follower_read:
+                self.rounds.take_answer(request, is_served=request.store == leader)
+            elif not {request.store, leader} & (self.silent | self.cut_from_peers):
+                self.rounds.take_answer(request, is_served=True)
+
+
+def test_a_calm_round_sends_two_requests_for_each_store_and_the_regions_take_turns() -> None:
+    stores = Stores()
+    results = [stores.play_round() for _ in range(3)]
+    assert [sorted(read.store for read in result.served) for result in results] == [[1, 2, 3]] * 3
+    assert all(result.serving_percent == 100 and not result.waited_s for result in results)
+    assert Counter(request.key for request in stores.sent) == dict.fromkeys(stores.leaders, 2)
+
+
+def test_a_silent_store_stalls_its_own_regions_until_they_have_new_leaders() -> None:
+    stores = Stores()
+    stores.silent = {1}
+    results = [stores.play_round() for _ in range(4)]
+    assert [(r.unanswered, r.waited_s) for r in results] == [((1,), 1), *(((1, 1, 1), n) for n in (2, 3, 4))]
+    assert [r.is_stall for r in results] == [False, True, True, True]
+    stores.elect(1, 2)
+    assert [stores.play_round().stalled for _ in range(5)] == [()] * 5
+    stores.sent.clear()
+    stores.play_round()
+    assert len({request.key for request in stores.sent}) == 2, "a silent follower is no reason to read the whole sample"
+
+
+def test_a_leader_without_followers_does_not_serve_although_it_answers() -> None:
+    stores = Stores()
+    stores.cut_from_peers = {2}
+    stores.play_round()
+    result = stores.play_round()
+    assert (result.unanswered, result.unconfirmed) == ((), (2, 2, 2))
+    stores.elect(2, 3)
+    assert stores.play_round().stalled == ()
+
+
+@pytest.mark.parametrize(("silent", "is_served"), [({4, 5}, True), ({3, 4, 5}, False)])
+def test_five_replicas_need_two_followers(silent: set[int], is_served: bool) -> None:
+    stores = Stores(count=5, regions=1)
+    stores.silent = silent
+    assert [not stores.play_round().stalled for _ in range(4)] == [is_served] * 4
+
+
+def test_a_moved_leader_is_found_within_the_round_and_remembered() -> None:
+    stores = Stores(regions=1)
+    stores.elect(1, 3)
+    assert [read.store for read in stores.play_round().served] == [3]
+    stores.sent.clear()
+    stores.rounds.begin_round()
+    assert [request.store for request in stores.sent] == [3]
+
+
+def test_the_sample_is_bounded_and_has_every_store() -> None:
+    leaders = {b"%03d" % n: 1 if n < 190 else n for n in range(200)}
+    sample = choose_sample(leaders)
+    assert len(sample) == MAX_SAMPLED_REGIONS
+    assert set(sample.values()) == set(leaders.values())
+
+
+def test_many_stores_take_turns() -> None:
+    stores = Stores(count=2 * MAX_READS_PER_ROUND, regions=2 * MAX_READS_PER_ROUND)
+    first, second = ({read.store for read in stores.play_round().served} for _ in range(2))
+    assert len(first) == MAX_READS_PER_ROUND
+    assert first | second == set(stores.ids)

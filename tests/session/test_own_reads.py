@@ -1,0 +1,73 @@
+"""Test the reading client of a session over real sockets: where it runs, and that it is no load and writes nothing."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import pytest
+
+from console.model.client_account import measure_present_stall
+from console.session.factory import open_session
+from console.session.live import Session
+from console.session.options import Options
+from console.session.own_reads import NOT_ALLOWED, TURNED_OFF
+from console.settings import ObserveSettings, Settings
+from console.sim.server import SimServer
+from tests.kubernetes.conftest import ADDRESS, PATIENCE_S
+from tests.kubernetes.test_pod_tunnel import build_settings
+from tests.observe.conftest import pki  # noqa: F401  (a fixture)
+from tests.pki import build_server_context
+
+
+@asynccontextmanager
+async def run_session(options: Options) -> AsyncIterator[Session]:
+    session = await open_session(options)
+    try:
+        await session.start()
+        yield session
+    finally:
+        await session.close("the test is over")
+
+
+async def wait_for_round(session: Session) -> bool:
+    return await session.wait_until(lambda: measure_present_stall(session.view().cluster) == 0, PATIENCE_S)
+
+
+async def wait_for_pause(session: Session, reason: str) -> bool:
+    return await session.wait_until(lambda: session.view().cluster.reads.pause_reason == reason, PATIENCE_S)
+
+
+async def test_it_reads_where_faults_are_allowed_and_sees_a_frozen_store(tmp_path: Path) -> None:
+    with SimServer(speed=1.0, warmup=30.0) as server:
+        async with run_session(Options(address=server.addresses.docker_host, home=tmp_path)) as session:
+            assert await wait_for_round(session)
+            assert len({read.store for read in session.view().cluster.reads.rounds[-1].served}) == 3
+            await session.operations.actor.lab.find_control("").pause(session.view().cluster.containers["tikv1"].id)
+            assert await session.wait_until(lambda: bool(measure_present_stall(session.view().cluster)), PATIENCE_S)
+            cluster = session.view().cluster
+            assert set(cluster.reads.rounds[-1].stalled) == {cluster.stores["tikv1"].pd.id}
+        assert server.call(lambda world: world.raw.committed) == {}
+
+
+@pytest.mark.parametrize(
+    ("options", "reason"),
+    [({"read_only": True}, NOT_ALLOWED), ({"settings": Settings(observe=ObserveSettings(reads="off"))}, TURNED_OFF)],
+)
+async def test_elsewhere_it_reads_only_on_request(tmp_path: Path, options: dict, reason: str) -> None:
+    with SimServer(speed=4.0, warmup=30.0) as server:
+        async with run_session(Options(address=server.addresses.docker_host, home=tmp_path, **options)) as session:
+            assert await wait_for_pause(session, reason)
+            assert server.call(lambda world: {region.awake_until for region in world.raft.regions.values()}) == {0.0}
+            assert session.set_reading(True) == "the console's own reads are on"
+            assert await wait_for_round(session)
+            session.set_reading(False)
+            assert await wait_for_pause(session, TURNED_OFF)
+
+
+async def test_it_reaches_pods_that_speak_tls(pki: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:  # noqa: F811
+    with SimServer(speed=2.0, warmup=30.0, kube=True, tls=build_server_context(pki)) as server:
+        monkeypatch.setenv("KUBECONFIG", server.addresses.kubeconfig)
+        async with run_session(Options(address=ADDRESS, home=tmp_path, settings=build_settings(pki))) as session:
+            assert await wait_for_round(session)
