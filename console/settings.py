@@ -13,6 +13,7 @@ import msgspec
 import platformdirs
 
 from console.model.component import Role
+from console.model.own_load import MAX_RATE, MIN_RATE
 
 APP_NAME = "chaos-console"
 MAX_LIMIT = 50
@@ -47,7 +48,7 @@ class SafetySettings(msgspec.Struct, forbid_unknown_fields=True):
     """`limit`: maximum number of targets with a fault; `abort_if`: abort conditions for every injection; `read_only`:
     nothing is injected from here, by any command; `ask_person`: an experiment that needs an approval runs only if
     a person gives it at the terminal or the screen; `raw`: the clusters hold no transactional data, so the
-    consistency check may write raw keys."""
+    consistency check and the load may write raw keys."""
 
     limit: int = 1
     read_only: bool = False
@@ -120,13 +121,20 @@ class TlsSettings(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class SqlSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """The login at TiDB for the consistency check. `password` is a reference: `env:NAME`, `secret:PATH` or
+    """The login at TiDB for the check and the load. `password` is a reference: `env:NAME`, `secret:PATH` or
     `vault:PATH#KEY`."""
 
     user: str = "root"
     password: str = ""
     tls: bool = False  # encrypt the connection
     ca: str = ""  # the file of the authority that has signed TiDB's certificate; it implies `tls`
+
+
+class LoadSettings(msgspec.Struct, forbid_unknown_fields=True):
+    """The console's own load, unless a command says otherwise."""
+
+    workload: Literal["a", "b", "c"] = "a"
+    rate: int = 200  # operations a second
 
 
 class AlertRoute(msgspec.Struct, forbid_unknown_fields=True):
@@ -235,6 +243,7 @@ class Settings(msgspec.Struct, forbid_unknown_fields=True):
     map: MapSettings = msgspec.field(default_factory=MapSettings)
     tls: TlsSettings = msgspec.field(default_factory=TlsSettings)
     sql: SqlSettings = msgspec.field(default_factory=SqlSettings)
+    load: LoadSettings = msgspec.field(default_factory=LoadSettings)
     alerts: list[AlertRoute] = []
     schedule: ScheduleSettings = msgspec.field(default_factory=ScheduleSettings)
     discord: DiscordSettings = msgspec.field(default_factory=DiscordSettings)
@@ -311,6 +320,7 @@ def check_settings(settings: Settings, where: str) -> None:
             all(s is None or 1 <= s <= 3600 for s in (settings.diagnose.timeout, settings.diagnose.silence)),
             "diagnose.timeout and diagnose.silence must be 1 to 3600 seconds",
         ),
+        (MIN_RATE <= settings.load.rate <= MAX_RATE, f"load.rate must be {MIN_RATE} to {MAX_RATE} operations a second"),
         (0 <= settings.advisor.budget <= 1000, "advisor.budget must be 0 to 1000 USD a day"),
         (settings.record.keep is None or 1 <= settings.record.keep <= 10_000, "record.keep must be 1 to 10000"),
         (0 < settings.record.days <= 3650, "record.days must be above 0, and 3650 at most"),

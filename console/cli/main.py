@@ -43,6 +43,7 @@ COMMANDS_BY_SECTION = {
     "Break it, and put it back": {
         "faults": ("cli.inject:faults", "List every fault kind, and whether it works here."),
         "allow": ("platforms.processes.commands:allow", "Allow faults in a cluster of bare processes."),
+        "load": ("cli.load:load", "Put a load on the cluster, and print what was served each second."),
         "inject": ("cli.inject:inject", "Inject KIND on TARGET and exit."),
         "injections": ("cli.injections:injections", "List the live injections in every lab that this machine knows."),
         "revert": ("cli.injections:revert", "Revert one INJECTION, or everything, whoever injected it."),

@@ -13,6 +13,7 @@ from console.model.component import Role
 from console.model.crash import Crash, LastWords
 from console.model.finite_number import read_finite
 from console.model.observation import Observation, read_network_event
+from console.model.own_load import is_load_run
 from console.tikv.names import extract_service_name, guess_role
 
 MAX_EVENTS = 200
@@ -62,7 +63,7 @@ def fold_containers(cluster: Cluster, obs: Observation) -> Cluster:
         listed.add(service)
         containers[service] = _update_container(containers.get(service), row, service, obs.t)
     for service, container in containers.items():
-        if service not in listed and container.state != "removed":
+        if service not in listed and container.state != "removed" and not is_load_run(container.id):
             containers[service] = replace(container, state="removed", since=obs.t)
     return replace(cluster, containers=containers)
 

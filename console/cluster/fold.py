@@ -22,12 +22,22 @@ from console.model.component_health import is_stranger
 from console.model.consistency import CheckState
 from console.model.crash import LAST_WORDS_KIND
 from console.model.finite_number import read_finite
-from console.model.observation import CHECK, CONSOLE, LAB, PLATFORM_SOURCES, YCSB, HttpAnswer, Observation, Reach
+from console.model.observation import (
+    CHECK,
+    CONSOLE,
+    LAB,
+    OWN_LOAD,
+    PLATFORM_SOURCES,
+    YCSB,
+    HttpAnswer,
+    Observation,
+    Reach,
+)
 from console.model.platform import PLATFORM_BY_SOURCE
 from console.model.reads import PAUSE_KIND, READER, ROUND_KIND
 from console.tikv.names import find_role
 
-from . import engine, pd, reads, servers, workload
+from . import engine, own_load, pd, reads, servers, workload
 from .servers import add_answer, add_store
 
 SICK_LAG_MS = 200.0  # docs/facts/diagnosis.md 3.1: a longer lag means that the console itself is stalled
@@ -130,6 +140,7 @@ _FOLDERS_BY_SOURCE: dict[str, dict[str, _Folder]] = {
     **dict.fromkeys(PLATFORM_SOURCES, _FOLDERS_OF_PLATFORMS),
     CHECK: {"state": _fold_check},
     READER: {ROUND_KIND: reads.fold_round, PAUSE_KIND: reads.fold_pause},
+    OWN_LOAD: {"state": own_load.fold_state},
     YCSB: {"line": workload.fold_line, "suppressed": workload.fold_suppressed},
     CONSOLE: {"tick": _fold_tick, "host": _fold_host, "source/": _fold_source, "platform": _fold_platform},
 }

@@ -1,4 +1,4 @@
-"""Whether the recorder may write to a cluster, and what it will do there.
+"""Whether a check or a load may write to a cluster, and what a check will do there.
 
 Raw and transactional requests must not share a cluster under API V1 (pingcap/kvproto, `APIVersion`): a raw key in a
 transactional cluster makes TiDB's scans and backups fail.
@@ -22,7 +22,12 @@ MIN_RANGES, MAX_RANGES = 3, 30
 # In PD's etcd: a running TiDB announces itself under the first, and every one that ever ran has left the second.
 _TIDB_PREFIXES = (b"/topology/tidb/", b"/tidb/")
 _HAS_TIDB = "a TiDB has registered with PD, and raw writes would damage its transactional data"
-_SAY_RAW = "if it holds raw data only, say so: `:check raw`, `--raw`, or `raw = true` under [safety]"
+# The key `y` has only a line for its answer, so the remedy for the load comes first.
+_NOT_KNOWN_RAW_BY_WRITER = {
+    "check": "the cluster is not known to be raw; if it holds raw data only, say so: `:check raw`, `--raw`, or "
+    "`raw = true` under [safety]",
+    "load": "if the cluster holds raw data only, say so: `:load raw`, `--raw`, or `raw = true` under [safety]",
+}
 
 
 def count_ranges(containers: Sequence[ContainerFacts]) -> int:
@@ -30,12 +35,30 @@ def count_ranges(containers: Sequence[ContainerFacts]) -> int:
     return min(max(sum(c.role is Role.STORE for c in containers), MIN_RANGES), MAX_RANGES)
 
 
+def has_sql(containers: Sequence[ContainerFacts]) -> bool:
+    """Return whether the platform shows a TiDB, through which everything is then written."""
+    return any(c.role is Role.TIDB for c in containers)
+
+
+async def find_refusal(lab: Lab, containers: Sequence[ContainerFacts], writer: str, *, is_raw: bool) -> str:
+    """Return why the `check` or the `load` must not write to this cluster; empty if it may."""
+    stores = [c for c in containers if c.role is Role.STORE]
+    sql_servers = [c for c in containers if c.role is Role.TIDB]
+    if not stores and not sql_servers:
+        return "no store is known"
+    if forbidden := describe_forbidden(containers, [*stores, *sql_servers], lab.missing_permission):
+        return forbidden
+    if sql_servers:
+        return await _check_sql_servers(lab, sql_servers, writer)
+    return await _find_tidb(lab) or _check_clients(containers, is_raw, writer)
+
+
 async def preview_check(lab: Lab, containers: Sequence[ContainerFacts], request: CheckRequest) -> CheckPreview:
     """Return what a check would do, and why it must not. Changes nothing."""
-    stores, ranges = [c for c in containers if c.role is Role.STORE], count_ranges(containers)
-    if sql_servers := [c for c in containers if c.role is Role.TIDB]:
-        forbidden = describe_forbidden(containers, [*stores, *sql_servers], lab.missing_permission)
-        return _preview_sql(sql_servers, request, forbidden or await _check_sql_servers(lab, sql_servers))
+    ranges = count_ranges(containers)
+    refusal = await find_refusal(lab, containers, "check", is_raw=request.is_raw)
+    if has_sql(containers):
+        return _preview_sql([c for c in containers if c.role is Role.TIDB], request, refusal)
     reads = (
         "also from followers, which may be stale: the check is meant to fail" if request.stale_reads else "from leaders"
     )
@@ -48,8 +71,7 @@ async def preview_check(lab: Lab, containers: Sequence[ContainerFacts], request:
             f"regions at {KEY_PREFIX}00 to .{ranges:02}, and asks PD to let each store lead one; PD merges them later",
         ),
     )
-    refusal = describe_forbidden(containers, stores, lab.missing_permission) if stores else "no store is known"
-    return CheckPreview(rows, refusal or await _find_tidb(lab) or _check_clients(containers, request.is_raw))
+    return CheckPreview(rows, refusal)
 
 
 def _preview_sql(servers: Sequence[ContainerFacts], request: CheckRequest, refusal: str) -> CheckPreview:
@@ -66,9 +88,9 @@ def _preview_sql(servers: Sequence[ContainerFacts], request: CheckRequest, refus
     return CheckPreview(rows, refusal, through_sql=True)
 
 
-async def _check_sql_servers(lab: Lab, servers: Sequence[ContainerFacts]) -> str:
+async def _check_sql_servers(lab: Lab, servers: Sequence[ContainerFacts], writer: str) -> str:
     if not any(c.running and not c.paused for c in servers):
-        return f"the check needs a TiDB that runs, and {servers[0].service} is {servers[0].state_text}"
+        return f"the {writer} needs a TiDB that runs, and {servers[0].service} is {servers[0].state_text}"
     found = await _find_tidb(lab)
     return "" if found == _HAS_TIDB else found or f"{servers[0].service} has not registered with this cluster's PD"
 
@@ -84,9 +106,9 @@ async def _find_tidb(lab: Lab) -> str:
     return ""
 
 
-def _check_clients(containers: Sequence[ContainerFacts], is_raw: bool) -> str:
+def _check_clients(containers: Sequence[ContainerFacts], is_raw: bool, writer: str) -> str:
     """go-ycsb's driver `tikv` is raw unless its properties say otherwise; those in a file cannot be read."""
     types = {c.service: read_ycsb_properties(c.command).get("tikv.type") for c in containers if c.role is Role.LOAD}
     if transactional := next((name for name, kind in types.items() if kind == "txn"), None):
         return f"{transactional} uses transactions, and raw writes would damage their data"
-    return "" if is_raw or "raw" in types.values() else f"the cluster is not known to be raw; {_SAY_RAW}"
+    return "" if is_raw or "raw" in types.values() else _NOT_KNOWN_RAW_BY_WRITER[writer]

@@ -1,7 +1,7 @@
-"""The order for the recorder's process, and the start of that process.
+"""The order for the process of a check or a load, and the start of that process.
 
 It is a process of its own, so that neither the screen nor the end of the console disturbs it. It reads its order from
-its first line of input, and writes a `CheckState` a second. When its input ends, it reads and removes its keys.
+its first line of input, and writes its state once a second. When its input ends, it removes its keys.
 """
 
 from __future__ import annotations
@@ -13,13 +13,14 @@ import time
 from collections.abc import AsyncIterator
 from datetime import timedelta
 from pathlib import Path
-from typing import Protocol
+from typing import Generic, Protocol, TypeVar
 
 import msgspec
 
 from console.faults.lab import Lab
 from console.faults.watchdog_process import open_log
 from console.model.consistency import CheckState
+from console.model.own_load import is_load_run
 from console.model.own_process import build_own_command, build_own_environment
 from console.settings import RecordSettings, Settings
 from console.storage import Database
@@ -29,6 +30,7 @@ HISTORY_FOLDER = "histories"
 MAX_LINE_BYTES = 1 << 20
 REMOVE_TIMEOUT_S = 60.0
 IN_USE_S = 600.0  # a history that was written since then may belong to a check that runs
+StateT_co = TypeVar("StateT_co", covariant=True)
 
 
 class CheckOrder(msgspec.Struct, frozen=True):
@@ -59,23 +61,29 @@ def build_order(lab: Lab, database: Path, settings: Settings, run: str, parts: i
     )
 
 
-class RunningRecorder(Protocol):
-    """The calls of `RecorderProcess`; a session in virtual time has no process behind them."""
+def create_run_name(lab: Lab, wall: float) -> str:
+    """Return a new name for a check or a load, which is part of its keys."""
+    return f"{time.strftime('%Y%m%d-%H%M%S', time.gmtime(wall))}-{lab.create_id()[:6]}"
+
+
+class RunningClient(Protocol[StateT_co]):
+    """The calls of `ClientProcess`; a session in virtual time has no process behind them."""
 
     def send_line(self, line: bytes) -> bool: ...
     def stop(self) -> None: ...
     def kill(self) -> None: ...
-    def follow_states(self) -> AsyncIterator[CheckState]: ...
+    def follow_states(self) -> AsyncIterator[StateT_co]: ...
 
 
-class RecorderProcess:
+class ClientProcess(Generic[StateT_co]):
     """The process, in a session of its own: neither a signal to the console's terminal nor the console's end stops it
     before it has removed its keys. Raises OSError."""
 
-    def __init__(self, order: CheckOrder) -> None:
+    def __init__(self, module: str, order: CheckOrder, state_type: type[StateT_co]) -> None:
+        self._state_type = state_type
         with open(open_log(Path(order.database)), "ab") as log:
             self._process = subprocess.Popen(
-                build_own_command("console.consistency.process"),
+                build_own_command(module),
                 bufsize=0,
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
@@ -94,7 +102,7 @@ class RecorderProcess:
             return False
 
     def stop(self) -> None:
-        """End its input, and so its check."""
+        """End its input, and so its work."""
         assert self._process.stdin is not None
         self._process.stdin.close()
 
@@ -103,18 +111,23 @@ class RecorderProcess:
         self._process.kill()
         self._process.wait()
 
-    async def follow_states(self) -> AsyncIterator[CheckState]:
+    async def follow_states(self) -> AsyncIterator[StateT_co]:
         """Yield its states until it has ended."""
         lines, loop = asyncio.StreamReader(MAX_LINE_BYTES), asyncio.get_running_loop()
         pipe, _ = await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), self._process.stdout)
         try:
             async for line in lines:
                 if line.endswith(b"\n"):
-                    yield msgspec.json.decode(line, type=CheckState)
+                    yield msgspec.json.decode(line, type=self._state_type)
             await asyncio.to_thread(self._process.wait)
         finally:
             pipe.close()
             self.stop()
+
+
+def start_check_process(order: CheckOrder) -> ClientProcess[CheckState]:
+    """Start the recorder's process. Raises OSError."""
+    return ClientProcess("console.consistency.process", order, CheckState)
 
 
 def remove_old_histories(database: Path, settings: RecordSettings) -> None:
@@ -131,15 +144,16 @@ def remove_old_histories(database: Path, settings: RecordSettings) -> None:
 
 
 async def remove_abandoned_keys(lab: Lab, db: Database, settings: Settings) -> list[tuple[str, bool]]:
-    """Remove the keys of checks whose recorder has died. Returns a message for each, and whether keys remain. Raises
-    StorageError, OSError."""
+    """Remove the keys of checks and loads whose process has died. Returns a message for each, and whether keys
+    remain. Raises StorageError, OSError."""
     messages = []
     for run, parts in await list_abandoned_keys(db, lab.id):
         order = msgspec.structs.replace(
             build_order(lab, db.path, settings, run, parts), only_removes=True, through_sql=not parts
         )
-        states = [state async for state in (await asyncio.to_thread(RecorderProcess, order)).follow_states()]
+        states = [state async for state in (await asyncio.to_thread(start_check_process, order)).follow_states()]
         trouble = states[-1].trouble if states and not states[-1].is_running else "the recorder could not remove them"
         left = "keys" if parts else "database"
-        messages.append((f"found the {left} of the consistency check {run}; {trouble or 'removed'}", bool(trouble)))
+        owner = "load" if is_load_run(run) else "consistency check"
+        messages.append((f"found the {left} of the {owner} {run}; {trouble or 'removed'}", bool(trouble)))
     return messages

@@ -1,4 +1,4 @@
-"""The client of a check through TiDB: registers, sets and accounts in a database of its own.
+"""The client of a check or a load through TiDB: registers, sets and accounts in a database of its own.
 
 Every write is a pessimistic transaction. It was not done if it failed before COMMIT was sent, or COMMIT names a
 conflict. Any other failure of COMMIT leaves it unknown. A connection that has failed is closed, and never used again.
@@ -23,6 +23,7 @@ from console.boundary.secret_reference import NoSecret, resolve_secret
 from console.faults.lab import Lab, read_loop_time
 from console.model.component import Role
 from console.model.consistency import ACCOUNTS, DATABASE_PREFIX, OPENING_BALANCE, Ending, format_database
+from console.model.own_load import RECORD_BYTES
 from console.model.platform import PlatformError
 from console.model.text import SQL_PASSWORD_VARIABLE, clean_line, register_secret
 from console.observe.container_facts import ContainerFacts
@@ -65,6 +66,7 @@ class SqlClient:
         self._lab, self._settings, self._random = lab, settings, Random(run)
         self._database = format_database(run)
         self._kv, self._bank = f"{self._database}.kv", f"{self._database}.bank"
+        self._tables = [self._kv]
         self._idle: dict[str, list[Any]] = defaultdict(list)  # connections by TiDB
         self._may_exist = True  # the database, unless its creation was denied
         self._login: dict[str, Any] = {}
@@ -76,18 +78,23 @@ class SqlClient:
         if error := (await self._run(lambda connection: _ask_one(connection, "SELECT 1"), LOGIN_DEADLINE_S)).error:
             raise PlatformError(f"TiDB cannot be used from here ({error}); {_suggest_remedy(error)}")
 
-    async def create_tables(self, range_starts: Sequence[bytes]) -> None:
+    async def create_tables(self, range_starts: Sequence[bytes], *, with_bank: bool = True) -> None:
         """Create the database, with a region for each range and each account. Raises PlatformError."""
         accounts = ", ".join(f"({number}, {OPENING_BALANCE})" for number in range(ACCOUNTS))
         starts = ", ".join(f"(x'{start.hex()}')" for start in range_starts)
-        for statement in (
+        statements = [
             f"CREATE DATABASE {self._database}",
-            f"CREATE TABLE {self._kv} (k VARBINARY(200) PRIMARY KEY CLUSTERED, v VARBINARY(40) NOT NULL)",
-            f"CREATE TABLE {self._bank} (id INT PRIMARY KEY CLUSTERED, balance BIGINT NOT NULL)",
-            f"INSERT INTO {self._bank} VALUES {accounts}",
+            f"CREATE TABLE {self._kv} (k VARBINARY(200) PRIMARY KEY CLUSTERED, v VARBINARY({RECORD_BYTES}) NOT NULL)",
             f"SPLIT TABLE {self._kv} BY {starts}",
-            f"SPLIT TABLE {self._bank} BY {', '.join(f'({number})' for number in range(1, ACCOUNTS))}",
-        ):
+        ]
+        if with_bank:
+            self._tables.append(self._bank)
+            statements += [
+                f"CREATE TABLE {self._bank} (id INT PRIMARY KEY CLUSTERED, balance BIGINT NOT NULL)",
+                f"INSERT INTO {self._bank} VALUES {accounts}",
+                f"SPLIT TABLE {self._bank} BY {', '.join(f'({number})' for number in range(1, ACCOUNTS))}",
+            ]
+        for statement in statements:
             if error := await self._change_schema(statement):
                 self._may_exist = not (statement.startswith("CREATE DATABASE") and "denied" in error)
                 remedy = f"; the user needs all rights on {DATABASE_PREFIX}%" if "denied" in error else ""
@@ -110,7 +117,7 @@ class SqlClient:
     async def map_leaders(self) -> dict[int, int]:
         """Return the leading store of each region of the tables, in the order of their keys, as far as TiDB tells."""
         leaders = {}
-        for table in (self._kv, self._bank):
+        for table in self._tables:
             result = await self._run(partial(_ask_one, statement=f"SHOW TABLE {table} REGIONS"))
             for row in result.found[0] if result.found else ():
                 if len(row) > LEADER_COLUMN and isinstance(row[0], int) and isinstance(row[LEADER_COLUMN], int):

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from console.cluster.own_load import has_client, is_serving_load
 from console.model.cluster import name_vantage
 from console.model.cluster_level import count_well
 from console.model.component import SERVER_ROLES, Role
@@ -90,6 +91,7 @@ class GuidedDemo:
         self._guess = AudienceGuess(session)
         self._check = CheckChapters(session, self._stage, self._note_deviation)
         self._injected: list[int] = []  # chapters whose faults are still injected
+        self._has_load = True
         self._explanations: list[str] = []  # the diagnosed faults, in their order
         self._refused = ""
         self.reverts: list[Revert] = []
@@ -238,8 +240,13 @@ class GuidedDemo:
         return count_well(self._session.view().cluster, Role.STORE) or 0
 
     async def _show_load(self, part: ScriptChapter) -> None:
-        if self._session.view().load_on is False:
+        if self._session.view().load_on is False or not has_client(self._session.view().cluster):
             self._stage.print_line(await self._session.operations.set_load(True))
+        self._has_load = has_client(self._session.view().cluster) or await self._wait_for_foreign_load()
+        if not self._has_load:
+            self._note_deviation("there is no load, so the demo does not wait for clients")
+            await self._stage.wait_for_presenter(part)
+            return
         enough = await self._stage.wait_until(
             lambda: len(self._session.view().cluster.workload.intervals) >= 10, LOAD_TIMEOUT_S
         )
@@ -249,6 +256,11 @@ class GuidedDemo:
         if not enough:
             self._note_deviation("no load was observed; the workload lane will stay empty")
         await self._stage.wait_for_presenter(part)
+
+    async def _wait_for_foreign_load(self) -> bool:
+        """Return whether the servers count requests of clients that the console does not know."""
+        await self._stage.wait_until(lambda: bool(self._session.view().cluster.workload.intervals), LOAD_TIMEOUT_S)
+        return is_serving_load(self._session.view().cluster)
 
     async def _inject_fault(self, part: ScriptChapter) -> int | None:
         await self._stage.wait_for_presenter(part)
@@ -284,6 +296,8 @@ class GuidedDemo:
         deadline, view = self._options.detect_s, self._session.view()
         if not view.cluster.traits.shows_networks and any(i.kind == FaultWord.PARTITION for i in view.active):
             part = replace(part, lanes=tuple(n for n in part.lanes if n != Vantage.DOCKER))
+        if not self._has_load:
+            part = replace(part, lanes=tuple(n for n in part.lanes if n != Vantage.WORKLOAD))
         if await self._stage.wait_until(lambda: bool(self._list_detected_lanes()), deadline):
             self._stage.show_caption(self._build_detection_caption(part))
             if not await self._stage.wait_until(lambda: self._list_detected_lanes() >= set(part.lanes), deadline):

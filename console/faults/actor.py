@@ -25,6 +25,7 @@ from .apply import Applier
 from .injection_planner import InjectionPlanner
 from .lab import Lab
 from .lab_control import LabControl, Policy
+from .own_load import find_kind
 from .platform import get_platform
 from .revert_procedure import Progress, RevertPace, find_worst_outcome
 from .revert_scheduler import RevertScheduler, UndoneListener
@@ -99,7 +100,9 @@ class Actor(LabControl):
             ids = [i.id for i in planned]
             await self.record_action("inject", **asked, ids=ids, targets=[i.component for i in planned])
 
-            errors = await self._applier.apply_all(get_platform(self.lab).kinds[request.kind], planned, is_halted)
+            kind = find_kind(self.lab, planned[0])
+            assert kind is not None, "it was planned by its kind"
+            errors = await self._applier.apply_all(kind, planned, is_halted)
             if errors:
                 results = await self.revert_injections(ids, "it could not be applied")
                 return Refusal("NOT_APPLIED", f"{errors[0]}; {_describe_failed_start(results)}")

@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from console.model.fault import Injection, InjectionEvent
+from console.model.own_load import is_load_run
 from console.model.platform import PlatformError
 from console.storage import StorageError
 from console.storage.leases import read_boot_clock
@@ -71,6 +72,8 @@ class Applier:
     async def _check_same_container(self, injection: Injection) -> None:
         """Check that the container is still the chosen one: its name may have been reused. Raises TargetGone."""
         for target in injection.targets:
+            if is_load_run(target.container_id):  # No platform knows it, and its kind tells one run from another.
+                continue
             facts = await self._lab.at_host(injection.host).inspect_container(target.container_id)
             if facts is None:
                 raise TargetGone(f"{target.service} was removed after it was chosen")

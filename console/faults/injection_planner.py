@@ -11,6 +11,7 @@ from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.fault import Effect, Injection, InjectionRequest, Preview, Refusal, Target
 from console.model.measures import describe_load
+from console.model.own_load import LOAD_COMPONENT
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.container_facts import ContainerFacts
@@ -24,6 +25,7 @@ from .fault_catalogue import FAULTS
 from .guard import Situation
 from .kind import FaultKind, Order, Undo
 from .lab_control import LabControl
+from .own_load import OWN_LOAD_KINDS, OwnLoadKind, find_own_load
 from .pd.down_time import DOWN_TIME, describe_down_time, plan_down_time
 from .pd.slow_store_eviction import WARNING, plan_release
 from .platform import get_platform
@@ -46,7 +48,7 @@ class InjectionPlanner:
 
     async def preview(self, request: InjectionRequest, cluster: Cluster, now: float) -> Preview:
         """Return what the request would do and whether the guard allows it. Raises PlatformError."""
-        if (kind := self._kinds.get(request.kind)) is None:
+        if (kind := self._choose_kind(request)) is None:
             return Preview(request.kind, (), "", "", "", 0.0, "", self._refuse_unknown_kind(request.kind))
         try:
             situation = await self._read_situation(kind, request, cluster, now)
@@ -80,6 +82,13 @@ class InjectionPlanner:
             effect=await self._predict_effect(situation) if refused is None else Effect(),
         )
 
+    def _choose_kind(self, request: InjectionRequest) -> FaultKind[Any] | None:
+        """Return the platform's kind, or that of the console's own load while one runs."""
+        is_for_own_load = request.selector.strip() == LOAD_COMPONENT or request.kind not in self._kinds
+        if is_for_own_load and request.kind in OWN_LOAD_KINDS and find_own_load(self._lab) is not None:
+            return OWN_LOAD_KINDS[request.kind]
+        return self._kinds.get(request.kind)
+
     async def _predict_effect(self, situation: Situation) -> Effect:
         """Return the effect on the target that will feel it least. Raises PlatformError."""
         stores = sum(c.role is Role.STORE for c in situation.containers)
@@ -101,7 +110,7 @@ class InjectionPlanner:
             self._request_count += 1
 
     async def _plan(self, request: InjectionRequest, cluster: Cluster, now: float) -> list[Injection] | Refusal:
-        if (kind := self._kinds.get(request.kind)) is None:
+        if (kind := self._choose_kind(request)) is None:
             return self._refuse_unknown_kind(request.kind)
         try:
             await self._control.refresh()
@@ -150,6 +159,12 @@ class InjectionPlanner:
             control.journal.list_live(),
             self._lab.read_replica_count(),
         )
+        is_own_load = isinstance(kind, OwnLoadKind)
+        if is_own_load:
+            containers = [
+                *(c for c in containers if c.role is not Role.LOAD),
+                *filter(None, [find_own_load(self._lab)]),
+            ]
         select = partial(
             select_targets,
             containers=containers,
@@ -162,7 +177,7 @@ class InjectionPlanner:
         targets, far_side = (
             select_sides(request.selector, containers, select) if is_two_sided else (select(request.selector), [])
         )
-        if len(self._lab.hosts) > 1 and targets:  # what one host can do another may not
+        if len(self._lab.hosts) > 1 and targets and not is_own_load:  # what one host can do another may not
             availability = await control.check_availability(request.kind, {t.host for t in targets})
         defaults = {p.name: p.default for p in kind.spec.params}
         takes_store_away = kind.spec.takes_away and any(t.role is Role.STORE for t in targets)

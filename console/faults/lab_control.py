@@ -22,6 +22,7 @@ from .fault_catalogue import FAULTS
 from .kind import FaultKind
 from .lab import Lab
 from .load_generator import set_load
+from .own_load import OWN_LOAD_KINDS, find_own_load
 from .platform import get_platform
 from .registry import ElsewhereListener, Registry
 
@@ -123,16 +124,24 @@ class LabControl:
     def faults(self) -> tuple[Fault, ...]:
         """The faults that this lab's platform can cause, and then those that it says it cannot."""
         platform = get_platform(self.lab)
-        return (*(kind.spec for kind in platform.kinds.values()), *(FAULTS[word] for word in platform.missing))
+        missing = (OWN_LOAD_KINDS[word].spec if word in OWN_LOAD_KINDS else FAULTS[word] for word in platform.missing)
+        return (*(kind.spec for kind in platform.kinds.values()), *missing)
 
     async def list_availability(self) -> dict[str, Availability]:
         """Return for each kind whether it works in this lab; determined once, then remembered."""
         missing = {word: Availability(False, reason) for word, reason in get_platform(self.lab).missing.items()}
-        return {**await self._preflights.check_all(), **missing}
+        available = {**await self._preflights.check_all(), **missing}
+        if find_own_load(self.lab) is not None:
+            available |= dict.fromkeys(OWN_LOAD_KINDS, Availability(True))
+        return available
 
     async def check_availability(self, kind: str, hosts: Collection[str] = ()) -> Availability:
         """Return whether one kind works on all of these hosts, or without them on any; for most kinds, that takes far
         less than checking all."""
+        if kind in OWN_LOAD_KINDS and find_own_load(self.lab) is not None:
+            return Availability(True)
+        if kind not in get_platform(self.lab).kinds:
+            return Availability(False, get_platform(self.lab).missing[kind])
         return await self._preflights.check(kind, hosts)
 
     async def refresh(self) -> None:

@@ -19,9 +19,9 @@ from console.storage.leases import read_boot_clock, read_boot_id
 
 from .kind import Check, FaultKind, NotConfirmed, TargetGone, Undo
 from .lab import Lab, read_loop_time
+from .own_load import find_kind
 from .pd.down_time import DOWN_TIME, restore_down_time, verify_down_time
 from .pd.slow_store_eviction import describe_eviction, release_store
-from .platform import get_platform
 
 MAX_ATTEMPTS = 3  # for a revert that the engine answers with an error
 MAX_PAUSE_S = 2.0
@@ -96,7 +96,7 @@ async def revert_one(
             injection = recorder.injection = await journal.get(injection.id) or injection
         except StorageError:
             return await recorder.record(InjectionEvent.RECOVERED, NOT_BEGUN_REASON)
-    kind = get_platform(lab).kinds.get(injection.kind)
+    kind = find_kind(lab, injection)
     if not injection.undo:
         reason = injection.note or "the journal does not say how to revert it"
         return recorder.build_result(Outcome.FAILED, f"{reason}; revert it by hand")
@@ -114,7 +114,7 @@ async def is_still_reverted(lab: Lab, journal: Journal, injection: Injection, pa
 
     This only reads the state. Once no call can take effect any more, the injection is reverted a last time and closed.
     """
-    lab, kind = lab.at_host(injection.host), get_platform(lab).kinds.get(injection.kind)
+    lab, kind = lab.at_host(injection.host), find_kind(lab, injection)
     if kind is None or get_landing_seconds(injection) <= 0:
         return (await revert_one(lab, journal, injection, pace=pace)).outcome is Outcome.COMPLETE
     try:
@@ -126,7 +126,7 @@ async def is_still_reverted(lab: Lab, journal: Journal, injection: Injection, pa
 async def find_early_end(lab: Lab, injection: Injection) -> str:
     """Return the reason for reverting a fault that has ended before its time; empty while it lasts, or if the platform
     does not tell."""
-    kind = get_platform(lab).kinds.get(injection.kind)
+    kind = find_kind(lab, injection)
     if kind is None or injection.state is not InjectionState.VERIFIED:
         return ""
     try:
@@ -234,7 +234,7 @@ async def _undo_and_verify(
 async def is_container_removed(lab: Lab, injection: Injection, *, with_data: bool = False) -> bool:
     """Return whether the injection's container was removed, so that nothing is left of the fault and no call can reach
     it. `with_data`: the volumes were removed too, and with them what PD had stored."""
-    kind, container = get_platform(lab).kinds.get(injection.kind), str(injection.undo.get("container", ""))
+    kind, container = find_kind(lab, injection), str(injection.undo.get("container", ""))
     if kind is None or ((kind.outlives_container or DOWN_TIME in injection.undo) and not with_data) or not container:
         return False
     try:

@@ -20,7 +20,7 @@ from console.storage.leases import read_boot_clock, read_boot_id
 from . import revert_procedure
 from .apply import has_answered
 from .lab import Lab
-from .platform import get_platform
+from .own_load import find_kind
 from .registry import Registry
 
 APPLY_GRACE_S = 6.0  # how long the kill switch waits for an injection that is still being applied
@@ -163,7 +163,7 @@ class RevertScheduler:
     async def _wait_for_call(self, call: asyncio.Task[None], injection: Injection) -> Injection:
         """Give an engine call that is still applying the fault some seconds to end. Returns the injection, without its
         time of landing if the engine has answered."""
-        kind = get_platform(self._lab).kinds.get(injection.kind)
+        kind = find_kind(self._lab, injection)
         if kind is not None and kind.interruptible:
             call.cancel()
         await asyncio.wait({call}, timeout=APPLY_GRACE_S)

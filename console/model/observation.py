@@ -34,6 +34,7 @@ NOT_ASKED = (PROXY_FORBIDS, PROXY_AWAY)
 YCSB = "ycsb"
 LAB = "lab"
 CHECK = "consistency check"  # no component has a blank in its name
+OWN_LOAD = "own load"
 CONSOLE = "console"
 
 
@@ -43,6 +44,8 @@ def is_urgent(obs: Observation) -> bool:
         return False
     if obs.src == READER:
         return isinstance(obs.data, dict) and "waited_s" in obs.data
+    if obs.src == OWN_LOAD:
+        return True
     if obs.src == YCSB:
         return isinstance(obs.data, str) and ("TOTAL" in obs.data or "error" in obs.data)
     if obs.src in PLATFORM_SOURCES:

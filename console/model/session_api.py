@@ -13,6 +13,7 @@ from .consistency import CheckPreview, CheckRequest, CheckState
 from .diagnosis import Advice, AttachedFile
 from .fault import Injection, InjectionRequest, Preview, Refusal, Revert
 from .listed_rows import AuditEntry, Comparison, Kpi, ReportEntry, SearchResult, ServiceStatus, TrialEntry
+from .own_load import LoadRequest
 from .ticket import Ticket, TicketAct, TicketEntry
 from .view import ComponentDetails, ExperimentEntry, View
 
@@ -180,6 +181,9 @@ class Live(Protocol):
 
     async def toggle_load(self) -> str:
         """Start or stop the workload; return one line for the operator."""
+
+    async def set_load(self, on: bool, request: LoadRequest | None = None) -> str:
+        """Start or stop the workload, or start the console's own anew as requested; return one line."""
 
     def list_experiments(self) -> tuple[ExperimentEntry, ...]:
         """Return the experiments that can be run here."""

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import time
 from collections.abc import Callable
 
 import msgspec
 from msgspec.structs import replace
 
 from console.consistency.consent import count_ranges, preview_check
-from console.consistency.order import RunningRecorder, build_order, remove_abandoned_keys, remove_old_histories
+from console.consistency.order import (
+    RunningClient,
+    build_order,
+    create_run_name,
+    remove_abandoned_keys,
+    remove_old_histories,
+)
 from console.faults.watchdog_process import LOG_NAME
 from console.model.consistency import (
     CheckPhase,
@@ -39,7 +43,7 @@ class CheckDesk:
 
     def __init__(self, components: Components, feed: Emit, tell: Callable[[SessionEvent], None]) -> None:
         self._components, self._feed, self._tell = components, feed, tell
-        self._process: RunningRecorder | None = None
+        self._process: RunningClient[CheckState] | None = None
         self._following: asyncio.Task[None] | None = None
         self._has_begun, self._starting = asyncio.Event(), asyncio.Lock()
 
@@ -84,7 +88,7 @@ class CheckDesk:
         components, actor = self._components, self._components.actor
         assert actor is not None
         clock = components.clock
-        run = f"{time.strftime('%Y%m%d-%H%M%S', time.gmtime(clock.wall()))}-{actor.lab.create_id()[:6]}"
+        run = create_run_name(actor.lab, clock.wall())
         try:
             parts = count_ranges(await actor.lab.list_containers())
             order = build_order(actor.lab, actor.db.path, components.settings, run, parts)
@@ -102,7 +106,7 @@ class CheckDesk:
         self._following = asyncio.create_task(self._follow(self._process), name="consistency check")
         return ""
 
-    async def _follow(self, process: RunningRecorder) -> None:
+    async def _follow(self, process: RunningClient[CheckState]) -> None:
         try:
             async for state in process.follow_states():
                 self._pass_on(state)
@@ -113,16 +117,8 @@ class CheckDesk:
             self._has_begun.set()
 
     async def remove_abandoned_keys(self) -> None:
-        """Remove the keys of checks whose recorder has died."""
-        actor, now = self._components.actor, self._components.clock.now
-        if actor is None or self._components.read_only:
-            return
-        try:
-            messages = await remove_abandoned_keys(actor.lab, actor.db, self._components.settings)
-        except (StorageError, OSError) as error:
-            messages = [(f"keys of an earlier consistency check may remain: {error}", True)]
-        for message, failed in messages:
-            self._tell(Noted(now(), "revert", message, "bad" if failed else "warn"))
+        """Remove the keys of checks and loads whose process has died."""
+        await remove_dead_keys(self._components, self._tell)
 
     def _pass_on(self, state: CheckState) -> None:
         now, before = self._components.clock.now(), self.state
@@ -151,15 +147,32 @@ class CheckDesk:
         return self.state
 
     async def close(self) -> None:
-        """End the check with the session. A simulated cluster takes its keys along."""
+        """End the check with the session."""
         if self._process is None or self._following is None or not self.is_running:
             return
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(0 if self._components.embedded else CLOSE_TIMEOUT_S):
-                await self.stop()
-        self._following.cancel()
-        if self._components.embedded:
-            await asyncio.to_thread(self._process.kill)
+        await end_with_session(self._process, self._following, is_embedded=self._components.embedded)
+
+
+async def end_with_session(process: RunningClient[object], following: asyncio.Task[None], *, is_embedded: bool) -> None:
+    """End a check or a load, and give it some time to remove its keys. A simulated cluster takes them along."""
+    process.stop()
+    await asyncio.wait({following}, timeout=0 if is_embedded else CLOSE_TIMEOUT_S)
+    following.cancel()
+    if is_embedded:
+        await asyncio.to_thread(process.kill)
+
+
+async def remove_dead_keys(components: Components, tell: Callable[[SessionEvent], None]) -> None:
+    """Remove the keys of checks and loads whose process has died, and say so."""
+    actor = components.actor
+    if actor is None or components.read_only:
+        return
+    try:
+        messages = await remove_abandoned_keys(actor.lab, actor.db, components.settings)
+    except (StorageError, OSError) as error:
+        messages = [(f"keys of an earlier consistency check or load may remain: {error}", True)]
+    for message, failed in messages:
+        tell(Noted(components.clock.now(), "revert", message, "bad" if failed else "warn"))
 
 
 def _build_broken_state(state: CheckState) -> CheckState:

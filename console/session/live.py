@@ -37,6 +37,7 @@ from .detection_timer import DetectionTiming
 from .diagnoser import Diagnoser, ModelTools
 from .diagnosis_policy import DiagnosisPolicy
 from .game_master import remove_opinion
+from .load_desk import LoadDesk
 from .operations import Operations
 from .own_reads import ReadingSupervisor
 from .sinks import ChangeCounter, IncidentChanges, Sinks
@@ -71,6 +72,7 @@ class Session:
     operations: Operations
     stuck_client: StuckClientCare
     consistency: CheckDesk
+    own_load: LoadDesk
     repositories: RepositoryFeed
     unsent_alerts: UnsentAlertFeed
     tools: ModelTools
@@ -98,6 +100,8 @@ class Session:
         self.sources.start()
         if not self.components.is_short:
             self.tasks.start("reads", self.reading.run())
+        if self.components.actor is not None and not self.components.embedded:
+            self.tasks.start("load of others", self.own_load.hear_others())
         if self.components.owns_injections and self.components.actor is not None:
             self.tasks.start(
                 "begun", self.components.actor.record_action("session", **self.components.build_audit_data())
@@ -136,7 +140,7 @@ class Session:
         results: tuple[Revert, ...] = ()
         if components.owns_injections and not self.operations.detached:
             results = await self.operations.revert_all(reason, disarm=False)
-        await self.consistency.close()
+        await asyncio.gather(self.consistency.close(), self.own_load.close())
         await self.policy.close()
         await self.tasks.close(CLEANUP_TIMEOUT_S)
         await self.sources.close()

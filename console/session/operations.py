@@ -7,9 +7,12 @@ from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
 from typing import Any
 
+from console.faults.own_load import OWN_LOAD_KINDS, read_own_load
+from console.faults.platform import get_platform
 from console.faults.revert_scheduler import describe_expiry
 from console.model import abort_conditions
 from console.model.cluster import Cluster
+from console.model.component import Role
 from console.model.component_health import is_load_running
 from console.model.correlation import correlate_call, get_correlation_id, use_correlation_id
 from console.model.fault import (
@@ -23,6 +26,7 @@ from console.model.fault import (
     Refusal,
     Revert,
 )
+from console.model.own_load import LoadPhase, LoadRequest, OwnLoadState, is_load_run
 from console.model.platform import PlatformError
 from console.model.session_events import (
     FaultRemoved,
@@ -41,6 +45,7 @@ from .check_desk import CheckDesk
 from .components import Components
 from .detection_timer import DetectionTiming
 from .diagnoser import Diagnoser
+from .load_desk import LoadDesk, LoadRefusedError
 from .verdict import describe_verdict, find_judged_incident, score_injection
 
 REVERTING_STATE = InjectionState.REVERTING
@@ -64,12 +69,15 @@ class Operations:
         timing: DetectionTiming,
         diagnoser: Diagnoser,
         consistency: CheckDesk,
+        own_load: LoadDesk,
         tell: Callable[[SessionEvent], None],
         changed: Callable[[], None],
     ) -> None:
         self._components, self._timing, self._diagnoser = components, timing, diagnoser
         self._tell, self._changed, self._now = tell, changed, components.clock.now
         self.actor, self.check = components.actor, consistency
+        self._own_load = own_load
+        own_load.listeners.append(self._offer_load_faults)
         self.progress: RevertProgress | None = None
         self.detached = False  # True once the injected faults are to outlive this session
         self.master = game_master.GameMaster(self.actor.policy.seed if self.actor is not None else None)
@@ -329,17 +337,60 @@ class Operations:
         return await self.set_load(not is_load_running(self._cluster))
 
     @correlate_call
-    async def set_load(self, on: bool) -> str:
-        """Start or stop the load generator; return one line of result."""
+    async def set_load(self, on: bool, request: LoadRequest | None = None) -> str:
+        """Start or stop the project's load generator, or where it has none the console's own load. Returns one line of
+        result. `request`: for the latter."""
         if self.actor is None:
             return self._components.no_actor_reason
         try:
-            sentence = await self.actor.set_load(on)
+            generators = [c.service for c in await self.actor.lab.list_containers() if c.role is Role.LOAD]
+            if not generators:
+                sentence = await self._set_own_load(on, request or LoadRequest())
+            elif request is None:
+                sentence = await self.actor.set_load(on)
+            else:
+                sentence = f"this project has its own load generator, {generators[0]}; `y` starts and stops it"
         except PlatformError as error:
             sentence = str(error)
         self._tell(Noted(self._now(), "operator", sentence, "act"))
         self._changed()
         return sentence
+
+    async def _set_own_load(self, on: bool, request: LoadRequest) -> str:
+        assert self.actor is not None
+        desk = self._own_load
+        if desk.is_running and any(is_load_run(t.container_id) for i in self.actor.live for t in i.targets):
+            return "the load has an injection; revert it first"
+        if on:
+            try:
+                return f"load on: {await desk.start(request)}"
+            except LoadRefusedError as error:
+                return f"no load: {error}"
+        if not desk.is_running:
+            beacon = read_own_load(self.actor.lab)
+            return (
+                "no load runs" if beacon is None else f"the load is another console's, as process {beacon.process.pid}"
+            )
+        await self.actor.record_action("load", on=False)
+        await desk.stop()
+        return f"load off: {desk.state.trouble if desk.state and desk.state.trouble else 'its records are removed'}"
+
+    def _offer_load_faults(self, state: OwnLoadState) -> None:
+        """Where the platform has no faults of clients, they are there while the console's own load runs."""
+        if self.actor is None:
+            return
+        missing = get_platform(self.actor.lab).missing
+        entries = []
+        for entry in self.faults:
+            kind = entry.fault.kind
+            if kind not in OWN_LOAD_KINDS or kind not in missing:
+                entries.append(entry)
+            elif state.phase is LoadPhase.RUNNING:
+                entries.append(FaultEntry(entry.fault, Availability(True)))
+            else:
+                entries.append(FaultEntry(entry.fault, Availability(False, missing[kind])))
+        if tuple(entries) != self.faults:
+            self.faults = tuple(entries)
 
     # -- experiments ------------------------------------------------------------------------------------------------
 

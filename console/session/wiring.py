@@ -19,6 +19,7 @@ from .detection_timer import DetectionTiming
 from .diagnoser import PROMPTS_FOLDER, UNRECORDED_FOLDER, Diagnoser, ModelTools
 from .diagnosis_policy import DiagnosisPolicy
 from .live import Session
+from .load_desk import LoadDesk
 from .operations import Operations
 from .own_reads import ReadingSupervisor
 from .sinks import ChangeCounter, LogSink, RecordSink, Sinks
@@ -67,7 +68,8 @@ def build_session(components: Components) -> Session:
     timing = DetectionTiming()
     diagnoser = Diagnoser(clock.now, changes.note_change, report_diagnosis)
     consistency = CheckDesk(components, feed, sinks.tell)
-    operations = Operations(components, timing, diagnoser, consistency, sinks.tell, changes.note_change)
+    own_load = LoadDesk(components, feed, sinks.tell)
+    operations = Operations(components, timing, diagnoser, consistency, own_load, sinks.tell, changes.note_change)
 
     stuck_client = StuckClientCare(components, operations, sinks.tell)
     sinks.add_sink(stuck_client)
@@ -112,6 +114,7 @@ def build_session(components: Components) -> Session:
         operations=operations,
         stuck_client=stuck_client,
         consistency=consistency,
+        own_load=own_load,
         repositories=repositories,
         unsent_alerts=unsent_alerts,
         tools=tools,

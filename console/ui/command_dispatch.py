@@ -110,6 +110,7 @@ _COMMAND_HANDLERS: dict[str, CommandHandler] = {
     "kill-switch": lambda app, _: app.operator.pull_kill_switch(),
     "arm": _arm_console,
     "check": lambda app, command: app.operator.control_check(command.text),
+    "load": lambda app, command: app.operator.control_load(command.text),
     "theme": _select_theme,
     "note": _add_note,
     "reads": _set_reading,

@@ -10,6 +10,7 @@ from console.model.component import natural_sort_key
 from console.model.component_health import list_plain_servers
 from console.model.fault import Fault
 from console.model.finite_number import parse_decimal
+from console.model.own_load import parse_load_request
 from console.model.quantity import parse_quantity
 from console.model.text import find_nearest
 from console.model.theme_names import THEME_NAMES
@@ -21,6 +22,13 @@ from .keys import Key, list_command_keys
 
 MAX_SUGGESTIONS = 8
 WORDS_BY_VERB = {"theme": THEME_NAMES, "reads": ("on", "off"), "check": ("start", "raw", "stale", "fresh", "stop")}
+LOAD_WORDS = {
+    "a": "50 % reads",
+    "b": "95 % reads",
+    "c": "only reads",
+    "raw": "the cluster holds only raw data",
+    "stop": "",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,8 +100,8 @@ def parse_command(text: str, view: View) -> Command | Problem:
         return Command(verb) if verb == "arm" else Problem("missing text; use: note TEXT")
     if verb == "search" and not after:
         return Problem("missing words; use: search WORDS")
-    if verb == "ask":
-        return _parse_question(after)
+    if verb in ("ask", "load"):
+        return _parse_question(after) if verb == "ask" else _parse_load(after)
     if rest and not key.usage:
         return Problem(f"{verb} takes no argument")
     return Command(verb, after)
@@ -118,6 +126,15 @@ def _parse_question(text: str) -> Command | Problem:
     mode = text.split()[0]
     names = [name for name, _ in _list_advisor_modes()] if mode.startswith("@") else [mode]
     return Command("ask", text) if mode in names else Problem(f"no mode {mode}{_suggest_correction(mode, names)}")
+
+
+def _parse_load(text: str) -> Command | Problem:
+    """Parse `stop`, or `[WORKLOAD] [RATE] [raw]`."""
+    try:
+        parse_load_request("" if text == "stop" else text)
+    except ValueError as error:
+        return Problem(f"load: {error}")
+    return Command("load", text)
 
 
 def _parse_number(verb: str, text: str, key: Key) -> Command | Problem:
@@ -190,6 +207,8 @@ def _list_arguments(verb: str, before: Sequence[str], view: View) -> list[tuple[
     """Return the words that may follow, each with a hint."""
     if verb == "inject":
         return _list_inject_arguments(before, view)
+    if verb == "load":
+        return [(word, hint) for word, hint in LOAD_WORDS.items() if word not in before]
     if before:
         return []
     if verb == "ask":

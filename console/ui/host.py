@@ -35,6 +35,9 @@ class OperatorActions(Protocol):
     def detach(self) -> None:
         """Exit without reverting: injected faults stay until they expire."""
 
+    def control_load(self, words: str) -> None:
+        """Act on the words of `:load`."""
+
     def toggle_load(self) -> None:
         """Start or stop the workload."""
 

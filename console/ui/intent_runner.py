@@ -14,6 +14,7 @@ from textual.worker import Worker
 
 from console.model.consistency import CheckRequest
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal, Revert
+from console.model.own_load import parse_load_request
 from console.model.session_api import Demo, Live, SessionApi
 
 from .formatting import format_seconds
@@ -313,7 +314,22 @@ class IntentRunner:
         if (live := self._find_live()) is not None:
             self._start_worker(self._switch_load(live), "load")
 
+    def control_load(self, words: str) -> None:
+        """Act on the words of `:load`, which the command line has checked."""
+        if not words:
+            self.toggle_load()
+        elif (live := self._find_live()) is not None:
+            self._start_worker(self._set_load(live, words), "load")
+
+    async def _set_load(self, live: Live, words: str) -> None:
+        if words == "stop":
+            self._app.show_notice(await live.set_load(False), "info")
+            return
+        self._app.show_notice("starting the load…", "info")
+        self._app.show_notice(await live.set_load(True, parse_load_request(words)), "info")
+
     async def _switch_load(self, live: Live) -> None:
+        self._app.show_notice("stopping the load…" if self._app.view.load_on else "starting the load…", "info")
         self._app.show_notice(await live.toggle_load(), "info")
 
     def diagnose(self, incident: str = "") -> None:

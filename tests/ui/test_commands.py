@@ -46,7 +46,7 @@ def test_roles_are_targets() -> None:
         ("speed 0", "the speed must be above 0"),
         ("details", "missing component"),
         ("details nobody", "no component nobody"),
-        ("load now", "load takes no argument"),
+        ("load now", "now is no workload"),
         ("note", "missing text"),
         ("ask", "missing question"),
         ("ask @revew x", "did you mean @review?"),

@@ -12,18 +12,21 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, TypeVar, cast
 
-from console.consistency.order import CheckOrder, RunningRecorder
+from console.consistency.order import CheckOrder, RunningClient
 from console.demo.guided_demo import GuidedDemo
 from console.demo.script import Script
 from console.demo.stage import DETECTION_TIMEOUT_S, PlayOptions
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.faults.actor import Actor
 from console.faults.lab_control import Policy
+from console.model.consistency import CheckState
+from console.model.own_load import OwnLoadState
 from console.model.view import Chapter, Mode, View
 from console.observe.clock import Clock
 from console.observe.plan import Plan
 from console.observe.regions import RegionSource
 from console.observe.supervised_source import run_meanwhile
+from console.own_load.order import LoadOrder
 from console.session.components import Components
 from console.session.live import Session
 from console.session.wiring import build_session
@@ -147,6 +150,7 @@ async def open_virtual_session(
                 actor=Actor(lab, db, Policy("demo", "demo", limit=limit, seed=seed), clock=clock.now),
                 embedded=True,
                 start_recorder=partial(_start_recorder, lab, db),
+                start_load=partial(_start_load, lab, db),
             )
         )
         SimObserver(world, session.feed)
@@ -158,14 +162,21 @@ async def open_virtual_session(
                 yield session
         finally:
             await session.consistency.close()
+            await session.own_load.close()
             await lab.close()
             await db.close()
 
 
-def _start_recorder(lab: WorldLab, db: Database, order: CheckOrder) -> RunningRecorder:
+def _start_recorder(lab: WorldLab, db: Database, order: CheckOrder) -> RunningClient[CheckState]:
     from .world_recorder import WorldRecorder  # it loads gRPC
 
     return WorldRecorder(lab, db, order)
+
+
+def _start_load(lab: WorldLab, db: Database, order: LoadOrder) -> RunningClient[OwnLoadState]:
+    from .world_recorder import WorldLoad
+
+    return WorldLoad(lab, db, order)
 
 
 def get_world_lab(session: Session) -> WorldLab:

@@ -1,17 +1,22 @@
-"""The consistency check in virtual time: the real recorder and client, without a process or sockets."""
+"""The consistency check and the console's load in virtual time: their real clients, without a process or sockets."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
-from typing import Any
+from collections.abc import AsyncIterator, Callable
+from functools import partial
+from typing import Any, Generic, TypeVar
 
 from msgspec.structs import replace
 
+from console.consistency.child import Work
 from console.consistency.order import CheckOrder
 from console.consistency.process import CheckProcess
 from console.model.consistency import CheckState
+from console.model.own_load import OwnLoadState
 from console.model.platform import PlatformError
+from console.own_load.order import LoadOrder
+from console.own_load.process import OwnLoadProcess
 from console.sim.physics.network.fabric import draw_wire_delay
 from console.sim.physics.store.numbers import STORE_PORT
 from console.sim.physics.store.raw_data import RawAnswer
@@ -27,6 +32,7 @@ from .world_lab import WorldLab
 ROUND_TRIP_S = 0.001
 COMMIT_S, POLL_PERIOD_S = 0.002, 0.05  # until the first look for the answer to a write, and between later ones
 NO_HISTORY = "not kept, because the demo was played without waiting"
+StateT = TypeVar("StateT", CheckState, OwnLoadState)
 
 
 class WorldRawClient(RawClient):
@@ -69,16 +75,16 @@ class WorldRawClient(RawClient):
         return state is PortState.OPEN
 
 
-class WorldRecorder:
-    """Implements `RunningRecorder` as a task of the session's own event loop."""
+class _WorldProcess(Generic[StateT]):
+    """Implements `RunningClient` as a task of the session's own event loop."""
 
-    def __init__(self, lab: WorldLab, db: Database, order: CheckOrder) -> None:
-        self._commands, self._states = asyncio.StreamReader(), asyncio.Queue[CheckState]()
-        check = CheckProcess(order, lab, db, self._states.put_nowait, WorldRawClient(lab))
-        self._task = asyncio.create_task(self._run_check(check))
+    def __init__(self, build_work: Callable[[Callable[[StateT], None]], Work[StateT]]) -> None:
+        self._commands = asyncio.StreamReader()
+        self._states: asyncio.Queue[StateT] = asyncio.Queue()
+        self._task = asyncio.create_task(self._run_work(build_work(self._states.put_nowait)))
 
-    async def _run_check(self, check: CheckProcess) -> None:
-        self._states.put_nowait(await check.run(self._commands))
+    async def _run_work(self, work: Work[StateT]) -> None:
+        self._states.put_nowait(await work.run(self._commands))
 
     def send_line(self, line: bytes) -> bool:
         """Return False if it takes no more input."""
@@ -87,17 +93,37 @@ class WorldRecorder:
         return is_open
 
     def stop(self) -> None:
-        """End its input, and so its check."""
+        """End its input, and so its work."""
         self._commands.feed_eof()
 
     def kill(self) -> None:
         """End it at once."""
         self._task.cancel()
 
-    async def follow_states(self) -> AsyncIterator[CheckState]:
+    async def follow_states(self) -> AsyncIterator[StateT]:
         """Yield its states until it has ended."""
         is_running = True
         while is_running:
             state = await self._states.get()
             is_running = state.is_running
+            yield state
+
+
+class WorldRecorder(_WorldProcess[CheckState]):
+    """A consistency check."""
+
+    def __init__(self, lab: WorldLab, db: Database, order: CheckOrder) -> None:
+        super().__init__(lambda tell: CheckProcess(order, lab, db, tell, WorldRawClient(lab)))
+
+    async def follow_states(self) -> AsyncIterator[CheckState]:
+        """Yield its states until it has ended."""
+        async for state in super().follow_states():
             yield replace(state, history=state.history and NO_HISTORY)
+
+
+class WorldLoad(_WorldProcess[OwnLoadState]):
+    """A load of the console's own."""
+
+    def __init__(self, lab: WorldLab, db: Database, order: LoadOrder) -> None:
+        start_second = partial(WorldLoad, lab, db)
+        super().__init__(lambda tell: OwnLoadProcess(order, lab, db, tell, WorldRawClient(lab), start_second))

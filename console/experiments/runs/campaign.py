@@ -36,7 +36,7 @@ RECOVERY_TIMEOUT_S = 60.0  # cluster time for recovery before a run
 # These refusals mean that no run is possible now: the campaign stops, and can be resumed.
 NOT_READY_CODES = (
     "NOT_STEADY", "DISARMED", "READ_ONLY", "STALE_MONITORING", "CANNOT_CHECK", "NO_JOURNAL", "ENV_PRODUCTION",
-    "NOT_ALLOWED", "STUCK",
+    "NOT_ALLOWED", "STUCK", "NO_LOAD",
 )  # fmt: skip
 
 

@@ -42,6 +42,7 @@ from console.storage import Database, audit, runs, runs_begun
 from console.tikv.canary import Canary
 
 from .handed_on import CI_SCRIPT, REPORTS_OUTBOX, build_ci_script, copy_to_outbox, escalate_run
+from .run_load import needs_own_load, start_own_load
 
 FRESH_DATA_TIMEOUT_S = 20.0
 NO_CHECK = "NO_CHECK"
@@ -256,6 +257,13 @@ async def _run_and_store(
         state.refusal = Refusal(
             "BLAST_RADIUS", f"{experiment.max_targets} targets only after {smaller!r} was confirmed with fewer"
         )
+    elif await needs_own_load(session, experiment):
+        state.refusal = await start_own_load(session, report_step)
+        if state.refusal is None:
+            try:
+                await execution.run()
+            finally:
+                await session.own_load.stop()
     else:
         await execution.run()
     record = session.components.recording

@@ -10,6 +10,7 @@ from console.boundary.shapes import read_mapping
 from console.faults.cluster_choice import build_choice_error, list_clusters
 from console.faults.kind import FaultKind, Order, Undo
 from console.faults.lab import Lab
+from console.faults.own_load import NEEDS_OWN_LOAD
 from console.faults.pd.control import CONTROL_PLANE_KINDS, Eviction
 from console.faults.pd.placement import PLACEMENT_KINDS, MissingLabel
 from console.faults.platform import DoctorCheck, Orphan, Platform, Sweep, WantedLab
@@ -60,9 +61,9 @@ MISSING_KINDS: Mapping[str, str] = {
     FaultWord.FLAPPING: "Chaos Mesh cuts a pod off once for each object; the nearest fault is partition",
     FaultWord.CPU: f"{_LIMITS}; the nearest fault is cpu-stress",
     FaultWord.MEMORY: _LIMITS,
-    FaultWord.OVERLOAD: _OWN_CONTAINER,
-    FaultWord.HOT_KEYS: _OWN_CONTAINER,
-    FaultWord.CLIENT_PAUSED: "Chaos Mesh cannot freeze a process; the nearest fault is isolate-clients",
+    FaultWord.OVERLOAD: NEEDS_OWN_LOAD,
+    FaultWord.HOT_KEYS: NEEDS_OWN_LOAD,
+    FaultWord.CLIENT_PAUSED: NEEDS_OWN_LOAD,
     FaultWord.DUPLICATE_STORE: _OWN_CONTAINER,
     FaultWord.CORRUPT_RECORD: _OWN_CONTAINER,
     FaultWord.QUORUM_LOSS: "TiDB Operator replaces PD members, with their data, that stay ill",

@@ -10,6 +10,7 @@ from console.faults import process
 from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import Check, FaultKind, Order, Undo
 from console.faults.lab import Lab, build_tls
+from console.faults.own_load import NEEDS_OWN_LOAD
 from console.faults.pd.control import CONTROL_PLANE_KINDS
 from console.faults.pd.placement import PLACEMENT_KINDS
 from console.faults.platform import DoctorCheck, Platform, WantedLab
@@ -98,7 +99,7 @@ _SIGNAL_KINDS = (
 _NO_CLIENT = "the clients are not the console's"
 _NO_QDISC = "it needs a queueing discipline, which other programs of the host would share"
 MISSING_KINDS: Mapping[str, str] = {
-    **dict.fromkeys((FaultWord.OVERLOAD, FaultWord.HOT_KEYS, FaultWord.CLIENT_PAUSED), _NO_CLIENT),
+    **dict.fromkeys((FaultWord.OVERLOAD, FaultWord.HOT_KEYS, FaultWord.CLIENT_PAUSED), NEEDS_OWN_LOAD),
     **dict.fromkeys((FaultWord.ISOLATE_CLIENTS, FaultWord.CORRUPT_RECORD), _NO_CLIENT),
     **dict.fromkeys((FaultWord.REORDER, FaultWord.DUPLICATE, FaultWord.CORRUPT, FaultWord.BANDWIDTH), _NO_QDISC),
     FaultWord.DNS: "the resolver is the whole host's",

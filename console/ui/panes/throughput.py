@@ -141,9 +141,14 @@ class Throughput(Pane):
         )
         return replace(last, ops=round_to_two_digits(ops), mean_us=mean)
 
+    def _can_start_load(self) -> bool:
+        """Where the project has no load generator, `y` starts the console's own."""
+        view = self.view
+        return view.load_on is False or (view.load_on is None and not view.read_only and bool(view.cluster.containers))
+
     def _build_no_data(self, columns: int) -> list[Line]:
         state = find_load_state(self.view)
-        can_start = self.view.load_on is False
+        can_start = self._can_start_load()
         hint = join_parts(
             [line((state.value, "dim")), line(("y", "key"), (" starts it", "dim")) if can_start else EMPTY_LINE],
             columns,
@@ -178,7 +183,7 @@ class Throughput(Pane):
         if state in (LoadState.SERVED, LoadState.SQL):
             return join_parts([line((UNIT_BY_STATE[state], "strong")), line((state.value, "dim"))], room)
         if state is not LoadState.FLOWS:
-            hint = line(("y", "key"), (" starts it", "dim")) if self.view.load_on is False else EMPTY_LINE
+            hint = line(("y", "key"), (" starts it", "dim")) if self._can_start_load() else EMPTY_LINE
             return join_parts([line((state.value, "dim")), hint], room)
         if self.view.cluster.workload.by_check:
             return line(("ops/s ", "strong"), ("of the check's clients", "dim"))

@@ -1,0 +1,134 @@
+"""The command `load`: the console's own load without a screen."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+
+from console.model.exit_codes import ExitCode
+from console.model.own_load import MAX_RATE, MIN_RATE, READ_SHARE_BY_WORKLOAD, LoadRequest, LoadTick, OwnLoadState
+from console.session.options import Options
+
+from .common import Failure, Seconds, build_options, cluster_options, emit_json, run_async, run_session
+from .history_record import raw_option
+
+MAX_SECONDS = 86_400
+
+
+@click.command()
+@cluster_options
+@click.option(
+    "--workload",
+    type=click.Choice(list(READ_SHARE_BY_WORKLOAD), case_sensitive=False),
+    help="YCSB's a (50 % reads), b (95 %) or c (only reads); that of the settings by default.",
+)
+@click.option(
+    "--rate", type=click.IntRange(MIN_RATE, MAX_RATE), help="Operations a second; that of the settings by default."
+)
+@click.option("--for", "seconds", type=Seconds(1, MAX_SECONDS), default=60.0, help="How long; 60 s by default.")
+@raw_option
+@click.option("--dry-run", is_flag=True, help="Print what it would do.")
+@click.option("--json", "as_json", is_flag=True, help="One JSON object at the end, with every second.")
+def load(
+    workload: str | None, rate: int | None, seconds: float, is_raw: bool, dry_run: bool, as_json: bool, **given: Any
+) -> int:
+    """Put a load on the cluster, and print what was served each second.
+
+    Other consoles of this user show it, and can inject
+    faults meanwhile. With a TiDB it uses SQL. Exit 3: refused, 5: it could not begin, go on or clean up.
+
+    \b
+    Examples:
+      chaos-console load --local --for 10m
+      chaos-console load --tiup lab --raw --workload b --rate 500 --json
+    """
+    options = build_options(**given, detached=True, record=False)
+    request = LoadRequest(workload, rate, is_raw)
+    if dry_run:
+        run_async(_print_preview(options, request, as_json=as_json))
+        return ExitCode.OK
+    state, ticks = run_async(_run_load(options, request, seconds, as_json=as_json))
+    total = _sum_ticks(ticks)
+    if as_json:
+        chosen = {name: getattr(state, name) for name in ("run", "workload", "rate", "through_sql")}
+        intervals = [_to_data(tick) for tick in ticks]
+        emit_json({**chosen, **_to_data(total), "trouble": state.trouble or None, "intervals": intervals})
+    else:
+        click.echo(_format_row("all", total))
+    if state.trouble:
+        raise Failure(f"the load has ended: {state.trouble}", ExitCode.UNREACHABLE)
+    return ExitCode.OK
+
+
+async def _print_preview(options: Options, request: LoadRequest, *, as_json: bool) -> None:
+    async with run_session(options, "the load was previewed") as session:
+        preview = await session.own_load.preview(request)
+    if as_json:
+        emit_json({**dict(preview.rows), "refused": preview.refusal or None})
+    else:
+        for label, text in preview.rows:
+            click.echo(f"{label:<8} {text}")
+    if preview.refusal:
+        raise Failure(f"refused: {preview.refusal}", ExitCode.REFUSED)
+
+
+async def _run_load(
+    options: Options, request: LoadRequest, seconds: float, *, as_json: bool
+) -> tuple[OwnLoadState, list[LoadTick]]:
+    """Return the last state of the load, and its seconds. Raises Failure."""
+    from console.session.load_desk import LoadFailedError, LoadRefusedError
+
+    ticks: list[LoadTick] = []
+    async with run_session(options, "the load has ended") as session:
+        desk = session.own_load
+        try:
+            description = await desk.start(request)
+        except LoadFailedError as error:
+            raise Failure(f"the load did not begin: {error}", ExitCode.UNREACHABLE) from error
+        except LoadRefusedError as error:
+            raise Failure(f"refused: {error}", ExitCode.REFUSED) from error
+        began = session.now()
+
+        def add_tick(state: OwnLoadState) -> None:
+            if state.tick is None:
+                return
+            ticks.append(state.tick)
+            if not as_json:
+                click.echo(_format_row(f"{session.now() - began:.0f}", state.tick))
+
+        if not as_json:
+            click.echo(description, err=True)
+            click.echo(f"{'SECOND':>6} {'SERVED':>10} {'OPS/S':>7} {'MEAN MS':>9} {'ERRORS':>6}")
+        desk.listeners.append(add_tick)
+        real_s = session.components.clock.to_real_seconds(seconds + 0.5)  # The last second is to be complete.
+        await session.wait_until(lambda: desk.state is not None and not desk.state.is_running, real_s)
+        await desk.stop()
+        assert desk.state is not None
+        return desk.state, ticks
+
+
+def _sum_ticks(ticks: list[LoadTick]) -> LoadTick:
+    return LoadTick(
+        seconds=round(sum(tick.seconds for tick in ticks), 4),
+        count=sum(tick.count for tick in ticks),
+        errors=sum(tick.errors for tick in ticks),
+        spent_us=sum(tick.spent_us for tick in ticks),
+    )
+
+
+def _to_data(tick: LoadTick) -> dict[str, Any]:
+    return {
+        "seconds": tick.seconds,
+        "operations": tick.count,
+        "ops": round(tick.count / tick.seconds, 1) if tick.seconds else None,
+        "mean_ms": round(tick.spent_us / tick.count / 1000, 2) if tick.count else None,
+        "errors": tick.errors,
+    }
+
+
+def _format_row(label: str, tick: LoadTick) -> str:
+    data = _to_data(tick)
+    ops = "-" if data["ops"] is None else f"{data['ops']:,.0f}"
+    mean = "-" if data["mean_ms"] is None else f"{data['mean_ms']:,.1f}"
+    return f"{label:>6} {tick.count:>10,} {ops:>7} {mean:>9} {tick.errors:>6,}"

@@ -1,0 +1,100 @@
+"""The fold of the console's own load. It stands among the containers as a load client, and its seconds are intervals
+like those that any client prints, so that nothing else has to know of it."""
+
+from __future__ import annotations
+
+import math
+
+import msgspec
+from msgspec.structs import replace
+
+from console.model.cluster import Cluster, Container, Interval, SummaryCounters, Workload
+from console.model.component import Role
+from console.model.observation import Observation
+from console.model.own_load import LOAD_COMPONENT, LoadPhase, LoadTick, OwnLoadState, is_load_run
+
+from .servers import MIN_SERVED
+from .workload import MAX_INTERVALS, start_anew
+
+MAX_FIGURE = 2**63
+
+
+def fold_state(cluster: Cluster, obs: Observation) -> Cluster:
+    """Fold one report. Beside a load generator of the project's own, it is a foreign load like any other."""
+    try:
+        state = msgspec.convert(obs.data, OwnLoadState)
+    except msgspec.ValidationError:
+        return cluster
+    others = {name: each for name, each in cluster.containers.items() if not is_load_run(each.id)}
+    has_generator = any(each.role is Role.LOAD for each in others.values())
+    if has_generator or LOAD_COMPONENT in others or not is_load_run(state.run):
+        return cluster if len(others) == len(cluster.containers) else replace(cluster, containers=others)
+    known = cluster.containers.get(LOAD_COMPONENT)
+    load = cluster.workload
+    if state.phase is LoadPhase.ENDED:
+        return cluster if known is None else replace(cluster, containers=others, workload=_end_load(load))
+    if known is None or known.id != state.run:
+        known = Container(LOAD_COMPONENT, LOAD_COMPONENT, Role.LOAD, "running", obs.t, state.run, started_at=obs.t)
+        cluster = replace(cluster, containers={**others, LOAD_COMPONENT: known})
+        load = _end_load(load)
+    if state.phase is LoadPhase.FINISHING:
+        load = replace(load, finished=load.finished or load.witness == "client")
+    elif state.tick is not None and _is_plausible(state.tick):
+        load = _add_tick(load, obs.t, state.tick, state.rate)
+    return replace(cluster, workload=load)
+
+
+def has_client(cluster: Cluster) -> bool:
+    """Return whether the project has a load generator, or the console's own load runs."""
+    return any(each.role is Role.LOAD for each in cluster.containers.values())
+
+
+def is_serving_load(cluster: Cluster) -> bool:
+    """Return whether the newest interval has requests of any client, also of one that the console does not know."""
+    load = cluster.workload
+    return not load.finished and any(each.ops >= MIN_SERVED or each.errors for each in load.intervals[-1:])
+
+
+def _end_load(load: Workload) -> Workload:
+    """Return the workload without a client, whose silence would otherwise be a finding."""
+    is_ours = bool(load.intervals) and load.witness == "client"
+    counters = SummaryCounters(restarts=load.counters.restarts)
+    return replace(
+        load, finished=load.finished or is_ours, last_summary=None, last_line=None, properties={}, counters=counters
+    )
+
+
+def _is_plausible(tick: LoadTick) -> bool:
+    figures = (tick.count, tick.errors, tick.spent_us)
+    return math.isfinite(tick.seconds) and tick.seconds >= 0.001 and all(0 <= each < MAX_FIGURE for each in figures)
+
+
+def _add_tick(load: Workload, t: float, tick: LoadTick, rate: int) -> Workload:
+    if load.witness != "client" or load.last_summary is None:
+        load = start_anew(load, by_stores=False)
+    interval = Interval(
+        t=t,
+        seconds=tick.seconds,
+        count=tick.count,
+        ops=tick.count / tick.seconds,
+        mean_us=tick.spent_us / tick.count if tick.count else None,
+        errors=tick.errors,
+        p99_us=None,
+        spent_us=tick.spent_us,
+    )
+    before = load.counters
+    counters = replace(
+        before,
+        count=(before.count or 0) + tick.count,
+        takes_s=before.takes_s + tick.seconds,
+        spent_us=before.spent_us + tick.spent_us,
+        errors=before.errors + tick.errors,
+    )
+    return replace(
+        load,
+        intervals=(*load.intervals, interval)[-MAX_INTERVALS:],
+        counters=counters,
+        properties={"target": str(rate)},
+        last_summary=t,
+        last_line=t,
+    )

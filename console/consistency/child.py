@@ -1,0 +1,87 @@
+"""The inside of a process that `order.py` starts: it reads its order, opens the lab, and reports on standard output."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import os
+import signal
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from typing import Protocol, TypeVar
+
+import msgspec
+
+from console.faults.lab import Lab
+from console.faults.platform import load_platform
+from console.model.platform import PlatformError
+from console.model.text import clean_line
+from console.storage import Database, StorageError
+from console.tikv.tls import TlsError
+
+from .order import CheckOrder
+
+MAX_TROUBLE_LENGTH = 400
+OrderT = TypeVar("OrderT", bound=CheckOrder)
+StateT_co = TypeVar("StateT_co", bound=msgspec.Struct, covariant=True)
+
+
+class Work(Protocol[StateT_co]):
+    """A check or a load."""
+
+    async def run(self, commands: asyncio.StreamReader) -> StateT_co:
+        """Work until the commands end, and return the last state."""
+
+    def stop(self) -> None:
+        """End in order."""
+
+
+def join_troubles(earlier: str, text: str) -> str:
+    """Return the troubles of a state with one more."""
+    return "; ".join(filter(None, (earlier, clean_line(text, MAX_TROUBLE_LENGTH))))
+
+
+def write_state(state: msgspec.Struct) -> None:
+    """Tell the console, if it still listens."""
+    with contextlib.suppress(OSError):
+        os.write(sys.stdout.fileno(), msgspec.json.encode(state) + b"\n")
+
+
+def run_child(
+    order_type: type[OrderT],
+    build_work: Callable[[OrderT, Lab, Database], Work[msgspec.Struct]],
+    build_failure: Callable[[OrderT, str], msgspec.Struct],
+) -> None:
+    """Be the process of one order. `build_failure` returns the last state of work that could not begin."""
+
+    async def run_order() -> msgspec.Struct:
+        loop = asyncio.get_running_loop()
+        commands = asyncio.StreamReader()
+        await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(commands), sys.stdin)
+        order = msgspec.json.decode(await commands.readline(), type=order_type)
+        try:
+            async with contextlib.AsyncExitStack() as stack:
+                lab = _open_lab(order)
+                stack.push_async_callback(lab.disconnect)
+                db = await Database.open(Path(order.database), repair=False)
+                stack.push_async_callback(db.close)
+                work = build_work(order, lab, db)
+                loop.add_signal_handler(signal.SIGTERM, work.stop)
+                return await work.run(commands)
+        except (PlatformError, StorageError, TlsError) as error:
+            return build_failure(order, join_troubles("", str(error)))
+
+    logging.basicConfig(format="%(asctime)s %(message)s")
+    write_state(asyncio.run(run_order()))
+
+
+def _open_lab(order: CheckOrder) -> Lab:
+    platform = load_platform(order.platform)
+    lab: Lab
+    if order.simulated_at:
+        lab = platform.open_simulated(order.lab, order.simulated_at, order.project)
+    else:
+        lab = platform.open_lab(order.lab, order.address, order.project, order.settings)
+    return lab

@@ -1,0 +1,157 @@
+"""The keys of a check or a load in a cluster: the way to them, their ranges and leaders, and their removal."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ssl
+from typing import Any
+
+from console.faults.lab import Lab, read_loop_time
+from console.faults.store_endpoint import open_store_endpoint
+from console.model.consistency import Ending, format_database
+from console.model.platform import PlatformError
+from console.storage import Database, StorageError
+from console.storage.check_keys import add_keys, forget_keys
+from console.storage.journal import Journal
+from console.tikv.address import STORE_PORT
+from console.tikv.raw_client import RawClient, StoreEndpoint
+
+from . import keys
+from .order import REMOVE_TIMEOUT_S, CheckOrder
+from .sql_client import SqlClient
+
+LIST_PERIOD_S = 1.0  # between two looks at the platform's stores
+REACH_TIMEOUT_S = 10.0
+SPREAD_TIMEOUT_S = 10.0
+SPREAD_STEP_S = 0.5  # at the start
+SPREAD_PERIOD_S = 2.0  # later
+
+
+class KeySpace:
+    """The raw keys, or the database in TiDB, of one order. `raw` replaces the client of the stores."""
+
+    def __init__(self, order: CheckOrder, lab: Lab, db: Database, raw: RawClient | None = None) -> None:
+        self._order = order
+        self._lab = lab
+        self._db = db
+        self._raw = raw or RawClient(lab.pd, self._find_endpoint, lab.load_tls(order.settings))
+        self.sql = SqlClient(lab, order.run, order.settings.sql) if order.through_sql else None
+        self.client = self.sql or self._raw
+        self.unled: tuple[str, ...] = ()  # the stores that run and lead none of the keys
+        self._rows: dict[int, dict[str, Any]] = {}  # PD's stores by id, kept for times when PD is away
+        self._sql_leaders: dict[int, int] = {}  # store by region
+
+    def list_stores(self) -> set[str]:
+        """Return the stores that may lead keys."""
+        return {row["component"] for row in self._rows.values()}
+
+    def list_sql_leaders(self) -> set[str]:
+        """Return the stores that TiDB last named as leaders of the tables."""
+        return {self._rows[store]["component"] for store in self._sql_leaders.values() if store in self._rows}
+
+    async def claim(self) -> None:
+        """Make sure that the cluster answers, and journal the keys. Raises PlatformError, StorageError."""
+        await (self.sql.check_reach() if self.sql else self._check_reach())
+        await add_keys(self._db, self._order.lab, self._order.run, 0 if self.sql else self._order.parts)
+
+    async def create(self, *, with_bank: bool) -> None:
+        """Make the ranges, and give each store one to lead as far as PD agrees. Raises PlatformError."""
+        starts = [keys.format_range_start(part) for part in range(self._order.parts)]
+        if self.sql:
+            await self.sql.create_tables(starts[1:], with_bank=with_bank)
+        else:
+            await keys.split_ranges(self._lab.pd, self._order.parts)
+            for start in starts:
+                await self._raw.read_region(start)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(SPREAD_TIMEOUT_S):
+                while await self._find_unled():
+                    await self._spread_leaders()
+                    await asyncio.sleep(SPREAD_STEP_S)
+
+    async def keep_spreading(self) -> None:
+        """PD moves leaders as it likes, and gives none to a store that has just returned. A fault is not opposed."""
+        journal = Journal(self._db, self._order.lab)
+        while True:
+            await asyncio.sleep(SPREAD_PERIOD_S)
+            with contextlib.suppress(TimeoutError, PlatformError, StorageError):
+                async with asyncio.timeout(SPREAD_TIMEOUT_S):
+                    if any(not each.state.undone for each in await journal.list_live()):
+                        self.unled = ()  # A lack of leaders is then the fault's doing, and would betray a secret one.
+                    elif await self._find_unled():
+                        await self._spread_leaders()
+
+    async def remove(self) -> None:
+        """Remove the keys, and then their row of the journal. Raises KeysRemainError, StorageError."""
+        order = self._order
+        if self.sql:
+            failure = await self.sql.drop_database(REMOVE_TIMEOUT_S)
+            message = (
+                f"its database {format_database(order.run)} may remain ({failure}); `chaos-console revert` removes it"
+            )
+        else:
+            failure = await keys.remove_keys(self._raw, order.run, order.parts, REMOVE_TIMEOUT_S)
+            message = f"its keys may remain ({failure}); `chaos-console revert` removes them"
+        if failure and not order.simulated_at:
+            raise KeysRemainError(message)
+        await forget_keys(self._db, order.lab, order.run)
+
+    async def _find_endpoint(self, store: int) -> StoreEndpoint:
+        if store not in self._rows:
+            await self._list_serving()
+        row = self._rows.get(store)
+        containers = await self._lab.ask_once("endpoints", self._lab.list_reachable, LIST_PERIOD_S)
+        container = next((c for c in containers if row and c.service == row["component"]), None)
+        if row is None or container is None:
+            raise PlatformError(f"no container is known for the store {row['addr'] if row else store}")
+        return await open_store_endpoint(self._lab, container, row["addr"])
+
+    async def _list_serving(self) -> list[int]:
+        """Return the ids of the stores that run and may lead."""
+        containers = await self._lab.ask_once("endpoints", self._lab.list_reachable, LIST_PERIOD_S)
+        running = {c.service for c in containers if c.running and not c.paused}
+        rows = [row for row in await self._lab.list_stores() if row["state"] != "Tombstone" and not row["engine"]]
+        self._rows |= {row["id"]: row for row in rows}
+        return sorted(row["id"] for row in rows if row["state"] == "Up" and row["component"] in running)
+
+    async def _check_reach(self) -> None:
+        """Raise PlatformError unless each store can be reached, and a raw read is answered."""
+        for store in await self._list_serving():
+            try:
+                await self._raw.connect(store)
+            except PlatformError as error:
+                is_tls = isinstance(error.__cause__, ssl.SSLError)
+                remedy = "see [tls] in the settings" if is_tls else f"publish its port {STORE_PORT}"
+                raise PlatformError(f"a store cannot be reached from here: {error}; {remedy}") from error
+        deadline = read_loop_time() + REACH_TIMEOUT_S
+        while (result := await self._raw.get(keys.format_range_start(0))).ending is not Ending.DONE:
+            if read_loop_time() > deadline:
+                raise PlatformError(f"the stores answer no raw read of API V1 ({result.error})")
+            await asyncio.sleep(keys.RETRY_S)
+
+    async def _find_unled(self) -> bool:
+        """Note the stores that lead none of the keys, and return whether there are any."""
+        stores = await self._list_serving()
+        if self.sql:
+            self._sql_leaders = await self.sql.map_leaders() or self._sql_leaders
+            leaders = set(self._sql_leaders.values())
+        else:
+            leaders = await keys.list_leaders(self._lab.pd, self._order.parts) or set()
+        if not leaders:  # Nobody tells, so nothing new is known.
+            return False
+        self.unled = tuple(self._rows[store]["component"] for store in stores if store not in leaders)
+        return bool(self.unled)
+
+    async def _spread_leaders(self) -> None:
+        """Take one step towards a leader on each store."""
+        stores = await self._list_serving()
+        if self.sql:
+            await keys.spread_regions(self._lab.pd, list(self._sql_leaders), stores)
+        else:
+            await keys.split_ranges(self._lab.pd, self._order.parts)  # PD may have merged them.
+            await keys.spread_leaders(self._lab.pd, self._order.parts, stores)
+
+
+class KeysRemainError(PlatformError):
+    """Keys could not be removed; the message says how they will be."""

@@ -1,0 +1,135 @@
+"""The console's own load as a target, on every platform, and the three faults of clients that it carries out."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, ClassVar
+
+from console.model.component import Role
+from console.model.fault import Injection
+from console.model.own_load import LOAD_COMPONENT, LoadPhase, is_load_run
+from console.model.platform import PlatformError
+from console.model.vocabulary import FaultWord
+from console.observe.container_facts import ALLOW_LABEL, ContainerFacts
+from console.storage.load_files import Beacon, LoadFault, LoadFiles
+
+from .fault_catalogue import FAULTS
+from .kind import Check, FaultKind, NoEffect, Order, TargetGone, Undo, find_lost_effect
+from .lab import Lab, read_loop_time
+from .platform import get_platform
+
+NEEDS_OWN_LOAD = "it needs the console's own load; start that with `y` or `chaos-console load`"
+OBEY_TIMEOUT_S = 30.0  # A second client is a new process, and the machine may be busy.
+POLL_S = 0.1
+
+
+def read_own_load(lab: Lab) -> Beacon | None:
+    """Return the latest report of the load that any console of this data folder runs in the lab."""
+    return None if lab.folder is None else LoadFiles(lab.folder, lab.id).read_beacon()
+
+
+def find_own_load(lab: Lab) -> ContainerFacts | None:
+    """Return the load as a target, while it sends requests. Whoever started it had the cluster's consent."""
+    beacon = read_own_load(lab)
+    if beacon is None or beacon.state.phase is not LoadPhase.RUNNING:
+        return None
+    return ContainerFacts(
+        beacon.state.run, LOAD_COMPONENT, LOAD_COMPONENT, Role.LOAD, lab.project, labels={ALLOW_LABEL: "true"}
+    )
+
+
+def find_kind(lab: Lab, injection: Injection) -> FaultKind[Any] | None:
+    """Return the kind that applies and reverts an injection; None if this console does not know it."""
+    if any(is_load_run(target.container_id) for target in injection.targets):
+        return OWN_LOAD_KINDS.get(injection.kind)
+    return get_platform(lab).kinds.get(injection.kind)
+
+
+class OwnLoadKind(FaultKind[Lab]):
+    """A fault that the load's process carries out while a file says so."""
+
+    interruptible: ClassVar[bool] = True
+
+    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
+        return {
+            "id": order.id,
+            "run": target.id,
+            "name": target.name,
+            "service": target.service,
+            "role": target.role.value,
+            "folder": _name_folder(lab),
+            "threads": int(order.params.get("threads", 0)),
+            "rate": math.ceil(order.params.get("rate", 0)),
+        }
+
+    async def apply(self, lab: Lab, undo: Undo) -> None:
+        fault = LoadFault(undo["run"], undo["id"], self.spec.kind, undo["threads"], undo["rate"])
+        try:
+            _open_files(lab, undo).write_fault(fault)
+        except OSError as error:
+            raise PlatformError(f"the load cannot be told: {error}") from error
+        deadline = read_loop_time() + OBEY_TIMEOUT_S
+        while not _is_in_force(lab, undo):
+            if read_loop_time() > deadline:
+                raise PlatformError(f"the load did not obey within {OBEY_TIMEOUT_S:g} s")
+            await asyncio.sleep(POLL_S)
+
+    async def check_effect(self, lab: Lab, undo: Undo) -> str:
+        if not _is_in_force(lab, undo):
+            raise NoEffect("the load works as usual")
+        return "a second client is at work" if undo["threads"] else "the load sends nothing"
+
+    async def find_end(self, lab: Lab, undo: Undo) -> str:
+        return await find_lost_effect(self, lab, undo)
+
+    async def revert(self, lab: Lab, undo: Undo) -> None:
+        try:
+            _open_files(lab, undo).remove_fault(undo["id"])
+        except OSError as error:
+            raise PlatformError(f"the load cannot be told: {error}") from error
+
+    async def verify(self, lab: Lab, undo: Undo) -> list[Check]:
+        if _is_in_force(lab, undo):
+            return [Check(False, f"the load still carries out {self.spec.kind}", final=False)]
+        return [Check(True, "the second client is gone" if undo["threads"] else "the load sends requests again")]
+
+    def describe_revert(self, undo: Undo) -> str:
+        return "the second client is ended" if undo["threads"] else "the load is told to go on"
+
+
+class SecondClientKind(OwnLoadKind):
+    """A fault that adds load."""
+
+    slows_store: ClassVar[bool] = True
+
+
+def _name_folder(lab: Lab) -> str:
+    """Return the data folder as a process with another working directory finds it."""
+    assert lab.folder is not None, "a load was found there"
+    return str(lab.folder.absolute())
+
+
+def _open_files(lab: Lab, undo: Undo) -> LoadFiles:
+    return LoadFiles(Path(undo["folder"]), lab.id)
+
+
+def _is_in_force(lab: Lab, undo: Undo) -> bool:
+    """Raises TargetGone."""
+    beacon = _open_files(lab, undo).read_beacon()
+    if beacon is None or beacon.state.run != undo["run"]:
+        raise TargetGone("the load has ended, and the fault with it")
+    return bool(beacon.fault == undo["id"])
+
+
+_SECOND_PROCESS = "a second process of the console's load, which uses at most one core"
+OWN_LOAD_KINDS: Mapping[str, FaultKind[Any]] = {
+    kind.spec.kind: kind
+    for kind in (
+        SecondClientKind(FAULTS[FaultWord.OVERLOAD].done_by(f"{_SECOND_PROCESS}, with many threads")),
+        SecondClientKind(FAULTS[FaultWord.HOT_KEYS].done_by(f"{_SECOND_PROCESS}, on one record")),
+        OwnLoadKind(FAULTS[FaultWord.CLIENT_PAUSED].done_by("the console's load sends and reports nothing")),
+    )
+}

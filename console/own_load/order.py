@@ -1,0 +1,55 @@
+"""The order for the load's process, its start, and what it will do in a cluster."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+
+from console.consistency.consent import count_ranges, find_refusal, has_sql
+from console.consistency.order import CheckOrder, ClientProcess
+from console.faults.lab import Lab
+from console.model.consistency import DATABASE_PREFIX, KEY_PREFIX, CheckPreview
+from console.model.own_load import RECORD_BYTES, RECORDS, OwnLoadState, describe_workload
+from console.observe.container_facts import ContainerFacts
+
+# A thread then waits 0.1 s between two requests. So the rate holds up to that latency, and all threads are stuck
+# within a fraction of a second after a range has stopped serving.
+OPS_PER_THREAD = 10
+MAX_THREADS = 128
+
+
+class LoadOrder(CheckOrder, frozen=True):
+    """The order of a check, with what a load needs beyond it."""
+
+    workload: str = "a"
+    rate: int = 0  # operations a second of all threads; 0: as fast as they go
+    threads: int = 1
+    records: int = RECORDS  # how many of them it uses
+    is_second: bool = False  # it works on the records of a running load, and neither writes nor removes them
+
+
+def count_threads(rate: int) -> int:
+    """Return the number of threads for a rate."""
+    return min(math.ceil(rate / OPS_PER_THREAD), MAX_THREADS)
+
+
+def start_load_process(order: LoadOrder) -> ClientProcess[OwnLoadState]:
+    """Start the process of a load. Raises OSError."""
+    return ClientProcess("console.own_load.process", order, OwnLoadState)
+
+
+async def preview_load(
+    lab: Lab, containers: Sequence[ContainerFacts], workload: str, rate: int, *, is_raw: bool
+) -> CheckPreview:
+    """Return what a load would do, and why it must not. Changes nothing."""
+    through_sql = has_sql(containers)
+    if through_sql:
+        place = f"rows of a new database {DATABASE_PREFIX}…, by SQL"
+    else:
+        place = f"raw keys that begin with {KEY_PREFIX}"
+    rows = (
+        ("load", describe_workload(workload, rate)),
+        ("records", f"{RECORDS} of {RECORD_BYTES:,} bytes: {place}; they are removed afterwards, also after a crash"),
+        ("splits", f"them into {count_ranges(containers)} regions, and asks PD to let each store lead one"),
+    )
+    return CheckPreview(rows, await find_refusal(lab, containers, "load", is_raw=is_raw), through_sql)

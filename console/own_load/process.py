@@ -1,0 +1,196 @@
+"""The load's process: it journals and writes its records, sends requests, obeys faults, and removes the records."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable, Coroutine
+from pathlib import Path
+from typing import Any
+
+from msgspec.structs import replace
+
+from console.consistency.child import join_troubles, run_child, write_state
+from console.consistency.key_space import KeySpace, KeysRemainError
+from console.consistency.order import RunningClient
+from console.faults.lab import Lab, read_loop_time
+from console.model.own_load import LoadPhase, LoadTick, OwnLoadState
+from console.model.own_process import allow_files_for
+from console.model.platform import PlatformError
+from console.model.vocabulary import FaultWord
+from console.storage import Database, StorageError, audit
+from console.storage.leases import identify_this_process
+from console.storage.load_files import Beacon, LoadFault, LoadFiles
+from console.tikv.raw_client import RawClient
+
+from .order import LoadOrder, start_load_process
+from .traffic import Traffic
+
+TICK_S = 1.0
+FAULT_POLL_S = 0.25
+_log = logging.getLogger("chaos-console.load")
+
+
+class OwnLoadProcess:
+    """One load, from its order to the removal of its records.
+
+    Args:
+        tell: receives its state every second.
+        client: replaces the client of the stores.
+        start_second: starts a second client. That is another process, so that its work is in no latency of this one.
+    """
+
+    def __init__(
+        self,
+        order: LoadOrder,
+        lab: Lab,
+        db: Database,
+        tell: Callable[[OwnLoadState], None] = write_state,
+        client: RawClient | None = None,
+        start_second: Callable[[LoadOrder], RunningClient[OwnLoadState]] = start_load_process,
+    ) -> None:
+        self._order = order
+        self._db = db
+        self._tell = tell
+        self._start_second = start_second
+        self._keys = KeySpace(order, lab, db, client)
+        self._traffic = Traffic(self._keys.client, order, lambda: read_loop_time() * order.speed)
+        self._files = LoadFiles(Path(order.database).parent, order.lab)
+        self._process = identify_this_process()
+        self._state = OwnLoadState(order.run, LoadPhase.STARTING, order.workload, order.rate, order.through_sql)
+        self._fault = ""  # the injection that is in force
+        self._served = 0
+        self._stop = asyncio.Event()
+
+    async def run(self, commands: asyncio.StreamReader) -> OwnLoadState:
+        """Work until the commands end, as when the console dies. Returns the last state."""
+        listening = asyncio.create_task(commands.read())
+        listening.add_done_callback(lambda _: self.stop())
+        try:
+            await (self._run_second() if self._order.is_second else self._run_first())
+        except (PlatformError, StorageError, OSError) as error:
+            self._note_trouble(str(error))
+        finally:
+            listening.cancel()
+            await self._keys.client.close()
+        return replace(self._state, phase=LoadPhase.ENDED, tick=None, number=self._state.number + 1)
+
+    def stop(self) -> None:
+        """End the load in order."""
+        self._stop.set()
+
+    async def _run_second(self) -> None:
+        allow_files_for(self._order.threads)  # Through SQL each thread has a connection.
+        self._report(LoadPhase.RUNNING)
+        await self._run_until_stopped(self._traffic.run())
+
+    async def _run_first(self) -> None:
+        try:
+            self._report(LoadPhase.STARTING)
+            await self._keys.claim()
+            try:
+                await self._keys.create(with_bank=False)
+                await self._run_until_stopped(self._traffic.write_records())
+                self._traffic.take_tick()
+                self._report(LoadPhase.RUNNING)
+                await self._run_until_stopped(
+                    self._traffic.run(), self._keep_reporting(), self._obey_faults(), self._keys.keep_spreading()
+                )
+            finally:
+                self._report(LoadPhase.FINISHING)
+                await self._remove_records()
+        finally:
+            self._files.remove_all(self._order.run)
+
+    async def _run_until_stopped(self, *works: Coroutine[Any, Any, object]) -> None:
+        """Run these until one of them ends, or the load is stopped."""
+        tasks = [asyncio.create_task(work) for work in (*works, self._stop.wait())]
+        try:
+            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks)
+        for task in done:
+            task.result()
+
+    async def _remove_records(self) -> None:
+        row = {"lab": self._order.lab, "id": self._order.run, "operations": self._served, "keys_removed": True}
+        try:
+            await self._keys.remove()
+        except KeysRemainError as error:
+            self._note_trouble(str(error))
+            row["keys_removed"] = False
+        await audit.append(self._db, "load", "load-ended", row)
+
+    async def _keep_reporting(self) -> None:
+        """A load that is paused is silent, as a frozen client is."""
+        while True:
+            await asyncio.sleep(TICK_S / self._order.speed)
+            if not self._traffic.is_paused and self._traffic.counted_s >= TICK_S / 2:
+                tick = self._traffic.take_tick()
+                self._served += tick.count
+                self._report(LoadPhase.RUNNING, tick)
+
+    async def _obey_faults(self) -> None:
+        while True:
+            await asyncio.sleep(FAULT_POLL_S)
+            fault = self._files.read_fault(self._order.run)
+            if fault is None:
+                continue
+            try:
+                await (self._pause(fault) if fault.kind == FaultWord.CLIENT_PAUSED else self._add_client(fault))
+            finally:
+                self._confirm_fault("")
+            await self._wait_for_revert(fault)  # A second client that has died is not started again.
+
+    async def _pause(self, fault: LoadFault) -> None:
+        self._traffic.pause()
+        self._confirm_fault(fault.injection)
+        await self._wait_for_revert(fault)
+        self._traffic.resume()
+
+    async def _add_client(self, fault: LoadFault) -> None:
+        """Run a second client until the revert. It has ended when this returns, so it cannot outlive the records."""
+        records = 1 if fault.kind == FaultWord.HOT_KEYS else self._order.records
+        order = replace(self._order, is_second=True, threads=fault.threads, rate=fault.rate, records=records)
+        second = self._start_second(order)
+
+        async def follow() -> None:
+            async for state in second.follow_states():
+                if state.is_running:
+                    self._confirm_fault(fault.injection)
+
+        try:
+            await self._run_until_stopped(follow(), self._wait_for_revert(fault))
+        finally:
+            second.kill()
+
+    async def _wait_for_revert(self, fault: LoadFault) -> None:
+        while self._files.read_fault(self._order.run) == fault:  # noqa: ASYNC110 - another process removes the file
+            await asyncio.sleep(FAULT_POLL_S)
+
+    def _confirm_fault(self, injection: str) -> None:
+        self._fault = injection
+        self._write_beacon()
+
+    def _report(self, phase: LoadPhase, tick: LoadTick | None = None) -> None:
+        self._state = replace(self._state, phase=phase, tick=tick, number=self._state.number + 1)
+        if not self._order.is_second:
+            self._write_beacon()
+        self._tell(self._state)
+
+    def _write_beacon(self) -> None:
+        with contextlib.suppress(OSError):  # On a full disk the load goes on, and a fault on it is refused.
+            self._files.write_beacon(Beacon(self._process, self._state, self._fault))
+
+    def _note_trouble(self, text: str) -> None:
+        _log.warning("load %s: %s", self._order.run, text)
+        self._state = replace(self._state, trouble=join_troubles(self._state.trouble, text))
+
+
+if __name__ == "__main__":
+    run_child(
+        LoadOrder, OwnLoadProcess, lambda order, trouble: OwnLoadState(order.run, LoadPhase.ENDED, trouble=trouble)
+    )

@@ -1,0 +1,140 @@
+"""The threads of a load, and their count of what was served.
+
+They behave as those of a real client: each has one request at a time, and repeats it until it is served. So a range
+that does not serve soon holds them all, and the stall shows as a hole. Unlike go-ycsb they do not catch up afterwards.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from itertools import accumulate
+from random import Random
+from typing import Protocol
+
+from console.consistency.keys import RETRY_S, format_prefix
+from console.model.consistency import Ending
+from console.model.own_load import READ_SHARE_BY_WORKLOAD, RECORD_BYTES, LoadTick
+from console.model.platform import PlatformError
+from console.tikv.raw_client import RawResult
+
+from .order import LoadOrder
+
+ZIPF_EXPONENT = 0.99  # YCSB's
+FIRST_RETRY_S = 0.002
+GIVE_UP_S = 20.0  # TiKV's Go client reports an error after so long (docs/facts/tikv.md).
+LOADING_THREADS = 8
+
+
+class RecordClient(Protocol):
+    """The calls of `RawClient` and `SqlClient` that a load makes."""
+
+    async def get(self, key: bytes, /) -> RawResult: ...
+    async def put(self, key: bytes, value: bytes, /) -> RawResult: ...
+
+
+class Traffic:
+    """The requests of one client. `now`: the session's clock, which a simulation may speed up."""
+
+    def __init__(self, client: RecordClient, order: LoadOrder, now: Callable[[], float]) -> None:
+        self._client = client
+        self._order = order
+        self._now = now
+        self._random = Random(f"{order.run} {order.is_second}")
+        # The records go round the ranges, so that each has popular ones.
+        self._keys = [format_prefix(n % order.parts, order.run) + b"user%d" % n for n in range(order.records)]
+        self._weights = list(accumulate(1 / rank**ZIPF_EXPONENT for rank in range(1, order.records + 1)))
+        self._may_send = asyncio.Event()
+        self._may_send.set()
+        self._resumed_at = now()
+        self._counted_since = now()
+        self._count = 0
+        self._errors = 0
+        self._spent_s = 0.0
+
+    @property
+    def is_paused(self) -> bool:
+        """Whether it sends nothing."""
+        return not self._may_send.is_set()
+
+    @property
+    def counted_s(self) -> float:
+        """The length of the present tick so far."""
+        return self._now() - self._counted_since
+
+    def pause(self) -> None:
+        """Send no more requests."""
+        self._may_send.clear()
+
+    def resume(self) -> None:
+        """Go on. The time of the pause is in no tick and in no latency."""
+        if self.is_paused:
+            self._resumed_at = self._now()
+            self.take_tick()
+            self._may_send.set()
+
+    def take_tick(self) -> LoadTick:
+        """Return what was served since the last call."""
+        now = self._now()
+        tick = LoadTick(round(now - self._counted_since, 4), self._count, self._errors, round(self._spent_s * 1e6))
+        self._counted_since = now
+        self._count = 0
+        self._errors = 0
+        self._spent_s = 0.0
+        return tick
+
+    async def write_records(self) -> None:
+        """Write every record once. Raises PlatformError if one is not written in time."""
+        left = list(self._keys)
+
+        async def write_some() -> None:
+            while left:
+                await self._serve(left.pop(), is_read=False, may_give_up=True)
+
+        try:
+            async with asyncio.TaskGroup() as group:
+                for _ in range(LOADING_THREADS):
+                    group.create_task(write_some())
+        except ExceptionGroup as errors:
+            raise errors.exceptions[0] from errors
+
+    async def run(self) -> None:
+        """Send requests until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            for thread in range(self._order.threads):
+                group.create_task(self._run_thread(thread))
+
+    async def _run_thread(self, thread: int) -> None:
+        order = self._order
+        period_s = order.threads / order.rate if order.rate else 0.0
+        due = self._now() + period_s * thread / order.threads
+        while True:
+            await asyncio.sleep(max(0.0, due - self._now()) / order.speed)
+            (key,) = self._random.choices(self._keys, cum_weights=self._weights)
+            await self._serve(key, is_read=self._random.random() < READ_SHARE_BY_WORKLOAD[order.workload])
+            due += period_s
+            late_s = self._now() - due
+            if period_s and late_s > period_s:  # The turns that it has missed are not made up for.
+                due += period_s * (late_s // period_s)
+
+    async def _serve(self, key: bytes, *, is_read: bool, may_give_up: bool = False) -> None:
+        """Repeat one request until it is served. Each `GIVE_UP_S` of waiting counts as an error."""
+        began = self._now()
+        errors = 0
+        pause_s = FIRST_RETRY_S
+        value = b"" if is_read else self._random.randbytes(RECORD_BYTES // 2).hex().encode()
+        while True:
+            await self._may_send.wait()
+            result = await (self._client.get(key) if is_read else self._client.put(key, value))
+            waited_s = self._now() - max(began, self._resumed_at)
+            if result.ending is Ending.DONE:
+                self._count += 1
+                self._spent_s += waited_s
+                return
+            if may_give_up and waited_s / self._order.speed >= GIVE_UP_S:
+                raise PlatformError(f"its records could not be written ({result.error})")
+            if waited_s >= GIVE_UP_S * (errors + 1):
+                errors += 1
+                self._errors += 1
+            await asyncio.sleep(pause_s)
+            pause_s = min(2 * pause_s, RETRY_S)

@@ -1,0 +1,180 @@
+"""The console's own load in a session: it starts the process, and passes on what that, or another's, reports."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+
+import msgspec
+from msgspec.structs import asdict, replace
+
+from console.consistency.consent import count_ranges
+from console.consistency.order import RunningClient, build_order, create_run_name
+from console.faults.own_load import read_own_load
+from console.faults.watchdog_process import LOG_NAME
+from console.model.consistency import CheckPreview, format_database
+from console.model.observation import OWN_LOAD, Observation
+from console.model.own_load import LOAD_RUN_SUFFIX, LoadPhase, LoadRequest, OwnLoadState, describe_workload
+from console.model.platform import PlatformError
+from console.model.session_events import Noted, SessionEvent
+from console.observe.supervised_source import Emit
+from console.own_load.order import LoadOrder, count_threads, preview_load
+from console.storage.load_files import LoadFiles
+
+from .check_desk import end_with_session, remove_dead_keys
+from .components import Components
+
+LOOK_PERIOD_S = 1.0  # between two looks for the load of another process
+HEAR_PERIOD_S = 0.1  # while there is one; a report is dated when it is heard
+
+
+class LoadRefusedError(Exception):
+    """A load was not started; the message is one line with the reason."""
+
+
+class LoadFailedError(LoadRefusedError):
+    """A load was allowed, and could not begin."""
+
+
+class LoadDesk:
+    """Starts and stops the load. Its figures are in `Cluster.workload`."""
+
+    def __init__(self, components: Components, feed: Emit, tell: Callable[[SessionEvent], None]) -> None:
+        self._components = components
+        self._feed = feed
+        self._tell = tell
+        self._process: RunningClient[OwnLoadState] | None = None
+        self._following: asyncio.Task[None] | None = None
+        self._has_begun = asyncio.Event()
+        self._starting = asyncio.Lock()
+        self._request = LoadRequest()  # the last one, whose choices hold for the next
+        self.state: OwnLoadState | None = None  # the latest report of this session's load, or of another's
+        self.listeners: list[Callable[[OwnLoadState], None]] = []
+
+    @property
+    def is_running(self) -> bool:
+        """Whether this session's load runs."""
+        return self._following is not None and not self._following.done()
+
+    def _complete(self, request: LoadRequest) -> tuple[str, int, bool]:
+        """Return workload, rate and whether the cluster is raw: from the request, the last one, or the settings."""
+        settings = self._components.settings
+        workload = request.workload or self._request.workload or settings.load.workload
+        rate = request.rate or self._request.rate or settings.load.rate
+        return workload, rate, request.is_raw or self._request.is_raw or settings.safety.raw
+
+    async def preview(self, request: LoadRequest) -> CheckPreview:
+        """Return what a load would do, and why it cannot start."""
+        actor = self._components.actor
+        if actor is None or self._components.read_only:
+            return CheckPreview(refusal=f"this console is read-only: {self._components.read_only}")
+        if actor.disarmed:
+            return CheckPreview(refusal=f"the console is disarmed: {actor.disarmed}")
+        if not self.is_running and (beacon := read_own_load(actor.lab)) is not None:
+            return CheckPreview(refusal=f"a load of another console runs already, as process {beacon.process.pid}")
+        workload, rate, is_raw = self._complete(request)
+        try:
+            return await preview_load(actor.lab, await actor.lab.list_containers(), workload, rate, is_raw=is_raw)
+        except PlatformError as error:
+            return CheckPreview(refusal=str(error))
+
+    async def start(self, request: LoadRequest) -> str:
+        """Start a load in place of this session's present one, and wait until it sends requests. Returns what runs.
+        Raises LoadRefusedError."""
+        actor = self._components.actor
+        async with self._starting:
+            preview = await self.preview(request)
+            if preview.refusal:
+                if actor is not None:
+                    await actor.record_action("refused", kind="load", code="LOAD", why=preview.refusal)
+                raise LoadRefusedError(preview.refusal)
+            await self.stop()
+            order = await self._start_process(request, through_sql=preview.through_sql)
+        await self._has_begun.wait()
+        if self.state is not None and not self.state.is_running:
+            raise LoadFailedError(self.state.trouble or "it was stopped")
+        way = "through SQL in a database of its own" if order.through_sql else "on raw keys of its own"
+        return f"{describe_workload(order.workload, order.rate)}, {way}"
+
+    async def _start_process(self, request: LoadRequest, *, through_sql: bool) -> LoadOrder:
+        components = self._components
+        actor = components.actor
+        assert actor is not None
+        workload, rate, is_raw = self._complete(request)
+        self._request = LoadRequest(workload, rate, is_raw)
+        run = create_run_name(actor.lab, components.clock.wall()) + LOAD_RUN_SUFFIX
+        try:
+            parts = count_ranges(await actor.lab.list_containers())
+            common = build_order(actor.lab, actor.db.path, components.settings, run, parts)
+            common = replace(common, speed=components.clock.speed, through_sql=through_sql)
+            order = LoadOrder(**asdict(common), workload=workload, rate=rate, threads=count_threads(rate))
+            database = {"database": format_database(run)} if through_sql else {}
+            await actor.record_action("load", on=True, id=run, **asdict(self._request), **database)
+            self._process = await asyncio.to_thread(components.start_load, order)
+        except (PlatformError, OSError) as error:
+            raise LoadFailedError(f"its process did not start: {error}") from error
+        self._has_begun.clear()
+        self._pass_on(OwnLoadState(run, LoadPhase.STARTING, workload, rate, through_sql))
+        self._following = asyncio.create_task(self._follow(self._process), name="own load")
+        return order
+
+    async def _follow(self, process: RunningClient[OwnLoadState]) -> None:
+        try:
+            async for state in process.follow_states():
+                self._pass_on(state)
+                if state.phase is LoadPhase.RUNNING:
+                    self._has_begun.set()
+            if self.state is not None and self.state.is_running:
+                self._pass_on(replace(self.state, phase=LoadPhase.FINISHING, tick=None))
+                self._remove_files(self.state.run)
+                await remove_dead_keys(self._components, self._tell)
+                trouble = f"its process has died; see {LOG_NAME} in the data folder"
+                self._pass_on(replace(self.state, phase=LoadPhase.ENDED, trouble=trouble))
+        finally:
+            self._has_begun.set()
+
+    async def hear_others(self) -> None:
+        """Pass on the reports of a load that another process of this data folder runs, until cancelled."""
+        actor = self._components.actor
+        assert actor is not None
+        heard: OwnLoadState | None = None
+        while True:
+            beacon = None if self.is_running or self._starting.locked() else read_own_load(actor.lab)
+            if beacon is not None and beacon.state != heard:
+                heard = beacon.state
+                self._pass_on(heard)
+            elif beacon is None and heard is not None:
+                if self.state == heard:
+                    self._pass_on(replace(heard, phase=LoadPhase.ENDED, tick=None))
+                heard = None
+            await asyncio.sleep(LOOK_PERIOD_S if heard is None else HEAR_PERIOD_S)
+
+    def _pass_on(self, state: OwnLoadState) -> None:
+        now = self._components.clock.now()
+        self.state = state
+        self._feed(Observation(now, OWN_LOAD, "state", msgspec.json.decode(msgspec.json.encode(state))))
+        if state.trouble and not state.is_running:
+            self._tell(Noted(now, "console", f"the load has ended: {state.trouble}", "bad"))
+        for listener in self.listeners:
+            listener(state)
+
+    def _remove_files(self, run: str) -> None:
+        actor = self._components.actor
+        assert actor is not None
+        with contextlib.suppress(OSError):  # Files of a dead process mean nothing.
+            LoadFiles(actor.db.path.parent, actor.lab.id).remove_all(run)
+
+    async def stop(self) -> None:
+        """End this session's load, and wait until it has removed its records."""
+        if self._process is not None and self._following is not None:
+            self._process.stop()
+            await asyncio.wait({self._following})
+
+    async def close(self) -> None:
+        """End the load with the session."""
+        if self._process is None or self._following is None or self.state is None or not self.is_running:
+            return
+        await end_with_session(self._process, self._following, is_embedded=self._components.embedded)
+        if self._components.embedded:
+            self._remove_files(self.state.run)

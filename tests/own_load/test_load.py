@@ -1,0 +1,238 @@
+"""Test the console's own load in virtual time, on a simulated cluster that has no go-ycsb."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+import pytest
+
+from console.cluster.fold import fold_all
+from console.demo.tape import virtual_session
+from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
+from console.experiments.runs.run_load import needs_own_load, start_own_load
+from console.model.fault import InjectionRequest, Outcome, Refusal
+from console.model.observation import DOCKER, OWN_LOAD, Observation
+from console.model.own_load import RECORDS, LoadRequest, parse_load_request
+from console.session.live import Session
+from console.sim.physics.kernel.kernel import ClusterSpec
+from console.sim.physics.world import World
+from tests.consistency.test_sql import TIDB, SqlStandIn, server  # noqa: F401  (a fixture)
+from tests.experiments.test_protocol import build_experiment
+
+RATE = 60
+RAW_LOAD = LoadRequest(rate=RATE, is_raw=True)
+Play = Callable[[Callable[[Session], Awaitable[None]]], None]
+
+
+def remove_generator(world: World) -> World:
+    world.engine.end_process(world.load.container, 0)
+    world.engine.remove_container(world.load.container)
+    return world
+
+
+@pytest.fixture
+def play(monkeypatch: pytest.MonkeyPatch) -> Play:
+    monkeypatch.setattr(virtual_session, "World", lambda spec: remove_generator(World(spec)))
+
+    async def open_and_play(scene: Callable[[Session], Awaitable[None]]) -> None:
+        async with open_virtual_session(1, cluster=ClusterSpec()) as session:
+            await asyncio.sleep(3)
+            await scene(session)
+
+    return lambda scene: run_in_virtual_time(open_and_play(scene))
+
+
+def list_counts(session: Session) -> list[int]:
+    return [interval.count for interval in session.view().cluster.workload.intervals]
+
+
+async def inject(session: Session, kind: str, target: str, **params: float) -> None:
+    done = await session.operations.inject(InjectionRequest(kind, target, params))
+    assert not isinstance(done, Refusal), done
+
+
+async def revert(session: Session) -> None:
+    (result,) = await session.operations.revert_all("enough", disarm=False)
+    assert result.outcome is Outcome.COMPLETE, result.detail
+
+
+@pytest.mark.parametrize(("workload", "share"), [("a", 0.5), ("b", 0.05), ("c", 0.0)])
+def test_it_keeps_its_rate_and_mix_and_leaves_nothing(play: Play, workload: str, share: float) -> None:
+    async def scene(session: Session) -> None:
+        world = get_world_lab(session).world
+        message = await session.operations.set_load(True, LoadRequest(workload, RATE, is_raw=True))
+        assert message.startswith(f"load on: YCSB {workload.upper()}")
+        assert len(world.raw.committed) == RECORDS
+        writes = []
+        serve = world.raw.serve
+
+        def count_writes(store: int, request: Any, *more: Any) -> None:
+            if b".user" in request.start:
+                writes.append(bool(request.changes))
+            serve(store, request, *more)
+
+        world.raw.serve = count_writes
+        await asyncio.sleep(5.5)
+        assert list_counts(session) == pytest.approx([RATE] * 5, abs=2)
+        assert sum(writes) / len(writes) == pytest.approx(share, rel=0.5)
+        assert (session.view().load_on, session.view().cluster.workload.witness) == (True, "client")
+        assert await session.operations.toggle_load() == "load off: its records are removed"
+        assert (world.raw.committed, session.view().load_on) == ({}, None)
+        assert not await session.components.actor.db.fetch_rows("SELECT 1 FROM check_keys")
+
+    play(scene)
+
+
+def test_a_stall_is_a_hole_and_is_not_made_up_for(play: Play) -> None:
+    async def scene(session: Session) -> None:
+        await session.own_load.start(RAW_LOAD)
+        await asyncio.sleep(10)
+        await inject(session, "pause", "tikv1")
+        await asyncio.sleep(6)
+        assert list_counts(session)[-4:] == [0] * 4
+        await revert(session)
+        await asyncio.sleep(10)
+        assert max(list_counts(session)) <= 1.25 * RATE
+        assert list_counts(session)[-1] == pytest.approx(RATE, abs=2)
+        assert max(each.mean_us or 0 for each in session.view().cluster.workload.intervals) > 300_000
+
+    play(scene)
+
+
+def test_starting_and_stopping_it_is_no_incident_and_pausing_it_is_named(play: Play) -> None:
+    async def scene(session: Session) -> None:
+        await session.own_load.start(RAW_LOAD)
+        await asyncio.sleep(10)
+        await session.own_load.stop()
+        await asyncio.sleep(50)
+        await session.own_load.start(LoadRequest(rate=20))
+        await asyncio.sleep(10)
+        assert session.view().incidents == ()
+        await inject(session, "client-paused", "load")
+        assert "revert it first" in await session.operations.toggle_load()
+        await asyncio.sleep(8)
+        assert [(each.fault, each.component) for each in session.view().verdicts.values()] == [
+            ("client-paused", "load")
+        ]
+        await revert(session)
+        await asyncio.sleep(3)
+        assert list_counts(session)[-2:] == pytest.approx([20, 20], abs=2)
+
+    play(scene)
+
+
+@pytest.mark.parametrize(("kind", "params"), [("overload", {"threads": 8, "rate": 400}), ("hot-keys", {"threads": 1})])
+def test_a_second_client_adds_requests_that_are_not_in_its_figures(play: Play, kind: str, params: Any) -> None:
+    async def count_requests(world: World) -> Counter[bytes]:
+        keys = Counter[bytes]()
+        serve = world.raw.serve
+
+        def count(store: int, request: Any, *more: Any) -> None:
+            if b".user" in request.start:
+                keys[request.start] += 1
+            serve(store, request, *more)
+
+        world.raw.serve = count
+        await asyncio.sleep(1)
+        world.raw.serve = serve
+        return keys
+
+    async def scene(session: Session) -> None:
+        world = get_world_lab(session).world
+        await session.own_load.start(RAW_LOAD)
+        await inject(session, kind, "load", **params)
+        keys = await count_requests(world)
+        assert keys.total() > 3 * RATE
+        assert (max(keys.values()) > keys.total() / 2) is (kind == "hot-keys")
+        assert list_counts(session)[-1] == pytest.approx(RATE, abs=2)
+        await revert(session)
+        assert (await count_requests(world)).total() == pytest.approx(RATE, abs=2)
+
+    play(scene)
+
+
+@pytest.mark.parametrize(
+    ("obstacle", "reason"), [("", "`:load raw`"), ("tidb", "a TiDB has registered"), ("label", "chaos-console.allow")]
+)
+def test_it_writes_nothing_without_consent(play: Play, obstacle: str, reason: str) -> None:
+    async def scene(session: Session) -> None:
+        world = get_world_lab(session).world
+        if obstacle == "tidb":
+            world.pd.registered[b"/tidb/ddl"] = b"{}"
+        if obstacle == "label":
+            del world.find_container("tikv2").labels["chaos-console.allow"]
+        assert reason in await session.operations.set_load(True, LoadRequest(is_raw=bool(obstacle)))
+        assert (world.raw.committed, session.own_load.state) == ({}, None)
+
+    play(scene)
+
+
+def test_beside_a_tidb_it_goes_through_sql(
+    play: Play,
+    server: SqlStandIn,  # noqa: F811
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def scene(session: Session) -> None:
+        lab = get_world_lab(session)
+        containers = [*await lab.list_containers(), TIDB]
+
+        async def list_containers() -> Any:
+            return containers
+
+        monkeypatch.setattr(lab, "list_containers", list_containers)
+        lab.world.pd.registered[b"/topology/tidb/tidb0:4000/info"] = b"{}"
+        assert "through SQL" in await session.own_load.start(LoadRequest(rate=RATE))
+        await asyncio.sleep(2.5)
+        assert list_counts(session) == pytest.approx([RATE] * 2, abs=2)
+        assert lab.world.raw.committed == {}
+        assert len(server.data.execute("PRAGMA database_list").fetchall()) == 2
+        await session.own_load.stop()
+        assert len(server.data.execute("PRAGMA database_list").fetchall()) == 1
+
+    play(scene)
+
+
+def test_an_experiment_on_an_idle_cluster_gets_the_load_or_the_remedy(play: Play) -> None:
+    async def scene(session: Session) -> None:
+        assert await needs_own_load(session, build_experiment())
+        assert "--raw" in (await start_own_load(session, print)).reason
+        session.components.settings.safety.raw = True
+        assert await start_own_load(session, print) is None
+        assert not await needs_own_load(session, build_experiment())
+
+    play(scene)
+
+
+def test_a_project_with_a_generator_keeps_it() -> None:
+    async def scene() -> None:
+        async with open_virtual_session(1) as session:
+            assert "has its own load generator, ycsb" in await session.operations.set_load(True, RAW_LOAD)
+            assert session.own_load.state is None
+
+    run_in_virtual_time(scene())
+
+
+@pytest.mark.parametrize(
+    ("tick", "counts"),
+    [({"seconds": 1, "count": 7}, [7]), ({"seconds": 0}, []), ({"seconds": 1, "count": -1}, []), ("no tick", [])],
+)
+def test_a_record_folds_to_intervals_and_outlasts_a_list_of_containers(tick: Any, counts: list[int]) -> None:
+    cluster = fold_all(
+        [
+            Observation(1.0, OWN_LOAD, "state", {"run": "1-load", "phase": "running"}),
+            Observation(2.0, OWN_LOAD, "state", {"run": "1-load", "phase": "running", "tick": tick}),
+            Observation(2.5, DOCKER, "containers", []),
+        ]
+    )
+    assert [interval.count for interval in cluster.workload.intervals] == counts
+    assert cluster.containers["load"].state == "running"
+
+
+def test_the_words_of_a_request() -> None:
+    assert parse_load_request("500 raw B") == LoadRequest("b", 500, is_raw=True)
+    for wrong in ("d", "0", "10001", "-5", "²"):
+        with pytest.raises(ValueError, match="rate"):
+            parse_load_request(wrong)

@@ -1,0 +1,83 @@
+"""Test the load's process over real sockets: other processes hear it and put faults on it, and no key outlives it."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from console.model.fault import InjectionRequest, Outcome, Refusal
+from console.model.own_load import RECORDS, LoadRequest
+from console.session.factory import open_session
+from console.session.options import Options
+from console.sim.server import SimServer
+from console.storage.leases import ProcessIdentity
+from tests.cli.test_command_line import ROOT, run_console
+from tests.consistency.test_process import count_keys, list_journal
+from tests.kubernetes.conftest import PATIENCE_S
+from tests.sim.wires import wait_until
+from tests.unhurried import relax_deadlines
+
+from .test_load import remove_generator
+
+
+@pytest.fixture
+def server() -> Iterator[SimServer]:
+    with SimServer(speed=2.0, warmup=30.0) as started:
+        started.call(remove_generator)
+        yield started
+
+
+def start_command(server: SimServer, *words: str) -> subprocess.Popen[str]:
+    command = [sys.executable, "-m", "console", "load", "--raw", "--rate", "20", *words]
+    where = ["--docker-host", server.addresses.docker_host]
+    return subprocess.Popen([*command, *where], cwd=ROOT, stdout=subprocess.PIPE, text=True)
+
+
+def test_the_command_prints_its_seconds_and_leaves_no_key(server: SimServer) -> None:
+    with start_command(server, "--for", "2", "--json") as command:
+        answer = json.loads(command.communicate(timeout=2 * PATIENCE_S)[0])
+    assert (command.returncode, answer["trouble"], count_keys(server)) == (0, None, 0)
+    assert answer["operations"] == sum(each["operations"] for each in answer["intervals"]) > 0
+    actions = [row["action"] for row in json.loads(run_console("audit", "show", "--json").stdout)]
+    assert {"load", "load-ended"} <= set(actions)
+
+
+@pytest.mark.parametrize("is_load_killed", [False, True])
+async def test_another_console_hears_it_and_no_key_is_left_after_a_sigkill(
+    server: SimServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_load_killed: bool
+) -> None:
+    relax_deadlines(monkeypatch.setattr)
+    session = await open_session(Options(address=server.addresses.docker_host, record=False))
+    with start_command(server, "--for", "1h") as command:
+        try:
+            await session.start()
+            assert await session.wait_until(
+                lambda: session.view().cluster.workload.last_summary is not None, PATIENCE_S
+            )
+            assert count_keys(server) == RECORDS
+            assert "another console" in await session.operations.set_load(True, LoadRequest())
+            done = await session.operations.inject(InjectionRequest("overload", "load", {"threads": 2, "rate": 20}))
+            assert not isinstance(done, Refusal), done
+            load = ProcessIdentity(*list_journal(tmp_path)[0])
+            if is_load_killed:
+                os.kill(load.pid, signal.SIGSTOP)
+            command.kill()
+            if is_load_killed:
+                os.kill(load.pid, signal.SIGKILL)
+            assert await session.wait_until(lambda: session.view().load_on is None, PATIENCE_S)
+        finally:
+            command.kill()
+            reverts = await session.close("the test is over")
+    assert all(each.outcome is Outcome.COMPLETE for each in reverts)
+    wait_until(lambda: not load.alive, "the end of the load", PATIENCE_S)
+    if is_load_killed:
+        reverted = run_console("revert")
+        assert "found the keys of the load" in reverted.stdout + reverted.stderr
+    assert (count_keys(server), list_journal(tmp_path)) == (0, [])
