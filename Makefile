@@ -1,4 +1,4 @@
-# The developer's whole vocabulary: run, test, check, cov, crash, soak, bench, fuzz, eval-quick, library, library-live, screenshots, demo (and lock, after a change of pyproject).
+# The developer's whole vocabulary: run, test, check, cov, crash, soak, bench, bystander, fuzz, eval-quick, library, library-live, screenshots, demo (and lock, after a change of pyproject).
 PYTHON ?= python3
 BIN := .venv/bin
 .DEFAULT_GOAL := help
@@ -6,7 +6,7 @@ BIN := .venv/bin
 unexport PYTHONDONTWRITEBYTECODE
 
 help:
-	@echo "make run | test | check | cov | crash | soak | bench | fuzz | eval-quick | library | library-live | screenshots | demo | nettools"
+	@echo "make run | test | check | cov | crash | soak | bench | bystander | fuzz | eval-quick | library | library-live | screenshots | demo | nettools"
 
 # --no-deps: the lock is complete, and pip would otherwise look for newer versions of packages with extras and refuse them for want of a hash.
 .venv/run.stamp: requirements.lock pyproject.toml
@@ -49,6 +49,10 @@ cov: .venv/dev.stamp
 bench: .venv/dev.stamp
 	@$(BIN)/python -m tests.bench $(ARGS)
 
+# Real programs on the loopback: whether a console that watches changes their stops, starts and elections.
+bystander: .venv/dev.stamp
+	@$(BIN)/python -m tests.bystander $(PROGRAMS) $(ARGS)
+
 eval-quick: .venv/run.stamp
 	@$(BIN)/python -m console eval --quick $(ARGS)
 
@@ -84,4 +88,4 @@ lock:
 	uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-header -o requirements.lock pyproject.toml
 	uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-header -c requirements.lock --group dev -o requirements-dev.lock pyproject.toml
 
-.PHONY: help run demo test check cov crash soak bench fuzz eval-quick library library-live screenshots nettools lock
+.PHONY: help run demo test check cov crash soak bench bystander fuzz eval-quick library library-live screenshots nettools lock

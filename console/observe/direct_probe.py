@@ -130,7 +130,7 @@ class DirectProbe:
                 await self._clock.sleep(REOPEN_DELAY_S)
                 continue
             try:
-                connection = await probe.open_idle(url, self._clock.to_real_seconds(DEADLINE_S), self._tls)
+                connection = await probe.open_idle(url, self._path, self._clock.to_real_seconds(DEADLINE_S), self._tls)
             except (OSError, TimeoutError):  # a failed handshake is an OSError too
                 await self._clock.sleep(REOPEN_DELAY_S)
                 continue

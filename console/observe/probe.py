@@ -219,10 +219,15 @@ def _parse_status_line(line: bytes) -> dict[str, Any]:
     return {"status": int(parts[1]), "body": ""}
 
 
-async def open_idle(url: str, deadline_s: float, tls: TlsAccess = NO_TLS) -> Streams:
-    """Open an idle connection without keep-alive packets. Raises OSError if it cannot be opened."""
+async def open_idle(url: str, path: str, deadline_s: float, tls: TlsAccess = NO_TLS) -> Streams:
+    """Open an idle connection without keep-alive packets. Raises OSError if it cannot be opened.
+
+    The connection sends one request for `path`. A server that shuts down closes a connection that it has answered, but
+    PD waits for one that has never sent anything (docs/facts/tikv.md 1.1).
+    """
     async with asyncio.timeout(deadline_s):
         streams = await _open_streams(url, tls)
+    streams[1].write(_build_request(url, path, held=True))
     sock = streams[1].get_extra_info("socket")
     if sock is not None:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 0)

@@ -119,7 +119,7 @@ async def test_an_idle_connection_tells_when_the_other_side_ends_it() -> None:
         writer.close()
 
     async with run_server(hold) as url:
-        watching = asyncio.create_task(probe.wait_until_closed(await probe.open_idle(url, 1.0)))
+        watching = asyncio.create_task(probe.wait_until_closed(await probe.open_idle(url, "/status", 1.0)))
         await asyncio.sleep(0.05)
         assert not watching.done()
         ends.set()
@@ -128,4 +128,4 @@ async def test_an_idle_connection_tells_when_the_other_side_ends_it() -> None:
 
 async def test_an_idle_connection_that_cannot_be_opened_raises() -> None:
     with reserve_port() as port, pytest.raises(ConnectionRefusedError):
-        await probe.open_idle(f"http://127.0.0.1:{port}", 1.0)
+        await probe.open_idle(f"http://127.0.0.1:{port}", "/status", 1.0)

@@ -19,6 +19,7 @@ PROGRAM, FOLDER = Path(sys.argv[0]).name, Path(sys.argv[0]).parent
 FLAGS = dict(word.partition("=")[::2] for word in sys.argv[1:])
 PATIENCE_S = 1.0
 kept = {}
+silent = set()  # the connections that have sent nothing
 
 
 def ask(connection):
@@ -63,6 +64,14 @@ def answer(path):
 class Handler(BaseHTTPRequestHandler):
     protocol_version, wbufsize = "HTTP/1.1", -1
 
+    def handle(self):
+        silent.add(self)
+        try:
+            self.rfile.peek(1)
+        finally:
+            silent.discard(self)
+        super().handle()
+
     def do_GET(self):
         found = answer(self.path)
         body = json.dumps(found).encode()
@@ -80,9 +89,17 @@ def write_log(line):
         log.write(f"{line}\n")
 
 
+def stop(*_):
+    """End in order. PD waits for every connection that has sent nothing."""
+    write_log("receive signal 15, stopping server...")
+    while PROGRAM == "pd-server" and silent:
+        time.sleep(0.01)
+    os._exit(0)
+
+
 def serve():
     write_log("Welcome to the stand-in")
-    signal.signal(signal.SIGTERM, lambda *_: (write_log("receive signal 15, stopping server..."), os._exit(0)))
+    signal.signal(signal.SIGTERM, stop)
     for flag in ("--addr", "--status-addr", "--client-urls"):
         if flag in FLAGS:
             host, _, port = FLAGS[flag].removeprefix("http://").partition(":")

@@ -12,6 +12,7 @@ import contextlib
 import socket
 import ssl
 import sys
+import weakref
 from collections.abc import Callable
 from enum import StrEnum
 
@@ -58,6 +59,7 @@ class PortListener:
         self.state = PortState.REFUSED
         self._listening_socket: socket.socket | None = None
         self._transports: set[asyncio.Transport] = set()
+        self._heard: weakref.WeakSet[asyncio.BaseTransport] = weakref.WeakSet()
         self._fillers: list[socket.socket] = []
         self._tasks: set[asyncio.Task[None]] = set()
         self._state_changed = asyncio.Event()
@@ -117,6 +119,15 @@ class PortListener:
     def connections(self) -> int:
         """The number of open connections."""
         return len(self._list_transports())
+
+    def note_request(self, transport: asyncio.BaseTransport | None) -> None:
+        """Note that a connection has sent a request."""
+        if transport is not None:
+            self._heard.add(transport)
+
+    def has_silent_connection(self) -> bool:
+        """Return whether a connection is open that has never sent a request."""
+        return any(transport not in self._heard for transport in self._list_transports())
 
     # -- listening ---------------------------------------------------------------------------------------------------
 

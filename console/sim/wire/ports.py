@@ -96,8 +96,10 @@ class Ports:
         container = member.container
         published = self._open_http_port(handle, container, CLIENT_PORT, "127.0.0.1", 0)
         container.ports[CLIENT_PORT] = published.port
+        listeners = [published]
         if self._direct:
-            self._open_http_port(handle, container, CLIENT_PORT, container.address, CLIENT_PORT)
+            listeners.append(self._open_http_port(handle, container, CLIENT_PORT, container.address, CLIENT_PORT))
+        member.has_silent_connection = lambda: any(listener.has_silent_connection() for listener in listeners)
 
     def _open_store_ports(self, node: StoreNode) -> None:
         handle = StatusPort(self.world, self.clock, node).handle
@@ -126,6 +128,7 @@ class Ports:
         listeners: list[PortListener] = []
 
         async def handle_request(request: web.BaseRequest) -> web.StreamResponse:
+            listeners[0].note_request(request.transport)
             return await handle(listeners[0], request)
 
         server = web.Server(

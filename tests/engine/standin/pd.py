@@ -329,4 +329,4 @@ if __name__ == "__main__":
             background(partial(THIS_MEMBER.hear, other, Held(other, 0.7)), 0.25)
     background(THIS_MEMBER.elect, 0.2)
     serve(2379, respond)
-    until_told()
+    until_told(waits_for_silent=True)

@@ -17,6 +17,7 @@ from typing import IO, Any
 
 Answer = tuple[int, Any]  # status and body: a str is sent unchanged, all else as JSON
 Respond = Callable[[str, str, Any, Any], Answer]  # method, path, headers, body
+SILENT: set[object] = set()  # the connections that have sent nothing
 
 
 def flags(words: list[str]) -> dict[str, str]:
@@ -57,6 +58,11 @@ def serve(port: int, respond: Respond) -> None:
         disable_nagle_algorithm = True
 
         def handle(self) -> None:
+            SILENT.add(self)
+            try:
+                self.rfile.peek(1)
+            finally:
+                SILENT.discard(self)
             while True:
                 first, headers = _read_head(self.rfile)
                 method, path, version = first.split(" ")
@@ -130,8 +136,15 @@ def background(work: Callable[[], None], every_s: float) -> None:
     threading.Thread(target=run, daemon=True).start()
 
 
-def until_told(stubborn: bool = False) -> None:
-    """Live until SIGTERM and then end in order; a stubborn process ignores the signal."""
-    signal.signal(signal.SIGTERM, lambda *_: None if stubborn else os._exit(0))
+def until_told(stubborn: bool = False, *, waits_for_silent: bool = False) -> None:
+    """Live until SIGTERM and then end in order; a stubborn process ignores the signal. `waits_for_silent`: as PD, it
+    does not end while a connection is open that has sent nothing."""
+
+    def end(*_: object) -> None:
+        while waits_for_silent and SILENT:
+            time.sleep(0.01)
+        os._exit(0)
+
+    signal.signal(signal.SIGTERM, (lambda *_: None) if stubborn else end)
     while True:
         signal.pause()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from enum import StrEnum
+from functools import partial
 
 from console.sim.physics.engine.containers import SimContainer, format_log_line
 from console.sim.physics.engine.engine import SimEngine
@@ -40,6 +41,7 @@ class PdMember:
         self.term = 0
         self.knows_regions = True  # whether it has the regions in its memory
         self.on_stop: Callable[[PdMember], None] = lambda _: None
+        self.has_silent_connection: Callable[[], bool] = lambda: False  # at its client port
         self.generation = 0
 
     @property
@@ -85,12 +87,18 @@ class PdMember:
     def handle_signal(self, number: int) -> None:
         """Stop in an orderly way on SIGHUP, SIGINT, SIGTERM and SIGQUIT; a leader first transfers its leadership."""
         if number in (1, 2, 3, 15):
-            generation = self.generation
             self.on_stop(self)
             wait = self.kernel.chance("pd").uniform(*ORDERLY_EXIT_S)
-            self.kernel.call_later(
-                wait, lambda: self.engine.end_process(self.container, 0) if generation == self.generation else None
-            )
+            self.kernel.call_later(wait, partial(self._finish_stop, self.generation))
+
+    def _finish_stop(self, generation: int) -> None:
+        """End the process, but not while a connection is open that has sent nothing (docs/facts/tikv.md 1.1)."""
+        if generation != self.generation:
+            return
+        if self.has_silent_connection():
+            self.kernel.call_later(ORDERLY_EXIT_S[0], partial(self._finish_stop, generation))
+        else:
+            self.engine.end_process(self.container, 0)
 
     def handle_exit(self) -> None:
         """Close the ports and forget the leaders."""

@@ -1,0 +1,46 @@
+"""Test that a console which only watches lets a server shut down in order."""
+
+from __future__ import annotations
+
+import socket
+from pathlib import Path
+
+from console.session.options import Options
+from console.sim.physics.pd.member import CLIENT_PORT
+from console.sim.server import SimServer
+from tests.session.test_own_reads import PATIENCE_S, run_session
+from tests.sim.wires import wait_until
+
+GRACE_S = 20
+
+
+def stop_member(server: SimServer) -> None:
+    server.call(lambda world: world.pd.members["pd1"].handle_signal(15))
+
+
+def is_member_running(server: SimServer) -> bool:
+    return server.call(lambda world: world.pd.members["pd1"].container.running)
+
+
+def test_the_simulated_pd_waits_for_a_silent_connection_as_the_real_one_does() -> None:
+    with SimServer(speed=50.0, warmup=30.0) as server:
+        port = server.call(lambda world: world.pd.members["pd1"].container.ports[CLIENT_PORT])
+        with socket.create_connection(("127.0.0.1", port)):
+            wait_until(lambda: server.call(lambda world: world.pd.members["pd1"].has_silent_connection()), "it")
+            stop_member(server)
+            later = server.call(lambda world: world.now) + GRACE_S
+            wait_until(lambda: server.call(lambda world: world.now) > later, "the end of the grace")
+            assert is_member_running(server)
+        wait_until(lambda: not is_member_running(server), "the end of the member")
+
+
+async def test_pd_ends_with_0_while_a_console_watches(tmp_path: Path) -> None:
+    with SimServer(speed=5.0, warmup=30.0) as server:
+        options = Options(address=server.addresses.docker_host, home=tmp_path, read_only=True)
+        async with run_session(options) as session:
+            assert await session.wait_until(
+                lambda: bool(session.view().cluster.members) and session.now() > 5, PATIENCE_S
+            )
+            stop_member(server)
+            assert await session.wait_until(lambda: session.view().cluster.containers["pd1"].died > 0, PATIENCE_S)
+            assert session.view().cluster.containers["pd1"].exit_code == 0
