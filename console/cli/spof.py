@@ -73,15 +73,16 @@ async def _read_redundancy(options: Any) -> tuple[ClusterRedundancy, list[str]]:
         members = judge_components(cluster, Role.PD)
         lost = [h.name for h in judge_components(cluster, Role.STORE) if h.condition is Condition.LOST]
         shortage = await lab.find_replica_shortage()
+        placement = await lab.read_placement()
         return ClusterRedundancy(
             members=len(members),
             answering_members=tuple(h.name for h in members if h.condition is not Condition.LOST),
-            stores={n: labels for n, labels in stores.items() if n not in lost},
-            lost=tuple(lost),
-            replicas=await lab.read_replica_count(),
+            stores={n: labels for n, labels in stores.items() if n not in lost and placement.can_vote(n)},
+            lost=tuple(filter(placement.can_vote, lost)),
+            replicas=placement.fewest_voters,
             holders_by_region=shortage.holders_by_region,
             location_labels=await lab.read_location_labels(),
-            unread=shortage.unread,
+            unread=shortage.unread or placement.doubt,
             hosts={name: c.host for name, c in cluster.containers.items() if c.host},
             zones={name: c.zone for name, c in cluster.containers.items() if c.zone},
         ), [m.name for m in await lab.list_machines()]

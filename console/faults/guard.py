@@ -15,6 +15,7 @@ from console.model.component_health import Condition, is_stranger, judge_compone
 from console.model.fault import Availability, Fault, Injection, Refusal
 from console.model.text import pluralize
 from console.observe.container_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, MISSING_PERMISSION, ContainerFacts
+from console.tikv.placement_rules import Placement, VoterLayout, VoterRule
 
 from .replica_shortage import ReplicaShortage
 
@@ -43,7 +44,7 @@ class Situation:
     unwritable: str = ""  # the reason, if the journal cannot be written
     allow_quorum_loss: bool = False
     missing_permission: str = MISSING_PERMISSION
-    replicas: int = 3
+    placement: Placement = field(default_factory=Placement)
     shortage: ReplicaShortage = field(default_factory=ReplicaShortage)  # read only if the fault takes a store away
     now: float = 0.0
     far_side: Sequence[ContainerFacts] = ()  # of a cut between two
@@ -222,9 +223,7 @@ def _check_quorum(s: Situation) -> str | None:
     rounds = [[t] for t in s.targets] if s.fault.one_by_one else [s.targets]
     for targets in rounds:
         for role in VOTING_ROLES:
-            word, votes = ("any region", s.replicas) if role is Role.STORE else (role.name, None)
-            sentence = _check_majority(s, targets, role, word, votes)
-            if sentence:
+            if sentence := _check_majority(s, targets, role):
                 return sentence
         if sentence := _check_last_replicas(s, targets):
             return sentence
@@ -234,43 +233,45 @@ def _check_quorum(s: Situation) -> str | None:
 def _check_last_replicas(s: Situation, targets: Sequence[ContainerFacts]) -> str | None:
     """Check each region that lacks a replica: its majority can be at risk while every store is healthy."""
     taken = {t.service for t in targets if t.role is Role.STORE}
-    needed = s.replicas // 2 + 1
+    replicas = s.placement.most_voters
+    needed = replicas // 2 + 1
     known = s.shortage.holders_by_region
     for region, holding in sorted(known.items()):
         if taken & holding and len(holding - taken) < needed:
             others = len(known) - 1
             more = f" (and {others} more regions are short of replicas)" if others else ""
             return (
-                f"region {region} has {len(holding)} of {s.replicas} replicas up to date, on "
+                f"region {region} has {len(holding)} of {replicas} replicas up to date, on "
                 f"{', '.join(sorted(holding))}: without {', '.join(sorted(taken & holding))} it "
                 f"loses its majority{more}"
             )
+    if taken and s.placement.doubt:
+        return f"{s.placement.doubt}: a region may lose its majority without {', '.join(sorted(taken))}"
     if taken and s.shortage.unread:
         return f"{s.shortage.unread}: one of them may lose its majority without {', '.join(sorted(taken))}"
     return None
 
 
-def _check_majority(
-    s: Situation, targets: Sequence[ContainerFacts], role: Role, what: str, votes: int | None
-) -> str | None:
-    """Check that the role keeps its majority. Unhealthy members count as lost, whatever made them unhealthy.
+def _check_majority(s: Situation, targets: Sequence[ContainerFacts], role: Role) -> str | None:
+    """Check that PD, or every region, keeps its majority. Unhealthy members count as lost, whatever the cause.
 
-    A region's voters can be on any stores, so no more stores may be lost than one region can lose voters.
+    A region's voters can be on any stores that its rules admit, so the worst such choice counts.
     """
-    voters = _list_voters(s, role)
+    members = [container.service for container in _list_voters(s, role)]
     taken = {t.service for t in targets if t.role is role}
-    if not taken or not voters:
-        return None
     lost = _find_lost_voters(s, role) | taken
-    members = votes if votes is not None and votes < len(voters) else len(voters)
-    spare = (members - 1) // 2
-    if len(lost) > spare:
-        others = sorted(lost - taken)
-        already = f"; {', '.join(others)} {'is' if len(others) == 1 else 'are'} lost already" if others else ""
-        return (
-            f"{', '.join(sorted(taken))}: {what} would lose its majority; at most {spare} of "
-            f"{members} may be lost{already}"
-        )
+    layouts = s.placement.layouts if role is Role.STORE else (VoterLayout((VoterRule(len(members)),)),)
+    for layout in layouts:
+        votes = layout.count_among(members)
+        spare = (votes - 1) // 2
+        if votes and layout.count_among(taken) and layout.count_among(lost) > spare:
+            others = sorted(lost - taken)
+            already = f"; {', '.join(others)} {'is' if len(others) == 1 else 'are'} lost already" if others else ""
+            what = "any region" if role is Role.STORE else role.name
+            return (
+                f"{', '.join(sorted(taken))}: {what} would lose its majority; at most {spare} of "
+                f"{votes} may be lost{already}"
+            )
     return None
 
 

@@ -92,7 +92,7 @@ class InjectionPlanner:
     async def _predict_effect(self, situation: Situation) -> Effect:
         """Return the effect on the target that will feel it least. Raises PlatformError."""
         stores = sum(c.role is Role.STORE for c in situation.containers)
-        if situation.fault.kind == FaultWord.SHUFFLE_REGION and stores <= situation.replicas:
+        if situation.fault.kind == FaultWord.SHUFFLE_REGION and stores <= situation.placement.fewest_voters:
             return Effect(f"No effect is to be expected: each of the {stores} stores holds every region.", False)
         effects = []
         for target in situation.targets:
@@ -152,12 +152,12 @@ class InjectionPlanner:
         control = self._control
         # A preview and the injection after it use the same seed, so the previewed targets are the ones injected.
         rng = random.Random(f"{self._seed}:{self._request_count}")
-        containers, region_holders, availability, live, replicas = await asyncio.gather(
+        containers, region_holders, availability, live, placement = await asyncio.gather(
             self._lab.list_containers(),
             self._look_up_selector(request.selector),
             control.check_availability(request.kind),
             control.journal.list_live(),
-            self._lab.read_replica_count(),
+            self._lab.read_placement(),
         )
         is_own_load = isinstance(kind, OwnLoadKind)
         if is_own_load:
@@ -197,7 +197,7 @@ class InjectionPlanner:
             unwritable=control.db.unwritable,
             allow_quorum_loss=request.allow_quorum_loss,
             missing_permission=self._lab.missing_permission,
-            replicas=replicas,
+            placement=placement,
             shortage=await self._lab.find_replica_shortage() if takes_store_away else ReplicaShortage(),
             now=now,
             far_side=far_side,

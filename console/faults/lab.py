@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, ClassVar, Protocol, TypeVar
 
+from console.model.cluster_level import DEFAULT_REPLICAS
 from console.model.component import Role
 from console.model.crash import LastWords
 from console.model.observation import PROXY_FORBIDS
@@ -23,6 +24,7 @@ from console.settings import Settings
 from console.tikv.address import PD_PORT, AddressBook, find_component_at
 from console.tikv.pd_answers import BadAnswer, reduce_flow, reduce_labels, reduce_stores
 from console.tikv.pd_client import PdClient
+from console.tikv.placement_rules import Placement, parse_placement
 from console.tikv.tls import NO_TLS, TlsAccess, load_tls
 
 from .replica_shortage import ReplicaShortage, find_short_regions
@@ -33,7 +35,6 @@ CLEANUP_TIMEOUT_S = 8.0  # time for a cancelled query to remove its helper conta
 SHARED_ANSWER_S = 0.5  # callers within this time share one answer of PD
 VERIFIED_STORES_PER_S = 500  # a long list of stores is shared for longer
 MEMBERS_CACHE_S = 3.0
-DEFAULT_REPLICAS, REPLICAS_CACHE_S = 3, 60.0
 T = TypeVar("T")
 
 
@@ -98,6 +99,7 @@ class Lab(ABC):
         self.pd = PdClient(self._list_members, ASK_TIMEOUT_S, tls)  # asks the members that run
         self.folder: Path | None = None  # the data folder with the journal of this lab
         self._answers: dict[str, tuple[float, asyncio.Task[Any]]] = {}
+        self._placement = Placement()  # as PD told it last
         self._store_count = 0  # in PD's last list
         self._cleanups: set[asyncio.Task[Any]] = set()  # tasks that remove helper containers
 
@@ -329,11 +331,32 @@ class Lab(ABC):
         known = ", ".join(sorted(str(row["addr"]) for row in rows)) or "none"
         raise PlatformError(f"PD knows no store at {component} (it knows: {known})")
 
-    async def read_replica_count(self) -> int:
-        """Return how many peers PD gives a region (`max-replicas`), or PD's default if no member answers."""
-        body = await self.ask_once("replicas", lambda: self._read_pd("/config/replicate"), REPLICAS_CACHE_S)
-        found = body.get("max-replicas") if isinstance(body, dict) else None
-        return found if isinstance(found, int) and found > 0 else DEFAULT_REPLICAS
+    async def read_placement(self) -> Placement:
+        """Return the voters that PD gives a region. While no member answers, return what PD said last."""
+        config = await self._ask_pd("/config/replicate")
+        if not isinstance(config, dict):
+            return self._placement
+        found = config.get("max-replicas")
+        replicas = found if isinstance(found, int) and found > 0 else DEFAULT_REPLICAS
+        has_rules = str(config.get("enable-placement-rules")).lower() == "true"
+        try:
+            self._placement = await self._read_rules() if has_rules else Placement.from_count(replicas)
+        except BadAnswer as error:
+            return Placement.from_count(replicas, f"PD's placement rules cannot be read ({error})")
+        return self._placement
+
+    async def _read_rules(self) -> Placement:
+        """Return the placement by PD's rules. Raises BadAnswer."""
+        rules, groups, stores = await asyncio.gather(
+            self.pd.ask_any("GET", "/config/rules"),
+            self.pd.ask_any("GET", "/config/rule_groups"),
+            self._ask_pd("/stores"),
+        )
+        if not rules.ok or not groups.decided:
+            raise BadAnswer(groups.failure if rules.ok else rules.failure)
+        names = {row["id"]: row["component"] for row in await self.list_stores()}
+        labels = {names[store]: found for store, found in reduce_labels(stores).items() if store in names}
+        return parse_placement(rules.body, groups.body if groups.ok else None, labels)
 
     async def read_store_labels(self) -> dict[str, dict[str, str]]:
         """Return PD's labels of each serving store, by component. Empty where no PD member answers."""

@@ -14,6 +14,7 @@ from console.model.fault import Availability, Injection, InjectionState, Target
 from console.model.observation import Reach
 from console.observe.container_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, ContainerFacts
 from console.tikv.names import guess_role
+from console.tikv.placement_rules import Placement, VoterLayout, VoterRule
 
 from .fixtures import KINDS
 
@@ -279,3 +280,27 @@ def test_only_those_whom_pd_lists_are_targets_and_vote() -> None:
     cluster = Cluster(sources=sources, containers=containers, member_names={"pd0": "pd0"}, member_count=1)
     assert find_refusal_code(build_situation("kill", ("pd1",), cluster=cluster)) == "WRONG_TARGET"
     assert find_refusal_code(build_situation("kill", ("pd0",), cluster=cluster)) == "QUORUM"
+
+
+FIVE_STORES = tuple(build_container(f"tikv{n}") for n in range(5))
+ONLY_FIRST_TWO = VoterRule(2, excluded=frozenset(("tikv2", "tikv3", "tikv4")))
+
+
+@pytest.mark.parametrize(
+    ("placement", "targets", "reason"),
+    [
+        (Placement.from_count(3), 2, "at most 1 of 3 may be lost"),
+        (Placement.from_count(5), 2, None),
+        (Placement.from_count(100), 3, "at most 2 of 5 may be lost"),
+        (Placement((VoterLayout((ONLY_FIRST_TWO,)),)), 1, "at most 0 of 2 may be lost"),
+        (Placement((VoterLayout((VoterRule(5),)), VoterLayout((VoterRule(1),)))), 1, "at most 0 of 1 may be lost"),
+        (Placement((VoterLayout((VoterRule(3, excluded=frozenset(("tikv0", "tikv1"))),)),)), 2, None),
+        (Placement.from_count(3, doubt="PD's placement rules cannot be read"), 1, "cannot be read"),
+    ],
+)
+def test_the_majority_is_that_of_the_ruled_voters(placement: Placement, targets: int, reason: str | None) -> None:
+    situation = replace(
+        build_situation(), containers=FIVE_STORES, targets=FIVE_STORES[:targets], limit=5, placement=placement
+    )
+    refused = find_refusal(situation)
+    assert refused is None if reason is None else (refused.code, reason in refused.reason) == ("QUORUM", True)

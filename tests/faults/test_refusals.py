@@ -14,6 +14,7 @@ from console.model.changed_copy import replace
 from console.model.cluster import Cluster, SourceHealth
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.observe.container_facts import ALLOW_LABEL, ENVIRONMENT_LABEL
+from console.tikv.placement_rules import Placement
 
 from .bed import Bed
 from .fixtures import Hand, Hands, build_monitored_cluster
@@ -146,9 +147,9 @@ async def test_pressing_the_kill_switch_with_nothing_injected(bed: Bed, hand: Ha
 
 
 async def test_as_many_stores_may_go_as_a_region_can_lose_peers(bed: Bed, hands: Hands) -> None:
-    """The majority is that of a region, by PD's own max-replicas, and not of the containers."""
+    """The majority is that of a region, by PD's own rules, and not of the containers."""
     hand = await hands(limit=3)
-    assert await hand.actor.lab.read_replica_count() == 3
+    assert await hand.actor.lab.read_placement() == Placement.from_count(3)
     refused = await hand.actor.inject(
         InjectionRequest("kill", "n-2", NO_PARAMS), build_monitored_cluster(), time.monotonic()
     )
