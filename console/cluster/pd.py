@@ -312,9 +312,8 @@ def fold_members(cluster: Cluster, obs: Observation) -> Cluster:
         cluster = replace(cluster, member_count=_read_int(answer.body.get("n")) or len(listed))
         cluster = _update_members(cluster, {str(k): str(v) for k, v in islice(listed.items(), caps.MAX_MEMBERS)})
     leader = find_member_component(cluster, _read_text(answer.body.get("leader")))
-    member = replace(
-        _get_member(cluster, obs.src), leader=leader, etcd_leader=_read_text(answer.body.get("etcd_leader"))
-    )
+    etcd_leader = find_member_component(cluster, _read_text(answer.body.get("etcd_leader")))
+    member = replace(_get_member(cluster, obs.src), leader=leader, etcd_leader=etcd_leader)
     return _set_leader(_add_member(cluster, member), obs.t, leader)
 
 
@@ -334,10 +333,7 @@ def _update_members(cluster: Cluster, urls: Mapping[str, str]) -> Cluster:
     }
     added = {c: Member(c) for c in names.values() if c not in cluster.members}
     renamed = {n for n, c in names.items() if n != c and n in cluster.members and n not in cluster.probes}
-    # A leader that was named before this list keeps its office under its new name.
-    is_first = not cluster.member_names and cluster.leader is not None
-    leader = names.get(cluster.leader or "", cluster.leader) if is_first else cluster.leader
-    listed = replace(cluster, member_names=names, leader=leader)
+    listed = replace(cluster, member_names=names)
     members = {n: m for n, m in {**cluster.members, **added}.items() if n not in renamed and not is_stranger(listed, n)}
     strangers = cluster.members.keys() - members.keys()
     return replace(listed, members=members, probes={n: p for n, p in cluster.probes.items() if n not in strangers})
@@ -346,7 +342,7 @@ def _update_members(cluster: Cluster, urls: Mapping[str, str]) -> Cluster:
 def fold_leader(cluster: Cluster, obs: Observation) -> Cluster:
     """Fold `leader`: the leader's name in the member's own memory (asked with follower handling), or null."""
     cluster, answer = fold_answer(cluster, obs, "leader")
-    if answer.reach is not Reach.OK:
+    if answer.reach is not Reach.OK or not _are_names_known(cluster):
         return cluster
     leader_name = _read_text(answer.body.get("name")) if isinstance(answer.body, Mapping) else None
     name = find_member_component(cluster, leader_name)
@@ -356,6 +352,12 @@ def fold_leader(cluster: Cluster, obs: Observation) -> Cluster:
         m.leader for m in cluster.members.values() if m.leader and cluster.get_probe(m.name, "leader").reach is Reach.OK
     }
     return _set_leader(cluster, obs.t, name) if len(claims) == 1 else cluster
+
+
+def _are_names_known(cluster: Cluster) -> bool:
+    """Return whether PD's names of its members can be told from those of the platform, which takes PD's list."""
+    has_listed = (cluster.get_probe(name, "members").last_ok is not None for name in cluster.members)
+    return not cluster.containers or any(has_listed)
 
 
 def fold_etcd(cluster: Cluster, obs: Observation) -> Cluster:

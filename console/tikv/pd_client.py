@@ -191,34 +191,51 @@ def decode_answer(member: str, status: int, content: bytes) -> PdAnswer:
 
 
 async def discover_members(client: PdClient, urls: Iterable[str]) -> dict[str, str]:
-    """Return every member of the cluster by name, from one URL or several. Given URLs are named by the member id in
-    their answers, or `pd<n>` without an answer; PD's own list adds the other members. Raises ValueError for URLs of
-    several clusters."""
+    """Return the URL of every member that can be asked, by PD's name, from one URL or several.
+
+    A given URL is known by the member id in its answers, or else by PD's list. One that is silent keeps a name of its
+    own, and one that answers for PD without being a member, such as a proxy, is used only if no member is in reach.
+    Raises ValueError for URLs of several clusters.
+    """
+    urls = list(urls)
+    answers = {url: (await client.ask_member(url, url, "GET", f"{PD_API}/members")).body for url in urls}
+    url_by_cluster = {read_cluster_id(body): url for url, body in reversed(answers.items()) if read_cluster_id(body)}
+    if len(url_by_cluster) > 1:
+        named = " and ".join(reversed(url_by_cluster.values()))
+        raise ValueError(f"{named} belong to different clusters; name those of one")
+    listed = next(filter(None, map(_read_members, answers.values())), {})
+    names = {name for name, _ in listed.values()}
     given: dict[str, str] = {}
-    url_by_cluster: dict[str, str] = {}
-    listed: dict[str, tuple[str, str]] = {}  # member id -> name, client URL
+    proxies: list[str] = []
     for index, url in enumerate(urls):
-        name = f"pd{index}"
-        members = (await client.ask_member(name, url, "GET", f"{PD_API}/members")).body
-        listed = listed or _read_members(members)
-        if cluster_id := read_cluster_id(members):
-            url_by_cluster.setdefault(cluster_id, url)
-        if len(url_by_cluster) > 1:
-            raise ValueError(f"{' and '.join(url_by_cluster.values())} belong to different clusters; name those of one")
-        own = (await client.ask_member(name, url, "POST", "/v3/maintenance/status", {})).body
-        header = own.get("header") if isinstance(own, Mapping) else None
-        if isinstance(header, Mapping):
-            given[listed.get(str(header.get("member_id")), (name, ""))[0]] = url
+        if name := await _identify_member(client, url, listed):
+            given[name] = url
+        elif _read_members(answers[url]):
+            proxies.append(url)
         else:
-            given.setdefault(name, url)
-    scheme = next((urlsplit(u).scheme for u in given.values()), "http")
+            own_name = f"pd{index}"
+            given[_remove_credentials(url).partition("://")[2] if own_name in names else own_name] = url
+    scheme = urlsplit(urls[0]).scheme if urls else "http"
     others = {n: u for n, u in listed.values() if n not in given and u.startswith(f"{scheme}://")}
     # PD lists addresses of the cluster's own network, which may not be reachable from here. Unreachable members are not
     # polled; the other members report on them.
     pings = await asyncio.gather(
         *(client.ask_member(n, u, "GET", PD_PING, deadline_s=PING_DEADLINE_S) for n, u in others.items())
     )
-    return {**{a.member: others[a.member] for a in pings if a.status}, **given}
+    found = {a.member: others[a.member] for a in pings if a.status} | given
+    if proxies and not names & found.keys():  # whichever member it asks, the answers are the leader's
+        leader = str(read_mapping(read_mapping(answers[proxies[0]]).get("leader")).get("name"))
+        found[leader if leader in names else min(names)] = proxies[0]
+    return found
+
+
+async def _identify_member(client: PdClient, url: str, listed: Mapping[str, tuple[str, str]]) -> str | None:
+    """Return PD's name of the member at a URL. `listed`: the name and the URL of each member, by its id."""
+    own = (await client.ask_member(url, url, "POST", "/v3/maintenance/status", {})).body
+    member_id = str(read_mapping(read_mapping(own).get("header")).get("member_id"))
+    if member_id in listed:
+        return listed[member_id][0]
+    return next((name for name, own_url in listed.values() if own_url == _remove_credentials(url)), None)
 
 
 def read_cluster_id(members: Any) -> str:

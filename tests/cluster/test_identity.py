@@ -172,3 +172,17 @@ def test_a_leader_that_is_named_before_the_list_of_members_has_not_changed() -> 
     named = Observation(1, "pd0", "leader", {"status": 200, "body": {"name": "pd-b"}})
     cluster = fold_all([observe_containers(0, *boxes), named, observe_members(2, names, "pd-b")])
     assert (cluster.leader, cluster.leader_changed, cluster.member_names["pd1"]) == ("pd1", None, "pd0")
+
+
+def test_the_leader_is_never_known_by_pds_own_name_of_it() -> None:
+    """PD's `pd1` is the console's `pd0` here, and the member's own memory answers before PD's list does."""
+    rows = [{"name": f"pd{n}", "service": f"pd{n}", "role": "pd", "addresses": [f"10.0.0.{n}:2379"]} for n in range(3)]
+    listed = {"leader": "pd1", "n": 3, "members": {f"pd{n + 1}": f"http://10.0.0.{n}:2379" for n in range(3)}}
+    stream = [
+        Observation(0.1, "platform", "containers", rows),
+        Observation(0.2, "pd0", "leader", {"status": 200, "body": {"name": "pd1"}}),
+        Observation(0.3, "pd0", "members", {"status": 200, "body": listed}),
+        Observation(0.4, "pd1", "leader", {"status": 200, "body": {"name": "pd1"}}),
+    ]
+    assert [fold_all(stream[:n]).leader for n in (2, 3, 4)] == [None, "pd0", "pd0"]
+    assert fold_all(stream).leader_changed is None

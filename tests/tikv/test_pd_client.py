@@ -165,3 +165,24 @@ async def test_members_are_found_by_the_id_they_answer_with() -> None:
         client = PdClient(use_fixed_members({}))
         assert await discover_members(client, [url, "http://127.0.0.1:9"]) == {"pd-b": url, "pd1": "http://127.0.0.1:9"}
         await client.close()
+
+
+@pytest.mark.parametrize("is_in_reach", [True, False])
+async def test_a_proxy_is_no_member_and_a_silent_url_takes_no_members_name(is_in_reach: bool) -> None:
+    async def answer_ping(method: str, path: str) -> bytes:
+        return build_http_answer(200, b"")
+
+    async with serve_handler(answer_ping) as member_url:
+        own_url = member_url if is_in_reach else "http://127.0.0.1:9"
+        rows = [{"name": f"pd{n}", "member_id": n, "client_urls": [own_url]} for n in (1, 2)]
+        members = json.dumps({"members": rows, "leader": rows[1]}).encode()
+
+        async def pass_on_pd_only(method: str, path: str) -> bytes:
+            return build_http_answer(200, members) if path.startswith("/pd/") else build_http_answer(404, b"no")
+
+        async with serve_handler(pass_on_pd_only) as proxy:
+            client = PdClient(use_fixed_members({}))
+            found = await discover_members(client, [proxy, "http://127.0.0.1:7"])
+            await client.close()
+    in_reach = {"pd1": member_url, "pd2": member_url} if is_in_reach else {"pd2": proxy}
+    assert found == in_reach | {"127.0.0.1:7": "http://127.0.0.1:7"}
