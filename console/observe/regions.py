@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from http import HTTPStatus
 from typing import Any
 
 from console.boundary import caps
@@ -65,7 +66,9 @@ class RegionSource:
 
     async def _read_notable_rows(self, ids: list[int]) -> list[dict[str, Any]]:
         """Return the first regions with these ids, and those that fail one of PD's checks."""
-        rows = [reduce_region(await self._read_body(f"/region/id/{n}")) for n in ids[:MAX_SINGLY_ASKED]]
+        answers = [await self._ask(f"/region/id/{region}", False) for region in ids[:MAX_SINGLY_ASKED]]
+        # For a region that has just been merged PD 8 answers with an empty one, and PD 9 with 404.
+        rows = [reduce_region(_require_body(answer)) for answer in answers if answer.status != HTTPStatus.NOT_FOUND]
         for check in TROUBLE_CHECKS:
             path = f"/regions/check/{check}"
             if 0 < reduce_count(await self._read_body(path, True)) <= MAX_CHECKED_REGIONS:

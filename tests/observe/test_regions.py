@@ -83,10 +83,12 @@ async def test_of_thousands_the_troubled_ones_are_listed() -> None:
         "/regions/count": {"count": 9000},
         "/regions/key?limit=200": {"count": 200, "regions": [build_region(n) for n in range(1, 201)]},
         "/regions/check/pending-peer": {"count": len(lagging), "regions": lagging},
-        "/operators": [],
+        "/operators": ["merge-region {merge: region 7000 to 7001} (kind:merge, region:7000(1, 1), createAt:now)"],
     }
 
     async def answer(path: str, count_only: bool) -> PdAnswer:
+        if path == "/region/id/7000":  # it was merged a moment ago
+            return PdAnswer("pd0", 404, text="region 7000 not found")
         return PdAnswer("pd0", 200, bodies.get(path, {"count": 0}))
 
     seen: list[Observation] = []
