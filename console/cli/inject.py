@@ -20,6 +20,7 @@ from console.model.quantity import parse_quantity
 from console.model.text import clean_line, describe_not_found
 from console.session.game_master import GAME_MASTER, GAME_MASTER_SPEC
 from console.session.options import Options
+from console.session.timeline import MAX_LINE_LENGTH
 from console.storage.database import DATABASE_FILE
 
 from .common import (
@@ -258,7 +259,7 @@ async def _inject_and_stay(options: Options, request: InjectionRequest, as_json:
         nonlocal printed
         events = session.timeline.events
         for event in events[printed:] if not as_json else ():
-            click.echo(f"{event.t:8.1f}  {event.source:<10} {clean_line(event.text, 500)}")
+            click.echo(f"{event.t:8.1f}  {event.source:<10} {event.text}")
         printed = len(events)
         return not session.components.actor or not {i.id for i in session.components.actor.live} & set(ids)
 
@@ -313,7 +314,8 @@ def _print_outcome(session: Session, ids: Sequence[str], as_json: bool) -> int:
         emit_json([{**to_data(i), "aborted": tripped.get(i.id)} for i in ours])
     else:
         for i in ours:
-            note, state = clean_line(i.note, 300), i.state.value
+            note = clean_line(i.note, MAX_LINE_LENGTH)
+            state = i.state.value
             click.echo(f"{i.id}: {i.kind} on {i.component}: {note if note.startswith(state) else f'{state}, {note}'}")
         for reason in tripped.values():
             click.echo(f"aborted: {reason}", err=True)

@@ -26,6 +26,7 @@ from console.model.text import clean_line, pluralize
 from console.model.view import TimelineEvent
 
 MAX_EVENTS = 1000
+MAX_LINE_LENGTH = 1000  # characters; the result of a revert may end with a command to copy
 _TONE_BY_OUTCOME = {Outcome.COMPLETE: "good", Outcome.PARTIAL: "warn", Outcome.FAILED: "bad"}
 WORDING_BY_ACTION = {
     "die": ("exited", "bad"),
@@ -64,7 +65,7 @@ class Timeline:
 
     def add_event(self, t: float, source: str, text: str, tone: str = "info") -> None:
         """Add one line; untrusted text is cleaned here."""
-        event = TimelineEvent(t, source, clean_line(text, 300), tone)
+        event = TimelineEvent(t, source, clean_line(text, MAX_LINE_LENGTH), tone)
         position = 0  # an event that is reported late is inserted at its own time
         while position < min(50, len(self._events)) and self._events[-1 - position].t > t:
             position += 1
