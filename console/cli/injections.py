@@ -63,6 +63,9 @@ def revert(injection: str | None, keep_armed: bool, as_json: bool) -> int:
             click.echo(clean_line(line, 600))
         if injection is None and not (done.results or done.failed or done.unreachable or done.swept or done.damages):
             click.echo("nothing is injected")
+    for project in done.disarmed:
+        remedy = "`chaos-console arm REASON` allows faults again, and `revert --keep-armed` does not disarm"
+        click.echo(f"{clean_line(project)} is disarmed now: {remedy}", err=True)
     unchecked = [f"leftovers could not be searched for in {lab}" for lab in done.unchecked]
     for why in (*done.failed, *done.unreachable, *done.write_errors, *done.damages, *unchecked):
         click.echo(f"chaos-console: {clean_line(why, 600)}", err=True)

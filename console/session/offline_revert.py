@@ -57,6 +57,7 @@ class RevertReport:
     swept: list[str] = field(default_factory=list)
     unchecked: list[str] = field(default_factory=list)
     damages: list[str] = field(default_factory=list)
+    disarmed: list[str] = field(default_factory=list)  # the projects that take no injection from now on
 
 
 @correlate_call
@@ -130,6 +131,7 @@ async def _revert_lab(
     if disarm:
         try:
             await set_disarmed(db, known_lab.id, True, reason, describe_operator())
+            reverts.disarmed.append(known_lab.project)
         except StorageError as error:
             reverts.write_errors.append(f"{known_lab.project}: it could not be disarmed: {error}")
     if not due:

@@ -121,7 +121,7 @@ async def map_states(world: TwoLabs) -> dict[str, InjectionState]:
 async def test_all_is_put_back_and_disarmed(world: TwoLabs) -> None:
     done = await revert_labs(None)
     assert [r.injection for r in done.results] == ["first", "second"]
-    assert done == RevertReport(done.results)
+    assert done == RevertReport(done.results, disarmed=["first", "second"])
     assert [(await read_arming(world.db, lab)).disarmed for lab in (FIRST_LAB, SECOND_LAB)] == [True, True]
     assert [r.action for r in await audit.read_rows(world.db)] == ["revert", "revert"]
     assert set(world.closed) == {"unix:///first.sock", "unix:///second.sock"}
