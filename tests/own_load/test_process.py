@@ -20,7 +20,7 @@ from console.sim.server import SimServer
 from console.storage.leases import ProcessIdentity
 from tests.cli.test_command_line import ROOT, run_console
 from tests.consistency.test_process import count_keys, list_journal
-from tests.kubernetes.conftest import PATIENCE_S
+from tests.kubernetes.conftest import ADDRESS, PATIENCE_S
 from tests.sim.wires import wait_until
 from tests.unhurried import relax_deadlines
 
@@ -81,3 +81,27 @@ async def test_another_console_hears_it_and_no_key_is_left_after_a_sigkill(
         reverted = run_console("revert")
         assert "found the keys of the load" in reverted.stdout + reverted.stderr
     assert (count_keys(server), list_journal(tmp_path)) == (0, [])
+
+
+async def test_a_platform_without_faults_of_clients_has_them_while_it_runs(monkeypatch: pytest.MonkeyPatch) -> None:
+    def is_offered() -> bool:
+        return any(each.fault.kind == "client-paused" and each.availability.ok for each in session.view().faults)
+
+    relax_deadlines(monkeypatch.setattr)
+    pause = InjectionRequest("client-paused", "load")
+    with SimServer(speed=2.0, warmup=30.0, kube=True) as server:
+        server.call(lambda _: server.kube.state.drop("pods", "ycsb"))
+        monkeypatch.setenv("KUBECONFIG", server.addresses.kubeconfig)
+        session = await open_session(Options(address=ADDRESS, record=False))
+        try:
+            await session.start()
+            assert "start that with `y`" in (await session.operations.inject(pause)).reason
+            assert "load on" in await session.operations.set_load(True, LoadRequest(rate=10, is_raw=True))
+            assert await session.wait_until(is_offered, PATIENCE_S)
+            done = await session.operations.inject(pause)
+            assert not isinstance(done, Refusal), done
+            assert (await session.operations.revert(done[0].id)).outcome is Outcome.COMPLETE
+            assert "load off" in await session.operations.toggle_load()
+            assert (is_offered(), count_keys(server)) == (False, 0)
+        finally:
+            await session.close("the test is over")
