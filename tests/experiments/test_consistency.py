@@ -139,7 +139,9 @@ def explore(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capt
     """Run the command against the guard of a simulated cluster; each round is played in the next of `worlds`."""
 
     def run(worlds: list[CheckedWorld], *options: str) -> dict[str, Any]:
-        async def play(_: Any, experiment: Any, home: Path, db: Any, tell: Any, run_id: str, seen: Any) -> Run:
+        async def play(
+            _: Any, experiment: Any, home: Path, db: Any, tell: Any, run_id: str, seen: Any, *more: Any
+        ) -> Run:
             (home / "experiments" / run_id).mkdir(parents=True)
             seen(RunState(experiment))
             return await run_experiment(worlds.pop(0), experiment)
