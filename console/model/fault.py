@@ -12,6 +12,7 @@ from .component import PLAIN_ROLES, Role
 from .vocabulary import SAME_AS, FaultWord
 
 # Every word that a diagnosis may use for a fault (docs/flight-record.md).
+UNTIL_REVERTED = "until_reverted"  # the key of `undo` that may hold a secret; the journal drops it after the revert
 DIAGNOSIS_WORDS: tuple[FaultWord, ...] = tuple(w for w in FaultWord if w not in SAME_AS)
 
 

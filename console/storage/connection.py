@@ -115,6 +115,7 @@ def _prepare_connection(connection: sqlite3.Connection, path: Path, *, log: bool
             _choose_journal_mode(connection, path)
         connection.execute("PRAGMA synchronous=FULL")
         connection.execute("PRAGMA foreign_keys=ON")
+        connection.execute("PRAGMA secure_delete=ON")  # what the journal drops may be a secret
         check = connection.execute("PRAGMA quick_check(1)").fetchall()
         if not check or check[0][0] != "ok":
             raise DatabaseDamaged(f"integrity check: {check[0][0] if check else 'no answer'}")

@@ -12,7 +12,7 @@ from dataclasses import asdict, dataclass, replace
 from sqlite3 import Connection, Row
 from typing import Any, TypeVar
 
-from console.model.fault import Injection, InjectionEvent, InjectionState, Target
+from console.model.fault import UNTIL_REVERTED, Injection, InjectionEvent, InjectionState, Target
 from console.model.text import format_utc
 
 from .connection import StorageError
@@ -92,6 +92,8 @@ class Journal:
         Raises Overtaken if the event is not allowed in the journal's state, or if another process has reverted the
         injection meanwhile, and StorageError if nothing can be written.
         """
+        if event.after in (InjectionState.REVERTED, InjectionState.GONE) and UNTIL_REVERTED in injection.undo:
+            changes["undo"] = {name: value for name, value in injection.undo.items() if name != UNTIL_REVERTED}
         after = replace(injection, state=event.after, note=note or injection.note, **changes)
         reopens = after.state.live and injection.state.live
         await self._write_change(after, event.before, note, ("state", "note", *changes), only_live=reopens)

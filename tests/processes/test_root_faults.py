@@ -68,7 +68,7 @@ async def test_a_delay_is_of_one_process(servers: StandIns) -> None:
         links = (("tikv1", "tikv0"), ("tikv1", "tikv2"), ("tikv2", "pd0"))
         assert await list_cut_links(servers, links) == {("tikv1", "tikv0")}
         await revert(session)
-    assert "queue" not in read_ruleset().lower()
+    assert read_ruleset() == ""
 
 
 async def test_a_cpu_limit_is_a_fact(servers: StandIns) -> None:

@@ -7,6 +7,7 @@ import os
 import shlex
 import shutil
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -17,7 +18,7 @@ import yaml
 from console.faults.kind import Order
 from console.faults.platform import load_platform
 from console.model.platform import PlatformError
-from console.platforms.processes import tiup
+from console.platforms.processes import platform, tiup
 from console.settings import Settings
 from console.tikv.tls import TlsError
 
@@ -117,6 +118,48 @@ async def test_the_timer_of_a_host_ends_a_fault(hosts: StandIns, monkeypatch: py
     await kind.check_effect(lab, undo)
     await lab.disconnect()
     wait_until(lambda: (process := hosts.find("tikv2")) and process.status() != psutil.STATUS_STOPPED)
+
+
+async def test_a_stop_that_has_not_ended_keeps_its_timer_and_is_finished_by_the_revert(
+    hosts: StandIns, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(platform, "LAST_GRACE_S", 0)
+    lab = tiup.TiupLab(tiup.find_cluster_folder("lab"), Settings())
+    kind = load_platform("processes").kinds["stop"]
+    listed = await lab.list_containers()
+    undo = await kind.plan(lab, listed[-1], Order(hosts.id[:8], {"grace": 5}, 60, listed))
+    slow = hosts.find("tikv2")
+    slow.suspend()
+    await lab.begin_signal(undo)
+    await lab._run(undo["container"], '$systemctl stop --no-block "$unit"')
+    await lab.end_signal(undo)
+    timer = Path(lab.shells[undo["host"]]._name_timer(undo["id"]))
+    assert os.listdir(timer)
+    await kind.revert(lab, undo)
+    await lab.disconnect()
+    wait_until(lambda: (process := hosts.find("tikv2")) and process.pid != slow.pid)
+    assert timer.name not in os.listdir(timer.parent)
+
+
+@pytest.mark.parametrize(("flags", "memory"), [(0x400100, 1500), (0x400104, None)])
+def test_a_process_that_is_ending_shows_no_limits(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, flags: int, memory: int | None
+) -> None:
+    """The kernel then names the root group as its own, whose limit is that of the whole host."""
+    lab = tiup.TiupLab(write_meta(tmp_path, monkeypatch, {"pd_servers": [{"host": "db1"}]}), Settings())
+    shown = {"MainPID": "7", "memory.max": "1500", "stat": f"R 1 7 7 0 -1 {flags} 0 0"}
+    assert lab._read_unit(lab.get_instance("pd@db1:2379"), shown).limits.get("Memory") == memory
+
+
+def test_the_folder_of_a_connection_ends_with_a_killed_console() -> None:
+    program = (
+        "from console.platforms.processes import shell; print(shell._make_passing_folder()[0], flush=True); input()"
+    )
+    with subprocess.Popen([sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as console:
+        folder = Path(console.stdout.readline().decode().strip())
+        assert folder.is_dir()
+        console.kill()
+    wait_until(lambda: not folder.exists())
 
 
 @pytest.mark.usefixtures("nftables")

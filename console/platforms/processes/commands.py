@@ -11,6 +11,7 @@ from console.faults.platform import WantedLab
 from console.model.exit_codes import ExitCode
 from console.model.platform import OpenError, PlatformError
 from console.model.text import clean_line
+from console.observe.container_facts import ContainerFacts
 from console.session.factory import describe_operator
 from console.settings import SettingsError, load_settings
 from console.storage import audit
@@ -61,7 +62,8 @@ async def _find_cluster(address: str) -> tuple[ProcessLab, list[str]]:
     try:
         lab = await ProcessPlatform().find_lab(WantedLab(address, settings=load_settings()))
         try:
-            listed = await lab.list_reachable()
+            lab.sees_all_users = True
+            listed = await lab.list_anew()
         finally:
             await lab.disconnect()
     except OpenError as error:
@@ -72,4 +74,10 @@ async def _find_cluster(address: str) -> tuple[ProcessLab, list[str]]:
         ) from error
     if not lab.cluster_id:
         raise Failure("PD does not tell its cluster id, which the consent is for", ExitCode.UNREACHABLE)
-    return lab, [f"{c.service} at {c.addresses[0]}" for c in listed]
+    return lab, [_describe_server(lab, facts) for facts in listed]
+
+
+def _describe_server(lab: ProcessLab, facts: ContainerFacts) -> str:
+    user = lab.find_local_user(lab.get_instance(facts.id))
+    place = f"{facts.service} at {facts.addresses[0]}"
+    return f"{place} (user {user.name})" if user else place

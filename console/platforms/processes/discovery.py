@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+import stat
 import sys
 import time
 import tomllib
@@ -15,14 +16,20 @@ from typing import Any
 
 import psutil
 from msgspec import Struct
+from msgspec.structs import replace
 
 from console.boundary import caps
-from console.boundary.text_file import read_text_file
+from console.boundary.text_file import decode_text
 from console.model.component import SERVER_ROLES, Role
+from console.model.platform import PlatformError
 from console.model.text import pluralize
 from console.storage.leases import read_boot_id, read_process_stat
 from console.tikv.address import join_address, split_address
 from console.tikv.command_line import find_program_role, read_flags
+
+from .process_settings import ProcessSettings, is_setuid, read_settings, read_user
+from .supervisors import Supervisor, find_supervisor, name_program
+from .users import User, read_as
 
 LOOPBACK_HOST = "127.0.0.1"
 PD_PEER_PORT = 2380
@@ -98,24 +105,31 @@ class Playground(Struct, frozen=True):
 
 
 class LocalServer(Struct, frozen=True):
-    """A server of this machine with its last process, and all that starts it again. `folder` is empty where the
-    process is another user's. `is_child`: the playground has started this process itself."""
+    """A server of this machine with its last process, and all that starts it again."""
 
     instance: Instance
     process: ProcessId
     started_at: str
     command: tuple[str, ...]
     pd: tuple[str, ...] = ()
-    folder: str = ""
+    folder: str = ""  # empty where the process is another user's
     environment: dict[str, str] = {}
-    output: str = ""
+    output: str = ""  # the file or the terminal behind its standard error
     user: tuple[int, int] = (0, 0)
     playground: Playground | None = None
-    is_child: bool = False
+    is_child: bool = False  # the playground has started this process itself
+    groups: tuple[int, ...] = ()
+    program: str = ""  # the file that it runs, whatever its command calls it
+    standard_output: str | None = None  # None in an old roster: the same as `output`
+    settings: ProcessSettings | None = None
+    supervisor: Supervisor | None = None
+    obstacle: str = ""  # why it must not be started by the console, as another supervisor owns it
+    is_command_whole: bool = True  # False once its secrets are redacted
 
-    def open_file(self, path: str) -> int:
-        """Return a descriptor for reading one of its files. Raises OSError."""
-        return os.open(path, os.O_RDONLY | os.O_NONBLOCK)
+    @property
+    def owner(self) -> User:
+        """The user who controls its files and its command."""
+        return User(*self.user, self.groups)
 
 
 def identify_process(process: psutil.Process) -> ProcessId:
@@ -154,12 +168,41 @@ def find_servers(known: frozenset[ProcessId] = frozenset()) -> list[LocalServer]
             if not _may_be_server(pid):
                 continue
             process = psutil.Process(pid)
-            command = process.cmdline()
-            role = find_program_role("", [_name_program(command), *command[1:3]]) if command else Role.OTHER
-            is_server = role in SERVER_ROLES and _name_program(command) in role.traits.programs
-            if is_server and not _is_in_container(pid) and identify_process(process) not in known:
-                found.append(_read_server(process, role, command))
+            if identify_process(process) not in known and (server := _read_if_server(process)):
+                found.append(server)
     return sorted(found, key=lambda server: server.instance.dialled)
+
+
+def examine_server(server: LocalServer) -> LocalServer:
+    """Return a server as its process is now, with its supervisor; unchanged if that process has ended. It blocks."""
+    with contextlib.suppress(psutil.Error, OSError):
+        process = server.process.find_process()
+        now = _read_if_server(process) if process else None
+        if process is None or now is None:
+            return server
+        # Its configuration may have been changed or removed since it was read.
+        instance = replace(server.instance, errors=now.instance.errors)
+        now = replace(now, instance=instance, pd=server.pd, started_at=server.started_at)
+        now = replace(now, playground=server.playground, is_child=server.is_child)
+        if not now.folder or now.playground:
+            return now
+        groups = now.settings.control_groups if now.settings else ()
+        try:
+            return replace(now, supervisor=find_supervisor(process, groups, name_program(now.command)))
+        except PlatformError as error:
+            return replace(now, obstacle=str(error))
+    return server
+
+
+def _read_if_server(process: psutil.Process) -> LocalServer | None:
+    command = process.cmdline()
+    program = name_program(command)
+    role = find_program_role("", [program, *command[1:3]]) if command else Role.OTHER
+    if role not in SERVER_ROLES or program not in role.traits.programs:
+        return None
+    if _is_in_container(process.pid) or is_setuid(process.pid):
+        return None
+    return _read_server(process, role, command)
 
 
 def describe_running() -> str:
@@ -169,12 +212,6 @@ def describe_running() -> str:
         return ""
     servers = f"{pluralize(roles.count(Role.PD), 'PD member')} and {pluralize(roles.count(Role.STORE), 'store')}"
     return f"`chaos-console --local` opens the {servers} that run on this machine"
-
-
-def _name_program(command: Sequence[str]) -> str:
-    """Return the name of the program, or of the script that Python runs."""
-    names = [os.path.basename(word) for word in command[:4] if not word.startswith("-")][:2]
-    return names[-1] if names and names[0].startswith("python") else "".join(names[:1])
 
 
 def _is_in_container(pid: int) -> bool:
@@ -192,15 +229,22 @@ def _is_in_container(pid: int) -> bool:
 
 
 def _read_server(process: psutil.Process, role: Role, command: list[str]) -> LocalServer:
-    folder, output, environment = "", "", {}
-    with contextlib.suppress(psutil.AccessDenied):
-        folder = process.cwd()
+    user = read_user(process)
+    folder = ""
+    program = ""
+    outputs: dict[int, str] = {}
+    environment = {}
+    with contextlib.suppress(psutil.AccessDenied, PermissionError):
         environment = {name: value for name, value in process.environ().items() if name in KEPT_VARIABLES}
-        output = next((file.path for file in process.open_files() if file.fd == 2), "")
-        named = os.path.join(folder, command[0])
-        command = [named if os.path.realpath(named) == process.exe() else process.exe(), *command[1:]]
+        outputs = _read_outputs(process)
+        program = process.exe()
+        folder = process.cwd()
+        command = [os.path.join(folder, command[0]), *command[1:]]
+    output = outputs.get(2, "")
+    errors = "" if output.startswith("/dev/") else output
     flags = {name.lstrip("-"): value for name, value in read_flags(command).items()}
-    given = _read_config(folder, flags.get("config") or flags.get("C") or flags.get("config-file")) | flags
+    config = flags.get("config") or flags.get("C") or flags.get("config-file")
+    given = (_read_config(user, os.path.join(folder, config)) if config else {}) | flags
 
     def read(places: Sequence[str]) -> str:
         return next((given[place] for place in places if given.get(place)), "")
@@ -213,7 +257,7 @@ def _read_server(process: psutil.Process, role: Role, command: list[str]) -> Loc
     name = read(("name",)) or os.path.basename(data.removesuffix("/data") or folder)
     playground = _find_playground(process, folder)
     return LocalServer(
-        Instance(name, role, (client, *peers), status, log or output, data or folder, errors=output),
+        Instance(name, role, (client, *peers), status, log or errors, data or folder, errors=errors),
         identify_process(process),
         format_start(process),
         tuple(command),
@@ -223,13 +267,31 @@ def _read_server(process: psutil.Process, role: Role, command: list[str]) -> Loc
         folder,
         environment,
         output,
-        (process.uids().real, process.gids().real),
+        (user.uid, user.gid),
         playground,
         playground is not None,
+        groups=user.groups,
+        program=program,
+        standard_output=outputs.get(1, ""),
+        settings=read_settings(process),
     )
 
 
-def _read_config(folder: str, name: str | None) -> dict[str, str]:
+def _read_outputs(process: psutil.Process) -> dict[int, str]:
+    """Return the files and terminals behind the standard output and error, by their numbers. A pipe has no path."""
+    if sys.platform != "linux":
+        return {file.fd: file.path for file in process.open_files()}
+    outputs = {}
+    for number in (1, 2):
+        with contextlib.suppress(FileNotFoundError):
+            path = os.readlink(f"/proc/{process.pid}/fd/{number}")
+            is_pipe = stat.S_ISFIFO(os.stat(f"/proc/{process.pid}/fd/{number}").st_mode)
+            if path.startswith("/") and not path.endswith(" (deleted)") and not is_pipe:
+                outputs[number] = path
+    return outputs
+
+
+def _read_config(user: User, path: str) -> dict[str, str]:
     """Return the values of a configuration file by their dotted keys; none of a file that cannot be read."""
 
     def flatten(table: Mapping[str, Any], prefix: str) -> dict[str, str]:
@@ -242,10 +304,7 @@ def _read_config(folder: str, name: str | None) -> dict[str, str]:
         return values
 
     try:
-        is_file = name and Path(folder, name).is_file()
-        return (
-            flatten(tomllib.loads(read_text_file(Path(folder, name or ""), caps.SETTINGS_FILE)), "") if is_file else {}
-        )
+        return flatten(tomllib.loads(decode_text(read_as(user, path, caps.SETTINGS_FILE), caps.SETTINGS_FILE)), "")
     except (OSError, ValueError, RecursionError):
         return {}
 
@@ -261,6 +320,6 @@ def complete_address(text: str, host: str, port: int) -> str:
 def _find_playground(process: psutil.Process, folder: str) -> Playground | None:
     """The folder of a playground's server is `data/TAG/tikv-0`."""
     parent = process.parent()
-    if parent is None or not (match := _PLAYGROUND_PATTERN.fullmatch(_name_program(parent.cmdline()))):
+    if parent is None or not (match := _PLAYGROUND_PATTERN.fullmatch(name_program(parent.cmdline()))):
         return None
     return Playground(identify_process(parent), Path(folder).parent.name, needs_each_role=bool(match[1]))

@@ -26,7 +26,6 @@ from .lab import ProcessLab
 from .shell import Shell
 from .tiup import TIMER_MARGIN_S
 
-NAME_PREFIX = "chaos-console-"  # of the control groups that faults make
 # By what a fault may need: the script that succeeds if it is there, what is missing otherwise, and the remedy.
 HOST_NEEDS = {
     "root": ("[ -r /proc/uptime ]", "it needs root on Linux", "run as root, or allow this user `sudo -n sh`"),

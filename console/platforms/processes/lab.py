@@ -2,18 +2,25 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import copy
 import json
 import math
+import os
+import re
 import time
 from abc import abstractmethod
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 from shlex import quote
 from typing import Any, Self
 
+from console.boundary import caps
+from console.boundary.shapes import read_mapping
+from console.boundary.text_file import read_file
 from console.faults.kind import Order, Undo
 from console.faults.lab import Lab, ProcessControl
 from console.model.crash import LastWords
@@ -26,13 +33,15 @@ from console.settings import get_state_dir
 from console.tikv.address import PD_API, split_address
 from console.tikv.pd_client import PdClient, read_cluster_id
 
+from .control_groups import NO_LIMIT
 from .discovery import LOOPBACK_HOST, Instance
-from .log_files import LogFiles
+from .log_files import FileEnd, LogFiles, read_local_end, read_remote_end
 from .shell import Shell
+from .users import User, open_as
 
 CLUSTER_FOLDER = "clusters"  # in the data folder
 MAX_LOG_BYTES = 500_000
-NO_MEMORY_LIMIT = 1 << 62  # cgroup v1 writes none as a number above this
+DEVICE_PATTERN = re.compile(r"\d+:\d+", re.ASCII)
 # Prints `NAME=VALUE` for the limits of the process $pid, in both versions of control groups.
 SHOW_LIMITS = """show() { for f; do if [ -r "$group/$f" ] && read -r v <"$group/$f"; then echo "$f=$v"; fi; done; }
 find_group $pid cpu; show cpu.max cpu.cfs_quota_us cpu.cfs_period_us
@@ -50,16 +59,30 @@ class ProcessLab(Lab, ProcessControl):
     cluster_id = ""  # empty until PD has told it
     shells: Mapping[str, Shell]
     needs_root = False  # to signal and start its servers
+    sees_all_users = False  # `allow` looks beyond the users of an earlier consent
     here = ""  # the host that `at_host` chose
 
     @cached_property
     def log_files(self) -> LogFiles:
         """The files in which the servers leave their last words."""
-        return LogFiles(self.run_as_server, self.get_instance)
+        return LogFiles(self._read_file_end, self.get_instance)
 
-    async def run_as_server(self, instance: Instance, script: str) -> str:
-        """Return the output of a script on the host of a server. Raises PlatformError."""
-        return await self.get_shell(instance.host).run(script)
+    @abstractmethod
+    def find_local_user(self, instance: Instance) -> User | None:
+        """Return the user of a server on this machine; None on another host, where the login is that user."""
+
+    async def _read_file_end(self, instance: Instance, path: str, offset: int, most: int) -> FileEnd | None:
+        if user := self.find_local_user(instance):
+            return await asyncio.to_thread(read_local_end, user, path, offset, most)
+        return await read_remote_end(self.get_shell(instance.host), path, offset, most)
+
+    async def find_data_device(self, instance: Instance) -> str:
+        """Return `MAJOR:MINOR` of the device with a server's data; empty if it is not known. Raises PlatformError."""
+        if user := self.find_local_user(instance):
+            return await asyncio.to_thread(_read_device, user, instance.data or ".")
+        script = f"findmnt -rno MAJ:MIN -T {quote(instance.data or '.')} | tail -n 1"
+        device = (await self.get_shell(instance.host).run(script)).strip()
+        return device if DEVICE_PATTERN.fullmatch(device) else ""
 
     async def read_last_words(self, ended: ContainerFacts) -> LastWords | None:
         return await self.log_files.read_last_words(ended, ended.started_s or math.inf)
@@ -87,7 +110,7 @@ class ProcessLab(Lab, ProcessControl):
         """Return a server by its id. Raises PlatformError."""
 
     @abstractmethod
-    def plan_signal(self, target: ContainerFacts, order: Order, *, ends_process: bool) -> Undo:
+    async def plan_signal(self, target: ContainerFacts, order: Order, *, ends_process: bool) -> Undo:
         """Return what the revert of a pause or an end needs. Raises PlatformError if it could not be reverted."""
 
     async def begin_signal(self, undo: Undo) -> None:
@@ -96,7 +119,7 @@ class ProcessLab(Lab, ProcessControl):
     async def end_signal(self, undo: Undo) -> None:
         """Clear up after the revert of a pause or an end."""
 
-    def recall_server(self, undo: Undo) -> None:
+    def recall_server(self, undo: Undo, *, will_start: bool = False) -> None:
         """Learn of the target of a revert from the journal."""
 
     def get_shell(self, host: str) -> Shell:
@@ -119,12 +142,38 @@ class ProcessLab(Lab, ProcessControl):
     def _consent_path(self) -> Path:
         return get_cluster_folder() / f"{self.cluster_id}.allowed"
 
+    def read_allowed_users(self) -> frozenset[int] | None:
+        """Return the users whose processes the consent covers; None without a consent, or with one that names none."""
+        users = self._read_consent().get("users")
+        return frozenset(user for user in users if isinstance(user, int)) if isinstance(users, list) else None
+
+    def limit_consent(self, users: Iterable[int]) -> None:
+        """Write the users into a consent that names none, as that of an earlier version."""
+        if consent := self._read_consent():
+            with contextlib.suppress(OSError):  # nothing is injected while the data folder cannot be written
+                write_whole(self._consent_path, json.dumps({**consent, "users": sorted(users)}).encode())
+
+    def _read_consent(self) -> Mapping[str, Any]:
+        try:
+            return read_mapping(json.loads(read_file(self._consent_path, caps.OWN_FILE)))
+        except (OSError, ValueError):
+            return {}
+
+    async def list_anew(self) -> list[ContainerFacts]:
+        """Return the servers that can be reached, by no earlier search. Raises PlatformError."""
+        return await self.list_reachable()
+
+    def list_users(self) -> list[User]:
+        """Return the users of the servers on this machine, if any process here could pass for one of them."""
+        return []
+
     def set_allowed(self, is_allowed: bool, who: str) -> None:
         """Record or withdraw the operator's consent. Raises OSError."""
-        if is_allowed:
-            write_whole(self._consent_path, json.dumps({"who": who, "at": time.time()}).encode())
-        else:
+        if not is_allowed:
             self._consent_path.unlink(missing_ok=True)
+            return
+        users = sorted({user.uid for user in self.list_users()})
+        write_whole(self._consent_path, json.dumps({"who": who, "at": time.time(), "users": users or None}).encode())
 
     def build_labels(self) -> dict[str, str]:
         """Return the consent as the label that the guard reads."""
@@ -159,9 +208,10 @@ class ProcessLab(Lab, ProcessControl):
         instance = self.get_instance(container)
         if not instance.log:
             raise PlatformError(f"{instance.name} writes its log to no file")
-        log = quote(instance.log)
-        script = f"[ -f {log} -a -r {log} ] || {{ echo {log} cannot be read >&2; exit 1; }}\n"
-        return await self.get_shell(instance.host).run(f"{script}tail -c {MAX_LOG_BYTES} {log} | tail -n {lines:d}")
+        end = await self._read_file_end(instance, instance.log, 0, MAX_LOG_BYTES)
+        if end is None:
+            raise PlatformError(f"{instance.log} cannot be read")
+        return "".join(end.text.splitlines(keepends=True)[-lines:])
 
     async def disconnect(self) -> None:
         await self.close()
@@ -191,9 +241,27 @@ async def ask_cluster_id(pd: PdClient, member: Instance) -> str:
     return cluster_id if cluster_id.isascii() and cluster_id.isdecimal() else ""  # it becomes the name of a file
 
 
+def _read_device(user: User, path: str) -> str:
+    try:
+        folder = open_as(user, path)
+    except OSError:
+        return ""
+    device = os.fstat(folder).st_dev
+    os.close(folder)
+    return f"{os.major(device)}:{os.minor(device)}"
+
+
 def parse_blocks(text: str) -> list[dict[str, str]]:
-    """Return the `NAME=VALUE` lines of a script's output; a line `#` ends a block."""
-    return [dict(line.partition("=")[::2] for line in block.splitlines()) for block in text.split("#\n")[:-1]]
+    """Return the `NAME=VALUE` lines of a script's output; a line `#` ends a block. Only a line feed ends a line, since
+    a value from outside may hold any other character."""
+    blocks: list[dict[str, str]] = [{}]
+    for line in text.split("\n"):
+        if line == "#":
+            blocks.append({})
+        else:
+            name, _, value = line.partition("=")
+            blocks[-1][name] = value
+    return blocks[:-1]
 
 
 def read_limits(shown: Mapping[str, str]) -> dict[str, int]:
@@ -203,7 +271,7 @@ def read_limits(shown: Mapping[str, str]) -> dict[str, int]:
     return {
         "CpuQuota": max(0, parse_whole(quota or shown.get("cpu.cfs_quota_us")) or 0),
         "CpuPeriod": parse_whole(period or shown.get("cpu.cfs_period_us")) or 0,
-        "Memory": memory if memory < NO_MEMORY_LIMIT else 0,
+        "Memory": memory if memory < NO_LIMIT else 0,
     }
 
 

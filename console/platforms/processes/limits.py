@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import shlex
 from shlex import quote
 from typing import ClassVar
 
@@ -12,8 +14,9 @@ from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.container_facts import ContainerFacts
 
-from .held_fault import DISSOLVE_GROUP, NAME_PREFIX, HostFault
-from .lab import ProcessLab, parse_blocks
+from .control_groups import MOUNT, NAME_PREFIX, check_group, find_unit
+from .held_fault import DISSOLVE_GROUP, HostFault
+from .lab import DEVICE_PATTERN, ProcessLab, parse_blocks
 from .shell import Shell
 
 DEFAULT_PERIOD_US = 100_000
@@ -23,51 +26,91 @@ _LIMIT_FILES = {
     FaultWord.MEMORY: (("memory", "memory.limit_in_bytes"), ("memory", "memory.max")),
     FaultWord.DISK_SLOW: (("blkio", "blkio.throttle.write_bps_device"), ("io", "io.max")),
 }
-# A limit is for a whole disk, and not for one of its partitions.
-_READ_GROUP = """find_group {pid:d} {old}; file={old_file}; [ "$root" != $unified ] || file={new_file}
-echo "root=$root"; echo "group=$group"; echo "file=$file"; echo "offered= $(cat $unified/cgroup.subtree_control 2>&1) "
-echo "processes=$(wc -l <"$group/cgroup.procs")"; echo "period=$(cat "$group/cpu.cfs_period_us" 2>/dev/null)"
-disk=$(findmnt -rno MAJ:MIN -T {data} | tail -n 1); block=/sys/dev/block/$disk
-[ ! -e $block/partition ] || disk=$(cat $block/../dev); [ ! -e "$block/dev" ] || echo "disk=$disk"
-[ ! -e "$group/$file" ] || echo "before=$(grep {chosen} "$group/$file")"; echo '#'"""
+# The properties by which systemd sets the same limits.
+_UNIT_PROPERTIES = {FaultWord.CPU: "CPUQuota", FaultWord.DISK_SLOW: "IOWriteBandwidthMax"}
+_LIMIT_PATTERN = re.compile(r"[\w:= -]*", re.ASCII)
+# A limit is for a whole disk, and not for one of its partitions. `giver` is the nearest group above that hands the
+# controller down: in version 2 a group with processes does not.
+_READ_GROUP = """say() {{ printf '%s=%s\\n' "$1" "$2"; }}
+find_group {pid:d} {old}; file={old_file}
+if [ "$root" = $unified ]; then file={new_file}; say version 2; giver=$group
+  until grep -qsw {new} "$giver/cgroup.subtree_control" || [ "$giver" = $root ]; do giver=${{giver%/*}}; done
+  ! grep -qsw {new} "$giver/cgroup.subtree_control" || say giver "$giver"
+  ! grep -qsw {new} $root/cgroup.controllers || say known yes
+  [ ! -d /run/systemd/system ] || say systemd yes
+fi
+say group "$group"; say processes "$(wc -l <"$group/cgroup.procs")"
+say period "$(cat "$group/cpu.cfs_period_us" 2>/dev/null)"
+disk={device}; block=/sys/dev/block/$disk
+[ ! -e $block/partition ] || disk=$(cat $block/../dev); [ ! -e "$block/dev" ] || say disk "$disk"
+[ ! -e "$group/$file" ] || say before "$(grep {chosen} "$group/$file")"; echo '#'"""
 
 
 class Limit(HostFault):
-    """A process that is alone in its control group gets the limit there. Another is moved to a group of its own."""
+    """A process that is alone in its control group gets the limit there. Another is moved to a group of its own. Where
+    the controller is not enabled for a service, systemd enables it and sets the limit."""
 
     slows_store: ClassVar[bool] = True
 
     async def plan(self, lab: ProcessLab, target: ContainerFacts, order: Order) -> Undo:
-        word, data = FaultWord(self.spec.kind), quote(lab.get_instance(target.id).data or ".")
-        (old, old_file), (new, new_file) = _LIMIT_FILES[word]
-        chosen = '"^$disk "' if word is FaultWord.DISK_SLOW else "."
-        script = _READ_GROUP.format(
-            pid=target.pid, old=old, old_file=old_file, new_file=new_file, data=data, chosen=chosen
-        )
-        shown = next(iter(parse_blocks(await lab.get_shell(target.host).run(script))), {})
-        is_new, is_alone = shown.get("file") == new_file, shown.get("processes") == "1" and "before" in shown
-        if not shown.get("processes") or (is_new and not is_alone and f" {new} " not in shown["offered"]):
-            raise PlatformError(f"the host of {target.service} has no control groups with the controller {new}")
+        word = FaultWord(self.spec.kind)
+        (_, old_file), (controller, new_file) = _LIMIT_FILES[word]
+        shown = await _read_group(lab, target, word)
+        if not parse_whole(shown.get("processes")):
+            raise PlatformError(f"the host of {target.service} has no control groups with the controller {controller}")
+        home = check_group(shown["group"])
+        is_new = shown.get("version") == "2"
+        is_alone = shown["processes"] == "1" and "before" in shown
         if word is FaultWord.MEMORY and not is_alone:
             raise PlatformError(
                 f"{target.service} shares its control group, and memory that it has cannot be moved to another"
             )
-        if word is FaultWord.DISK_SLOW and "disk" not in shown:
+        if word is FaultWord.DISK_SLOW and not DEVICE_PATTERN.fullmatch(shown.get("disk", "")):
             raise PlatformError(f"the data of {target.service} is on no block device")
+        if not _LIMIT_PATTERN.fullmatch(shown.get("before", "")):
+            raise PlatformError(f"the present limit of {target.service} is not understood")
         limit, none = _format_limit(word, order, shown, is_new=is_new, is_alone=is_alone)
-        # In version 2 a group with processes hands no controller down.
-        own = f"{shown['root' if is_new else 'group']}/{NAME_PREFIX}{order.id}"
-        place = {"home": shown["group"], "group": shown["group"] if is_alone else own, "file": shown["file"]}
-        return {**self.plan_timer(target, order), **place, "limit": limit, "before": shown.get("before") or none}
+        plan = {
+            **self.plan_timer(target, order),
+            "home": home,
+            "file": new_file if is_new else old_file,
+            "limit": limit,
+            "before": shown.get("before") or none,
+        }
+        if word is FaultWord.MEMORY:  # the limit may end the process
+            plan |= await lab.plan_signal(target, order, ends_process=True)
+        if is_alone:
+            return {**plan, "group": home}
+        if not is_new:
+            return {**plan, "group": f"{home}/{NAME_PREFIX}{order.id}"}
+        if unit := _plan_unit_limit(word, order, shown):
+            return {**plan, **unit}
+        if "giver" in shown:
+            return {**plan, "group": f"{check_group(shown['giver'])}/{NAME_PREFIX}{order.id}"}
+        if "known" not in shown:
+            raise PlatformError(f"the host of {target.service} has no control groups with the controller {controller}")
+        raise PlatformError(
+            f"the controller {controller} is not enabled on the host of {target.service}; "
+            f"`echo +{controller} >{MOUNT}/cgroup.subtree_control` enables it"
+        )
 
     async def apply_on(self, shell: Shell, undo: Undo) -> None:
-        group, limiting = quote(undo["group"]), f"echo {quote(undo['limit'])} >{_quote_file(undo)}"
-        moving = f"mkdir {group}\n{limiting}\necho {undo['pid']:d} >{group}/cgroup.procs"
-        await shell.run(limiting if undo["group"] == undo["home"] else moving, as_root=True)
+        group = quote(undo["group"])
+        script = f"printf '%s\\n' {quote(undo['limit'])} >{_quote_file(undo)}"
+        if "unit" in undo:
+            script = _format_property(undo, undo["setting"])
+        elif undo["group"] != undo["home"]:
+            script = f"mkdir {group}\n{script}\necho {undo['pid']:d} >{group}/cgroup.procs"
+        await shell.run(script, as_root=True)
 
     def build_undoing(self, undo: Undo) -> str:
+        if "unit" in undo:
+            # systemd keeps even an empty setting as a file until the next boot.
+            kept = quote(f"/run/systemd/system.control/{undo['unit']}.d")
+            removing = f"rm -f {kept}/50-{quote(undo['property'])}.conf; rmdir {kept} 2>/dev/null || :"
+            return f"{_format_property(undo, '')}\n{removing}\nsystemctl daemon-reload"
         if undo["group"] == undo["home"]:
-            return f"[ ! -e {_quote_file(undo)} ] || echo {quote(undo['before'])} >{_quote_file(undo)}"
+            return f"[ ! -e {_quote_file(undo)} ] || printf '%s\\n' {quote(undo['before'])} >{_quote_file(undo)}"
         home = f'home={quote(undo["home"])}; while [ ! -d "$home" ]; do home=${{home%/*}}; done'  # it may have ended
         return f'{DISSOLVE_GROUP}{home}\ndissolve {quote(undo["group"])} "$home"'
 
@@ -82,11 +125,51 @@ class Limit(HostFault):
     async def revert(self, lab: ProcessLab, undo: Undo) -> None:
         await super().revert(lab, undo)
         if self.spec.kind == FaultWord.MEMORY and not (await require_container(lab, undo)).running:
+            lab.recall_server(undo, will_start=True)
             await lab.start(undo["container"])
+            await lab.end_signal({**undo, "ends_process": True})
 
     def describe_revert(self, undo: Undo) -> str:
         how = f"{undo['file']} is set back" if undo["group"] == undo["home"] else "it returns to its control group"
         return f"{how}; a timer on the host does that after {undo['seconds']} s in any case"
+
+
+async def _read_group(lab: ProcessLab, target: ContainerFacts, word: FaultWord) -> dict[str, str]:
+    (old, old_file), (new, new_file) = _LIMIT_FILES[word]
+    is_of_disk = word is FaultWord.DISK_SLOW
+    script = _READ_GROUP.format(
+        pid=target.pid,
+        old=old,
+        new=new,
+        old_file=old_file,
+        new_file=new_file,
+        device=await lab.find_data_device(lab.get_instance(target.id)) if is_of_disk else "",
+        chosen='"^$disk "' if is_of_disk else ".",
+    )
+    return next(iter(parse_blocks(await lab.get_shell(target.host).run(script))), {})
+
+
+def _plan_unit_limit(word: FaultWord, order: Order, shown: dict[str, str]) -> Undo | None:
+    """Return the plan for a service of the system that has only this process and no such limit; None for any other."""
+    unit = find_unit(shown["group"])
+    if unit is None or unit.manager_uid is not None or "systemd" not in shown or "known" not in shown:
+        return None
+    if shown["processes"] != "1" or not shown["group"].endswith(f"/{unit.name}") or word not in _UNIT_PROPERTIES:
+        return None
+    if word is FaultWord.CPU:
+        percent = max(1, round(order.params["percent"]))  # old versions take no fraction
+        setting = f"{percent}%"
+        limit = f"{percent * DEFAULT_PERIOD_US // 100} {DEFAULT_PERIOD_US}"
+    else:
+        rate = int(order.params["kilobytes"] * 1024)
+        setting = f"/dev/block/{shown['disk']} {rate}"
+        limit = f"{shown['disk']} wbps={rate}"
+    place = {"unit": unit.name, "group": shown["group"]}
+    return {**place, "property": _UNIT_PROPERTIES[word], "setting": setting, "limit": limit}
+
+
+def _format_property(undo: Undo, setting: str) -> str:
+    return shlex.join(("systemctl", "set-property", "--runtime", undo["unit"], f"{undo['property']}={setting}"))
 
 
 def _quote_file(undo: Undo) -> str:

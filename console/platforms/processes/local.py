@@ -1,7 +1,4 @@
-"""A cluster whose processes run on this machine: from a playground, or started by hand.
-
-The system forgets a process that has died, so a roster in the data folder keeps each server with what starts it again.
-"""
+"""A cluster whose processes run on this machine: from a playground, under a supervisor, or started by hand."""
 
 from __future__ import annotations
 
@@ -10,30 +7,27 @@ import contextlib
 import dataclasses
 import itertools
 import math
-import os
 import re
 import signal
-import subprocess
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from pathlib import Path
 
 import msgspec
 import psutil
 from msgspec.structs import replace
 
-from console.boundary import caps
 from console.boundary.shapes import read_list, read_mapping
-from console.boundary.text_file import read_file
 from console.faults.kind import Order, Undo
 from console.model.component import Role, natural_sort_key
 from console.model.crash import LastWords
 from console.model.exit_codes import ExitCode
+from console.model.fault import UNTIL_REVERTED
 from console.model.observation import PLATFORM
 from console.model.own_process import BEAT_S, calculate_beat_delay
 from console.model.platform import LOCAL_SCHEME, OpenError, PlatformError
+from console.model.text import join_words
 from console.observe.container_facts import ContainerFacts
 from console.observe.container_source import ListPublisher, SourceOutlet
 from console.observe.pace import RepeatedQuestion
@@ -43,18 +37,17 @@ from console.tikv.names import extract_service_name
 from console.tikv.pd_client import PdClient, use_fixed_members
 from console.tikv.tls import TlsAccess
 
-from . import discovery, lab
+from . import discovery, lab, launch
 from .discovery import Instance, LocalServer
 from .process_watch import OomCounter, ProcessWatch, ShutdownLog, read_status
+from .roster import read_roster, remove_secrets, update_roster
 from .shell import DEADLINE_S, Shell
+from .supervisors import SYSTEMD, Supervisor
+from .users import User, run_as
 
 SIGNAL_POLL_S = 0.02  # between two looks at a process that was sent a signal
 SEARCH_PERIOD_S, URGENT_SEARCH_PERIOD_S = 5.0, 0.5  # between two searches for new ones; while a server is dead
 SILENT_END = "ended without a shutdown"
-# Starts a server, and prints its pid. A playground does not know it, so this script ends it with the playground.
-_KEEPER_SCRIPT = """playground=$1 output=$2; shift 2
-( "$@" >>"$output" 2>&1 & server=$!; echo $server; exec >/dev/null 2>&1
-  while [ "$playground" ] && kill -0 $server; do kill -0 "$playground" || kill -9 $server; sleep 1; done; wait ) &"""
 
 
 @dataclasses.dataclass
@@ -76,6 +69,8 @@ class LocalLab(lab.ProcessLab):
         self.option = "--local" if project == "local" else f"--local {project}"
         self._servers: dict[str, LocalServer] = {}
         self._searching, self._searched_at = asyncio.Lock(), -SEARCH_PERIOD_S
+        self._planned: dict[str, LocalServer] = {}  # as they were right before the fault that is in force
+        self._strangers: list[LocalServer] = []  # processes of other users that pass for servers of this cluster
         self._lives: dict[discovery.ProcessId, _ProcessLife] = {}
 
     def get_instance(self, container: str) -> Instance:
@@ -90,6 +85,10 @@ class LocalLab(lab.ProcessLab):
 
     async def list_containers(self) -> list[ContainerFacts]:
         return await self._list_servers(0.0)
+
+    async def list_anew(self) -> list[ContainerFacts]:
+        self._searched_at = -math.inf
+        return await self.list_containers()
 
     async def _list_servers(
         self, urgent_search_period_s: float, published: Sequence[ContainerFacts] = ()
@@ -107,11 +106,13 @@ class LocalLab(lab.ProcessLab):
 
     async def _search(self) -> None:
         """Adopt new processes. Unless a known PD member still runs, they may be another cluster on the same ports."""
-        self._searched_at, stored = time.monotonic(), await asyncio.to_thread(read_roster, self.cluster_id)
-        servers = {**self._servers, **{s.instance.id: s for s in stored}}
-        servers |= {key: s for key, s in self._servers.items() if s.process.find_process()}
+        self._searched_at = time.monotonic()
+        servers = await asyncio.to_thread(self._merge_roster)
         running = [s for s in servers.values() if s.process.find_process()]
         found = await asyncio.to_thread(discovery.find_servers, frozenset(s.process for s in running))
+        users = self._find_covered_users(servers.values())
+        strangers = [s for s in found if users is not None and s.owner.uid not in users]
+        found = [s for s in found if s not in strangers]
         members = [s for s in running if s.instance.role is Role.PD]
         for server in (s for s in found if s.instance.role is Role.PD):
             is_back = members and server.instance.id in servers
@@ -121,12 +122,47 @@ class LocalLab(lab.ProcessLab):
             servers = {}  # the cluster was started anew, perhaps with other servers
         addresses = {a for s in (*members, *servers.values()) if s.instance.role is Role.PD for a in s.pd}
         for server in found:
+            before = servers.get(server.instance.id)
+            if before is not None and before.owner.uid != server.owner.uid and not self.sees_all_users:
+                strangers.append(server)
+                continue
             is_named = members and server.instance.role is not Role.PD and addresses & set(server.pd)
             if server in members or is_named or await self._is_listed(server.instance, members):
-                _add_server(servers, server)
+                _add_server(servers, await asyncio.to_thread(discovery.examine_server, server))
+        self._strangers = [s for s in strangers if addresses & set(s.pd)]
         self._servers = {key: s for key, s in servers.items() if not _has_ended_with_playground(s)}
-        if list(self._servers.values()) != stored:
-            await self._store_roster()
+        await asyncio.to_thread(update_roster, self.cluster_id, list(self._servers.values()))
+
+    def _merge_roster(self) -> dict[str, LocalServer]:
+        """Return the known servers, with what other consoles have stored of those that do not run."""
+        servers = dict(self._servers)
+        for stored in read_roster(self.cluster_id):
+            own = servers.get(stored.instance.id)
+            if own is None or (own.process != stored.process and not own.process.find_process()):
+                servers[stored.instance.id] = discovery.examine_server(stored)
+        return servers
+
+    def _find_covered_users(self, known: Iterable[LocalServer]) -> frozenset[int] | None:
+        """Return the users whose processes may join the cluster; None for all."""
+        if self.sees_all_users or not self.is_allowed:
+            return None
+        users = self.read_allowed_users()
+        if users is None and (seen := frozenset(server.owner.uid for server in known)):
+            self.limit_consent(seen)
+            return seen
+        return users
+
+    def list_users(self) -> list[User]:
+        return [server.owner for server in self._servers.values()]
+
+    def find_local_user(self, instance: Instance) -> User:
+        return self._get_server(instance.id).owner
+
+    def describe_start(self) -> str:
+        if not self._strangers:
+            return super().describe_start()
+        users = join_words(sorted({server.owner.name for server in self._strangers}))
+        return f"servers of {users} name this cluster and are left out; `chaos-console allow {self.option}` adds them"
 
     async def _is_listed(self, instance: Instance, members: Sequence[LocalServer]) -> bool:
         """Return whether PD lists a store, which may call PD by another address than PD calls itself."""
@@ -142,11 +178,6 @@ class LocalLab(lab.ProcessLab):
         return any(
             discovery.complete_address(str(store.get("address")), "", 0) == instance.dialled[0] for store in stores
         )
-
-    async def _store_roster(self) -> None:
-        with contextlib.suppress(OSError):  # the journal is in the same folder, and without it nothing is injected
-            roster = msgspec.json.encode(list(self._servers.values()))
-            await asyncio.to_thread(lab.write_whole, _get_roster_path(self.cluster_id), roster)
 
     def _read_facts(self) -> list[ContainerFacts]:
         servers = sorted(self._servers.values(), key=lambda s: natural_sort_key(s.instance.name))
@@ -240,12 +271,15 @@ class LocalLab(lab.ProcessLab):
 
     # -- acting -----------------------------------------------------------------------------------------------------
 
-    def plan_signal(self, target: ContainerFacts, order: Order, *, ends_process: bool) -> Undo:
-        server = self._get_server(target.id)
-        if os.geteuid() not in (0, server.user[0]) or not server.folder:
+    async def plan_signal(self, target: ContainerFacts, order: Order, *, ends_process: bool) -> Undo:
+        server = await asyncio.to_thread(discovery.examine_server, self._get_server(target.id))
+        if not server.owner.is_reachable or not server.folder:
             raise PlatformError(f"{target.service} belongs to another user; run the console as that user")
-        if ends_process and not os.access(server.command[0], os.X_OK):
-            raise PlatformError(f"{target.service} could not be started again: {server.command[0]} is gone; use pause")
+        if ends_process:
+            try:
+                await self._check_return(server)
+            except PlatformError as error:
+                raise PlatformError(f"{target.service} could not come back as it is: {error}; use pause") from error
         if ends_process and (playground := server.playground) and server.is_child:
             ended = {target.id, *(c.id for c in order.targets)}
             kept = [
@@ -257,18 +291,63 @@ class LocalLab(lab.ProcessLab):
                     f"the playground ends with {target.service}, its last own {target.role.traits.title}, "
                     "and deletes its data unless it has a tag; use pause"
                 )
-        return {"server": msgspec.to_builtins(server)}
+        plan = {"server": msgspec.to_builtins(remove_secrets(server))}
+        return {**plan, UNTIL_REVERTED: list(server.command)} if ends_process else plan
 
-    def recall_server(self, undo: Undo) -> None:
+    async def _check_return(self, server: LocalServer) -> None:
+        if server.obstacle:
+            raise PlatformError(server.obstacle)
+        if server.supervisor is None:
+            await asyncio.to_thread(launch.check_start, server)
+            return
+        try:
+            await self._run_for(server.supervisor, ":")
+        except PlatformError as error:
+            raise PlatformError(f"only root controls it through {server.supervisor.program} ({error})") from error
+
+    async def begin_signal(self, undo: Undo) -> None:
+        self.recall_server(undo, will_start=True)
+
+    async def end_signal(self, undo: Undo) -> None:
+        self._planned.pop(undo["container"], None)
+
+    def recall_server(self, undo: Undo, *, will_start: bool = False) -> None:
+        if "server" not in undo:  # a memory limit of an earlier version
+            return
         server = msgspec.convert(undo["server"], LocalServer)
+        if UNTIL_REVERTED in undo:
+            server = replace(server, command=tuple(undo[UNTIL_REVERTED]), is_command_whole=True)
         self._servers.setdefault(server.instance.id, server)
+        if will_start:
+            self._planned[server.instance.id] = server
 
     async def kill(self, container: str) -> None:
-        await self._send_signal(container, signal.SIGKILL, lambda status: status is None)
+        if not await self._end_by_supervisor(container, None):
+            await self._send_signal(container, signal.SIGKILL, lambda status: status is None)
 
     async def stop(self, container: str, grace_s: int) -> None:
+        if await self._end_by_supervisor(container, grace_s):
+            return
         if not await self._send_signal(container, signal.SIGTERM, lambda status: status is None, grace_s):
             await self.kill(container)
+
+    async def _end_by_supervisor(self, container: str, grace_s: int | None) -> bool:
+        """End a server through its supervisor, without a grace by SIGKILL. Returns False if it has none."""
+        server = self._get_server(container)
+        supervisor = self._planned.get(container, server).supervisor
+        if supervisor is None:
+            return False
+        if server.process.find_process():
+            script = supervisor.scripts.kill if grace_s is None else supervisor.scripts.stop
+            await self._run_for(supervisor, script, pid=server.process.pid, grace=grace_s or 0)
+        return True
+
+    async def _run_for(self, supervisor: Supervisor, script: str, pid: int = 0, grace: int = 0) -> None:
+        script = supervisor.format_script(script, pid=pid, grace=grace)
+        if supervisor.program == SYSTEMD and supervisor.user.uid == 0:
+            await self.shells[""].run(script, as_root=True, deadline_s=DEADLINE_S + grace)
+        else:
+            await asyncio.to_thread(run_as, supervisor.user, script, deadline_s=DEADLINE_S + grace)
 
     async def pause(self, container: str) -> None:
         await self._send_signal(container, signal.SIGSTOP, lambda status: status in (psutil.STATUS_STOPPED, None))
@@ -296,45 +375,34 @@ class LocalLab(lab.ProcessLab):
 
     async def start(self, container: str) -> None:
         await self.list_containers()  # somebody else may have started it
+        ended = self._get_server(container)
+        planned = self._planned.get(container, ended)
+        try:
+            if ended.process.find_process():
+                return
+            if planned.obstacle:
+                raise PlatformError(planned.obstacle)
+            if planned.supervisor is None:
+                await self._start_itself(planned)
+            else:
+                await self._run_for(planned.supervisor, planned.supervisor.scripts.start)
+                await self._wait_for_successor(ended)
+        except PlatformError as error:
+            raise PlatformError(f"{ended.instance.name} did not start: {error}") from error
+
+    async def _start_itself(self, server: LocalServer) -> None:
         async with self._searching:
-            server = self._get_server(container)
-            if not server.process.find_process():
-                try:
-                    self._servers[container] = await asyncio.to_thread(_start_again, server)
-                except (OSError, ValueError, subprocess.SubprocessError, psutil.Error) as error:
-                    raise PlatformError(f"{server.instance.name} did not start: {error}") from error
-                await self._store_roster()
+            if not self._get_server(server.instance.id).process.find_process():
+                self._servers[server.instance.id] = await asyncio.to_thread(launch.start_again, server)
+                await asyncio.to_thread(update_roster, self.cluster_id, list(self._servers.values()))
 
-
-def _start_again(server: LocalServer) -> LocalServer:
-    """Start a server as its own user, never as root for somebody else."""
-    uid, gid = server.user
-    playground = str(server.playground.process.pid) if server.playground else ""
-    is_other = os.geteuid() != uid
-    started = subprocess.run(
-        [
-            "/bin/sh",
-            "-c",
-            _KEEPER_SCRIPT,
-            "chaos-console-keeper",
-            playground,
-            server.output or os.devnull,
-            *server.command,
-        ],
-        cwd=server.folder,
-        env={"PATH": os.defpath, **server.environment},
-        user=uid if is_other else None,
-        group=gid if is_other else None,
-        extra_groups=[] if is_other else None,
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        start_new_session=True,
-        timeout=DEADLINE_S,
-        check=True,
-    )
-    process = psutil.Process(int(started.stdout))
-    identity, started_at = discovery.identify_process(process), discovery.format_start(process)
-    return replace(server, process=identity, started_at=started_at, is_child=False)
+    async def _wait_for_successor(self, ended: LocalServer) -> None:
+        deadline = time.monotonic() + DEADLINE_S
+        while self._get_server(ended.instance.id).process == ended.process:
+            if time.monotonic() > deadline:
+                raise PlatformError(f"its supervisor has started no process within {DEADLINE_S:g} s")
+            await asyncio.sleep(BEAT_S)
+            await self.list_containers()
 
 
 def _add_server(servers: dict[str, LocalServer], server: LocalServer) -> None:
@@ -355,18 +423,6 @@ def _has_ended_with_playground(server: LocalServer) -> bool:
     return server.playground is not None and not (
         server.playground.process.find_process() or server.process.find_process()
     )
-
-
-def _get_roster_path(cluster_id: str) -> Path:
-    return lab.get_cluster_folder() / f"{cluster_id}.json"
-
-
-def read_roster(cluster_id: str) -> list[LocalServer]:
-    """Return the servers that were last seen in a cluster. A roster that cannot be read is built anew."""
-    try:
-        return msgspec.json.decode(read_file(_get_roster_path(cluster_id), caps.OWN_FILE), type=list[LocalServer])
-    except (OSError, msgspec.MsgspecError, caps.Excess):
-        return []
 
 
 async def find_local_lab(tag: str, tls: TlsAccess) -> LocalLab:

@@ -8,28 +8,65 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
 from shlex import quote
+from typing import NamedTuple
 
 from console.boundary import caps
 from console.model.crash import LastWords
 from console.model.finite_number import parse_whole
 from console.model.platform import PlatformError
+from console.model.text import clean_line
 from console.observe.container_facts import ContainerFacts
 from console.tikv.last_words import find_closing_words, find_last_words
 
 from .discovery import Instance
+from .shell import Shell
+from .users import User, open_as
 
-_PRINT_SIZE = "if [ -f {file} -a -r {file} ]; then wc -c <{file}; else echo 0; fi"
-# Prints when the file was last written, and its end from an offset on. A file that is shorter has been rotated.
+
+class FileEnd(NamedTuple):
+    """The end of a file."""
+
+    size: int
+    written_s: float  # when it was last written, by the clock of its host
+    text: str
+
+
+# Prints the size of a file, when it was last written, and its end.
 _PRINT_END = """[ -e {file} ] || exit 0
 [ -f {file} -a -r {file} ] || {{ printf '%s cannot be read\\n' {file} >&2; exit 1; }}
-size=$(wc -c <{file}); offset={offset:d}; [ $size -ge $offset ] || offset=0
+size=$(($(wc -c <{file}))); offset={offset:d}; [ $size -ge $offset ] || offset=0
 [ $((size - offset)) -le {most:d} ] || offset=$((size - {most:d}))
-date -r {file} +%s.%N; tail -c +$((offset + 1)) {file} | head -c {most:d}"""
+echo $size; date -r {file} +%s.%N; [ {most:d} = 0 ] || tail -c +$((offset + 1)) {file} | head -c {most:d}"""
 
-ScriptRunner = Callable[[Instance, str], Awaitable[str]]
+FileReader = Callable[[Instance, str, int, int], Awaitable[FileEnd | None]]
+
+
+async def read_remote_end(shell: Shell, path: str, offset: int, most: int) -> FileEnd | None:
+    """Return up to `most` bytes of a file's end that lie behind an offset, as the user of a shell; None if there is no
+    such file. One that is shorter than the offset has been rotated. Raises PlatformError."""
+    output = await shell.run(_PRINT_END.format(file=quote(path), offset=offset, most=most))
+    if not output:
+        return None
+    size, _, rest = output.partition("\n")
+    written, _, text = rest.partition("\n")
+    return FileEnd(parse_whole(size) or 0, _parse_seconds(written), text)
+
+
+def read_local_end(user: User, path: str, offset: int, most: int) -> FileEnd | None:
+    """Return the same as `read_remote_end` of a file of this machine, as a user. It blocks."""
+    try:
+        with open(open_as(user, path), "rb") as file:
+            status = os.fstat(file.fileno())
+            file.seek(max(offset if offset <= status.st_size else 0, status.st_size - most))
+            return FileEnd(status.st_size, status.st_mtime, file.read(most).decode(errors="replace"))
+    except FileNotFoundError:
+        return None
+    except OSError as error:
+        raise PlatformError(clean_line(f"{path} cannot be read as {user.name}: {error.strerror}", 300)) from error
 
 
 @dataclass(slots=True)
@@ -42,10 +79,10 @@ class _Mark:
 
 
 class LogFiles:
-    """The files of a cluster's servers. `run`: runs a script on the host of a server."""
+    """The files of a cluster's servers."""
 
-    def __init__(self, run: ScriptRunner, get_instance: Callable[[str], Instance]) -> None:
-        self._run = run
+    def __init__(self, read_end: FileReader, get_instance: Callable[[str], Instance]) -> None:
+        self._read_end = read_end
         self._get_instance = get_instance
         self._marks: dict[str, list[_Mark]] = {}  # by server: of its present process, and of the one before
 
@@ -64,10 +101,10 @@ class LogFiles:
 
     async def _mark_process(self, facts: ContainerFacts) -> None:
         instance = self._get_instance(facts.id)
-        script = "\n".join(_PRINT_SIZE.format(file=quote(file)) for file in instance.files)
         sizes = []
         with contextlib.suppress(PlatformError):  # without sizes, only the very end of the files counts
-            sizes = [parse_whole(word) or 0 for word in (await self._run(instance, f":\n{script}")).split()]
+            ends = [await self._read_end(instance, file, 0, 0) for file in instance.files]
+            sizes = [end.size if end else 0 for end in ends]
         self._marks[facts.id] = [_Mark(facts.started_at, sizes), *self._marks.get(facts.id, ())[:1]]
 
     def _find_mark(self, facts: ContainerFacts) -> _Mark | None:
@@ -93,11 +130,13 @@ class LogFiles:
         return None
 
     async def _read_file(self, instance: Instance, file: str, offset: int | None, started_s: float) -> LastWords | None:
-        script = _PRINT_END.format(file=quote(file), offset=offset or 0, most=caps.LAST_OUTPUT.most_bytes)
-        written, *lines = (await self._run(instance, script)).split("\n")
+        end = await self._read_end(instance, file, offset or 0, caps.LAST_OUTPUT.most_bytes)
+        if end is None:
+            return None
+        lines = end.text.split("\n")
         if offset is not None:
             return await asyncio.to_thread(find_last_words, lines)
-        if _parse_seconds(written) < started_s:
+        if end.written_s < started_s:
             return None
         return await asyncio.to_thread(find_closing_words, lines)
 

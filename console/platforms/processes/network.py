@@ -20,7 +20,8 @@ from console.model.vocabulary import FaultWord
 from console.observe.container_facts import ContainerFacts
 from console.tikv.address import split_address
 
-from .held_fault import DISSOLVE_GROUP, NAME_PREFIX, HostFault
+from .control_groups import MOUNT, NAME_PREFIX, check_group
+from .held_fault import DISSOLVE_GROUP, HostFault
 from .lab import ProcessLab
 from .shell import Shell
 
@@ -33,12 +34,23 @@ _DELAYER_PATH = "docker/nettools/chx-delay"  # the helper image of Docker has th
 _ENTER_GROUP = f"""find_group $pid ''
 case $group in */{_GROUP_PREFIX}*) ;;
   *) group=$group/{_GROUP_PREFIX}$pid; mkdir -p "$group"; echo $pid >"$group/cgroup.procs";; esac
-echo "${{group#/sys/fs/cgroup/}}"; echo "${{group#$root}}"
+printf '%s\\n' "$group" "${{group#$root}}"
 """
 _LEAVE_GROUPS = f"""{DISSOLVE_GROUP}if [ -d $unified ] && ! nft list tables | grep -q {TABLE_PREFIX}; then
 find $unified -type d -name '{_GROUP_PREFIX}*' -prune -print |
 while read -r made; do dissolve "$made" "${{made%/*}}"; done
 fi"""
+# iptables makes its table with the first rule, and leaves it after the last. Another delay may have made it.
+_LIST_NEW_TABLES = f"""for family in ip ip6; do
+if ! rules=$(nft list table $family mangle 2>/dev/null); then echo $family
+else case $rules in *{MARK_BASE >> 16:#x}*) echo $family;; esac; fi; done"""
+_REMOVE_EMPTY_TABLE = """if rules=$(nft list table {family} mangle 2>/dev/null) &&
+! printf '%s\\n' "$rules" | grep -Evq '^[[:space:]]*(table |chain |type .* policy accept;$|}}$|$)'
+then nft delete table {family} mangle; fi
+"""
+_TRY_MATCH = """[ -e $unified/cgroup.procs ] || { echo 'it has no cgroup v2'; exit; }
+nft -c 'add table inet trial; add chain inet trial c; add rule inet trial c socket cgroupv2 level 0 "/"' 2>/dev/null ||
+echo 'to match a control group it needs Linux 5.13 and nftables 0.9.9'"""
 Endpoint = tuple[str, int]  # an IP address, empty for any, and a port
 
 
@@ -77,7 +89,10 @@ class NetworkFault(HostFault):
             for sender, peers in pairs
         ]
         hosts = sorted({str(sender["host"]) for sender in senders})
-        return {**self.plan_timer(target, order), "hosts": hosts, "senders": senders, "params": dict(order.params)}
+        plan = {**self.plan_timer(target, order), "hosts": hosts, "senders": senders, "params": dict(order.params)}
+        if word == FaultWord.LATENCY:
+            plan["new_tables"] = (await lab.get_shell(target.host).run(_LIST_NEW_TABLES, as_root=True)).split()
+        return plan
 
     async def apply_on(self, shell: Shell, undo: Undo) -> None:
         sent, received = list[str](), list[str]()
@@ -124,7 +139,8 @@ class NetworkFault(HostFault):
         table = f"table inet {quote(TABLE_PREFIX + undo['id'])}"
         rules = zip(self._list_queue_rules(undo, "-C"), self._list_queue_rules(undo, "-D"), strict=True)
         unqueueing = "".join(f"if {check} 2>/dev/null; then {delete}; fi\n" for check, delete in rules)
-        return f"nft add {table} ';' delete {table}\n{unqueueing}{_LEAVE_GROUPS}"
+        clearing = "".join(_REMOVE_EMPTY_TABLE.format(family=quote(f)) for f in undo.get("new_tables", ()))
+        return f"nft add {table} ';' delete {table}\n{unqueueing}{clearing}{_LEAVE_GROUPS}"
 
     def build_showing(self, undo: Undo) -> str:
         return f'tables=$(nft list tables); echo "$tables" | grep {quote(TABLE_PREFIX + undo["id"])} || :'
@@ -137,12 +153,20 @@ def _choose_queue(undo: Undo) -> int:
     return int(undo["id"], 16) % (1 << 16)
 
 
+async def find_match_obstacle(shell: Shell) -> str | None:
+    """Return why nftables cannot match a control group on a host; None if it can. Raises PlatformError."""
+    return (await shell.run(_TRY_MATCH, as_root=True)).strip() or None
+
+
 async def _check_groups(lab: ProcessLab, sender: ContainerFacts, others: Sequence[ContainerFacts]) -> bool:
-    """Return whether a host has control groups of version 2. Without them only the user tells a server's sockets."""
-    if await lab.get_shell(sender.host).run("[ ! -e $unified/cgroup.procs ] || echo yes"):
+    """Return whether a server's sockets are matched by its control group. Otherwise only its user tells them."""
+    shell = lab.get_shell(sender.host)
+    obstacle = await find_match_obstacle(shell)
+    if obstacle is None:
+        check_group((await shell.run(f"find_group {sender.pid:d} ''; printf %s \"$group\"")) or MOUNT)
         return True
     if not sender.host or sum(other.host == sender.host for other in others) > 1:
-        raise PlatformError(f"{sender.service} shares its host, which has no cgroup v2 to tell its connections apart")
+        raise PlatformError(f"{sender.service} shares its host, which cannot tell its connections apart: {obstacle}")
     return False
 
 
@@ -151,7 +175,7 @@ async def _resolve(shell: Shell, addresses: Sequence[str]) -> set[Endpoint]:
     ports: dict[str, list[int]] = {}
     for host, port in map(split_address, addresses):
         ports.setdefault(host, []).append(port or 0)
-    output = await shell.run("".join(f"echo $(getent ahosts {quote(host)} | cut -d' ' -f1)\n" for host in ports))
+    output = await shell.run("".join(f"echo $(getent -- ahosts {quote(host)} | cut -d' ' -f1)\n" for host in ports))
     endpoints = set[Endpoint]()
     for host, line in zip(ports, [*output.splitlines(), *[""] * len(ports)], strict=False):
         if not (found := {ip for word in (host, *line.split()) if (ip := _parse_ip(word))}):
@@ -163,10 +187,12 @@ async def _resolve(shell: Shell, addresses: Sequence[str]) -> set[Endpoint]:
 async def _read_sockets(shell: Shell, sender: dict[str, Any]) -> Sockets:
     """Move a process into a group of its own first, so that no connection is in neither list."""
     first = _ENTER_GROUP if sender["has_groups"] else "stat -c %u /proc/$pid; echo\n"
-    output = await shell.run(f'pid={sender["pid"]:d}\n{first}ss -tanp | grep -F "pid=$pid,"', as_root=True)
-    named, path, *lines = [*output.splitlines(), "", ""]
-    if '"' in named or not (sender["has_groups"] or named.isdecimal()):
-        raise PlatformError(f"the control group of the process on {shell.title} cannot be matched")
+    output = await shell.run(f'pid={sender["pid"]:d}\n{first}ss -tanp | grep -F ",pid=$pid,fd="', as_root=True)
+    named, path, *lines = [*output.split("\n"), "", ""]
+    if sender["has_groups"]:
+        named = check_group(named).removeprefix(f"{MOUNT}/")
+    elif not named.isdecimal():
+        raise PlatformError(f"the user of the process on {shell.title} cannot be matched")
     match = f'socket cgroupv2 level {path.count("/")} "{named}"' if sender["has_groups"] else f"meta skuid {named}"
     rows = [(row[0], _parse_endpoint(row[3]), _parse_endpoint(row[4])) for row in map(str.split, lines) if row[5:]]
     listening = frozenset(own for state, own, _ in rows if state == "LISTEN")

@@ -25,9 +25,11 @@ from .held_fault import HOST_NEEDS, check_need, require_same_process
 from .lab import ProcessLab
 from .limits import LIMIT_KINDS
 from .local import LocalLab, find_local_lab
-from .network import NETWORK_KINDS
+from .network import NETWORK_KINDS, find_match_obstacle
 from .shell import Shell
 from .tiup import TiupLab, find_cluster_folder
+
+LAST_GRACE_S = 5
 
 
 class _Signal(process.ProcessKind):
@@ -38,7 +40,7 @@ class _Signal(process.ProcessKind):
         return await check_need(lab.get_shell(lab.here), "root") if lab.needs_root else Availability(True)
 
     async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
-        own = _as_process_lab(lab).plan_signal(target, order, ends_process=not isinstance(self, process.Pause))
+        own = await _as_process_lab(lab).plan_signal(target, order, ends_process=not isinstance(self, process.Pause))
         return {**await super().plan(lab, target, order), **own}
 
     async def apply(self, lab: Lab, undo: Undo) -> None:
@@ -49,13 +51,22 @@ class _Signal(process.ProcessKind):
             await _as_process_lab(lab).end_signal(undo)
 
     async def revert(self, lab: Lab, undo: Undo) -> None:
-        _as_process_lab(lab).recall_server(undo)
+        _as_process_lab(lab).recall_server(undo, will_start=True)
+        if not isinstance(self, process.Pause):
+            await _finish_stop(_as_process_lab(lab), undo)
         await super().revert(lab, undo)  # type: ignore[safe-super]
         await _as_process_lab(lab).end_signal(undo)
 
     async def verify(self, lab: Lab, undo: Undo) -> list[Check]:
         _as_process_lab(lab).recall_server(undo)
         return await super().verify(lab, undo)
+
+
+async def _finish_stop(lab: ProcessLab, undo: Undo) -> None:
+    """End a process that is still shutting down: it would end after the revert, and nobody would start it."""
+    facts = await lab.inspect_container(undo["container"])
+    if facts is not None and facts.stopping and facts.started_at == undo["started_at"]:
+        await lab.stop(facts.id, LAST_GRACE_S)
 
 
 def _as_process_lab(lab: Lab) -> ProcessLab:
@@ -77,7 +88,7 @@ _SIGNAL_KINDS = (
     _build_signal_kind(
         FaultWord.KILL,
         process.Kill,
-        "SIGKILL; where systemd would start it again, its unit is stopped too",
+        "SIGKILL; a supervisor that would start it again is told to leave it down",
         signs=FAULTS[FaultWord.KILL].signature.replace("exit code 137", "the process is gone"),
     ),
     _build_signal_kind(FaultWord.STOP, process.Stop, _STOP_MECHANISM),
@@ -191,6 +202,9 @@ async def _check_host(shell: Shell, needs_root: bool) -> list[DoctorCheck]:
             )
             if need == "root" and not found.ok:
                 break
+            if need == "nftables" and found.ok and (obstacle := await find_match_obstacle(shell)):
+                message = f"{shell.title} allows network faults only if it runs a single server: {obstacle}"
+                checks.append(DoctorCheck("cgroup", None, message))
     except PlatformError as error:
         checks.append(DoctorCheck("ssh", False, str(error)))
     return checks

@@ -21,6 +21,7 @@ from console.model.finite_number import parse_whole
 from console.tikv.last_words import START_MARK
 
 from .discovery import LocalServer, ProcessId
+from .users import open_as
 
 _SHUTDOWN_PATTERN = re.compile(rb"receive signal|got signal to exit", re.IGNORECASE)  # of TiKV; of PD and TiDB
 _STAT_BYTES = 128  # the number, the name and the state come first
@@ -127,7 +128,7 @@ class ShutdownLog:
     def _open(self) -> int | None:
         if self._server.instance.log:
             with contextlib.suppress(OSError):  # without a log every end is a kill
-                return self._server.open_file(self._server.instance.log)
+                return open_as(self._server.owner, self._server.instance.log)
         return None
 
     def has_news(self) -> bool:

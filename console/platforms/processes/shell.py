@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import hashlib
+import os
 import shutil
+import subprocess
 import tempfile
 from pathlib import Path
 from shlex import quote
@@ -33,6 +35,7 @@ find_group() {
   done < "/proc/$1/cgroup"
 }
 """
+_REMOVE_AT_END = 'exec 3<&0; (read -r _ <&3; rm -f "$1/socket"; rmdir "$1") &'
 # A scope of systemd outlives the login, which may take all its processes along.
 _ARM_TIMER = """mkdir -m 700 {folder}
 scope=; if [ "$(id -u)" = 0 ] && [ -d /run/systemd/system ]; then scope='systemd-run --quiet --scope'; fi
@@ -41,9 +44,9 @@ for _ in $(seq 100); do grep -qs '^{word}$' {folder}/said && exit; sleep 0.05; d
 echo "the timer did not start: $(tail -n 1 {folder}/said)" >&2; exit 1"""
 _RUN_TIMER = """set +e; {helper}
 echo armed; read -r now _ </proc/uptime; until=$((${{now%.*}} + {seconds}))
-while [ -d {folder} ] && read -r now _ </proc/uptime && [ "${{now%.*}}" -lt $until ]; do sleep 1; done
+while [ -O {folder} ] && read -r now _ </proc/uptime && [ "${{now%.*}}" -lt $until ]; do sleep 1; done
 [ -z "$!" ] || kill "$!"
-if [ -d {folder} ]; then {undo}
+if [ -O {folder} ]; then {undo}
 rm -rf {folder}; fi"""
 
 
@@ -104,6 +107,7 @@ class SshShell(Shell):
         super().__init__(host)
         self._options = ["-p", str(port), "-l", user, *(("-i", str(key)) if key else ())]
         self._folder = ""  # of the connection's socket
+        self._lifeline = -1  # the folder lasts until this descriptor is closed
         self._connecting, self._sessions = asyncio.Lock(), asyncio.Semaphore(MAX_SESSIONS)
         self._remedy = f"connect once by hand, and compare its fingerprint: ssh -p {port} {user}@{host}"
 
@@ -116,8 +120,9 @@ class SshShell(Shell):
         return ["ssh", "-T", *(f"-o{setting}" for setting in settings), *self._options, *words]
 
     async def _execute(self, command: str, script: str) -> tuple[int, str, str]:
-        self._folder = self._folder or tempfile.mkdtemp(prefix="chaos-console-ssh-")
         async with self._connecting:  # or each caller would make a connection of its own
+            if not self._folder:
+                self._folder, self._lifeline = await asyncio.to_thread(_make_passing_folder)
             if not await asyncio.to_thread(Path(self._folder, "socket").exists):
                 code, _, errors = await _communicate(self._build_command("--", self.host, "true"), "")
                 if code:
@@ -138,7 +143,21 @@ class SshShell(Shell):
                 async with asyncio.timeout(DEADLINE_S):
                     await _communicate(self._build_command("-O", "exit", "--", self.host), "")
             shutil.rmtree(self._folder, ignore_errors=True)
+            os.close(self._lifeline)
             self._folder = ""
+
+
+def _make_passing_folder() -> tuple[str, int]:
+    """Return a private folder, and a descriptor with whose end it is removed, also if the console is killed."""
+    folder = tempfile.mkdtemp(prefix="chaos-console-ssh-")
+    reading, writing = os.pipe()
+    try:
+        command = ["/bin/sh", "-c", _REMOVE_AT_END, "chaos-console", folder]
+        quiet = subprocess.DEVNULL
+        subprocess.run(command, stdin=reading, stdout=quiet, stderr=quiet, start_new_session=True, check=False)
+    finally:
+        os.close(reading)
+    return folder, writing
 
 
 def _wrap(script: str) -> str:

@@ -37,6 +37,8 @@ from console.tikv.tls import TlsAccess, load_tls
 from . import lab
 from .discovery import PD_PEER_PORT, Instance
 from .shell import Shell, SshShell
+from .supervisors import UNIT_SCRIPTS
+from .users import User, find_account, get_own_user
 
 POLL_S, ANSWER_DEADLINE_S = 1.0, 5.0
 TIMER_MARGIN_S = 10  # the console or its watchdog reverts first, and verifies
@@ -57,9 +59,10 @@ _SHOW_UNITS = f"""echo "clock=$(date +%s.%N)"; echo "page=$(getconf PAGESIZE)"; 
 for unit in $units; do
 shown=$(TZ=UTC $systemctl show $unit -p LoadState,SubState,MainPID,ExecMainCode,ExecMainStatus,Result \\
   -p ExecMainStartTimestamp,ExecMainStartTimestampMonotonic)
-echo "$shown"; pid=${{shown#*MainPID=}}; pid=${{pid%%[!0-9]*}}
-if [ -r "/proc/$pid/stat" ] && read -r stat <"/proc/$pid/stat"; then echo "stat=${{stat##*) }}"
-{lab.SHOW_LIMITS}fi; echo '#'; done"""
+printf '%s\\n' "$shown"; pid=${{shown#*MainPID=}}; pid=${{pid%%[!0-9]*}}
+if [ -r "/proc/$pid/stat" ]; then {lab.SHOW_LIMITS}fi
+if read -r stat 2>/dev/null <"/proc/$pid/stat"; then printf 'stat=%s\\n' "${{stat##*) }}"; fi; echo '#'; done"""
+_EXITING_FLAG = 0x4  # of a process in /proc/PID/stat
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +74,7 @@ class Deployment:
     shells: Mapping[str, Shell]
     has_user_units: bool
     has_tls: bool
+    user: str
 
 
 def find_cluster_folder(name: str) -> Path:
@@ -135,7 +139,9 @@ def _parse_topology(meta: Mapping[str, Any], key: Path) -> Deployment:
             )
     if not any(instance.role is Role.PD for instance in instances.values()):
         raise ValueError("topology.pd_servers lists no server")
-    return Deployment(instances, units, shells, common.get("systemd_mode") == "user", common.get("enable_tls") is True)
+    return Deployment(
+        instances, units, shells, common.get("systemd_mode") == "user", common.get("enable_tls") is True, user
+    )
 
 
 def _read_word(value: object, place: str, pattern: re.Pattern[str]) -> str:
@@ -178,6 +184,11 @@ class TiupLab(lab.ProcessLab):
         if container not in self._topology.instances:
             raise PlatformError(f"there is no server {container}", 404)
         return self._topology.instances[container]
+
+    def find_local_user(self, instance: Instance) -> User | None:
+        if isinstance(self.shells[instance.host], SshShell):
+            return None
+        return find_account(self._topology.user) or get_own_user()
 
     # -- looking ----------------------------------------------------------------------------------------------------
 
@@ -230,9 +241,11 @@ class TiupLab(lab.ProcessLab):
     def _read_unit(self, instance: Instance, shown: Mapping[str, str]) -> ContainerFacts:
         facts = self.build_facts(instance, started_at=_read_start(shown), pid=parse_whole(shown.get("MainPID")) or 0)
         if facts.pid:
-            is_paused, is_stopping = shown.get("stat", "")[:1] == "T", shown.get("SubState") == "stop-sigterm"
+            is_paused = shown.get("stat", "")[:1] == "T"
+            is_stopping = shown.get("SubState", "").startswith(("stop", "final"))
+            limits = lab.read_limits(shown) if _is_alive(shown) else {}
             state = "paused" if is_paused else "running"
-            return replace(facts, state=state, paused=is_paused, stopping=is_stopping, limits=lab.read_limits(shown))
+            return replace(facts, state=state, paused=is_paused, stopping=is_stopping, limits=limits)
         status, has_exited = parse_whole(shown.get("ExecMainStatus")) or 0, shown.get("ExecMainCode") == "1"
         return replace(
             facts,
@@ -273,7 +286,7 @@ class TiupLab(lab.ProcessLab):
                 await publish(host, [c for c, _ in answers])
                 await self.log_files.mark_processes(c for c, _ in answers)
                 for container, shown in answers:
-                    if "stat" in shown:
+                    if _is_alive(shown):
                         lab.emit_usage(outlet, container.name, *_read_usage(shown), shown)
                 await outlet.clock.sleep(POLL_S)
 
@@ -284,24 +297,29 @@ class TiupLab(lab.ProcessLab):
 
     # -- acting -----------------------------------------------------------------------------------------------------
 
-    def plan_signal(self, target: ContainerFacts, order: Order, *, ends_process: bool) -> Undo:
+    async def plan_signal(self, target: ContainerFacts, order: Order, *, ends_process: bool) -> Undo:
         return {"id": order.id, "seconds": int(order.duration_s) + TIMER_MARGIN_S, "ends_process": ends_process}
 
     async def begin_signal(self, undo: Undo) -> None:
-        script = self._format(undo["container"], _START_UNIT if undo["ends_process"] else _RESUME_UNIT)
+        script = self._format(undo["container"], UNIT_SCRIPTS.start if undo["ends_process"] else _RESUME_UNIT)
         await self.get_shell(undo["host"]).arm_timer(undo["id"], undo["seconds"], script, as_root=self.needs_root)
 
     async def end_signal(self, undo: Undo) -> None:
+        """The timer stays until the unit runs."""
+        if undo["ends_process"]:
+            facts = await self.inspect_container(undo["container"])
+            if facts is not None and (not facts.running or facts.stopping):
+                return
         await self.get_shell(undo["host"]).cancel_timer(undo["id"], as_root=self.needs_root)
 
     async def kill(self, container: str) -> None:
-        await self._run(container, _KILL_UNIT)
+        await self._run(container, UNIT_SCRIPTS.kill)
 
     async def stop(self, container: str, grace_s: int) -> None:
-        await self._run(container, f"tries={5 * grace_s:d}; {_STOP_UNIT}", grace_s)
+        await self._run(container, f"grace={grace_s:d}\n{UNIT_SCRIPTS.stop}", grace_s)
 
     async def start(self, container: str) -> None:
-        await self._run(container, _START_UNIT)
+        await self._run(container, UNIT_SCRIPTS.start)
 
     async def pause(self, container: str) -> None:
         await self._run(container, "$systemctl kill -s STOP $unit")
@@ -317,13 +335,6 @@ class TiupLab(lab.ProcessLab):
         await shell.run(self._format(container, script), as_root=self.needs_root, deadline_s=deadline_s)
 
 
-# The units restart by themselves after 15 s, which only a stop prevents. systemd sends each signal, to its own child.
-_AWAIT_END = """has_ended() { [ "$($systemctl show -p MainPID $unit)" = MainPID=0 ]; }
-for _ in $(seq $tries); do ! has_ended || break; sleep 0.2; done
-has_ended || $systemctl kill -s KILL $unit; $systemctl stop $unit"""
-_KILL_UNIT = f"$systemctl kill -s KILL $unit; tries=10\n{_AWAIT_END}"
-_STOP_UNIT = f"$systemctl stop --no-block $unit\n{_AWAIT_END}"
-_START_UNIT = "$systemctl reset-failed $unit 2>/dev/null || :; $systemctl start $unit"
 _RESUME_UNIT = "$systemctl kill -s CONT $unit"
 
 
@@ -338,6 +349,12 @@ def _read_start(shown: Mapping[str, str]) -> str:
     return started.replace(
         microsecond=(parse_whole(shown.get("ExecMainStartTimestampMonotonic")) or 0) % 1_000_000
     ).isoformat()
+
+
+def _is_alive(shown: Mapping[str, str]) -> bool:
+    """Return whether a process was alive after its limits were read. One that ends shows those of its host."""
+    fields = shown.get("stat", "").split()
+    return len(fields) > 6 and not (parse_whole(fields[6]) or 0) & _EXITING_FLAG
 
 
 def _read_usage(shown: Mapping[str, str]) -> tuple[float, int]:

@@ -1,0 +1,84 @@
+"""The control groups of a process. A user with a subtree of its own chooses their names, so each is checked."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+from pathlib import Path
+from typing import NamedTuple
+
+from console.model.finite_number import parse_whole
+from console.model.platform import PlatformError
+from console.model.text import clean_line
+
+MOUNT = "/sys/fs/cgroup"
+NAME_PREFIX = "chaos-console-"  # of the control groups that faults make
+NO_LIMIT = 1 << 62  # version 1 writes none as a number above this
+_LIMIT_FILES = ("memory.max", "memory.limit_in_bytes", "cpu.max", "cpu.cfs_quota_us")
+# systemd writes other characters of a unit's name as \x2d.
+_GROUP_NAME = re.compile(r"(?!\.\.?$)(?:[\w.:@,+=-]|\\x[\da-f]{2})+", re.ASCII)
+_USER_MANAGER = re.compile(r"user@(\d+)\.service")
+
+
+class Unit(NamedTuple):
+    """A service of systemd."""
+
+    name: str
+    manager_uid: int | None  # of the user whose own systemd runs it; None for the system's
+
+
+def check_group(path: str) -> str:
+    """Return the folder of a control group if it is safe in a script and a rule of root. Raises PlatformError."""
+    if not is_plain_group(path):
+        raise PlatformError(f"the control group {clean_line(repr(path), 200)} has an unusual name or place")
+    return path
+
+
+def is_plain_group(path: str) -> bool:
+    """Return whether a folder is one of the control groups, and has only the characters of systemd's names."""
+    below = path.removeprefix(MOUNT)
+    return below != path and below[:1] in ("", "/") and all(map(_GROUP_NAME.fullmatch, below.split("/")[1:]))
+
+
+def find_unit(group: str) -> Unit | None:
+    """Return the service that a control group belongs to. Names below a unit are its own choice, and count only below
+    the systemd of a user."""
+    manager_uid = None
+    for name in group.split("/"):
+        if manager_uid is None and (manager := _USER_MANAGER.fullmatch(name)):
+            manager_uid = int(manager[1])
+        elif name.endswith(".service") and _GROUP_NAME.fullmatch(name) and not name.startswith("-"):
+            return Unit(name, manager_uid)
+        elif name.endswith((".service", ".scope")):
+            return None
+    return None
+
+
+def list_groups(pid: int) -> list[str]:
+    """Return the folders of a process's groups, without those that a fault has made. Raises OSError."""
+    unified = MOUNT if os.path.exists(f"{MOUNT}/cgroup.controllers") else f"{MOUNT}/unified"
+    groups = []
+    for line in os.fsdecode(Path(f"/proc/{pid}/cgroup").read_bytes()).split("\n"):
+        if line.count(":") < 2:
+            continue
+        _, controllers, path = line.split(":", 2)
+        root = f"{MOUNT}/{controllers.removeprefix('name=')}" if controllers else unified
+        if ".." not in path.split("/"):  # it lies outside of what this process can see
+            groups.append(root + path.partition(f"/{NAME_PREFIX}")[0].rstrip("/"))
+    return groups
+
+
+def would_lose_limits(group: str) -> bool:
+    """Return whether a group limits memory or CPU, and a new process could not be put into it."""
+    if group in list_groups(os.getpid()) or not any(_has_limit(Path(group, name)) for name in _LIMIT_FILES):
+        return False
+    members = Path(group, "cgroup.procs")
+    ends_with_process = group.endswith(".scope") and len(members.read_text().split()) == 1
+    return ends_with_process or not os.access(members, os.W_OK)
+
+
+def _has_limit(file: Path) -> bool:
+    with contextlib.suppress(OSError):
+        return 0 < (parse_whole(file.read_text().split()[0]) or 0) < NO_LIMIT
+    return False

@@ -1,0 +1,182 @@
+"""Starts a server of this machine again as it was, and finds out before its end whether that will work."""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import os
+import resource
+import stat
+import sys
+from collections.abc import Iterator, Mapping
+from functools import partial
+from pathlib import Path
+
+import psutil
+from msgspec.structs import replace
+
+from console.model.platform import PlatformError
+from console.tikv.command_line import read_flags
+
+from . import control_groups, discovery
+from .discovery import LocalServer
+from .process_settings import ProcessSettings, read_proc_status
+from .users import run_as
+
+_PR_SET_NO_NEW_PRIVS = 38
+_FILE_OPTIONS = ("config", "C", "config-file", "cacert", "cert", "key")
+_NAMESPACES = ("mnt", "user")
+# Both scripts begin so. A command keeps its first word if that still names the program, as a link to it does.
+_ENTER_FOLDER = """folder=$1 program=$2 output=$3 errors=$4 playground=$5 named=$6; shift 6
+refuse() { printf '%s\\n' "$1" >&2; exit 1; }
+cd -P -- "$folder" 2>/dev/null || refuse "its folder $folder is gone"
+[ "$named" -ef "$program" ] || named=$program
+[ -f "$named" -a -x "$named" ] || refuse "$named is gone"
+"""
+# The further arguments are the files that it reads at its start.
+_REHEARSE = f"""{_ENTER_FOLDER}for file; do [ -r "$file" ] || refuse "it cannot read $file any more"; done
+for file in "$output" "$errors"; do
+  [ ! -f "$file" -o -w "$file" ] || refuse "its user cannot open its output $file"
+done"""
+# Prints the pid. A playground does not know that process, so this script ends it with the playground.
+_START = f"""{_ENTER_FOLDER}true 2>/dev/null >>"$output" || output=/dev/null
+true 2>/dev/null >>"$errors" || errors=/dev/null
+server=$( ( "$named" "$@" >>"$output" 2>>"$errors" & server=$!; echo $server; exec >/dev/null 2>&1
+  while [ "$playground" ] && kill -0 $server; do kill -0 "$playground" || kill -9 $server; sleep 1; done ) & )
+echo $server"""
+
+
+def check_start(server: LocalServer) -> None:
+    """Raise PlatformError with the reason unless a server that still runs could be started again as it is.
+
+    A script is run with all its settings, so that the system itself says what the console may not give it.
+    """
+    if reason := next(_list_obstacles(server), None):
+        raise PlatformError(reason)
+    flags = {name.lstrip("-"): value for name, value in read_flags(server.command).items()}
+    _run_like(server, _REHEARSE, [flags[name] for name in _FILE_OPTIONS if flags.get(name)], joins_groups=False)
+
+
+def start_again(server: LocalServer) -> LocalServer:
+    """Start a server, and return it with its new process. Raises PlatformError."""
+    if not server.is_command_whole:
+        raise PlatformError("its command has a secret, which was not kept")
+    pid = _run_like(server, _START, server.command[1:], joins_groups=True)
+    try:
+        process = psutil.Process(int(pid))
+        identity = discovery.identify_process(process)
+        # The user can make the script print any number, and root would signal that process.
+        if process.uids().real != server.owner.uid:
+            raise PlatformError("its start named a process of another user")
+        return replace(server, process=identity, started_at=discovery.format_start(process), is_child=False)
+    except (ValueError, psutil.Error) as error:
+        raise PlatformError("it has ended at once") from error
+
+
+def _run_like(server: LocalServer, script: str, more: tuple[str, ...] | list[str], *, joins_groups: bool) -> str:
+    playground = str(server.playground.process.pid) if server.playground else ""
+    errors = server.output or os.devnull
+    output = errors if server.standard_output is None else server.standard_output or os.devnull
+    named = server.command[0]
+    arguments = [server.folder, server.program or named, output, errors, playground, named, *more]
+    prepare = None
+    if server.settings is not None:
+        libc = ctypes.CDLL(None, use_errno=True)
+        prepare = partial(_apply_settings, server.settings, libc, joins_groups=joins_groups)
+    environment = {"PATH": os.defpath, **server.environment}
+    return run_as(server.owner, script, arguments, environment=environment, prepare=prepare)
+
+
+def _apply_settings(settings: ProcessSettings, libc: ctypes.CDLL, *, joins_groups: bool) -> None:
+    """Give this child process the settings of a server. Raises OSError with the one that it cannot have."""
+    for group in settings.control_groups if joins_groups else ():
+        with contextlib.suppress(OSError):  # `check_start` has refused a group whose loss would lift a limit
+            Path(group, "cgroup.procs").write_text(str(os.getpid()))
+    os.umask(settings.umask)
+    with _naming(f"its niceness of {settings.niceness}"):
+        os.setpriority(os.PRIO_PROCESS, 0, settings.niceness)
+    with _naming("its cores"):
+        os.sched_setaffinity(0, settings.cores)
+    with _naming("its oom_score_adj"):
+        Path("/proc/self/oom_score_adj").write_text(str(settings.oom_score_adj))
+    with _naming("its priority for the disk"):
+        disk_class, disk_level = settings.disk_priority
+        if disk_class:
+            psutil.Process().ionice(disk_class, disk_level)
+    if settings.has_no_new_privileges and libc.prctl(_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0):
+        raise OSError("the console cannot give it NoNewPrivs")
+    for number, limit in enumerate(settings.limits):
+        with _naming(f"its limit on {limit.name}"):
+            resource.setrlimit(number, (limit.soft, limit.hard))
+
+
+@contextlib.contextmanager
+def _naming(setting: str) -> Iterator[None]:
+    try:
+        yield
+    except (OSError, ValueError, psutil.Error) as error:
+        raise OSError(f"the console cannot give it {setting}") from error
+
+
+def _list_obstacles(server: LocalServer) -> Iterator[str]:
+    """Yield what the process has that no new one can be given."""
+    pid = server.process.pid
+    try:
+        process = psutil.Process(pid)
+        if len(set(process.uids())) > 1 or len(set(process.gids())) > 1:
+            yield "its real, effective and saved user or group differ"
+        if sys.platform == "linux":
+            yield from _list_confinements(pid, server.owner.uid)
+            yield from _list_losses(server)
+    except (OSError, psutil.Error) as error:
+        yield f"its process cannot be examined ({error})"
+
+
+def _list_losses(server: LocalServer) -> Iterator[str]:
+    owner = server.owner
+    if os.geteuid() != 0 and (owner.gid, set(owner.groups)) != (os.getegid(), set(os.getgroups())):
+        yield "it has other groups than the console"
+    if not server.instance.log and _is_piped(server.process.pid):
+        yield "its log goes to a pipe or a socket"
+    for group in server.settings.control_groups if server.settings else ():
+        if control_groups.would_lose_limits(group):
+            yield f"it could not return to its control group {group}, which has limits"
+
+
+def _is_piped(pid: int) -> bool:
+    with contextlib.suppress(FileNotFoundError):
+        mode = os.stat(f"/proc/{pid}/fd/2").st_mode
+        return stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode)
+    return False
+
+
+def _list_confinements(pid: int, uid: int) -> Iterator[str]:
+    status = read_proc_status(pid)
+    own = read_proc_status(os.getpid())
+    has_own_view = any(os.readlink(f"/proc/{pid}/ns/{n}") != os.readlink(f"/proc/self/ns/{n}") for n in _NAMESPACES)
+    if has_own_view or os.readlink(f"/proc/{pid}/root") != "/":
+        yield "it has a root folder or a namespace of its own"
+    if any(status.get(name) != own.get(name) for name in ("Seccomp", "Seccomp_filters")):
+        yield "it has another seccomp filter than the console"
+    if _has_other_capabilities(status, own, uid):
+        yield "it has other capabilities than a new process would"
+    if own.get("NoNewPrivs") == "1" and status.get("NoNewPrivs") == "0":
+        yield "the console runs with NoNewPrivs, and it does not"
+    if "(enforce)" in (profile := _read_profile(pid)) and profile != _read_profile(os.getpid()):
+        yield "it has an AppArmor profile"
+
+
+def _has_other_capabilities(status: Mapping[str, str], own: Mapping[str, str], uid: int) -> bool:
+    if int(own["CapBnd"], 16) & ~int(status["CapBnd"], 16):
+        return True
+    if uid == 0:
+        return status["CapEff"] != own["CapEff"]
+    # The capabilities of its program's file come back with it; ambient ones are inherited.
+    inherited = "0" if os.geteuid() == 0 else own.get("CapAmb", "0")
+    return bool(int(status.get("CapAmb", "0"), 16) & ~int(inherited, 16))
+
+
+def _read_profile(pid: int) -> str:
+    with contextlib.suppress(OSError):
+        return Path(f"/proc/{pid}/attr/current").read_text(errors="replace")
+    return ""

@@ -1,0 +1,207 @@
+"""The supervisors that own servers: a server is stopped and started through its own, which would else undo a kill, or
+fail for ever beside the console's copy."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+from collections.abc import Mapping, Sequence
+from shlex import quote
+
+import psutil
+from msgspec import Struct
+
+from console.boundary import caps
+from console.model.platform import PlatformError
+from console.tikv.command_line import read_flags
+
+from .control_groups import find_unit
+from .process_settings import is_setuid, read_user
+from .users import User, get_own_user, read_as, run_as
+
+SYSTEMD = "systemd"
+# `await_end SECONDS` waits for the end of the process $pid by the host's clock, however slow each round is.
+_AWAIT_END = """await_end() {
+  read -r now _ </proc/uptime; until=$((${now%.*} + $1))
+  until has_ended; do read -r now _ </proc/uptime; [ "${now%.*}" -le $until ] || return 1; sleep 0.2; done
+}
+"""
+_OF_UNIT = f"""{_AWAIT_END}pid=$($systemctl show -p MainPID "$unit")
+has_ended() {{ [ "$pid" = MainPID=0 ] || [ "$($systemctl show -p MainPID "$unit")" != "$pid" ]; }}
+"""
+_OF_PROCESS = f"""{_AWAIT_END}has_ended() {{ ! grep -qs '^State:.[^Z]' /proc/$pid/status; }}
+"""
+_STOP_PROCESS = "await_end $grace || kill -KILL $pid; await_end 2"
+
+
+class SupervisorScripts(Struct, frozen=True):
+    """The scripts that end a server so that it stays down, and start it. `stop` reads `$grace`, in seconds."""
+
+    kill: str
+    stop: str
+    start: str
+
+
+# A unit restarts by itself, which only a stop prevents. systemd sends each signal, to its own child. A stop that is
+# late leaves a newer process alone.
+UNIT_SCRIPTS = SupervisorScripts(
+    kill=f'{_OF_UNIT}$systemctl kill -s KILL "$unit"; await_end 2 || :; $systemctl stop "$unit"',
+    stop=f"""{_OF_UNIT}$systemctl stop --no-block "$unit"
+await_end $grace || {{ $systemctl kill -s KILL "$unit"; await_end 2; }}""",
+    start='$systemctl reset-failed "$unit" 2>/dev/null || :; $systemctl start "$unit"',
+)
+# runit, s6 and daemontools share this pipe: after `o` the process is not started again, and `u` starts it. `k` and `t`
+# send a signal, which reaches only a wrapper of the server if there is one.
+_CONTROL_PIPE = 'cd "$folder"; [ -p supervise/control ]; printf {} >supervise/control\n'
+_SIGNAL_WRAPPED = '[ -z "$is_wrapped" ] || kill -{} $pid\n'
+_PIPE_SCRIPTS = SupervisorScripts(
+    kill=_OF_PROCESS + _CONTROL_PIPE.format("ok") + _SIGNAL_WRAPPED.format("KILL") + "await_end 2",
+    stop=_OF_PROCESS + _CONTROL_PIPE.format("ot") + _SIGNAL_WRAPPED.format("TERM") + _STOP_PROCESS,
+    start=_CONTROL_PIPE.format("u"),
+)
+# supervisord starts a process again unless it was stopping it. Frozen, the process cannot answer that request.
+_CONTROL = 'cd "$folder"; control() { "$program" ${config:+-c} ${config:+"$config"} "$@"; }\n'
+_ASK_TO_STOP = 'control stop "$unit" >/dev/null 2>&1 &\n'
+_SUPERVISORD_SCRIPTS = SupervisorScripts(
+    kill=f"""{_OF_PROCESS}{_CONTROL}kill -STOP $pid; {_ASK_TO_STOP}
+for _ in 1 2 3 4 5 6 7 8; do if control status "$unit" | grep -q STOPPING; then break; fi; done
+kill -KILL $pid; wait""",
+    stop=f"{_OF_PROCESS}{_CONTROL}{_ASK_TO_STOP}{_STOP_PROCESS}; wait",
+    start=f'{_CONTROL}control start "$unit" >&2',
+)
+_SCRIPTS_BY_PROGRAM: Mapping[str, SupervisorScripts] = {
+    SYSTEMD: UNIT_SCRIPTS,
+    "runsv": _PIPE_SCRIPTS,
+    "s6-supervise": _PIPE_SCRIPTS,
+    "supervise": _PIPE_SCRIPTS,
+    "supervisord": _SUPERVISORD_SCRIPTS,
+}
+_OTHER_SUPERVISOR = re.compile(r".*supervis.*|circusd|PM2.*|pm2|daemon|immortal|nomad|forever|launchd", re.IGNORECASE)
+_SHELLS = ("sh", "bash", "dash", "ash", "zsh", "ksh")
+_WRAPPERS = (*_SHELLS, "sudo", "su", "runuser", "timeout", "time", "flock")  # they stay as the parent of their command
+# A loop that holds a command in the foreground: only that can start a server again.
+_ENDLESS_LOOP = re.compile(r"(?:^|[;&|({])\s*(?:while|until)\s.*?\bdo\b(.*?)\bdone\b", re.DOTALL | re.MULTILINE)
+
+
+class Supervisor(Struct, frozen=True):
+    """The supervisor of one server."""
+
+    program: str
+    user: User  # its scripts have the rights of this user, who controls it
+    values: dict[str, str]  # the variables of its scripts
+
+    @property
+    def scripts(self) -> SupervisorScripts:
+        """The scripts that control it."""
+        return _SCRIPTS_BY_PROGRAM[self.program]
+
+    def format_script(self, script: str, **more: int) -> str:
+        """Return one of its scripts with the variables that it reads."""
+        values = {**self.values, **more}
+        return "".join(f"{name}={quote(str(value))}\n" for name, value in values.items()) + f"set -e\n{script}"
+
+
+def find_supervisor(process: psutil.Process, groups: Sequence[str], program: str) -> Supervisor | None:
+    """Return the supervisor of a server; None if nothing starts it again. It blocks.
+
+    Raises PlatformError for one that the console cannot control, OSError and psutil.Error.
+    """
+    family = [process]  # the process, and the wrappers that end with it
+    parent = process.parent()
+    while parent is not None and name_program(parent.cmdline()) in _WRAPPERS:
+        if _is_looping(parent, program):
+            raise PlatformError(f"the shell {parent.pid} starts it again in a loop")
+        if len(parent.children()) > 1:
+            break
+        family.append(parent)
+        parent = parent.parent()
+    name = name_program(parent.cmdline()) if parent is not None else ""
+    # The first process of a system adopts all orphans; only systemd says which are its own.
+    is_adopted = parent is not None and parent.pid == 1 and name != "supervisord"
+    if parent is None or is_adopted or name == SYSTEMD:
+        return _find_service(family, groups)
+    if name == "supervisord":
+        return _find_program_of_supervisord(parent, family[-1].pid)
+    if name in _SCRIPTS_BY_PROGRAM:
+        values = {"folder": parent.cwd(), "is_wrapped": "yes" if len(family) > 1 else ""}
+        return Supervisor(name, _read_controller(parent, name), values)
+    if _OTHER_SUPERVISOR.fullmatch(name):
+        raise PlatformError(f"{name} would start it again, and the console cannot control that")
+    return _find_service(family, groups)
+
+
+def name_program(command: Sequence[str]) -> str:
+    """Return the name of the program, or of the script that Python runs."""
+    names = [os.path.basename(word) for word in command[:4] if not word.startswith("-")][:2]
+    return names[-1] if names and names[0].startswith("python") else "".join(names[:1])
+
+
+def _read_controller(supervisor: psutil.Process, name: str) -> User:
+    user = read_user(supervisor)
+    if is_setuid(supervisor.pid):
+        raise PlatformError(f"its parent only calls itself {name}")
+    if not user.is_reachable:
+        raise PlatformError(f"{name} runs it as {user.name}; run the console as that user")
+    return user
+
+
+def _is_looping(shell: psutil.Process, program: str) -> bool:
+    """Return whether the command or the script of a shell has a loop that runs the program, or its own arguments."""
+    words = shell.cmdline()
+    if name_program(words) not in _SHELLS:
+        return False
+    texts = words[1:]
+    script = next((word for word in words[1:] if not word.startswith("-")), None)
+    if script is not None and "-c" not in words:
+        with contextlib.suppress(OSError, ValueError, psutil.AccessDenied):
+            path = os.path.join(shell.cwd(), script)
+            texts = [read_as(read_user(shell), path, caps.SECRET_FILE).decode(errors="replace")]
+    bodies = (body for text in texts for body in _ENDLESS_LOOP.findall(text[: caps.MAX_TEXT_LENGTH]))
+    return any(program in body or re.search(r"\$[@*]", body) for body in bodies)
+
+
+def _find_service(family: Sequence[psutil.Process], groups: Sequence[str]) -> Supervisor | None:
+    """Return the service whose main process is the server, or a wrapper of it. A terminal is a service too."""
+    unit = next(filter(None, map(find_unit, groups)), None)
+    if unit is None:
+        return None
+    values = {"unit": unit.name, "systemctl": "systemctl"}
+    user = User(0, 0)
+    asker = get_own_user()
+    if unit.manager_uid is not None:
+        user = read_user(family[0])
+        if user.uid != unit.manager_uid or not user.is_reachable:
+            return None
+        asker = user
+        values["systemctl"] = f"env XDG_RUNTIME_DIR=/run/user/{user.uid} systemctl --user"
+    supervisor = Supervisor(SYSTEMD, user, values)
+    try:
+        shown = run_as(asker, supervisor.format_script('$systemctl show -p MainPID,Transient "$unit"')).split()
+    except PlatformError as error:
+        raise PlatformError(f"it is in {unit.name}, and systemctl fails ({error}); try --tiup") from error
+    if not any(f"MainPID={member.pid}" in shown for member in family):
+        return None
+    if "Transient=yes" in shown:
+        raise PlatformError(f"systemd forgets the transient unit {unit.name} when it stops")
+    return supervisor
+
+
+def _find_program_of_supervisord(parent: psutil.Process, pid: int) -> Supervisor | None:
+    user = _read_controller(parent, "supervisord")
+    words = parent.cmdline()
+    flags = read_flags(words)
+    beside = next(word for word in words if os.path.basename(word) == "supervisord").removesuffix("supervisord")
+    values = {
+        "folder": parent.cwd(),
+        "program": f"{beside}supervisorctl",
+        "config": flags.get("-c") or flags.get("--configuration", ""),
+    }
+    listing = Supervisor("supervisord", user, values).format_script(f"{_CONTROL}control status || :")
+    programs = run_as(user, listing)
+    found = re.search(rf"^(\w\S*) +RUNNING +pid {pid},", programs, re.MULTILINE)
+    if found is None and parent.pid == 1 and " RUNNING " in programs and " STARTING " not in programs:
+        return None  # it has only adopted an orphan
+    if found is None:
+        raise PlatformError("supervisord runs it, and `supervisorctl status` does not list it as running")
+    return Supervisor("supervisord", user, {**values, "unit": found[1]})

@@ -1,0 +1,165 @@
+"""Acts with the rights of a server's user (docs/security.md, "Root on a shared host").
+
+That user chooses the server's paths, and can put a link anywhere in them. The console therefore opens and runs nothing
+of a server by itself: a child process first becomes that user.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import pwd
+import signal
+import socket
+import stat
+import subprocess
+import tempfile
+from collections.abc import Callable, Mapping, Sequence
+
+from msgspec import Struct
+
+from console.boundary import caps
+from console.model.platform import PlatformError
+from console.model.text import clean_line
+
+DEADLINE_S = 10.0
+_READ_FLAGS = os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY
+
+
+class User(Struct, frozen=True):
+    """The identity under which a process runs."""
+
+    uid: int
+    gid: int
+    groups: tuple[int, ...] = ()
+
+    @property
+    def name(self) -> str:
+        """The name of the account, or its number."""
+        try:
+            return pwd.getpwuid(self.uid).pw_name
+        except KeyError:
+            return str(self.uid)
+
+    @property
+    def is_reachable(self) -> bool:
+        """Whether this process is that user, or may become it."""
+        return os.geteuid() in (0, self.uid)
+
+    def become(self) -> None:
+        """Give up all rights but this user's, for good. Only a child process calls it. Raises OSError."""
+        if set(os.getgroups()) != set(self.groups):
+            os.setgroups(self.groups)
+        os.setgid(self.gid)
+        os.setuid(self.uid)
+
+
+def get_own_user() -> User:
+    """Return the user of the console."""
+    return User(os.geteuid(), os.getegid(), tuple(os.getgroups()))
+
+
+def find_account(name: str) -> User | None:
+    """Return the user of an account of this machine; None if there is none."""
+    try:
+        account = pwd.getpwnam(name)
+    except KeyError:
+        return None
+    return User(account.pw_uid, account.pw_gid, tuple(os.getgrouplist(name, account.pw_gid)))
+
+
+def open_as(user: User, path: str) -> int:
+    """Return a descriptor for reading a file or a folder that the user may read. It may block. Raises OSError.
+
+    A console that cannot become the user accepts only a file that belongs to that user, or root's own choice.
+    """
+    is_changing = os.geteuid() == 0 and user.uid != 0
+    file = _open_in_child(user, path) if is_changing else os.open(path, _READ_FLAGS)
+    status = os.fstat(file)
+    is_plain = stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)
+    if is_plain and (user.is_reachable or user.uid in (0, status.st_uid)):
+        return file
+    os.close(file)
+    raise OSError(errno.EACCES, f"it is no file of {user.name}")
+
+
+def _open_in_child(user: User, path: str) -> int:
+    ours, theirs = socket.socketpair()
+
+    def send_descriptor() -> None:
+        signal.signal(signal.SIGALRM, signal.SIG_DFL)
+        signal.alarm(int(DEADLINE_S))  # the path may lead to a file system that hangs
+        try:
+            user.become()
+            socket.send_fds(theirs, [b"0"], [os.open(path, _READ_FLAGS)])
+        except OSError as error:
+            theirs.send(str(error.errno).encode())
+        os._exit(0)  # it runs no program, so the user cannot trace it
+
+    with ours, theirs:
+        try:
+            subprocess.run(["/bin/sh", "-c", ":"], preexec_fn=send_descriptor, timeout=DEADLINE_S, check=True)
+        except subprocess.SubprocessError as error:
+            raise OSError(errno.EIO, f"it cannot be opened as {user.name}") from error
+        answer, files, _, _ = socket.recv_fds(ours, 16, 1)
+    if not files:
+        raise OSError(int(answer), os.strerror(int(answer)))
+    os.set_inheritable(files[0], False)
+    return files[0]
+
+
+def read_as(user: User, path: str, cap: caps.Cap) -> bytes:
+    """Return a file that the user may read. Raises OSError, and Excess."""
+    with open(open_as(user, path), "rb") as file:
+        content = file.read(cap.most_bytes + 1)
+    cap.check_size(len(content))
+    return content
+
+
+def run_as(
+    user: User,
+    script: str,
+    arguments: Sequence[str] = (),
+    *,
+    environment: Mapping[str, str] | None = None,
+    prepare: Callable[[], None] | None = None,
+    deadline_s: float = DEADLINE_S,
+) -> str:
+    """Return the output of a script for `sh`, which begins in `/`. It blocks. Raises PlatformError.
+
+    `prepare`: called in the child while that still has the console's rights. `environment`: all of it but `PATH`.
+    """
+
+    def enter() -> None:
+        try:
+            if prepare is not None:
+                prepare()
+            if prepare is not None or user.uid != os.geteuid():
+                user.become()
+        except (OSError, ValueError) as error:
+            os.write(2, f"{error}\n".encode())
+            os._exit(1)
+
+    # Files, unlike pipes, keep nobody waiting for a process that the script leaves running.
+    with tempfile.TemporaryFile() as output, tempfile.TemporaryFile() as errors:
+        try:
+            code = subprocess.run(
+                ["/bin/sh", "-c", script, "chaos-console", *arguments],
+                cwd="/",
+                env={"PATH": os.environ.get("PATH", os.defpath), **(environment or {})},
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=errors,
+                preexec_fn=enter,
+                start_new_session=True,
+                timeout=deadline_s,
+                check=False,
+            ).returncode
+        except subprocess.TimeoutExpired:
+            raise PlatformError(f"a script of {user.name} did not end within {deadline_s:g} s") from None
+        except (OSError, ValueError, subprocess.SubprocessError) as error:
+            raise PlatformError(f"no script can be run as {user.name}: {error}") from error
+        text = os.pread((errors if code else output).fileno(), caps.HOST_ANSWER.most_bytes, 0).decode(errors="replace")
+    if code:
+        raise PlatformError(clean_line(text.strip().rpartition("\n")[2] or f"exit code {code}", 300))
+    return text

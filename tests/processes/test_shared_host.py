@@ -1,0 +1,256 @@
+"""Test a console with root beside two ordinary users: one runs the servers, and the other is a stranger."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import shutil
+import subprocess
+import tempfile
+import uuid
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+
+import psutil
+import pytest
+
+from console.cli.main import run
+from console.faults.kind import Order
+from console.faults.platform import load_platform
+from console.model.platform import PlatformError
+from console.platforms.processes import process_settings
+from console.platforms.processes.lab import get_cluster_folder
+from console.platforms.processes.local import LocalLab, find_local_lab
+from console.platforms.processes.users import User, find_account, open_as
+from console.tikv.tls import NO_TLS
+
+from .conftest import StandIns, wait_until
+
+SYSTEM_PYTHON = "/usr/bin/python3"  # other users may not be able to reach that of the tests
+pytestmark = pytest.mark.skipif(
+    os.geteuid() != 0 or not all(map(shutil.which, ("useradd", "setpriv", "prlimit", SYSTEM_PYTHON))),
+    reason="it needs root on Linux, util-linux and the system's Python",
+)
+ROOT_TEXT = '[server]\naddr = "only-root-knows:7"\n'
+
+
+@pytest.fixture(scope="module")
+def users() -> Iterator[list[User]]:
+    names = [f"chaos-test-{uuid.uuid4().hex[:8]}" for _ in range(2)]
+    with contextlib.ExitStack() as stack:
+        for name in names:
+            subprocess.run(["useradd", "--no-create-home", "--no-log-init", "--user-group", name], check=True)
+            stack.callback(subprocess.run, ["userdel", "--force", name], check=True, capture_output=True)
+        yield [find_account(name) for name in names]
+
+
+class SharedHost(StandIns):
+    """Stand-ins that belong to the first of two users. `private`: a folder of root alone."""
+
+    def __init__(self, folder: Path, owner: User, stranger: User) -> None:
+        super().__init__(folder)
+        self.owner = owner
+        self.stranger = stranger
+        subprocess.run(["chmod", "-R", "a+rX", folder], check=True)
+        subprocess.run(["chown", "-R", f"{owner.uid}:{owner.gid}", folder / "data"], check=True)
+        self.private = folder / "private"
+        self.private.mkdir(0o700)
+        (self.private / "secret").write_text(ROOT_TEXT)
+
+    def build_command(self, name: str) -> list[str]:
+        return [SYSTEM_PYTHON, *super().build_command(name)[1:]]
+
+    def start_as(self, user: User, name: str, *wrapper: str, **options: object) -> psutil.Process:
+        becoming = ["setpriv", f"--reuid={user.uid}", f"--regid={user.gid}", "--clear-groups"]
+        quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
+        command = [*(wrapper or becoming), *self.build_command(name)]
+        started = subprocess.Popen(command, cwd=self.folder[name], **quiet | options)
+        self.wait(name)
+        return psutil.Process(started.pid)
+
+    def start_others(self) -> None:
+        for name in ("pd0", "tikv1", "tikv2"):
+            self.start_as(self.owner, name)
+
+    @contextlib.asynccontextmanager
+    async def open_lab(self) -> AsyncIterator[LocalLab]:
+        lab = await find_local_lab(self.id, NO_TLS)
+        try:
+            await lab.list_containers()
+            if not lab.is_allowed:
+                lab.set_allowed(True, "a test")
+            yield lab
+        finally:
+            await lab.disconnect()
+
+
+@pytest.fixture
+def host(own_network: bool, users: list[User]) -> Iterator[SharedHost]:
+    with tempfile.TemporaryDirectory() as folder:
+        made = SharedHost(Path(folder), *users)
+        made.start_others()
+        yield made
+        made.close()
+
+
+async def plan_fault(lab: LocalLab, word: str, **params: float) -> dict:
+    """Return the plan of a fault on tikv0 as the journal would give it back."""
+    listed = await lab.list_containers()
+    target = next(c for c in listed if c.service == "tikv0")
+    order = Order(uuid.uuid4().hex[:8], params, 30, listed)
+    return json.loads(json.dumps(await load_platform("processes").kinds[word].plan(lab, target, order)))
+
+
+async def kill_store(lab: LocalLab) -> dict:
+    undo = await plan_fault(lab, "kill")
+    await load_platform("processes").kinds["kill"].apply(lab, undo)
+    return undo
+
+
+async def revert_kill(host: SharedHost, undo: dict) -> None:
+    """Revert as the watchdog does, in a lab that knows only the journal and the roster."""
+    lab = LocalLab(host.id, "local", NO_TLS)
+    try:
+        await load_platform("processes").kinds["kill"].revert(lab, undo)
+    finally:
+        await lab.disconnect()
+
+
+def test_a_file_is_opened_with_the_rights_of_its_user(host: SharedHost) -> None:
+    own = host.folder["tikv1"] / "tikv.log"
+    own.chmod(0o600)
+    os.close(open_as(host.owner, str(own)))
+    for user, path in ((host.stranger, own), (host.owner, host.private / "secret"), (host.owner, "/proc/self/environ")):
+        with pytest.raises(PermissionError):
+            open_as(user, str(path))
+
+
+async def test_a_link_in_place_of_a_log_shows_nothing_of_root(host: SharedHost) -> None:
+    store = host.start_as(host.owner, "tikv0")
+    log = host.folder["tikv0"] / "tikv.log"
+    async with host.open_lab() as lab:
+        facts = next(c for c in await lab.list_containers() if c.pid == store.pid)
+        assert "Welcome" in await lab.read_log_tail(facts.id, 5)
+        log.unlink()
+        log.symlink_to(host.private / "secret")
+        for reading in (lab.read_log_tail(facts.id, 5), lab.read_last_words(facts)):
+            with pytest.raises(PlatformError, match=f"cannot be read as {host.owner.name}"):
+                await reading
+
+
+async def test_a_configuration_of_root_is_not_read_for_a_user(host: SharedHost) -> None:
+    command = [word for word in host.build_command("tikv0") if not word.startswith("--addr")]
+    with subprocess.Popen([*command, f"--config={host.private}/secret"], user=host.owner.uid, cwd="/") as store:
+        try:
+            host.wait("tikv0")
+            async with host.open_lab() as lab:
+                facts = next(c for c in await lab.list_containers() if c.pid == store.pid)
+        finally:
+            store.kill()
+    assert "only-root-knows" not in repr(facts)
+
+
+async def test_a_start_does_not_enter_a_folder_of_root(host: SharedHost) -> None:
+    host.start_as(host.owner, "tikv0")
+    (host.private / "open").mkdir(0o777)
+    async with host.open_lab() as lab:
+        undo = await kill_store(lab)
+    shutil.rmtree(host.folder["tikv0"])
+    host.folder["tikv0"].symlink_to(host.private / "open")
+    with pytest.raises(PlatformError, match=r"its folder .* is gone"):
+        await revert_kill(host, undo)
+    assert host.find("tikv0") is None
+
+
+async def test_a_server_comes_back_with_all_its_settings(host: SharedHost) -> None:
+    owner = host.owner
+    wrapper = (
+        *("prlimit", "--nofile=500:900", "--nproc=400", "nice", "-n", "8", "taskset", "-c", "0", "ionice", "-c", "3"),
+        *("setpriv", f"--reuid={owner.uid}", f"--regid={owner.gid}", f"--groups={host.stranger.gid}", "--no-new-privs"),
+    )
+    files = [host.folder["tikv0"] / name for name in ("out", "err")]
+    with files[0].open("a") as output, files[1].open("a") as errors:
+        before = host.start_as(owner, "tikv0", *wrapper, umask=0o077, stdout=output, stderr=errors)
+    async with host.open_lab() as lab:
+        with pytest.raises(PlatformError, match=f"its user cannot open its output {files[0]}"):
+            await kill_store(lab)
+        for file in files:
+            os.chown(file, owner.uid, owner.gid)
+        Path(f"/proc/{before.pid}/oom_score_adj").write_text("300")  # after the console has first seen it
+        settings = process_settings.read_settings(before)
+        undo = await kill_store(lab)
+    await revert_kill(host, undo)
+    host.wait("tikv0")
+    after = host.find("tikv0")
+    assert after.pid != before.pid
+    assert process_settings.read_settings(after) == settings
+    assert (settings.umask, settings.cores, settings.has_no_new_privileges) == (0o077, (0,), True)
+    assert process_settings.ResourceLimit("open files", 500, 900) in settings.limits
+    assert process_settings.read_user(after) == User(owner.uid, owner.gid, (host.stranger.gid,))
+    assert [os.readlink(f"/proc/{after.pid}/fd/{number}") for number in (1, 2)] == list(map(str, files))
+
+
+@pytest.mark.parametrize(
+    ("wrapper", "reason"),
+    [
+        ("setpriv --ruid=0 --euid={uid}", "real, effective and saved user or group differ"),
+        ("setpriv --reuid={uid} --bounding-set=-net_raw", "other capabilities"),
+        ("unshare --mount setpriv --reuid={uid}", "a namespace of its own"),
+    ],
+)
+async def test_what_cannot_be_given_back_is_refused(host: SharedHost, wrapper: str, reason: str) -> None:
+    host.start_as(host.owner, "tikv0", *wrapper.format(uid=host.owner.uid).split())
+    async with host.open_lab() as lab:
+        with pytest.raises(PlatformError, match=f"{reason}.*use pause"):
+            await plan_fault(lab, "kill")
+        assert await plan_fault(lab, "pause")
+
+
+@pytest.mark.parametrize("consent", ["of today", "of an earlier version"])
+async def test_a_stranger_does_not_take_the_place_of_a_killed_server(host: SharedHost, consent: str) -> None:
+    host.start_as(host.owner, "tikv0")
+    async with host.open_lab() as lab:
+        if consent == "of an earlier version":
+            (get_cluster_folder() / f"{host.id}.allowed").write_text('{"who": "a test", "at": 1}')
+        undo = await kill_store(lab)
+        (host.folder["tikv0"] / "tikv.log").chmod(0o666)
+        impostor = host.start_as(host.stranger, "tikv0")
+        assert [c.service for c in await lab.list_containers() if not c.running] == ["tikv0"]
+        assert f"servers of {host.stranger.name} name this cluster and are left out" in lab.describe_start()
+        assert lab.read_allowed_users() == {host.owner.uid}
+    impostor.kill()
+    wait_until(lambda: host.find("tikv0") is None)
+    await revert_kill(host, undo)
+    host.wait("tikv0")
+    assert host.find("tikv0").uids().real == host.owner.uid
+
+
+def test_allow_names_the_users_that_it_covers(host: SharedHost, capsys: pytest.CaptureFixture[str]) -> None:
+    words = ["allow", "--local", host.id, "--yes", "--json"]
+    assert run(words) == 0
+    assert host.stranger.name not in capsys.readouterr().out
+    host.folder["tikv0"].chmod(0o777)
+    host.start_as(host.stranger, "tikv0")
+    assert run(words) == 0
+    assert f"(user {host.stranger.name})" in capsys.readouterr().out
+    assert LocalLab(host.id, "local", NO_TLS).read_allowed_users() == {host.owner.uid, host.stranger.uid}
+
+
+@pytest.mark.parametrize("name", ["a\\nfile=b", "a\rfile=b", 'a"b', "a#"])
+async def test_the_name_of_a_control_group_is_no_order(host: SharedHost, name: str) -> None:
+    store = host.start_as(host.owner, "tikv0")
+    groups = process_settings.read_settings(store).control_groups
+    home = next((group for group in groups if os.access(f"{group}/cpu.cfs_quota_us", os.W_OK)), None)
+    if home is None:
+        pytest.skip("the test makes a control group of version 1")
+    group = Path(home, f"{host.id}{name}")
+    group.mkdir()
+    try:
+        (group / "cgroup.procs").write_text(str(store.pid))
+        async with host.open_lab() as lab:
+            with pytest.raises(PlatformError, match="has an unusual name"):
+                await plan_fault(lab, "cpu", percent=50)
+    finally:
+        Path(home, "cgroup.procs").write_text(str(store.pid))
+        group.rmdir()

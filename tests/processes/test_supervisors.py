@@ -1,0 +1,208 @@
+"""Test that a server of this machine comes back through its supervisor, or is not ended."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import psutil
+import pytest
+
+from console.faults.kind import Order
+from console.faults.platform import load_platform
+from console.model.component import Role
+from console.model.platform import PlatformError
+from console.observe.container_facts import ContainerFacts
+from console.platforms.processes import control_groups, limits
+from console.platforms.processes.local import find_local_lab
+from console.settings import get_state_dir
+from console.tikv.tls import NO_TLS
+
+from .conftest import StandIns, inject, open_console, revert, wait_until
+from .test_shared_host import plan_fault
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="it needs Linux")
+
+
+@pytest.fixture
+def unit(servers: StandIns, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+    """Run tikv0 in the control group of a service, under the stand-in for systemctl; yield the file of its state."""
+    name = f"tikv-{servers.id}.service"
+    roots = (Path(control_groups.MOUNT, "unified"), Path(control_groups.MOUNT))
+    root = next((root for root in roots if os.access(root / "cgroup.procs", os.W_OK)), None)
+    if root is None:
+        pytest.skip("it needs root and cgroup v2")
+    (root / name).mkdir()
+    shutil.copy(Path(__file__).with_name("systemctl"), servers.bin)
+    command = shlex.join(servers.build_command("tikv0"))
+    (servers.bin / f"-{name}").write_text(
+        f"echo $$ >{root / name}/cgroup.procs; cd {servers.folder['tikv0']}; exec {command}"
+    )
+    monkeypatch.setenv("PATH", f"{servers.bin}:{os.environ['PATH']}")
+    monkeypatch.delenv("SSH_CONNECTION", raising=False)
+    subprocess.run(["systemctl", "start", name], check=True)
+    servers.start("pd0", "tikv1", "tikv2")
+    servers.wait()
+    yield servers.bin / f"-{name}.state"
+    servers.end()
+    wait_until(lambda: not (root / name / "cgroup.procs").read_text())
+    (root / name).rmdir()
+
+
+async def end_and_revert(servers: StandIns, word: str) -> psutil.Process:
+    """Return the process of tikv0 after a fault and its revert."""
+    lab = await find_local_lab(servers.id, NO_TLS)
+    kind = load_platform("processes").kinds[word]
+    before = servers.find("tikv0")
+    try:
+        undo = await plan_fault(lab, word, grace=20)
+        await kind.apply(lab, undo)
+        assert word == "restart" or servers.find("tikv0") is None
+        was_asked = "receive signal" in (servers.folder["tikv0"] / "tikv.log").read_text()
+        assert was_asked == (word != "kill")
+        await kind.revert(lab, undo)
+    finally:
+        await lab.disconnect()
+    servers.wait()
+    assert servers.find("tikv0").pid != before.pid
+    return servers.find("tikv0")
+
+
+@pytest.mark.parametrize("word", ["kill", "restart"])
+async def test_a_unit_stays_systemds(servers: StandIns, unit: Path, word: str) -> None:
+    after = await end_and_revert(servers, word)
+    assert f"pid={after.pid} " in unit.read_text()
+
+
+async def test_a_unit_that_systemctl_does_not_reach_is_refused(servers: StandIns, unit: Path) -> None:
+    (servers.bin / "systemctl").write_text("#!/bin/sh\necho no bus >&2; exit 1")
+    assert "systemctl fails (no bus); try --tiup" in await find_refusal(servers)
+
+
+@pytest.mark.parametrize("word", ["kill", "stop"])
+@pytest.mark.parametrize("program", ["runsv", "supervisord"])
+async def test_a_server_stays_its_supervisors(servers: StandIns, program: str, word: str) -> None:
+    if not shutil.which(program):
+        pytest.skip(f"it needs {program}")
+    folder = servers.folder["tikv0"]
+    command = shlex.join(servers.build_command("tikv0"))
+    (folder / "run").write_text(f"#!/bin/sh\nexec {command}\n")
+    (folder / "run").chmod(0o755)
+    (folder / "own.conf").write_text(
+        "[supervisord]\nnodaemon=true\nsilent=true\n"
+        "[unix_http_server]\nfile=socket\n[supervisorctl]\nserverurl=unix://socket\n"
+        "[rpcinterface:supervisor]\nsupervisor.rpcinterface_factory=supervisor.rpcinterface:make_main_rpcinterface\n"
+        f"[program:store]\ncommand={folder}/run\nautorestart=true\nstartsecs=0\n"
+        "stdout_logfile=NONE\nstderr_logfile=NONE\n"
+    )
+    words = [program, "."] if program == "runsv" else [program, "-c", "own.conf"]
+    with subprocess.Popen(words, cwd=folder) as supervisor:
+        try:
+            servers.start("pd0", "tikv1", "tikv2")
+            servers.wait()
+            assert (await end_and_revert(servers, word)).ppid() == supervisor.pid
+        finally:
+            supervisor.kill()
+
+
+async def find_refusal(servers: StandIns) -> str:
+    lab = await find_local_lab(servers.id, NO_TLS)
+    try:
+        with pytest.raises(PlatformError) as refused:
+            await plan_fault(lab, "kill")
+    finally:
+        await lab.disconnect()
+    return str(refused.value)
+
+
+@pytest.mark.parametrize(
+    ("script", "reason"),
+    [
+        ('while :; do "$@"; sleep 1; done', "starts it again in a loop"),
+        ('echo >made.toml; "$@" --config made.toml & rm made.toml; wait', "cannot read made.toml any more"),
+    ],
+)
+async def test_an_end_without_a_way_back_is_refused(servers: StandIns, script: str, reason: str) -> None:
+    servers.start("pd0", "tikv1", "tikv2")
+    with subprocess.Popen(
+        ["sh", "-c", script, "sh", *servers.build_command("tikv0")], cwd=servers.folder["tikv0"]
+    ) as shell:
+        try:
+            servers.wait()
+            wait_until(lambda: not (servers.folder["tikv0"] / "made.toml").exists())
+            assert reason in await find_refusal(servers)
+        finally:
+            children = psutil.Process(shell.pid).children()
+            shell.kill()
+            for child in children:
+                child.kill()
+
+
+async def test_a_secret_in_a_command_is_kept_only_while_it_is_needed(servers: StandIns) -> None:
+    plain = servers.build_command
+    servers.build_command = lambda name: [*plain(name), "--storage.s3.secret_access_key=hunter2"]
+    servers.start()
+
+    def find_secret() -> bool:
+        files = (get_state_dir() / "clusters").iterdir()
+        return any("hunter2" in file.read_text() for file in files)
+
+    async with open_console(f"local://{servers.id}") as session:
+        journal = session.components.actor.registry.journal
+        injection = await inject(session, "kill", "tikv1")
+        assert "hunter2" in json.dumps((await journal.get(injection.id)).undo)
+        assert not find_secret()
+        await revert(session)
+        assert servers.find("tikv1")
+        assert "hunter2" not in json.dumps((await journal.get(injection.id)).undo)
+    assert not find_secret()
+
+
+@pytest.mark.parametrize(
+    ("group", "found"),
+    [
+        ("system.slice/tikv-20160.service/chaos-console-net-7", ("tikv-20160.service", None)),
+        ("user.slice/user-1000.slice/user@1000.service/app.slice/ssh.service", ("ssh.service", 1000)),
+        ("user.slice/user-1000.slice/user@1000.service/user@0.service", ("user@0.service", 1000)),
+        ("system.slice/docker-1.scope/ssh.service", None),
+        ("user.slice/user-1000.slice/session-3.scope", None),
+    ],
+)
+def test_a_user_cannot_name_a_service_of_the_system(group: str, found: tuple | None) -> None:
+    assert control_groups.find_unit(f"/sys/fs/cgroup/{group}") == found
+
+
+@pytest.mark.parametrize(
+    ("shown", "expected"),
+    [
+        ({"systemd": "yes", "known": "yes"}, "systemctl set-property --runtime tikv.service CPUQuota=50%"),
+        ({"known": "yes", "giver": "/sys/fs/cgroup/system.slice"}, "mkdir /sys/fs/cgroup/system.slice/chaos-console-"),
+        ({"known": "yes"}, "the controller cpu is not enabled"),
+        ({}, "has no control groups with the controller cpu"),
+    ],
+)
+async def test_a_limit_where_version_2_does_not_hand_the_controller_down(
+    monkeypatch: pytest.MonkeyPatch, shown: dict, expected: str
+) -> None:
+    class Recorder:
+        async def run(self, script: str, *, as_root: bool) -> None:
+            results.append(script)
+
+    async def read_group(*_: object) -> dict:
+        return {"version": "2", "group": "/sys/fs/cgroup/system.slice/tikv.service", "processes": "1", **shown}
+
+    results: list[str] = []
+    monkeypatch.setattr(limits, "_read_group", read_group)
+    kind = load_platform("processes").kinds["cpu"]
+    target = ContainerFacts("store@db1:20160", "tikv0", "tikv0", Role.STORE, "lab", pid=7)
+    try:
+        await kind.apply_on(Recorder(), await kind.plan(None, target, Order("0a", {"percent": 50}, 30)))
+    except PlatformError as error:
+        results.append(str(error))
+    assert expected in results[0]
