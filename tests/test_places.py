@@ -53,6 +53,7 @@ NO_KINDS = {
     FaultWord.BUSY_HOST,
     FaultWord.UNSTABLE_LEADER,
     FaultWord.INCONSISTENCY,
+    FaultWord.CRASH,
 }
 UNWEIGHED_CLUES = {
     Symptom.ALL_LATE,  # tells noise.py that the host is busy
