@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import heapq
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
@@ -13,7 +14,7 @@ from console.model.client_account import ClientAccount, build_account
 from console.model.cluster import Cluster, Interval
 from console.model.diagnosis import Diagnosis
 from console.model.incident import Finding, Vantage
-from console.model.observation import CONSOLE, DOCKER, LAB, YCSB, Observation
+from console.model.observation import CONSOLE, DOCKER, LAB, OWN_LOAD, YCSB, Observation
 from console.model.reads import READER
 from console.model.ticket import WHOLE_CLUSTER
 from console.observe.record import FlightRecord
@@ -30,7 +31,7 @@ def find_vantage(obs: Observation) -> Vantage | None:
     """Return the vantage point of an observation; None if it has none (the injector, the console)."""
     if obs.src == DOCKER:
         return Vantage.DOCKER
-    if obs.src in (YCSB, READER):
+    if obs.src in (YCSB, OWN_LOAD, READER):
         return Vantage.WORKLOAD
     if obs.src in (LAB, CONSOLE):
         return None
@@ -157,7 +158,7 @@ def _read_start_time(record: FlightRecord) -> float | None:
 def list_client_intervals(record: FlightRecord) -> list[Interval]:
     """Return all intervals that the client reported, including those that a `Cluster` no longer keeps."""
     cluster, found = Cluster(sparse=record.sparse), list[Interval]()
-    for obs in record.iterate_source(YCSB):
+    for obs in heapq.merge(record.iterate_source(YCSB), record.iterate_source(OWN_LOAD), key=lambda obs: obs.t):
         cluster = fold(cluster, obs)
         newest = cluster.workload.intervals[-1:]
         if newest and found[-1:] != [*newest]:

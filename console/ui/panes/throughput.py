@@ -127,7 +127,7 @@ class Throughput(Pane):
 
     def _build_load_hint(self) -> Line:
         """Return the state of the load, with the key that starts it."""
-        hint = line((" · ", "dim"), ("y", "key"), (" starts it", "dim")) if self.view.load_on is False else EMPTY_LINE
+        hint = line((" · ", "dim"), ("y", "key"), (" starts it", "dim")) if self._can_start_load() else EMPTY_LINE
         return line((find_load_state(self.view).value, "dim"), *hint)
 
     def _read_last_interval(self) -> Interval | None:
