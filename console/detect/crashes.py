@@ -28,6 +28,7 @@ class OrderedEnd(NamedTuple):
     component: str
     since: float
     until: float
+    revert_began: float = math.inf  # no fault ends a process that was started after that
 
 
 def list_ordered_ends(injection: Injection, since: float, until: float = math.inf) -> list[OrderedEnd]:
@@ -60,13 +61,18 @@ def list_crashes(
             # A finding that came again has the name and the exit code of its latest time.
             t = end.onset if end.again is None else end.again
             is_server = find_role(cluster, end.component) in SERVER_ROLES
-            if is_server and t >= since and not _is_ordered(end.component, t, ordered):
+            if is_server and t >= since and not _is_ordered(end.component, t, ordered, cluster):
                 crashes.append(Crash(end.component, t, LastWords(_describe_silent_end(end))))
     return tuple(sorted(crashes, key=lambda crash: crash.t))
 
 
-def _is_ordered(component: str, t: float, ordered: Sequence[OrderedEnd]) -> bool:
-    return any(end.component == component and end.since - MOMENT_S <= t <= end.until for end in ordered)
+def _is_ordered(component: str, t: float, ordered: Sequence[OrderedEnd], cluster: Cluster) -> bool:
+    starts = (e.t for e in cluster.events if e.service == component and e.action == "start" and e.t < t)
+    started = max(starts, default=-math.inf)
+    return any(
+        end.component == component and end.since - MOMENT_S <= t <= end.until and started < end.revert_began
+        for end in ordered
+    )
 
 
 def _describe_silent_end(end: Finding) -> str:

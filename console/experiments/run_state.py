@@ -230,7 +230,9 @@ class RunState:
             called = injection.called or self.began or 0.0
             until = min((t for t in reverted if t >= called), default=math.inf)
             ordered += list_ordered_ends(injection, called, until)
-        return ordered
+        if self.revert_began is None:
+            return ordered
+        return [end._replace(revert_began=self.revert_began) for end in ordered]
 
     def judge_check(self) -> CheckState | None:
         """Return the check with its verdict on the time of the fault, which needs operations that met it."""

@@ -40,7 +40,10 @@ def server(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> I
 async def session(server: SimServer, tmp_path: Path) -> AsyncIterator[Session]:
     address = {"address": "kube:///tidb/"} if server.kube else {}
     opened = await open_session(Options(home=tmp_path / "state", **address))
+    listeners = server.call(lambda world: world.engine.bus.listeners)
+    count = len(listeners)
     await opened.start()
+    assert await opened.wait_until(lambda: server.kube or len(listeners) > count, PATIENCE_S)  # it hears the events
     assert await opened.wait_until(lambda: len(opened.view().cluster.containers) == 7, PATIENCE_S)
     yield opened
     await opened.close("the test is over")
@@ -74,6 +77,9 @@ async def test_a_crash_that_a_supervisor_has_mended_is_told_and_kept(server: Sim
     assert (
         await session.list_crashes(0.0, [OrderedEnd("tikv1", 0.0, session.now())], allows_kills=False) == unordered[:1]
     )
+
+    reverted = OrderedEnd("tikv1", 0.0, session.now(), revert_began=unordered[0].t - 0.001)
+    assert await session.list_crashes(0.0, [reverted], allows_kills=False) == unordered
 
     await session.ticket_keeper.write_tickets(last=True)
     alike = await tickets.find_similar_tickets(session.components.db, session.ticket_keeper.lab, "tikv1", "crashed")
@@ -120,6 +126,13 @@ def test_a_crash_after_the_revert_rejects_the_experiment(
     assert "[FATAL]" in report.partition("## Crashes")[2]
     assert "keep the log and a copy of the data" in report
     assert json.loads((folder / "report.json").read_text())["chaos-console"]["crashes"][0]["place"] == "raft.rs:701"
+
+
+def test_a_crash_ends_an_exploration(buggy: tuple[SimServer, ConsoleRunner]) -> None:
+    code, output = buggy[1].run(
+        "experiment", "explore", "--live", "--raw", "--fault", "restart", "--for", "25s", "--seed", "1"
+    )
+    assert (code, f"crashed: {SNAPSHOT_WORDS}" in output) == (1, True), output
 
 
 def test_a_crash_rejects_a_recorded_history(buggy: tuple[SimServer, ConsoleRunner], tmp_path: Path) -> None:

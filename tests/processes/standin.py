@@ -42,6 +42,8 @@ def probe_link(address):
 
 
 def answer(path):
+    if path == "/grow":
+        return len(b"x" * (256 << 20))
     if path.startswith("/links/"):
         return probe_link(path.removeprefix("/links/"))
     cluster = json.loads((FOLDER / "cluster.json").read_text())

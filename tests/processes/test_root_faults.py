@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import subprocess
 import time
 from pathlib import Path
@@ -118,7 +119,13 @@ async def test_memory_is_limited_only_where_a_process_is_alone(servers: StandIns
             await inject(session, "memory", "tikv1", megabytes=200)
             assert int((group / "memory.limit_in_bytes").read_text()) == 200 << 20
             await revert(session)
-        assert (group / "memory.limit_in_bytes").read_text() == before
+            assert (group / "memory.limit_in_bytes").read_text() == before
+            (group / "memory.limit_in_bytes").write_text(str(64 << 20))
+            with contextlib.suppress(httpx.HTTPError):
+                await asyncio.to_thread(httpx.get, f"http://{servers.status['tikv1']}/grow", trust_env=False)
+            assert await session.wait_until(lambda: session.view().cluster.containers["tikv1"].oom, 60)
+            (crash,) = await session.list_crashes(0.0, allows_kills=True)
+            assert crash.summary == "tikv1 crashed: the kernel killed it for lack of memory"
     finally:
         servers.end()
         wait_until(lambda: not (group / "tasks").read_text())
