@@ -60,18 +60,17 @@ def doctor(
 
 def _check_machine() -> list[DoctorCheck]:
     size = shutil.get_terminal_size()
-    lines = [DoctorCheck("python", sys.version_info >= (3, 11), sys.version.split()[0], "3.11 or newer is needed")]
+    python = f"the console runs on Python {sys.version.split()[0]}"
+    lines = [DoctorCheck("python", sys.version_info >= (3, 11), python, "3.11 or newer is needed")]
     forced = [v for v in ("COLUMNS", "LINES") if v in os.environ]
     if forced:
-        lines.append(
-            DoctorCheck(
-                "terminal", None, f"{' and '.join(forced)} set in the environment override the real size", "unset"
-            )
-        )
+        message = f"the environment overrides the real size with {' and '.join(forced)}"
+        lines.append(DoctorCheck("terminal", None, message, f"run `unset {' '.join(forced)}`"))
     if sys.stdout.isatty():
         colours = os.environ.get("COLORTERM") or f"TERM={os.environ.get('TERM', 'unset')}"
         fits = size.columns >= 80 and size.lines >= 24
-        lines.append(DoctorCheck("terminal", fits, f"{size.columns}x{size.lines}, {colours}", "at least 80x24"))
+        message = f"the terminal has {size.columns}x{size.lines} characters ({colours})"
+        lines.append(DoctorCheck("terminal", fits, message, "the screen needs at least 80x24"))
     return lines
 
 
@@ -92,8 +91,9 @@ async def _check_storage() -> list[DoctorCheck]:
     lines = []
     try:
         wrong = find_mistake(load_settings().screen)
-        origin = "read" if get_config_path().exists() else "none, using the defaults"
-        lines.append(DoctorCheck("settings", not wrong, wrong or f"{get_config_path()} ({origin})"))
+        path = get_config_path()
+        origin = f"{path} was read" if path.exists() else f"there is no {path}, so the defaults apply"
+        lines.append(DoctorCheck("settings", not wrong, wrong or origin))
     except SettingsError as error:
         lines.append(DoctorCheck("settings", False, str(error)))
     if can_others_write(get_state_dir()):
@@ -108,12 +108,12 @@ async def _check_storage() -> list[DoctorCheck]:
 
 
 async def _check_journal(db: Database) -> list[DoctorCheck]:
-    problem = f"{db.path}: {db.unwritable}"
-    lines = [
-        DoctorCheck("journal", not db.unwritable, problem if db.unwritable else str(db.path), "nothing can be injected")
-    ]
+    state = f"{db.path}: {db.unwritable}" if db.unwritable else f"{db.path} can be written"
+    lines = [DoctorCheck("journal", not db.unwritable, state, "nothing can be injected")]
     wrong, drive = await db.check_integrity(), find_network_type(db.path.parent)
-    message = f"integrity check: ok{f'; on a network drive ({drive}), so it is slower' if drive else ''}"
+    message = "it has passed its integrity check"
+    if drive:
+        message += f"; it lies on a network drive ({drive}), so it is slower"
     lines.append(DoctorCheck("database", not wrong, wrong or message, "restore a `chaos-console backup`"))
     for damage in await list_unacknowledged_damages(db):
         lines.append(

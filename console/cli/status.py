@@ -18,7 +18,7 @@ from console.model.component import (
     Role,
     natural_sort_key,
 )
-from console.model.component_health import ComponentHealth, judge_components, judge_member, judge_store
+from console.model.component_health import ComponentHealth, Condition, judge_components, judge_member, judge_store
 from console.model.exit_codes import ExitCode
 from console.model.listed_rows import ServiceState
 from console.model.observation import name_engine_source
@@ -285,7 +285,10 @@ def _print_components(rows: list[tuple[object, ...]], titles: tuple[str, ...], s
 def _format_health(row: dict[str, Any]) -> str:
     """Return the condition, with the reason if it is not well."""
     kind = f"{row['engine']}, " if row.get("engine") else ""
-    return f"{kind}{row['health']}" if row["health"] == "well" else f"{kind}{row['health']}: {row['why']}"
+    if row["health"] == Condition.WELL:
+        return f"{kind}healthy"
+    word = "unhealthy" if row["health"] == Condition.ILL else row["health"]
+    return f"{kind}{word}: {row['why']}"
 
 
 def _format_optional(value: object) -> object:
