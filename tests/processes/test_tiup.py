@@ -152,9 +152,7 @@ def test_a_process_that_is_ending_shows_no_limits(
 
 
 def test_the_folder_of_a_connection_ends_with_a_killed_console() -> None:
-    program = (
-        "from console.platforms.processes import shell; print(shell._make_passing_folder()[0], flush=True); input()"
-    )
+    program = "from console.platforms.processes import ssh; print(ssh._make_passing_folder()[0], flush=True); input()"
     with subprocess.Popen([sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as console:
         folder = Path(console.stdout.readline().decode().strip())
         assert folder.is_dir()
@@ -185,7 +183,8 @@ async def test_an_unknown_host_key_is_refused_with_its_remedy(hosts: StandIns, t
     (tmp_path / "known").write_text("")
     checks = await load_platform("processes").check_setup("tiup://lab", Settings())
     assert {c.ok for c in checks} == {False}
-    assert f"ssh -p {hosts.ssh_port} {getpass.getuser()}@{HOST_ADDRESSES[2]}" in checks[-1].message
+    key = tiup.find_cluster_folder("lab") / "ssh/id_rsa"
+    assert f"ssh -p {hosts.ssh_port} -i {key} {getpass.getuser()}@{HOST_ADDRESSES[2]}" in checks[-1].message
 
 
 @pytest.mark.parametrize(

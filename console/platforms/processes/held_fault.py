@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from abc import abstractmethod
-from typing import ClassVar
+from typing import ClassVar, NamedTuple
 
 from console.faults.kind import (
     Check,
@@ -23,16 +23,36 @@ from console.model.platform import PlatformError
 from console.observe.container_facts import ContainerFacts
 
 from .lab import ProcessLab
-from .shell import Shell
+from .shell import LoginError, Shell
 from .tiup import TIMER_MARGIN_S
 
-# By what a fault may need: the script that succeeds if it is there, what is missing otherwise, and the remedy.
+
+class HostNeed(NamedTuple):
+    """Something that faults need of a host. Each text follows the name of the host in a sentence."""
+
+    script: str  # succeeds if it is there
+    present: str
+    missing: str
+    remedy: str
+
+
 HOST_NEEDS = {
-    "root": ("[ -r /proc/uptime ]", "it needs root on Linux", "run as root, or allow this user `sudo -n sh`"),
-    "nftables": ("nft list tables && command -v ss", "nft or ss is missing", "install nftables and iproute2"),
-    "queue": (
+    "root": HostNeed(
+        "[ -r /proc/uptime ]",
+        "gives the console root",
+        "does not give the console root on Linux",
+        "run as root, or allow this user `sudo -n sh`",
+    ),
+    "nftables": HostNeed(
+        "nft list tables && command -v ss",
+        "has nft and ss, which network faults need",
+        "lacks a working nft or ss",
+        "install nftables and iproute2",
+    ),
+    "iptables": HostNeed(
         "iptables -t mangle -S && command -v python3",
-        "iptables or python3 is missing",
+        "has iptables and python3, which latency needs",
+        "lacks a working iptables or python3",
         "install both; they delay the packets of one process",
     ),
 }
@@ -49,13 +69,19 @@ DISSOLVE_GROUP = """dissolve() {
 
 async def check_need(shell: Shell, need: str) -> Availability:
     """Return whether a host has one of `HOST_NEEDS`. Raises PlatformError if it does not answer."""
-    script, missing, remedy = HOST_NEEDS[need]
+    wanted = HOST_NEEDS[need]
     try:
-        await shell.run(f"{script} || exit 1", as_root=True)
+        await shell.run(f"{wanted.script} || exit 1", as_root=True)
     except PlatformError as error:
-        if error.away:
+        if error.away or isinstance(error, LoginError):
             raise
-        return Availability(False, missing, remedy)
+        cause = str(error).removeprefix(f"{shell.title}: ")
+        reason = f"{shell.title} {wanted.missing}"
+        if not cause.startswith("exit code"):
+            reason += f" ({cause})"
+        if "must have a tty" in cause:
+            return Availability(False, reason, "turn off `requiretty` for this user in sudoers")
+        return Availability(False, reason, wanted.remedy)
     return Availability(True)
 
 

@@ -194,12 +194,7 @@ async def _check_host(shell: Shell, needs_root: bool) -> list[DoctorCheck]:
         await shell.run(":")
         for need in HOST_NEEDS:
             found = await check_need(shell, need)
-            faults = ", ".join(kind.spec.kind for kind in (*NETWORK_KINDS, *LIMIT_KINDS) if need in kind.needs)
-            is_basic = need == "root" and needs_root
-            said = "there" if found.ok else f"no {'fault of a unit, and no ' * is_basic}{faults}: {found.reason}"
-            checks.append(
-                DoctorCheck(need, found.ok or (False if is_basic else None), f"{shell.title}: {said}", found.remedy)
-            )
+            checks.append(_describe_need(shell, need, found, needs_root))
             if need == "root" and not found.ok:
                 break
             if need == "nftables" and found.ok and (obstacle := await find_match_obstacle(shell)):
@@ -208,3 +203,12 @@ async def _check_host(shell: Shell, needs_root: bool) -> list[DoctorCheck]:
     except PlatformError as error:
         checks.append(DoctorCheck("ssh", False, str(error)))
     return checks
+
+
+def _describe_need(shell: Shell, need: str, found: Availability, needs_root: bool) -> DoctorCheck:
+    if found.ok:
+        return DoctorCheck(need, True, f"{shell.title} {HOST_NEEDS[need].present}")
+    if need == "root" and needs_root:
+        return DoctorCheck(need, False, f"{found.reason}, so no fault of a server works there", found.remedy)
+    faults = ", ".join(kind.spec.kind for kind in (*NETWORK_KINDS, *LIMIT_KINDS) if need in kind.needs)
+    return DoctorCheck(need, None, f"{found.reason}, which rules out {faults}", found.remedy)

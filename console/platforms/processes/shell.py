@@ -5,11 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import hashlib
-import os
-import shutil
-import subprocess
-import tempfile
-from pathlib import Path
 from shlex import quote
 
 from console.boundary import caps
@@ -17,8 +12,6 @@ from console.model.platform import PlatformError
 from console.model.text import clean_line
 
 DEADLINE_S = 10.0
-MAX_SESSIONS = 6  # at once; sshd allows ten on a connection
-SSH_FAILED = 255
 _AS_ROOT = 'if [ "$(id -u)" = 0 ]; then exec sh -s; else exec sudo -n sh -s; fi'
 # `find_group PID CONTROLLER` sets $group, the folder of a process's control group, and $root, that of its hierarchy.
 # The controller "" stands for version 2. It starts no process, because it is called every second.
@@ -35,7 +28,6 @@ find_group() {
   done < "/proc/$1/cgroup"
 }
 """
-_REMOVE_AT_END = 'exec 3<&0; (read -r _ <&3; rm -f "$1/socket"; rmdir "$1") &'
 # A scope of systemd outlives the login, which may take all its processes along.
 _ARM_TIMER = """mkdir -m 700 {folder}
 scope=; if [ "$(id -u)" = 0 ] && [ -d /run/systemd/system ]; then scope='systemd-run --quiet --scope'; fi
@@ -48,6 +40,10 @@ while [ -O {folder} ] && read -r now _ </proc/uptime && [ "${{now%.*}}" -lt $unt
 [ -z "$!" ] || kill "$!"
 if [ -O {folder} ]; then {undo}
 rm -rf {folder}; fi"""
+
+
+class LoginError(PlatformError):
+    """A host answers, and lets the console run nothing. Another attempt would fail too."""
 
 
 class Shell:
@@ -97,67 +93,7 @@ class Shell:
         return PlatformError(clean_line(f"{self.title}: {next((x for x in lines if 'rror' in x), lines[-1])}", 300))
 
     async def _execute(self, command: str, script: str) -> tuple[int, str, str]:
-        return await _communicate(["sh", "-c", command], script)
-
-
-class SshShell(Shell):
-    """The shell of another host, over one connection of the system's ssh. The host's key must be known."""
-
-    def __init__(self, host: str, port: int, user: str, key: Path | None) -> None:
-        super().__init__(host)
-        self._options = ["-p", str(port), "-l", user, *(("-i", str(key)) if key else ())]
-        self._folder = ""  # of the connection's socket
-        self._lifeline = -1  # the folder lasts until this descriptor is closed
-        self._connecting, self._sessions = asyncio.Lock(), asyncio.Semaphore(MAX_SESSIONS)
-        self._remedy = f"connect once by hand, and compare its fingerprint: ssh -p {port} {user}@{host}"
-
-    def _build_command(self, *words: str) -> list[str]:
-        settings = (
-            *("BatchMode=yes", "StrictHostKeyChecking=yes", "ForwardAgent=no", "ClearAllForwardings=yes"),
-            *("ConnectTimeout=4", "ServerAliveInterval=2", "ServerAliveCountMax=2", "LogLevel=ERROR"),
-            *("ControlMaster=auto", "ControlPersist=20", f"ControlPath={self._folder}/socket"),
-        )
-        return ["ssh", "-T", *(f"-o{setting}" for setting in settings), *self._options, *words]
-
-    async def _execute(self, command: str, script: str) -> tuple[int, str, str]:
-        async with self._connecting:  # or each caller would make a connection of its own
-            if not self._folder:
-                self._folder, self._lifeline = await asyncio.to_thread(_make_passing_folder)
-            if not await asyncio.to_thread(Path(self._folder, "socket").exists):
-                code, _, errors = await _communicate(self._build_command("--", self.host, "true"), "")
-                if code:
-                    return code, "", errors
-        async with self._sessions:
-            return await _communicate(self._build_command("--", self.host, f"sh -c {quote(command)}"), script)
-
-    def _build_error(self, code: int, errors: str) -> PlatformError:
-        if "Host key verification failed" in errors:
-            return PlatformError(f"the key of the host {self.host} is unknown or has changed; {self._remedy}")
-        error = super()._build_error(code, errors)
-        error.away = code == SSH_FAILED and "Permission denied" not in errors
-        return error
-
-    async def close(self) -> None:
-        if self._folder:
-            with contextlib.suppress(OSError, TimeoutError):
-                async with asyncio.timeout(DEADLINE_S):
-                    await _communicate(self._build_command("-O", "exit", "--", self.host), "")
-            shutil.rmtree(self._folder, ignore_errors=True)
-            os.close(self._lifeline)
-            self._folder = ""
-
-
-def _make_passing_folder() -> tuple[str, int]:
-    """Return a private folder, and a descriptor with whose end it is removed, also if the console is killed."""
-    folder = tempfile.mkdtemp(prefix="chaos-console-ssh-")
-    reading, writing = os.pipe()
-    try:
-        command = ["/bin/sh", "-c", _REMOVE_AT_END, "chaos-console", folder]
-        quiet = subprocess.DEVNULL
-        subprocess.run(command, stdin=reading, stdout=quiet, stderr=quiet, start_new_session=True, check=False)
-    finally:
-        os.close(reading)
-    return folder, writing
+        return await communicate(["sh", "-c", command], script)
 
 
 def _wrap(script: str) -> str:
@@ -165,7 +101,7 @@ def _wrap(script: str) -> str:
     return f"{{\n{_SCRIPT_START}{script}\n}} </dev/null\n"
 
 
-async def _communicate(command: list[str], script: str) -> tuple[int, str, str]:
+async def communicate(command: list[str], script: str) -> tuple[int, str, str]:
     """Return the exit code, the output and the errors of a command. It outlives a ctrl+c in the terminal."""
     pipe = asyncio.subprocess.PIPE
     process = await asyncio.create_subprocess_exec(

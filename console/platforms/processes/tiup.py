@@ -36,7 +36,8 @@ from console.tikv.tls import TlsAccess, load_tls
 
 from . import lab
 from .discovery import PD_PEER_PORT, Instance
-from .shell import Shell, SshShell
+from .shell import Shell
+from .ssh import SshShell
 from .supervisors import UNIT_SCRIPTS
 from .users import User, find_account, get_own_user
 
@@ -134,9 +135,7 @@ def _parse_topology(meta: Mapping[str, Any], key: Path) -> Deployment:
             instances[instance.id], units[instance.id] = instance, f"{unit}-{port}.service"
             ssh_port = _read_port(row.get("ssh_port") or common.get("ssh_port") or 22, f"{place}.ssh_port")
             is_here = common.get("ssh_type") == "none"
-            shells.setdefault(
-                host, Shell(host) if is_here else SshShell(host, ssh_port, user, key if key.is_file() else None)
-            )
+            shells.setdefault(host, Shell(host) if is_here else SshShell(host, ssh_port, user, key))
     if not any(instance.role is Role.PD for instance in instances.values()):
         raise ValueError("topology.pd_servers lists no server")
     return Deployment(

@@ -1,0 +1,241 @@
+"""The shell of another host. It works whatever a login prints, and whatever the user has set for interactive ssh."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import tempfile
+import time
+from pathlib import Path
+
+from console.model.platform import PlatformError
+from console.model.text import clean_line
+
+from .shell import DEADLINE_S, LoginError, Shell, communicate
+
+MAX_SESSIONS = 6  # at once; sshd allows ten on a connection
+SSH_FAILED = 255
+FIRST_LOGIN_S = 15  # a busy host is slow to let anybody in
+LATER_LOGIN_S = 4  # beyond the time that the first login took
+MAX_SOCKET_FOLDER_LENGTH = 48  # the path of a socket has 104 bytes at most, and ssh adds to it
+# A login may print anything before and after the command, with or without a line feed.
+_BEGIN_MARK = "chaos-console-begins"
+_END_MARK = "chaos-console-ends"
+_SPARE_LINES = "\n" * 8  # a login that asks a question reads one of these, and no line of the script
+_FIXED_SETTINGS = {
+    "BatchMode": "yes",
+    "StrictHostKeyChecking": "yes",
+    "LogLevel": "ERROR",
+    "ServerAliveInterval": "2",
+    "ServerAliveCountMax": "2",
+    "ControlMaster": "auto",
+    "ControlPersist": "20",
+    "ForwardAgent": "no",
+    "ForwardX11": "no",
+    "Tunnel": "no",
+    "ClearAllForwardings": "yes",
+    "RequestTTY": "no",
+    "RemoteCommand": "none",
+    "PermitLocalCommand": "no",
+    "SessionType": "default",
+    "StdinNull": "no",
+    "ForkAfterAuthentication": "no",
+    "AddKeysToAgent": "no",
+}
+_KEY_SETTINGS = {
+    "PubkeyAuthentication": "yes",
+    "PreferredAuthentications": "publickey,gssapi-with-mic,hostbased",
+    "IdentitiesOnly": "yes",  # the agent's keys would come first, and sshd allows six attempts
+}
+_UNKNOWN_SETTING_PATTERN = re.compile(r"command.line:? line 0: Bad configuration option: (\w+)")
+_BAD_CONFIG_PATTERN = re.compile(r".*(?:Bad owner or permissions|line \d+: ).*")
+_REFUSAL_PATTERN = re.compile(r"Permission denied \(|Too many authentication failures")
+_REMOVE_AT_END = 'exec 3<&0; (read -r _ <&3; rm -f "$1/socket"; rmdir "$1") &'
+
+
+class SshShell(Shell):
+    """The shell of another host, over one connection of the system's ssh. The host's key must be known."""
+
+    def __init__(self, host: str, port: int, user: str, key: Path) -> None:
+        super().__init__(host)
+        self._port = port
+        self._user = user
+        self._key = key
+        has_key = os.path.isfile(key)
+        self._options = ["-p", str(port), *(("-i", str(key)) if has_key else ())]
+        self._settings = _FIXED_SETTINGS | (_KEY_SETTINGS if has_key else {})
+        self._folder = ""  # of the connection's socket
+        self._lifeline = -1  # the folder lasts until this descriptor is closed
+        self._connecting = asyncio.Lock()
+        self._sessions = asyncio.Semaphore(MAX_SESSIONS)
+        self._login_s: float | None = None  # how long the first login took; 0 if it failed, None before it
+        self._login_deadline_s = FIRST_LOGIN_S
+
+    async def run(self, script: str, *, as_root: bool = False, deadline_s: float = DEADLINE_S) -> str:
+        """Each script is a login, and may need a new connection. The deadline grows by the time of both."""
+        if self._login_s is None:
+            await self._log_in_first()
+        return await super().run(script, as_root=as_root, deadline_s=deadline_s + 2 * int(self._login_s or 0))
+
+    async def _log_in_first(self) -> None:
+        async with self._connecting:
+            if self._login_s is not None:
+                return
+            began = time.monotonic()
+            taken_s = 0.0
+            try:
+                async with asyncio.timeout(FIRST_LOGIN_S):
+                    await self._log_in()
+                taken_s = time.monotonic() - began
+            except TimeoutError:
+                raise PlatformError(f"{self.host} does not answer ssh within {FIRST_LOGIN_S} s", away=True) from None
+            except OSError as error:
+                raise PlatformError(f"{self.host}: {error}") from error
+            finally:
+                self._login_s = taken_s
+                self._login_deadline_s = LATER_LOGIN_S + int(taken_s)
+
+    async def _execute(self, command: str, script: str) -> tuple[int, str, str]:
+        async with self._connecting:  # or each caller would make a connection of its own
+            if not self._folder or not await asyncio.to_thread(Path(self._folder, "socket").exists):
+                await self._log_in()
+        async with self._sessions:
+            code, output, errors = await self._call_host(command, script)
+        if not code and _END_MARK not in output:
+            raise self._build_script_error(output + errors)
+        return code, _remove_login_text(output), _remove_login_text(errors)
+
+    async def _call_host(self, command: str, script: str) -> tuple[int, str, str]:
+        """The script prints the first mark itself, which proves that `sh` has read it."""
+        framed = f"cd; printf {_BEGIN_MARK} >&2; ({command}); code=$?; printf {_END_MARK} >&2; "
+        framed += f"printf {_END_MARK}; exit $code"
+        words = self._build_command("--", self.host, f"sh -c {shlex.quote(framed)}")
+        try:
+            return await communicate(words, f"{_SPARE_LINES}printf {_BEGIN_MARK}\n{script}")
+        except FileNotFoundError:
+            raise LoginError("there is no program ssh in PATH; install the client of OpenSSH") from None
+
+    def _build_command(self, *words: str) -> list[str]:
+        own = {"ConnectTimeout": str(self._login_deadline_s), "ControlPath": f"{self._folder}/socket"}
+        settings = (f"-o{name}={value}" for name, value in (self._settings | own).items())
+        return ["ssh", "-T", *settings, *self._options, "-l", self._user, *words]
+
+    async def _log_in(self) -> None:
+        """Make the connection. Raises PlatformError with the cause."""
+        if not self._folder:
+            self._folder, self._lifeline = await asyncio.to_thread(_make_passing_folder)
+        code, output, errors = await self._call_host("exec sh -s", "")
+        while code == SSH_FAILED and self._drop_unknown_setting(errors):
+            code, output, errors = await self._call_host("exec sh -s", "")
+        if code == SSH_FAILED and _REFUSAL_PATTERN.search(errors):
+            if await self._try_other_keys():
+                return
+            cause = await asyncio.to_thread(_explain_key, self._key)
+            raise LoginError(clean_line(f"{self.host} refuses the login of {self._user}: {cause}", 600))
+        if code == SSH_FAILED:
+            raise self._build_error(code, errors)
+        if _BEGIN_MARK not in output or _END_MARK not in output:
+            raise self._build_script_error(output + errors)
+
+    def _drop_unknown_setting(self, errors: str) -> bool:
+        """Leave out a setting that an older ssh does not know. Returns whether there was one."""
+        unknown = _UNKNOWN_SETTING_PATTERN.search(errors)
+        names = [name for name in self._settings if unknown and name.lower() == unknown[1].lower()]
+        for name in names:
+            del self._settings[name]
+        return bool(names)
+
+    async def _try_other_keys(self) -> bool:
+        """Return whether a key of the agent opens a host that has refused the cluster's. It is tried once."""
+        if self._login_s is not None or "IdentitiesOnly" not in self._settings or not os.environ.get("SSH_AUTH_SOCK"):
+            return False
+        del self._settings["IdentitiesOnly"]
+        _, output, _ = await self._call_host("exec sh -s", "")
+        if _BEGIN_MARK in output:
+            return True
+        self._settings["IdentitiesOnly"] = "yes"
+        return False
+
+    def _format_login(self) -> str:
+        """Return the command by which the operator logs in as the console does."""
+        return shlex.join(["ssh", *self._options, f"{self._user}@{self.host}"])
+
+    def _build_script_error(self, printed: str) -> LoginError:
+        last = printed.replace(_BEGIN_MARK, "").replace(_END_MARK, "").strip().rpartition("\n")[2][:200]
+        said = f" (it says: {last})" if last else ""
+        cause = "look at that user's shell, its start files and sshd's ForceCommand"
+        return LoginError(clean_line(f"the login of {self._user} on {self.host} runs no script{said}; {cause}", 600))
+
+    def _build_error(self, code: int, errors: str) -> PlatformError:
+        if code != SSH_FAILED:
+            return super()._build_error(code, errors)
+        if "IDENTIFICATION HAS CHANGED" in errors or "has changed and you have" in errors:
+            name = self.host if self._port == 22 else f"[{self.host}]:{self._port}"
+            remedy = f"if it was installed anew, run ssh-keygen -R {shlex.quote(name)}, and then {self._format_login()}"
+            return LoginError(f"the key of the host {self.host} has changed; {remedy}")
+        if "Host key verification failed" in errors:
+            remedy = f"connect once by hand, and compare its fingerprint: {self._format_login()}"
+            return LoginError(f"the key of the host {self.host} is unknown; {remedy}")
+        if mistake := _BAD_CONFIG_PATTERN.search(errors):
+            return LoginError(clean_line(f"ssh refuses its own settings: {mistake[0]}", 300))
+        error = super()._build_error(code, errors)
+        error.away = True
+        return error
+
+    async def close(self) -> None:
+        if self._folder:
+            with contextlib.suppress(OSError, TimeoutError):
+                async with asyncio.timeout(DEADLINE_S):
+                    await communicate(self._build_command("-O", "exit", "--", self.host), "")
+            shutil.rmtree(self._folder, ignore_errors=True)
+            os.close(self._lifeline)
+            self._folder = ""
+
+
+def _remove_login_text(printed: str) -> str:
+    """Return what stands between the marks. A log that the script prints may hold them too."""
+    _, has_begun, rest = printed.partition(_BEGIN_MARK)
+    own, has_ended, _ = rest.rpartition(_END_MARK)
+    if has_ended:
+        return own
+    return rest if has_begun else printed
+
+
+def _explain_key(key: Path) -> str:
+    """Return why a login with the cluster's key may have been refused, with the remedy. It blocks."""
+    named = shlex.quote(str(key))
+    if not os.path.isfile(key):
+        return f"the cluster's key {named} is missing; restore it, or give the agent a key of that user with ssh-add"
+    if not os.access(key, os.R_OK):
+        return f"the cluster's key {named} cannot be read; run the console as the user who deployed the cluster"
+    status = key.stat()
+    if status.st_uid == os.getuid() and status.st_mode & 0o077:
+        return f"the permissions of the cluster's key are too open, so ssh ignores it; run chmod 600 {named}"
+    with contextlib.suppress(OSError, subprocess.TimeoutExpired):
+        command = ["ssh-keygen", "-y", "-P", "", "-f", str(key)]
+        tried = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=DEADLINE_S, check=False)
+        if b"passphrase" in tried.stderr:
+            return f"the cluster's key has a passphrase; give it to the agent: ssh-add {named}"
+        if tried.returncode:
+            return f"permission denied, and ssh-keygen finds no valid key in {named}; restore it"
+    return f"permission denied for the key {named}; look at that user's authorized_keys, and at the log of sshd"
+
+
+def _make_passing_folder() -> tuple[str, int]:
+    """Return a private folder, and a descriptor with whose end it is removed, also if the console is killed."""
+    parent = tempfile.gettempdir()
+    is_usable = len(parent) <= MAX_SOCKET_FOLDER_LENGTH and re.fullmatch(r"[\w/.-]+", parent, re.ASCII)
+    folder = tempfile.mkdtemp(prefix="chaos-console-ssh-", dir=parent if is_usable else "/tmp")  # noqa: S108
+    reading, writing = os.pipe()
+    try:
+        command = ["/bin/sh", "-c", _REMOVE_AT_END, "chaos-console", folder]
+        quiet = subprocess.DEVNULL
+        subprocess.run(command, stdin=reading, stdout=quiet, stderr=quiet, start_new_session=True, check=False)
+    finally:
+        os.close(reading)
+    return folder, writing

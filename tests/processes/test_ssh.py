@@ -1,0 +1,146 @@
+"""Test logins against a real sshd on the loopback: the user's settings, noisy start files, and causes of failure."""
+
+from __future__ import annotations
+
+import getpass
+import os
+import shutil
+import subprocess
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from console.model.platform import PlatformError
+from console.platforms.processes.held_fault import check_need
+from console.platforms.processes.shell import LoginError
+from console.platforms.processes.ssh import SshShell
+from tests.ports import reserve_port
+
+from .conftest import is_listening, wait_until
+from .test_tiup import SSHD_PATH
+
+
+@dataclass
+class Host:
+    """A host whose login runs the file `login`, and a client that reads the file `config`."""
+
+    folder: Path
+    port: int
+
+    def open_shell(self) -> SshShell:
+        return SshShell("127.0.0.1", self.port, getpass.getuser(), self.folder / "key")
+
+    async def run(self, script: str, deadline_s: float = 30) -> str:
+        shell = self.open_shell()
+        try:
+            return await shell.run(script, deadline_s=deadline_s)
+        finally:
+            await shell.close()
+
+
+def make_key(path: Path, passphrase: str = "") -> None:
+    path.unlink(missing_ok=True)
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", passphrase, "-f", path], check=True)
+
+
+@pytest.fixture
+def host(own_network: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Host]:
+    if not SSHD_PATH:
+        pytest.skip("it needs sshd")
+    make_key(tmp_path / "key")
+    make_key(tmp_path / "host")
+    shutil.copy(tmp_path / "key.pub", tmp_path / "authorized")
+    (tmp_path / "known").write_text(f"* {(tmp_path / 'host.pub').read_text()}")
+    (tmp_path / "config").touch()
+    (tmp_path / "login").touch()
+    options = f"-F {tmp_path}/config -oUserKnownHostsFile={tmp_path}/known"
+    (tmp_path / "ssh").write_text(f'#!/bin/sh\nexec {shutil.which("ssh")} {options} "$@"\n')
+    (tmp_path / "ssh").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    monkeypatch.delenv("SSH_AUTH_SOCK", raising=False)
+    if os.getuid() == 0:
+        Path("/run/sshd").mkdir(exist_ok=True)
+    with reserve_port() as port:
+        (tmp_path / "sshd_config").write_text(
+            f"ListenAddress 127.0.0.1:{port}\nHostKey {tmp_path}/host\nAuthorizedKeysFile {tmp_path}/authorized\n"
+            f"PidFile none\nUsePAM no\nStrictModes no\nPasswordAuthentication no\nSetEnv HOME={tmp_path}\n"
+            f'ForceCommand . {tmp_path}/login; eval "$SSH_ORIGINAL_COMMAND"\n'
+        )
+        with subprocess.Popen([SSHD_PATH, "-D", "-E", os.devnull, "-f", tmp_path / "sshd_config"]) as sshd:
+            try:
+                wait_until(lambda: is_listening(f"127.0.0.1:{port}"))
+                yield Host(tmp_path, port)
+            finally:
+                sshd.terminate()
+
+
+@pytest.fixture
+def agent(tmp_path: Path, host: Host, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """An agent with six keys, `other0` to `other5`."""
+    with subprocess.Popen(["ssh-agent", "-D"], stdout=subprocess.PIPE, text=True) as process:
+        try:
+            monkeypatch.setenv("SSH_AUTH_SOCK", process.stdout.readline().partition("=")[2].partition(";")[0])
+            for number in range(6):
+                make_key(tmp_path / f"other{number}")
+                subprocess.run(["ssh-add", "-q", tmp_path / f"other{number}"], check=True)
+            yield
+        finally:
+            process.terminate()
+
+
+async def test_a_script_is_unaffected_by_interactive_settings_and_a_noisy_login(host: Host) -> None:
+    (host.folder / "config").write_text(
+        "RequestTTY force\nRemoteCommand tmux attach\nPermitLocalCommand yes\n"
+        f"LocalCommand touch {host.folder}/made\nControlMaster yes\nControlPath {host.folder}/own\n"
+        f"LocalForward {host.port} 127.0.0.1:1\nExitOnForwardFailure yes\nPreferredAuthentications password\n"
+    )
+    (host.folder / "login").write_text(
+        "echo '#'; printf welcome; echo 'Error: no quota' >&2; read answer; cd /; trap 'echo bye; echo bye >&2' EXIT"
+    )
+    assert await host.run("pwd; printf end") == f"{host.folder}\nend"
+    with pytest.raises(PlatformError, match=r"^127\.0\.0\.1: its own cause$"):
+        await host.run("echo 'its own cause' >&2; exit 1")
+    assert not (host.folder / "made").exists()
+
+
+@pytest.mark.usefixtures("agent")
+@pytest.mark.parametrize("accepted", ["key", "other0"])
+async def test_the_key_of_the_cluster_comes_first_and_the_agent_second(host: Host, accepted: str) -> None:
+    shutil.copy(host.folder / f"{accepted}.pub", host.folder / "authorized")
+    assert await host.run("echo in") == "in\n"
+
+
+async def test_a_setting_that_an_older_ssh_lacks_is_left_out(host: Host) -> None:
+    refusal = "echo 'command-line: line 0: Bad configuration option: sessiontype' >&2; exit 255"
+    client = host.folder / "ssh"
+    client.write_text(client.read_text().replace("\n", f'\ncase "$*" in *SessionType*) {refusal};; esac\n', 1))
+    assert await host.run("echo in") == "in\n"
+
+
+async def test_a_slow_login_is_not_counted_against_the_script(host: Host) -> None:
+    (host.folder / "login").write_text("sleep 1")
+    assert await host.run("echo in", deadline_s=0.9) == "in\n"
+
+
+@pytest.mark.parametrize(
+    ("damage", "cause"),
+    [
+        ("ssh-keygen -q -p -N 'two words' -f key", "has a passphrase; .*ssh-add /"),
+        ("chmod 644 key", "too open.*chmod 600 /"),
+        ("rm key", "is missing"),
+        ("echo text >key", "no valid key"),
+        (": >authorized", "authorized_keys"),
+        ('echo "* $(cat key.pub)" >known', "has changed; .*ssh-keygen -R"),
+        ("echo 'UseKeychain yes' >config", "own settings: .*config: line 1"),
+        ("echo 'echo This account is not available; exit 1' >login", "runs no script .*account is not available"),
+        ("echo 'cat >/dev/null' >login", "runs no script"),
+    ],
+)
+async def test_a_failed_login_names_its_cause(host: Host, damage: str, cause: str) -> None:
+    subprocess.run(["sh", "-c", damage], cwd=host.folder, check=True, capture_output=True)
+    shell = host.open_shell()
+    with pytest.raises(LoginError, match=cause):
+        await check_need(shell, "root")
+    await shell.close()
