@@ -287,9 +287,9 @@ def _build_behaviour(run: Run) -> list[str]:
 
 
 def _describe_gap(run: Run) -> list[str]:
-    """Return what a median hides: the lowest throughput, and the time without any operation."""
+    """Return what a median hides: the lowest throughput and the time without any operation, if a client counted."""
     fault = [s for s in run.samples if s.phase == "fault" and s.ops is not None]
-    if not fault:
+    if not fault or not all(sample.is_by_client for sample in fault):
         return []
     lowest = min(s.ops for s in fault if s.ops is not None)
     still = sum(b.t - a.t for a, b in pairwise(fault) if a.ops == 0)

@@ -20,6 +20,9 @@ from console.sim.evaluate.simulated_observer import SimObserver
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
+from console.ui.host import BLANK_VIEW
+from console.ui.styled_text import get_plain_text
+from console.ui.widgets.header import build_header_parts, compose_header
 
 MAX_ERROR_S = 2.0
 CLAIMS = ("felt nothing", "feel nothing", "kept their throughput", "at worst", "Clients")
@@ -143,3 +146,19 @@ def test_a_cut_between_two_stores_is_found_by_the_followers() -> None:
     (diagnosis,) = (j.diagnosis for j in run.pipeline.judged)
     assert diagnosis.narrative.startswith("tikv0 and tikv1 were cut off from each other for 2")
     assert (diagnosis.fault, diagnosis.severity, diagnosis.stalled_s) == ("isolate-peers", "warning", 0)
+
+
+def test_the_header_shows_a_stall_in_place_of_the_counters() -> None:
+    run = UnheardClient(seed=1)
+
+    def read_header_after(seconds: float) -> str:
+        run.world.advance(run.world.now + seconds)
+        view = replace(BLANK_VIEW, cluster=run.pipeline.cluster, now=run.observer.t)
+        return get_plain_text(compose_header(build_header_parts(view, True, False, 0, False), "kill", 160))
+
+    assert "ops/s" in read_header_after(15)
+    target = next(c for c in run.world.engine.containers.values() if c.service == "tikv1")
+    ACT_BY_NAME["kill"](run.world, [target], 1.0)
+    stalled = read_header_after(5)
+    assert "reads stalled" in stalled
+    assert "ops/s" not in stalled

@@ -49,7 +49,7 @@ HOST_NEEDS = {
         "lacks a working nft or ss",
         "install nftables and iproute2",
     ),
-    "iptables": HostNeed(
+    "queue": HostNeed(
         "iptables -t mangle -S && command -v python3",
         "has iptables and python3, which latency needs",
         "lacks a working iptables or python3",

@@ -68,7 +68,7 @@ class NetworkFault(HostFault):
 
     def __init__(self, word: FaultWord, mechanism: str, about: str = "") -> None:
         super().__init__(FAULTS[word].done_by(mechanism, about=about))
-        self.needs = ("root", "nftables", *(("iptables",) if word is FaultWord.LATENCY else ()))
+        self.needs = ("root", "nftables", *(("queue",) if word is FaultWord.LATENCY else ()))
 
     async def plan(self, lab: ProcessLab, target: ContainerFacts, order: Order) -> Undo:
         """`senders`: the processes whose connections are matched, each with the addresses that it dials."""

@@ -8,6 +8,7 @@ from textual import events
 from textual.message import Message
 from textual.reactive import reactive
 
+from console.model.client_account import find_telling_round, measure_present_stall
 from console.model.view import Level, Mode, View
 from console.ui.formatting import format_age, format_clock, shorten_number
 from console.ui.host import BLANK_VIEW
@@ -85,7 +86,9 @@ _LOAD_OFF_WORDS = {LoadState.OFF: "load off", LoadState.DONE: "load off", LoadSt
 
 
 def _build_load(view: View) -> Line:
-    """Return the workload as a word or a number."""
+    """Return the workload as a word or a number. The servers' counters lag behind a stall, so it takes their place."""
+    if find_telling_round(view.cluster) is not None and measure_present_stall(view.cluster):
+        return line(("reads stalled", "bad"))
     last, state = find_last_interval(view), find_load_state(view)
     if state is LoadState.SILENT:
         return line(("load silent", "warn"))
