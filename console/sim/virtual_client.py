@@ -159,6 +159,7 @@ class VirtualClient:
     def send_raw(self, node: StoreNode, request: RawRequest, deadline_s: float, on_end: OutcomeHandler) -> None:
         """Send a request to a store's raw API. Its outcome has the status 200 if it was served."""
         port = self._stores.setdefault(node.name, StatusPort(self.world, self.clock, node))
+        port.chance = self.chance
 
         async def answer() -> WireAnswer:
             answers: list[RawAnswer] = []
@@ -249,8 +250,11 @@ class VirtualClient:
         return self.chance.uniform(0.0, MAX_QUEUE_S) if sum(served) * BYTES_OUT >= FULL_SHARE * path.rate_in else 0.0
 
     def _draw_round_trip(self) -> float:
-        waited = sum(self.world.kernel.strain.draw_wait(self.world.now) for _ in range(WAKEUPS_PER_HALF_TRIP))
+        waited = sum(self._draw_host_wait() for _ in range(WAKEUPS_PER_HALF_TRIP))
         return self._draw_calm_round_trip() + waited
+
+    def _draw_host_wait(self) -> float:
+        return self.world.kernel.strain.draw_wait(self.world.now)
 
     def _draw_calm_round_trip(self) -> float:
         if self.world.spec.noise <= 0:

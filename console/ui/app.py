@@ -315,7 +315,8 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
     def clear_notice(self) -> None:
         """Show the keys in the footer again."""
         self.notice = ("", "info")
-        self.current.refresh_chrome()
+        if self.screen_stack:  # the timer may fire while the app closes
+            self.current.refresh_chrome()
 
     # intents
 

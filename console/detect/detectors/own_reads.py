@@ -62,7 +62,10 @@ class OwnReadsDetector(Detector):
             ledger.report(Symptom.UNCONFIRMED, name, onset)
 
     def _judge_waits(self, latest: ReadRound, names: dict[int, str], ledger: Ledger) -> None:
-        """Judge the fastest read of each store: one that waited for an election says nothing about the new leader."""
+        """Judge the fastest read of each store: one that waited for an election says nothing about the new leader.
+
+        A single read a second follows every hiccup of the host, so slow reads support an incident, but open none.
+        """
         fastest_ms: dict[str, float] = {}
         for read in latest.served:
             if (name := names.get(read.store)) is not None:
@@ -70,7 +73,7 @@ class OwnReadsDetector(Detector):
         for name, ms in fastest_ms.items():
             if not ledger.noise.is_void(Witness.PACE):
                 self._waits[name].add_value(latest.t, ms)
-                ledger.report_series(Symptom.READS_SLOW, name, self._waits[name])
+                ledger.report_series(Symptom.READS_SLOW, name, self._waits[name], alone=False)
         for name, series in self._waits.items():
             if series.is_unusual and latest.t - series.latest_at > LATENCY_TUNING.run * latest.seconds:
                 ledger.clear(Symptom.READS_SLOW, name, series.latest_at)  # the store leads no sampled region any more

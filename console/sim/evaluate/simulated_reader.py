@@ -17,13 +17,20 @@ from console.sim.virtual_client import Outcome, VirtualClient
 DEADLINE_S = 2.0  # of one request, as in `tikv/raw_client.py`, which would load gRPC
 
 
+class _ReadingClient(VirtualClient):
+    """A client that leaves the host's strain alone, so that a seed gives the same host with and without its reads."""
+
+    def _draw_host_wait(self) -> float:
+        return self.world.kernel.strain.draw_wait_apart(self.world.now, self.chance)
+
+
 class SimReader:
     """Emits what `observe/reading_client.py` would. Its routes are always up to date, but not its leaders."""
 
     def __init__(self, world: World, emit: Callable[[str, str, Any], None]) -> None:
         self._world = world
         self._emit = emit
-        self._client = VirtualClient(world, name="reader")
+        self._client = _ReadingClient(world, name="reader")
         self._rounds = ReadRounds(self._list_voters, self._send_request, lambda: world.now)
         self._regions: dict[bytes, Region] = {}
 

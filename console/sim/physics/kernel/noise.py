@@ -32,8 +32,18 @@ class HostStrain:
         if self._level <= 0:
             return 0.0
         self._update_state(now)
-        drawn = self._mean * math.exp(self._chance.gauss(-(WAIT_SIGMA**2) / 2, WAIT_SIGMA))
-        return min(MAX_WAIT_S, drawn) * self._level + self.get_freeze_left(now)
+        return self._draw_queue_wait(self._chance) + self.get_freeze_left(now)
+
+    def draw_wait_apart(self, now: float, chance: Random) -> float:
+        """Draw the same from the caller's own stream, so that the host's later levels and freezes stay as they are."""
+        if self._level <= 0:
+            return 0.0
+        begins, ends = self._freeze
+        return self._draw_queue_wait(chance) + (ends - now if begins <= now < ends else 0.0)
+
+    def _draw_queue_wait(self, chance: Random) -> float:
+        drawn = self._mean * math.exp(chance.gauss(-(WAIT_SIGMA**2) / 2, WAIT_SIGMA))
+        return min(MAX_WAIT_S, drawn) * self._level
 
     def get_speed(self, now: float) -> float:
         """Return the speed of work on this host; 1 means that nothing waits."""
