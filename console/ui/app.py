@@ -315,7 +315,7 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
     def clear_notice(self) -> None:
         """Show the keys in the footer again."""
         self.notice = ("", "info")
-        if self.screen_stack:  # the timer may fire while the app closes
+        if self.is_running:  # the timer may fire while the app closes
             self.current.refresh_chrome()
 
     # intents

@@ -76,6 +76,7 @@ async def here(tmp_path: Path) -> AsyncIterator[LocalSession]:
         timing,
         Diagnoser(lambda: NOW, lambda: None, lambda _: None),
         None,
+        SimpleNamespace(listeners=[]),
         Sinks(told, RecordSink(recording)).tell,
         lambda: None,
     )
