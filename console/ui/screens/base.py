@@ -152,7 +152,8 @@ class ConsoleScreen(Screen[None], inherit_bindings=False):
 
     def update_clock(self, now: float) -> None:
         """Update only the clock in the header."""
-        self.query_one(Header).show_clock(now)
+        for header in self.query(Header):  # a screen that is still being built has none
+            header.show_clock(now)
 
     def watch_view(self, old: View, new: View) -> None:
         """Pass a new view to the open dialog, and update the footer if other keys work now."""
