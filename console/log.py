@@ -72,7 +72,8 @@ def start_logging(home: Path, *, debug: bool = False) -> str:
         (home / LOG_FILE).chmod(0o600)
     except OSError as error:
         # Without any handler Python would print warnings on the screen.
-        handler, why = logging.NullHandler(), f"{home / LOG_FILE}: {error.strerror or error}"
+        handler = logging.NullHandler()
+        why = f"{home / LOG_FILE}: {error.strerror or error}"
     else:
         why = ""
     handler.setFormatter(RedactingFormatter())

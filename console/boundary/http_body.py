@@ -34,7 +34,8 @@ def refuse_compressed(headers: Mapping[str, str]) -> None:
 async def read_body(response: HttpResponse, cap: Cap, enough: int | None = None) -> bytes:
     """Return the whole body, or at least its first `enough` bytes. Raises Excess. The caller has to limit the time."""
     refuse_compressed(response.headers)
-    parts, size = [], 0
+    parts = []
+    size = 0
     async for part in response.aiter_raw():
         size += len(part)
         cap.check_size(size)

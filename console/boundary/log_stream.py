@@ -35,7 +35,8 @@ class LogStream:
 
     def read_blocks(self) -> Iterator[bytes]:
         """Yield UTF-8 in blocks that end with a line. Raises OSError, and ValueError for content that is no text."""
-        rest, size = b"", 0
+        rest = b""
+        size = 0
         for piece in self._read_text():
             size += len(piece)
             text = rest + piece.replace(b"\0", b"")  # a crash or a rotation leaves runs of zeroes

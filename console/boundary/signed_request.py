@@ -17,7 +17,9 @@ from dataclasses import dataclass
 from functools import cache
 from typing import Any
 
-_SOCK_DIAG, _SOCK_DIAG_BY_FAMILY, _REQUEST_FLAG = 4, 20, 1
+_SOCK_DIAG = 4
+_SOCK_DIAG_BY_FAMILY = 20
+_REQUEST_FLAG = 1
 _MESSAGE_HEADER = struct.Struct("=IHHII")
 _SOCKET_ID = struct.Struct("!HH4s12x4s12x")  # ports and addresses, as the other end sees them
 _ANY_SOCKET = struct.pack("=III", 0, 0xFFFFFFFF, 0xFFFFFFFF)  # interface, cookie
@@ -39,7 +41,8 @@ def is_foreign_user(connection: socket.socket) -> bool:
 def _find_owner(connection: socket.socket) -> int | None:
     """Return the user id of the owner of the other end; None if there is no owner, or it is not known."""
     try:
-        (theirs, their_port), (ours, our_port) = connection.getpeername(), connection.getsockname()
+        (theirs, their_port) = connection.getpeername()
+        (ours, our_port) = connection.getsockname()
         which = _SOCKET_ID.pack(their_port, our_port, socket.inet_aton(theirs), socket.inet_aton(ours)) + _ANY_SOCKET
         question = struct.pack("=BBBBI", socket.AF_INET, socket.IPPROTO_TCP, 0, 0, 0xFFFFFFFF) + which
         with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _SOCK_DIAG) as kernel:

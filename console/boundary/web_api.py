@@ -21,7 +21,9 @@ class ApiError(Exception):
 
     def __init__(self, why: str, status: int = 0, wait_s: float = 0.0, *, final: bool = False) -> None:
         super().__init__(why)
-        self.status, self.wait_s, self.final = status, wait_s, final
+        self.status = status
+        self.wait_s = wait_s
+        self.final = final
 
 
 def call_api(
@@ -45,7 +47,8 @@ def call_api(
             client.stream(method, url, json=body, headers=given) as response,
         ):
             refuse_compressed(response.headers)
-            parts, size = [], 0
+            parts = []
+            size = 0
             for part in response.iter_raw():
                 size += len(part)
                 cap.check_size(size)

@@ -69,7 +69,8 @@ def _adapt_to_compose(node: Any, seen: set[int]) -> None:
         return
     seen.add(id(node))
     if node.tag == "!reset":
-        node.tag, node.value = f"{_TAG_PREFIX}{_TAG_BY_NODE[node.id]}", node.value[:0]
+        node.tag = f"{_TAG_PREFIX}{_TAG_BY_NODE[node.id]}"
+        node.value = node.value[:0]
     elif node.tag == "!override" or (node.id == "scalar" and ":" in node.value and node.tag.startswith(_TAG_PREFIX)):
         node.tag = f"{_TAG_PREFIX}{_TAG_BY_NODE[node.id]}"
     keys: set[str] = set()

@@ -45,13 +45,16 @@ read_only_option = click.option("--read-only", is_flag=True, help="Refuse every 
 @contextlib.contextmanager
 def show_progress(title: str, total: float) -> Iterator[Callable[[float], None]]:
     """Yield a function that is told how much of `whole` is done. The share is shown only if stderr is a terminal."""
-    on_terminal, next_update, shown = sys.stderr.isatty(), time.monotonic() + SILENT_PERIOD_S, False
+    on_terminal = sys.stderr.isatty()
+    next_update = time.monotonic() + SILENT_PERIOD_S
+    shown = False
 
     def update(done: float) -> None:
         nonlocal next_update, shown
         if not on_terminal or time.monotonic() < next_update:
             return
-        next_update, shown = time.monotonic() + UPDATE_PERIOD_S, True
+        next_update = time.monotonic() + UPDATE_PERIOD_S
+        shown = True
         share = int(100 * done / total) if total else 100
         print(f"\r{title}: {share:3}% (ctrl+c ends it)", end="", file=sys.stderr, flush=True)
 
@@ -253,7 +256,9 @@ def run_async(work: Coroutine[Any, Any, T]) -> T:
 
 async def _run_until_signal(work: Coroutine[Any, Any, T]) -> T:
     # asyncio handles SIGINT itself: it cancels this coroutine, and main turns the KeyboardInterrupt into 130.
-    task, loop, received = asyncio.ensure_future(work), asyncio.get_running_loop(), list[int]()
+    task = asyncio.ensure_future(work)
+    loop = asyncio.get_running_loop()
+    received = list[int]()
 
     def cancel_task(number: int) -> None:
         received.append(number)

@@ -210,7 +210,9 @@ def _find_host(session: Session, component: str) -> str | None:
 async def _is_injected(session: Session, judged: JudgedIncident) -> bool | None:
     """Return whether an injection of any process explains an incident; None if the journal cannot tell, as for a
     cluster that is known only by PD's address."""
-    actor, clock, incident = session.components.actor, session.components.clock, judged.incident
+    actor = session.components.actor
+    clock = session.components.clock
+    incident = judged.incident
     if actor is None:
         return None
     try:

@@ -110,7 +110,8 @@ async def _check_storage() -> list[DoctorCheck]:
 async def _check_journal(db: Database) -> list[DoctorCheck]:
     state = f"{db.path}: {db.unwritable}" if db.unwritable else f"{db.path} can be written"
     lines = [DoctorCheck("journal", not db.unwritable, state, "nothing can be injected")]
-    wrong, drive = await db.check_integrity(), find_network_type(db.path.parent)
+    wrong = await db.check_integrity()
+    drive = find_network_type(db.path.parent)
     message = "it has passed its integrity check"
     if drive:
         message += f"; it lies on a network drive ({drive}), so it is slower"

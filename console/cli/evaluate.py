@@ -26,7 +26,8 @@ if TYPE_CHECKING:
     from console.sim.evaluate.eval_case import EvalCase
     from console.sim.evaluate.flight import FlightResult
 
-QUICK_SEEDS, FULL_SEEDS = 1, 3
+QUICK_SEEDS = 1
+FULL_SEEDS = 3
 SEQUENCES_PER_SEED = 12
 
 
@@ -193,7 +194,8 @@ def _score_record(path: Path, blind: bool) -> RecordScore:
     from console.session.replay.judge import build_report
 
     try:
-        record, expected = read_record(path), record_score.read_expectations(path.parent)
+        record = read_record(path)
+        expected = record_score.read_expectations(path.parent)
     except (RecordError, record_score.BadExpectation) as error:
         raise Failure(str(error), ExitCode.USAGE) from error
     reading = record_score.build_expectation(

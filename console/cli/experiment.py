@@ -70,7 +70,8 @@ def validate_files(files: Sequence[str], **given: Any) -> int:
 
     All that `chaos validate` checks is checked too, which imports the modules that a file names.
     """
-    worst, runtime_fields = ExitCode.OK, build_runtime_fields(**given)
+    worst = ExitCode.OK
+    runtime_fields = build_runtime_fields(**given)
     for name in files:
         try:
             chosen_experiment = load_experiment(name, runtime_fields, with_library_checks=True)
@@ -163,7 +164,8 @@ def _run_and_print(
             record_refusal(name, refusal.message)
         raise
     results.title = chosen_experiment.title
-    canary, consistency = chosen_experiment.canary and not no_canary, chosen_experiment.consistency or consistency
+    canary = chosen_experiment.canary and not no_canary
+    consistency = chosen_experiment.consistency or consistency
     chosen_experiment = replace(chosen_experiment, canary=canary, consistency=consistency)
     options = build_options(**given, own=True)
     options.settings.safety.raw |= is_raw
@@ -294,7 +296,8 @@ def _build_no_report_failure(run_id: str) -> Failure:
 def print_brief(name: str, previous: str | None) -> int:
     """Print an experiment as a brief for another engineer."""
     chosen_experiment = load_experiment(name, approved_by="nobody yet")  # an approver reads the brief first
-    known, names_runs = KnownState(), previous or chosen_experiment.context.get("previous_runs")
+    known = KnownState()
+    names_runs = previous or chosen_experiment.context.get("previous_runs")
     try:
         if names_runs or has_file(get_state_dir() / DATABASE_FILE):
             known = run_async(query_database(lambda db: load_known_state(db, chosen_experiment, previous)))

@@ -30,7 +30,8 @@ def ask_for_approval(experiments: Iterable[Experiment], *, required: bool) -> st
     text if nobody was asked. Raises Failure if the person declines, or if one is `required` and there is no terminal.
     """
     named_by_title = {clean_line(e.title, 200): clean_line(e.approved_by, 200) for e in experiments if e.approved_by}
-    has_terminal, titles = _has_terminal(), "; ".join(named_by_title)
+    has_terminal = _has_terminal()
+    titles = "; ".join(named_by_title)
     if not named_by_title:
         return ""
     if not (has_terminal or required):

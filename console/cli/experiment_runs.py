@@ -38,7 +38,8 @@ def compare(first: str, second: str, as_json: bool) -> int:
 @click.option("--json", "as_json", is_flag=True, help="A JSON list.")
 def runs(as_json: bool) -> int:
     """List the runs on this machine, newest first. INTERRUPTED: its process ended before the run did."""
-    ended, unfinished = run_async(list_stored_runs()), run_async(query_database(runs_begun.list_unfinished_runs))
+    ended = run_async(list_stored_runs())
+    unfinished = run_async(query_database(runs_begun.list_unfinished_runs))
     rows: list[StoredRun | BegunRun] = sorted([*ended, *unfinished], key=lambda r: -r.began_wall)
     if as_json:
         emit_json([_convert_begun_run(r) if isinstance(r, BegunRun) else _convert_stored_run(r) for r in rows])

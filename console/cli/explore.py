@@ -76,16 +76,15 @@ def explore(
     limits = load_named_campaign(budget).budget if budget else Budget()
     limits = replace(limits, time_s=min(seconds, limits.time_s or seconds))
     given["seed"] = random.randrange(1_000_000) if given["seed"] is None else given["seed"]
-    exploration, is_raw = (
-        Exploration(given["seed"], limits, kinds or EXPLORED_KINDS, given.pop("stale_reads")),
-        given.pop("is_raw"),
-    )
+    exploration = Exploration(given["seed"], limits, kinds or EXPLORED_KINDS, given.pop("stale_reads"))
+    is_raw = given.pop("is_raw")
     options = build_options(**given, own=True)
     if options.pd:
         raise Failure("--pd observes only; an exploration needs something to act through", ExitCode.USAGE)
     options.settings.safety.raw |= is_raw
     run_async(_play_rounds(options, exploration, as_json))
-    code, runs = exploration.exit_code, exploration.runs
+    code = exploration.exit_code
+    runs = exploration.runs
     saved = runs[-1].experiment.source if code in FOUND_CODES else None
     saved = str(shutil.copyfile(saved, out)) if saved and out else saved
     if as_json:

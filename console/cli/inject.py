@@ -354,6 +354,7 @@ def _print_preview(preview: Preview, as_json: bool) -> int:
                 shown = ", ".join(value) if isinstance(value, list) else value
                 text = shown["sentence"] if isinstance(shown, dict) else shown
                 if key == "expires_s":
-                    key, text = "expires", f"by itself after {text:g} s"
+                    key = "expires"
+                    text = f"by itself after {text:g} s"
                 click.echo(f"{_PREVIEW_LABELS.get(key, key):<14}  {text}")
     return _choose_refusal_code(preview.refusal) if preview.refusal else ExitCode.OK

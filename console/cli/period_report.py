@@ -93,7 +93,8 @@ def report(ctx: click.Context, since: str | None, until: str | None) -> int:
 
     if since is None or until is None:
         raise Failure("report needs --from and --to, or `weekly`", ExitCode.USAGE)
-    first, last = _parse_day(since, "--from"), _parse_day(until, "--to")
+    first = _parse_day(since, "--from")
+    last = _parse_day(until, "--to")
     if last < first:
         raise Failure(f"--to {until} is before --from {since}", ExitCode.USAGE)
     runs = run_async(list_stored_runs(first, last + DAY_S))
@@ -127,7 +128,8 @@ def write_weekly_letter(output: str | None, route: str | None, simulated: bool, 
     until = time.time()
     since = until // DAY_S * DAY_S - 6 * DAY_S  # midnight (UTC) six days ago
     if whole_days:
-        since, until = since - DAY_S, since + 6 * DAY_S
+        until = since + 6 * DAY_S
+        since = since - DAY_S
     mode = "SIMULATED" if simulated else "LIVE"
     week = run_async(query_database(lambda db: load_period_figures(db, since, until, mode)))
     context = run_async(query_database(lambda db: load_week_context(db, week, mode)))

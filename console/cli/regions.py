@@ -40,7 +40,8 @@ def regions(as_json: bool, **given: Any) -> int:
       chaos-console regions --pd 127.0.0.1:2379 --json
     """
     cluster = run_async(_read_cluster(build_options(**given, read_only=True, record=False)))
-    listed, judged = cluster.region_list, judge_regions(cluster)
+    listed = cluster.region_list
+    judged = judge_regions(cluster)
     failed_checks = {check: count for check, count in cluster.regions.counts.items() if count}
     if as_json:
         rows = [_to_data(health) for health in judged]

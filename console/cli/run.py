@@ -103,7 +103,8 @@ def _serve_browser(port: int) -> int:
 
 def remove_web_options(words: list[str]) -> list[str]:
     """Return the arguments of `run` for the console in the page: all but those for the web server."""
-    remaining, words = [], words[1:] if words[:1] == ["run"] else words
+    remaining = []
+    words = words[1:] if words[:1] == ["run"] else words
     rest = iter(words)
     for word in rest:
         if word == "--port":

@@ -66,7 +66,9 @@ async def _read_redundancy(options: Any) -> tuple[ClusterRedundancy, list[str]]:
         actor = session.components.actor
         if actor is None:
             raise Failure("--pd alone is not enough: this needs a Docker engine", ExitCode.USAGE)
-        complete, cluster, lab = await wait_until_observed(session), session.view().cluster, actor.lab
+        complete = await wait_until_observed(session)
+        cluster = session.view().cluster
+        lab = actor.lab
         stores = await lab.read_store_labels()
         if not complete and not stores:
             raise build_unobserved_failure(session)

@@ -104,7 +104,8 @@ async def _observe_cluster(options: Any, least_s: float, timeout_s: float, workl
 
 def _has_heard_of_hosts(session: Session) -> bool:
     """Return whether each of several engines has answered or failed."""
-    actor, sources = session.operations.actor, session.view().cluster.sources
+    actor = session.operations.actor
+    sources = session.view().cluster.sources
     return actor is None or all(name_engine_source(host) in sources for host in actor.lab.hosts if host)
 
 
@@ -175,7 +176,8 @@ def _describe_plain_servers(view: View) -> dict[str, dict[str, Any]]:
 
 
 def _describe_member(view: View, name: str) -> dict[str, Any]:
-    member, ping = view.cluster.members[name], view.cluster.get_probes(name).get("ping")
+    member = view.cluster.members[name]
+    ping = view.cluster.get_probes(name).get("ping")
     return {
         **_describe_container(view, name),
         "answers": ping.reach.value if ping else None,
@@ -217,7 +219,8 @@ def _describe_health(health: ComponentHealth) -> dict[str, str]:
 def _print_status(view: View) -> None:
     data = to_data(view)
     click.echo(f"{data['project']}  {data['mode']}  {data['level']}  PD leader {data['pd']['leader'] or 'unknown'}")
-    members, noun = data["pd"]["members"], view.cluster.traits.noun
+    members = data["pd"]["members"]
+    noun = view.cluster.traits.noun
     several = any(c.host for c in view.cluster.containers.values())
     _print_components(
         [

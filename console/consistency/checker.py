@@ -63,7 +63,9 @@ def check_history(
     unknown = sum(each.ending is Ending.UNKNOWN and each.function != "read" for each in operations)
     undecided = list(by_key.values())
     for _ in range(2):  # every key gets its share first, so that a hard one cannot hide the violation of another
-        keys, undecided, share = undecided, [], budget // max(len(undecided), 1)
+        keys = undecided
+        undecided = []
+        share = budget // max(len(keys), 1)
         for of_key in keys:
             steps = StepBudget(share)
             try:
@@ -240,7 +242,8 @@ def _check_register(operations: list[Operation], budget: StepBudget) -> _Violati
     evidence = search_contradiction(operations, budget)
     if not evidence:
         return None
-    culprit, witnesses = evidence[0], sorted(evidence[1:], key=_find_end)
+    culprit = evidence[0]
+    witnesses = sorted(evidence[1:], key=_find_end)
     objection = f"no write of {_show(find_effect(culprit)[0])} fits {'in between' if witnesses else 'before'}"
     if len(witnesses) > 1 or any(each.ended >= culprit.began for each in witnesses) or find_effect(culprit)[0] is None:
         objection = "no order of the writes explains that"
@@ -260,7 +263,9 @@ class _Chains:
     def __init__(
         self, operations: list[Operation], writers: dict[Any, Operation], readers: dict[Any, list[Operation]]
     ) -> None:
-        self._operations, self._writers, self._readers = operations, writers, readers
+        self._operations = operations
+        self._writers = writers
+        self._readers = readers
         self._heads: list[Any] = [None]
         self._swaps: dict[Any, Operation] = {}  # by the value that each replaced
         self._zones: list[tuple[float, float, Any]] = []  # the first end, the last beginning and the head of a chain
@@ -307,7 +312,9 @@ class _Chains:
     def _measure_zones(self) -> _Violation | None:
         unreached = dict(self._swaps)
         for head in self._heads:
-            first_end, last_beginning, latest = -inf if head is None else inf, -inf, None
+            first_end = -inf if head is None else inf
+            last_beginning = -inf
+            latest = None
             for step in self._list_steps(head):
                 for each in step:
                     end = _find_end(each)
@@ -316,7 +323,8 @@ class _Chains:
                     first_end = min(first_end, end)
                 for each in step:
                     if each.began > last_beginning:
-                        last_beginning, latest = each.began, each
+                        last_beginning = each.began
+                        latest = each
                     if each.function == "cas" and each.ending is not Ending.NOT_DONE:
                         unreached.pop(each.value[0], None)
             self._zones.append((first_end, last_beginning, head))

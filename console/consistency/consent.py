@@ -18,7 +18,8 @@ from console.model.text import join_words
 from console.observe.container_facts import ContainerFacts
 from console.tikv.command_line import read_ycsb_properties
 
-MIN_RANGES, MAX_RANGES = 3, 30
+MIN_RANGES = 3
+MAX_RANGES = 30
 # In PD's etcd: a running TiDB announces itself under the first, and every one that ever ran has left the second.
 _TIDB_PREFIXES = (b"/topology/tidb/", b"/tidb/")
 _HAS_TIDB = "a TiDB has registered with PD, and raw writes would damage its transactional data"

@@ -105,7 +105,8 @@ class History:
         """Read events in JSON or EDN, also packed by gzip. Raises OSError and HistoryError."""
         self.operations: list[Operation] = []
         self._model = model
-        self._lines, self._times = array("q"), array("d")  # of each event
+        self._lines = array("q")  # the line of each event
+        self._times = array("d")  # the time of each event
         self._origin_ns: float | None = None
         self._item_count = 0
         self._open: dict[int | str, tuple[int, _Event]] = {}
@@ -246,7 +247,8 @@ class History:
             self._add_time(event.time)
         if event.f not in _FUNCTION_BY_WORD:
             raise ValueError(f"f is {event.f[:40]!r}; only read, write, cas, add and transfer can be checked")
-        event.f, event.value = _FUNCTION_BY_WORD[event.f], self._freeze(event.value)
+        event.f = _FUNCTION_BY_WORD[event.f]
+        event.value = self._freeze(event.value)
         if event.type in ("invoke", ":invoke"):
             if event.process in self._open:
                 earlier = self.name_place(self._open[event.process][0])
@@ -269,7 +271,10 @@ class History:
         self._times.append((time_ns - self._origin_ns) / NS_PER_S)
 
     def _add_operation(self, began: int, invocation: _Event, ended: int, completion: _Event, ending: Ending) -> None:
-        function, value, found, share = invocation.f, invocation.value, (), self._shared.setdefault
+        function = invocation.f
+        value = invocation.value
+        found = ()
+        share = self._shared.setdefault
         if self._misfit is None and (reason := describe_event_misfit(function, value, completion.value, ending)):
             self._misfit = Misfit(began, reason)
         if function == "read":
@@ -350,17 +355,20 @@ class History:
             raise HistoryError(f"{self.name_place(of_sets[0].ended)}: the read of a set is a list of its elements")
 
     def _order_by_time(self) -> None:
-        times, ends = self._times, {each.ended for each in self.operations if each.ended != each.began}
+        times = self._times
+        ends = {each.ended for each in self.operations if each.ended != each.began}
         order = sorted(range(len(times)), key=lambda number: (times[number], number in ends))
         ranks = array("q", bytes(8 * len(order)))
         for rank, number in enumerate(order):
             ranks[number] = rank
         for index, each in enumerate(self.operations):
-            began, ended = ranks[int(each.began)], ranks[int(each.ended)]
+            began = ranks[int(each.began)]
+            ended = ranks[int(each.ended)]
             if ended < began:
                 raise HistoryError(f"{self.name_place(each.ended)}: its time is before that of its invocation")
             self.operations[index] = replace(each, began=began, ended=ended)
-        self._lines, self._times = array("q", (self._lines[n] for n in order)), array("d", (times[n] for n in order))
+        self._lines = array("q", (self._lines[n] for n in order))
+        self._times = array("d", (times[n] for n in order))
 
 
 def _split_key(operation: Operation) -> Operation:

@@ -32,7 +32,8 @@ def format_prefix(part: int, run: str) -> bytes:
 
 async def split_ranges(pd: PdClient, parts: int) -> None:
     """Make each range a region of its own. Raises PlatformError."""
-    deadline, failure = read_loop_time() + SPLIT_DEADLINE_S, "no answer"
+    deadline = read_loop_time() + SPLIT_DEADLINE_S
+    failure = "no answer"
     while read_loop_time() < deadline:
         starts = [format_range_start(part) for part in range(parts + 1)]
         regions = [await ask_region(pd, key) for key in starts]
@@ -73,11 +74,14 @@ async def spread_regions(pd: PdClient, regions: Sequence[int], stores: Sequence[
 
 async def remove_keys(client: RawClient, run: str, parts: int, timeout_s: float) -> str:
     """Delete the keys of a check, and read back that they stay away. Returns why some may remain, or an empty text."""
-    deadline, clean_since, failure = read_loop_time() + timeout_s, None, "no answer in time"
+    deadline = read_loop_time() + timeout_s
+    clean_since = None
+    failure = "no answer in time"
     while read_loop_time() < deadline:
         results = await asyncio.gather(*(_remove_some(client, format_prefix(part, run)) for part in range(parts)))
         if any(results):
-            clean_since, failure = None, next(filter(None, results))
+            clean_since = None
+            failure = next(filter(None, results))
         elif clean_since is None:
             clean_since = read_loop_time()
         elif read_loop_time() - clean_since >= SETTLE_S:

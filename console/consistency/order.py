@@ -113,7 +113,8 @@ class ClientProcess(Generic[StateT_co]):
 
     async def follow_states(self) -> AsyncIterator[StateT_co]:
         """Yield its states until it has ended."""
-        lines, loop = asyncio.StreamReader(MAX_LINE_BYTES), asyncio.get_running_loop()
+        lines = asyncio.StreamReader(MAX_LINE_BYTES)
+        loop = asyncio.get_running_loop()
         pipe, _ = await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), self._process.stdout)
         try:
             async for line in lines:

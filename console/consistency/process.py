@@ -108,13 +108,15 @@ class CheckProcess:
             self._report()
             unread = await recorder.read_all(FINAL_READ_TIMEOUT_S)
             self._report()
-        self._recorder, judgement = None, self._state.judgement
+        self._recorder = None
+        judgement = self._state.judgement
         if unread and judgement.verdict is Verdict.VALID:
             reason = f"{pluralize(unread, 'key')} could not be read at the end"
             self._state = replace(self._state, judgement=replace(judgement, verdict=Verdict.NOT_TESTED, reason=reason))
 
     async def _run_until_stopped(self, recorder: Recorder) -> None:
-        recording, stopped = asyncio.create_task(recorder.record()), asyncio.create_task(self._stop.wait())
+        recording = asyncio.create_task(recorder.record())
+        stopped = asyncio.create_task(self._stop.wait())
         spreading = asyncio.create_task(self._keys.keep_spreading())
         covering = asyncio.create_task(self._keep_covering(recorder, self._coverage))
         await asyncio.wait({recording, stopped}, return_when=asyncio.FIRST_COMPLETED)
@@ -177,7 +179,8 @@ class CheckProcess:
             await asyncio.sleep(TICK_S)
 
     def _report(self) -> None:
-        state, recorder = replace(self._state, ticks=(), unled=self._keys.unled), self._recorder
+        state = replace(self._state, ticks=(), unled=self._keys.unled)
+        recorder = self._recorder
         if recorder is not None:
             judgement = recorder.judge()
             if judgement.verdict is Verdict.VALID and (unmet := self._coverage.describe_unmet()):

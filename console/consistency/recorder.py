@@ -29,7 +29,9 @@ CLIENT_GROUPS = 3  # each works on every third range
 BEAT_S = CLIENTS / 100  # between two requests of a client
 MAX_JITTER_S = 0.004
 MAX_OPERATIONS = 500_000  # of one check, which keeps them all
-REGISTER_OPERATIONS, REGISTER_UNKNOWN, SET_ELEMENTS = 100, 3, 30  # after so many a key retires
+REGISTER_OPERATIONS = 100  # a register's key retires after so many operations
+REGISTER_UNKNOWN = 3  # or after so many with an unknown outcome
+SET_ELEMENTS = 30  # a set's key retires after so many elements
 SHARE_BY_STEP = {"read": 25, "write": 20, "cas": 20, "add": 20, "read set": 5, "read retired": 10}
 SHARE_BY_BANK_STEP = {"transfer": 10, "read bank": 10}
 MAX_TRANSFER = 20
@@ -108,11 +110,16 @@ class Recorder:
         sinks: dict[Model, HistorySink],
         bank: BankClient | None = None,
     ) -> None:
-        self._bank, self._accounts = bank, _Key(Model.BANK.value, b"", Model.BANK)
+        self._bank = bank
+        self._accounts = _Key(Model.BANK.value, b"", Model.BANK)
         self._shares = SHARE_BY_STEP | (SHARE_BY_BANK_STEP if bank else {})
-        self._client, self._now, self._sinks, self._random = client, now, sinks, Random(run)
+        self._client = client
+        self._now = now
+        self._sinks = sinks
+        self._random = Random(run)
         self._ranges = [_Range(format_prefix(part, run), now()) for part in range(parts)]
-        self._numbers, self._key_numbers = itertools.count(1), itertools.count(1)
+        self._numbers = itertools.count(1)
+        self._key_numbers = itertools.count(1)
         self._waiting: dict[int, tuple[_Key, Operation]] = {}  # by client
         self._changed: dict[_Key, None] = {}
         self._undecided: dict[_Key, Judgement] = {}
@@ -141,7 +148,8 @@ class Recorder:
 
     async def read_all(self, timeout_s: float) -> int:
         """Read every key once more from its leader. Returns how many could not be read in time."""
-        left, deadline = [(part, key) for part in self._ranges for key in part.keys], read_loop_time() + timeout_s
+        left = [(part, key) for part in self._ranges for key in part.keys]
+        deadline = read_loop_time() + timeout_s
 
         async def read_some(client: int) -> None:
             while left and read_loop_time() < deadline:
@@ -176,7 +184,8 @@ class Recorder:
 
     def take_tick(self) -> CheckTick:
         """Return what happened since the last call."""
-        began, self._ticked_at = self._ticked_at, self._now()
+        began = self._ticked_at
+        self._ticked_at = self._now()
         self._note_gaps()
         cell_s = max(self._ticked_at - began, 1e-6) / consistency.CELLS_PER_TICK
         lanes = [[consistency.IDLE_CELL] * consistency.CELLS_PER_TICK for _ in range(CLIENTS)]
@@ -190,7 +199,9 @@ class Recorder:
             elif mark != consistency.WAITING_CELL:  # a quick one has not waited, though it may span two cells
                 lanes[int(op.client)][last] = mark
         served = [op.ended - op.began for op in self._recent if op.ending is Ending.DONE or op.found]
-        sent, tested, self._recent = dict(self._client.sent), len(self._recent), []
+        sent = dict(self._client.sent)
+        tested = len(self._recent)
+        self._recent = []
         self._client.sent.clear()
         tick = CheckTick(round(began, 3), round(self._ticked_at, 3), tuple(map("".join, lanes)), sent, tested)
         return replace(tick, served=len(served), served_s=round(sum(served), 4))
@@ -245,7 +256,8 @@ class Recorder:
         return ending is Ending.DONE
 
     async def _write(self, client: int, part: _Range, key: _Key, function: str) -> None:
-        number, expected = next(self._numbers), key.seen
+        number = next(self._numbers)
+        expected = key.seen
         operation = self._begin(client, key, function, (expected, number) if function == "cas" else number)
         key.writes += 1
         result: RawResult
@@ -256,7 +268,8 @@ class Recorder:
             result = await self._client.put(stored, b"%d" % number)
         if result.ending is Ending.DONE:
             self._note_gaps()
-            part.written_at, key.seen = self._now(), number
+            part.written_at = self._now()
+            key.seen = number
         key.unknown += result.ending is Ending.UNKNOWN
         part.is_away = bool(result.error)
         found = tuple(map(_decode, result.found))

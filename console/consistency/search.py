@@ -77,10 +77,12 @@ def _cut_down(
 ) -> list[Operation]:
     """Return the operations that contradict each other whether or not the other writes took effect in their time."""
     certain = [each for each in certain if each.began <= certain[stuck].ended]
-    needed, size = list(range(len(certain))), len(certain)
+    needed = list(range(len(certain)))
+    size = len(certain)
     try:
         while size > 1:
-            size, start = (size + 1) // 2, 0
+            size = (size + 1) // 2
+            start = 0
             while start < len(needed):
                 rest = needed[:start] + needed[start + size :]
                 if _Search(certain, unknown, can_repeat, budget, set(rest)).count_placed() < len(certain):
@@ -105,7 +107,9 @@ class _Search:
         needed: Collection[int] | None = None,
     ) -> None:
         budget.spend(len(certain) + len(unknown))
-        self._certain, self._can_repeat, self._budget = certain, can_repeat, budget
+        self._certain = certain
+        self._can_repeat = can_repeat
+        self._budget = budget
         self._needed = range(len(certain)) if needed is None else needed
         self._effects = [find_effect(each) for each in certain]
         self._unbegun = sorted(range(len(certain)), key=lambda index: -certain[index].began)
@@ -117,10 +121,13 @@ class _Search:
     def count_placed(self) -> int:
         """Return how many operations, by their end, the best order explains."""
         visited: dict[tuple[int, int, Any], tuple[int, ...]] = {}
-        stack, furthest = [self._place_reads(0, 0, None, 0, False)], 0
+        stack = [self._place_reads(0, 0, None, 0, False)]
+        furthest = 0
         while stack and furthest < len(self._certain):
             state = stack.pop()
-            furthest, used, earlier = max(furthest, state[0]), state[3], visited.get(state[:3], ())
+            furthest = max(furthest, state[0])
+            used = state[3]
+            earlier = visited.get(state[:3], ())
             self._budget.spend(1 + len(earlier))
             if furthest < len(self._certain) and not any(fewer & used == fewer for fewer in earlier):
                 self._budget.spend(STEPS_PER_STATE + (used.bit_length() + state[1].bit_length()) // 64)
@@ -154,10 +161,12 @@ class _Search:
                     saw, left = self._effects[index]
                     fits = left is NO_VALUE and (saw == value or index not in self._needed)
                     if fits and not placed >> (index - first) & 1:
-                        placed, is_unseen = placed | 1 << (index - first), False
+                        placed = placed | 1 << (index - first)
+                        is_unseen = False
                 if not placed & 1:
                     break
-            first, placed = first + 1, placed >> 1
+            first = first + 1
+            placed = placed >> 1
         return first, placed, value, used, is_unseen
 
     def _open_next(self) -> None:

@@ -63,9 +63,12 @@ class SqlClient:
     """Sends each request to one of the TiDBs that run, with the calls of `RawClient`."""
 
     def __init__(self, lab: Lab, run: str, settings: SqlSettings) -> None:
-        self._lab, self._settings, self._random = lab, settings, Random(run)
+        self._lab = lab
+        self._settings = settings
+        self._random = Random(run)
         self._database = format_database(run)
-        self._kv, self._bank = f"{self._database}.kv", f"{self._database}.bank"
+        self._kv = f"{self._database}.kv"
+        self._bank = f"{self._database}.bank"
         self._tables = [self._kv]
         self._idle: dict[str, list[Any]] = defaultdict(list)  # connections by TiDB
         self._may_exist = True  # the database, unless its creation was denied
@@ -199,7 +202,9 @@ class SqlClient:
 
     async def _run(self, work: _Work, deadline_s: float = DEADLINE_S, *, commits: bool = False) -> RawResult:
         """Do one request, as a transaction if it `commits`."""
-        name, connection, is_committing = "", None, False
+        name = ""
+        connection = None
+        is_committing = False
         try:
             async with asyncio.timeout(deadline_s):
                 server = self._random.choice(await self._list_running())

@@ -19,7 +19,9 @@ class AudienceGuess:
     """The guess of the audience. `requested`: whether the demo asks for one; `text`: `KIND COMPONENT`."""
 
     def __init__(self, session: Session) -> None:
-        self._session, self.requested, self.text = session, False, ""
+        self._session = session
+        self.requested = False
+        self.text = ""
 
     def record_guess(self, text: str) -> str:
         """Record a guess if its kind and component exist, and return a reply."""

@@ -61,13 +61,17 @@ class ChaosDemo:
         seed: int = 1,
         print_line: Callable[[Chapter, str], None] | None = None,
     ) -> None:
-        self._script, self._simulated, self._project, self._seed = find_script(scenario), simulated, project, seed
+        self._script = find_script(scenario)
+        self._simulated = simulated
+        self._project = project
+        self._seed = seed
         self._options = PlayOptions(print_line or _ignore_line, auto=True, target=target, detect_s=detect_s)
 
     async def run(self) -> Run:
         """Play the demo, and return the run as it is kept. Raises DemoFailed, OpenError, StorageError and OSError."""
         if self._simulated:
-            play, script = self._options, self._script
+            play = self._options
+            script = self._script
             played = await asyncio.to_thread(play_demo, script, self._seed, target=play.target, detect_s=play.detect_s)
             for _, chapter, line in played.lines:
                 play.print_line(chapter, line)
@@ -104,7 +108,8 @@ async def play_and_store(
 ) -> tuple[int, Run | None]:
     """Play a demo over a session and store it as a run, also if it is interrupted. Returns its exit code and the run,
     which is None where it cannot be stored."""
-    told, run = _begin_run(script, options.target), None
+    told = _begin_run(script, options.target)
+    run = None
 
     def add_line(chapter: Chapter, line: str) -> None:
         told.add_line(session.now(), chapter.title, line or chapter.caption)

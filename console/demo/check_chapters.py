@@ -26,7 +26,9 @@ class CheckChapters:
     """`note_deviation` receives what did not go as the script says."""
 
     def __init__(self, session: Session, stage: DemoStage, note_deviation: Callable[[str], None]) -> None:
-        self._session, self._stage, self._note_deviation = session, stage, note_deviation
+        self._session = session
+        self._stage = stage
+        self._note_deviation = note_deviation
         self._is_ours = False  # the demo started the check, and so ends it
         self.summary = ""  # of the verdicts so far, for the report
 

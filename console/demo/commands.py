@@ -253,7 +253,8 @@ def _play_on_screen(options: Any, script: Script, way: Any) -> int:
 def _follow_notes() -> int:
     from console.demo.notes import follow_demo
 
-    columns, on_terminal = shutil.get_terminal_size().columns, sys.stdout.isatty()
+    columns = shutil.get_terminal_size().columns
+    on_terminal = sys.stdout.isatty()
 
     def print_text(text: str) -> None:
         lines = textwrap.wrap(text, columns - 1, subsequent_indent=" " * NOTES_INDENT) or [""]

@@ -110,8 +110,11 @@ def _judge_criteria(
 
 async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoRun, ended: DemoEnd) -> Run:
     """Store the demo's row and files. Raises StorageError and OSError."""
-    components, timer, diagnosis = session.components, session.timing.timer, session.diagnoser.run
-    reverts, view = ended.reverts, session.view()
+    components = session.components
+    timer = session.timing.timer
+    diagnosis = session.diagnoser.run
+    reverts = ended.reverts
+    view = session.view()
     zero = timer.zero if timer is not None else 0.0
     seen = tuple((lane, at - zero) for lane, at in timer.lanes if at is not None) if timer is not None else ()
     detection_s = min((after for _, after in seen), default=None)
@@ -172,7 +175,8 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
         rerun_command=demo.rerun_command,
         how=f"chaos-console {__version__}",
     )  # fmt: skip
-    folder, data = home / "experiments" / run.id, build_journal(run)
+    folder = home / "experiments" / run.id
+    data = build_journal(run)
     await asyncio.to_thread(write_run_files, folder, run, data, record, (0.0, session.now()))
     await runs.add_run(db, run, str(folder), data)
     return run

@@ -73,7 +73,8 @@ async def start_containers(session: Session, stopped: list[ContainerFacts]) -> N
         session.note(f"the lab could not be started: {error}")
 
 
-SETTLE_S, HEALTH_TIMEOUT_S = 10.0, 90.0  # until the cluster is called unhealthy, and until the demo gives up
+SETTLE_S = 10.0  # until the cluster is called unhealthy
+HEALTH_TIMEOUT_S = 90.0  # until the demo gives up
 LOAD_TIMEOUT_S = 30.0
 DIAGNOSIS_TIMEOUT_S = 60.0
 RECOVERY_TIMEOUT_S = 90.0
@@ -86,7 +87,9 @@ class GuidedDemo:
     """Implements `Demo` with a script."""
 
     def __init__(self, session: Session, script: Script, options: PlayOptions) -> None:
-        self._session, self._script, self._options = session, script, options
+        self._session = session
+        self._script = script
+        self._options = options
         self._stage = DemoStage(session, script, options)
         self._guess = AudienceGuess(session)
         self._check = CheckChapters(session, self._stage, self._note_deviation)
@@ -206,7 +209,8 @@ class GuidedDemo:
             f"{cluster.leader or 'nobody'} leads PD"
         )
         if not healthy:
-            level, why = self._session.view().level.value, self._describe_unhealthy()
+            level = self._session.view().level.value
+            why = self._describe_unhealthy()
             self._note_deviation(
                 f"the cluster is {level}, so no fault is injected{f' ({why})' if why != level else ''}"
             )
@@ -293,7 +297,8 @@ class GuidedDemo:
         await show_elections(self._session, self._stage, part)
 
     async def _show_detection(self, part: ScriptChapter) -> None:
-        deadline, view = self._options.detect_s, self._session.view()
+        deadline = self._options.detect_s
+        view = self._session.view()
         if not view.cluster.traits.shows_networks and any(i.kind == FaultWord.PARTITION for i in view.active):
             part = replace(part, lanes=tuple(n for n in part.lanes if n != Vantage.DOCKER))
         if not self._has_load:
@@ -418,7 +423,8 @@ class GuidedDemo:
         return results
 
     async def _show_report(self, part: ScriptChapter) -> None:
-        timer, run = self._session.view().timer, self._session.diagnoser.run
+        timer = self._session.view().timer
+        run = self._session.diagnoser.run
         if timer is not None:
             self._stage.show_caption(
                 captions.build_summary(timer, run.verdict if run is not None else "", self._refused)

@@ -66,7 +66,9 @@ def follow_demo(
 ) -> None:
     """Print the presenter's notes until the demo ends; wait for a demo that has not begun. `print_clock` updates the
     time in one place; without it the time is printed every 15 seconds."""
-    path, before, at = home / NOTES_FILE_NAME, "", 0.0
+    path = home / NOTES_FILE_NAME
+    before = ""
+    at = 0.0
     print_text("waiting for a demo (`chaos-console demo` in another terminal)")
     while True:
         text, data = _read_file(path)

@@ -76,7 +76,9 @@ class DemoStage:
     """
 
     def __init__(self, session: Session, script: Script, options: PlayOptions) -> None:
-        self._session, self._script, self._options = session, script, options
+        self._session = session
+        self._script = script
+        self._options = options
         self.number = 0  # of the present chapter, from 0
         self.next_step = ""  # what `space` does, if it is not the next chapter
         self._caption = Caption("")
@@ -158,7 +160,8 @@ class DemoStage:
 
     async def wait_until(self, condition: Callable[[], bool], seconds: float, *, skips: bool = True) -> bool:
         """Wait on the cluster's clock. The presenter may stop, go back or, if `skips`, continue without waiting."""
-        real, began = self._session.components.clock.to_real_seconds(seconds), self._session.now()
+        real = self._session.components.clock.to_real_seconds(seconds)
+        began = self._session.now()
         self._skip = False
 
         def is_over() -> bool:

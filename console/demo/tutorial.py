@@ -118,7 +118,9 @@ class Tutorial:
         self._session.report_act(f"tutorial: {len(self.done_titles)} of {len(TUTORIAL_STEPS)} steps done")
 
     async def _play_step(self, step: TutorialStep) -> None:
-        view_before, direction, self._moved = self._session.view(), self._moved, 0
+        view_before = self._session.view()
+        direction = self._moved
+        self._moved = 0
         if step.needs_fault and not view_before.active:
             self._number += -1 if direction < 0 else 1
             return

@@ -75,9 +75,11 @@ class Baseline:
             self.usual = None
         ordinary = [at for at, earlier in self._recent if not self.deviates(earlier)]
         if self.is_unusual and 2 * len(ordinary) > len(self._recent):
-            self.is_unusual, self.since = False, ordinary[0]
+            self.is_unusual = False
+            self.since = ordinary[0]
         elif not self.is_unusual and not ordinary and len(self._recent) == self._tuning.run:
-            self.is_unusual, self.since = True, self._recent[0][0]
+            self.is_unusual = True
+            self.since = self._recent[0][0]
         if learn and not self.is_unusual:
             self._learn_value(value)
         return self.is_unusual
@@ -87,4 +89,5 @@ class Baseline:
         self._learned += 1
         is_due = self.usual is None or self._learned * REFRESHES_PER_WINDOW >= len(self._past)
         if is_due and len(self._past) >= self._tuning.warm_up:
-            self.usual, self._learned = median(self._past), 0
+            self.usual = median(self._past)
+            self._learned = 0

@@ -89,12 +89,16 @@ class Cause:
         self.episodes.append(episode)
         episode.cause = self
         if episode.is_own:
-            self.until, self.kinds = max(self.until, episode.end), self.kinds | episode.row.shows
+            self.until = max(self.until, episode.end)
+            self.kinds = self.kinds | episode.row.shows
             self.components |= {episode.finding.component} if episode.finding.component else set()
 
     def keep_episodes(self, kept: list[Episode], merged_until: float) -> None:
         """Begin again with these episodes. Those that ended before `merged_until` are merged, so that they stay few."""
-        self.episodes, self.components, self.kinds, self.until = [], set(), Kind(0), -math.inf
+        self.episodes = []
+        self.components = set()
+        self.kinds = Kind(0)
+        self.until = -math.inf
         first: dict[object, Episode] = {}
         for episode in kept:
             key = (episode.finding.key, episode.is_own) if episode.end < merged_until else episode

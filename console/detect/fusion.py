@@ -40,7 +40,8 @@ class Fusion:
         self._recent: list[Episode] = []
         self._active: dict[FindingKey, Episode] = {}
         self._count = 0
-        self._placed_at, self._has_news = -math.inf, False
+        self._placed_at = -math.inf
+        self._has_news = False
 
     @property
     def incidents(self) -> tuple[Incident, ...]:
@@ -60,7 +61,8 @@ class Fusion:
             work_s if work_s > MAX_PAUSE_S else 0 if self._has_news else MAX_PAUSE_S
         ):
             return False
-        self._placed_at, self._has_news = t, False
+        self._placed_at = t
+        self._has_news = False
         before = self._causes
         self._place_episodes(t)
         has_changed = self._pass_on_identities(before, t)
@@ -93,13 +95,12 @@ class Fusion:
             name = episode.finding.component
             ruling, found = _choose_cause(episode, (*by_component[name], *self._causes[-MAX_RIVALS:]), t)
             if found is None and _can_found(episode):
-                ruling, found = Ruling.OWN, Cause(episode)
+                ruling = Ruling.OWN
+                found = Cause(episode)
                 self._causes.append(found)
-            episode.cause, episode.is_own, episode.is_aftermath = (
-                None,
-                ruling is Ruling.OWN,
-                ruling is Ruling.AFTERMATH,
-            )
+            episode.cause = None
+            episode.is_own = ruling is Ruling.OWN
+            episode.is_aftermath = ruling is Ruling.AFTERMATH
             if found is not None:
                 if episode.is_own and name is not None and name not in found.components:
                     by_component[name].append(found)
@@ -145,7 +146,8 @@ class Fusion:
                 identity.restarted_before = self._find_restarts_before(identity.id, cause, role)
             incident = cause.build_incident(identity, t)
             if incident != self._incidents.get(identity.id):
-                self._incidents[identity.id], has_changed = incident, True
+                self._incidents[identity.id] = incident
+                has_changed = True
         return has_changed
 
     def _cut_episodes(self, cause: Cause, end: float, t: float) -> None:
@@ -154,7 +156,8 @@ class Fusion:
             finding = episode.finding
             if finding.onset < end < min(episode.end, t):
                 rest = Episode(replace(finding, onset=end, seen=max(end, finding.seen)), episode.role, is_rest=True)
-                episode.finding, self._has_news = replace(finding, cleared=end), True
+                episode.finding = replace(finding, cleared=end)
+                self._has_news = True
                 self._recent.append(rest)
                 if finding.active:
                     self._active[finding.key] = rest
@@ -185,7 +188,8 @@ def _rank_episode(episode: Episode) -> tuple[Standing, tuple[bool, ...], bool, f
     """Return the order of placement. Among equals the clients, who feel every cause, come after the components, though
     before a slowness that was over too soon to count. Then a symptom with only one kind of cause comes first, and then
     the earliest; one that is dated by a period has to be earlier by more than that."""
-    finding, timing = episode.finding, episode.row.timing
+    finding = episode.finding
+    timing = episode.row.timing
     is_blip = episode.standing is Standing.SPREAD and episode.end - finding.seen < timing.needs_s
     turn = is_blip and finding.component is not None, finding.component is None, finding.vantage is Vantage.WORKLOAD
     onset = finding.onset + (0.0 if timing.is_exact else SHORT_S)
@@ -206,9 +210,11 @@ def _choose_cause(episode: Episode, causes: Iterable[Cause], t: float) -> tuple[
     rulings = {cause: judge_episode(episode, cause, t) for cause in dict.fromkeys(causes)}
 
     def rank_cause(cause: Cause) -> tuple[bool, Ruling, bool, bool, bool, float]:
-        first, is_elsewhere = cause.founder, finding.component not in cause.components
+        first = cause.founder
+        is_elsewhere = finding.component not in cause.components
         later_s = first.finding.onset - finding.onset
-        is_later, is_apart = later_s > MOMENT_S and not episode.is_rest, abs(later_s) > first.row.timing.slack_s
+        is_later = later_s > MOMENT_S and not episode.is_rest
+        is_apart = abs(later_s) > first.row.timing.slack_s
         return is_later, rulings[cause], is_elsewhere, is_apart, not is_apart and first.role is Role.PD, abs(later_s)
 
     best = min((cause for cause in rulings if rulings[cause] is not Ruling.SPLIT), key=rank_cause, default=None)

@@ -11,7 +11,8 @@ from .cause import LOOP_GAP_S, SHORT_S, STARTING_SYMPTOMS, Cause, Episode
 from .symptoms import MOMENT_S, ORDERLY_ENDS, Kind, Standing, Witness, is_own_exit
 
 # An after-effect ends within this time, and sooner if it is new; one that lasts longer has another cause.
-AFTERMATH_S, NEW_AFTERMATH_S = 25.0, 12.0
+AFTERMATH_S = 25.0
+NEW_AFTERMATH_S = 12.0
 DEATH_GAP_S = 60.0  # from a start to the next death, in one crash loop
 # These witnesses pause while their cause goes on: a client complains in bursts, and some requests get through a loss.
 _PAUSE_S_BY_WITNESSES = {(Witness.CLIENT, Witness.CLIENT): SHORT_S, (Witness.TIMEOUT, Witness.TIMEOUT): MOMENT_S}
@@ -29,7 +30,8 @@ class Ruling(IntEnum):
 
 def join_same_moment(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
     """Components of one role that fail in the same moment and in the same way have one cause."""
-    finding, first = episode.finding, cause.founder.finding
+    finding = episode.finding
+    first = cause.founder.finding
     is_outage = episode.standing <= Standing.SIGN and episode.row.shows is Kind.OUTAGE and not episode.is_rest
     is_alike = finding.symptom is first.symptom and episode.role is cause.founder.role
     is_together = finding.component not in cause.components and abs(finding.onset - first.onset) <= MOMENT_S
@@ -81,7 +83,8 @@ def split_stronger(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
 
 def split_unrelated(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
     """A cause explains only symptoms that its kind can bring about, and only where it reaches."""
-    row, name = episode.row, episode.finding.component
+    row = episode.row
+    name = episode.finding.component
     if name in cause.components:
         is_reached = True
     elif name is None or not cause.components:  # clients feel every cause, and a load concerns every store
@@ -95,8 +98,10 @@ def split_unrelated(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
 
 def split_earlier(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
     """An effect does not come before its cause. What is left of the cause before goes on with the next one."""
-    finding, first = episode.finding, cause.founder
-    early_s, slack_s = first.finding.onset - finding.onset, first.row.timing.slack_s
+    finding = episode.finding
+    first = cause.founder
+    early_s = first.finding.onset - finding.onset
+    slack_s = first.row.timing.slack_s
     if episode.is_rest:
         return Ruling.SPLIT if early_s > AFTERMATH_S or episode.end <= first.finding.onset else None
     is_same_outage = (
@@ -113,7 +118,8 @@ def join_lasting(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
     """A symptom that begins while a cause lasts is its effect, or another sign of it."""
     if episode.finding.onset >= cause.until:
         return None
-    finding, timing = episode.finding, episode.row.timing
+    finding = episode.finding
+    timing = episode.row.timing
     is_together = timing.is_exact and finding.onset - cause.founder.finding.onset <= timing.slack_s
     is_sign = _is_sign_of(episode, cause) and (is_together or episode.row.shows & cause.kinds)
     return Ruling.OWN if is_sign or (finding.symptom in STARTING_SYMPTOMS and finding.alone) else Ruling.EFFECT

@@ -17,7 +17,8 @@ from console.model.vocabulary import Symptom
 from .symptoms import MOMENT_S, SYMPTOMS, Kind, Standing, Witness
 
 RECENT_MISS_S = 4.0
-MIN_PROBED, MAX_MISSING_SHARE = 3, 0.6  # if more of the probed processes miss answers, none of them is the cause
+MIN_PROBED = 3
+MAX_MISSING_SHARE = 0.6  # if more of the probed processes miss answers, none of them is the cause
 RETRYING_S = 10.0  # after a stall, clients repeat requests until they have found the new leaders
 CATCH_UP_S = 30.0  # after an outage, a store receives from its peers the data that it missed
 

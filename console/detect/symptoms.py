@@ -284,7 +284,8 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
 }
 # fmt: on
 ORDERLY_ENDS = (FaultWord.STOP, FaultWord.RESTART, FaultWord.PLANNED)
-EXIT_CODE_OF_KILL, EXIT_CODES_OF_STOP = 137, (0, 143)
+EXIT_CODE_OF_KILL = 137
+EXIT_CODES_OF_STOP = (0, 143)
 _TENSES_PATTERN = re.compile(r"\[([^|]*)\|([^]]*)\]")
 
 

@@ -15,7 +15,8 @@ _OWN_READS = "The console's own reads"
 
 def describe_account(account: ClientAccount, *, is_open: bool) -> str:
     """Return what clients feel now, or felt while an incident lasted."""
-    load, reads = account.load, account.reads
+    load = account.load
+    reads = account.reads
     has_reads_stall = reads is not None and reads.stall.has_happened
     if load is not None and load.is_by_client:
         sentences = [_describe_client(load, is_open=is_open)]

@@ -29,12 +29,11 @@ class KnownComponent:
 
 def find_component(name: str, cluster: Cluster) -> KnownComponent:
     """Return the names of a component. Its network is that of its peers, as it may have lost its own."""
-    own, store = cluster.containers.get(name), cluster.stores.get(name)
+    own = cluster.containers.get(name)
+    store = cluster.stores.get(name)
     peers = (c for c in cluster.containers.values() if own and (c.role, c.host) == (own.role, own.host))
-    store_id, network = (
-        str(store.pd.id) if store and store.pd else "",
-        next((c.networks[0] for c in peers if c.networks), ""),
-    )
+    store_id = str(store.pd.id) if store and store.pd else ""
+    network = next((c.networks[0] for c in peers if c.networks), "")
     namespace = next((c.namespace for c in cluster.containers.values()), "")
     return KnownComponent(name, own.name if own else name, cluster.platform, store_id, network, namespace)
 

@@ -24,7 +24,8 @@ from .signatures import Clue, load_tables
 
 UNKNOWN_COMPONENT = "cluster"  # the component of an explanation that names none
 MIN_FLAPS = 3
-MIN_FRESH_S, MIN_STAYED_S = 16.0, 25.0  # a missing heartbeat, and leaders that leave, show within these times
+MIN_FRESH_S = 16.0  # a missing heartbeat shows within this time
+MIN_STAYED_S = 25.0  # leaders that leave a store have left within this time
 HEALTHY_THROUGHPUT = 0.9  # of the usual throughput: the clients notice nothing worth reporting
 _NOISY_WITNESSES = (Witness.WAITS, Witness.SCORES, Witness.LINKS, Witness.HEARTBEATS)  # on a busy host
 _SILENCE_SYMPTOMS = (Symptom.SILENT, Symptom.UNREACHABLE)
@@ -85,7 +86,8 @@ def list_findings(incident: Incident, component: str) -> list[Finding]:
 def read_findings(incident: Incident, cluster: Cluster, component: str) -> Evidence:
     """Return the clues that the findings of an incident give about one component."""
     end = incident.cause_ended if incident.cause_ended is not None else cluster.t
-    role, platform = find_role(cluster, component), name_vantage(DOCKER, cluster)
+    role = find_role(cluster, component)
+    platform = name_vantage(DOCKER, cluster)
     evidence = Evidence(component, role, max(0.0, end - incident.began), platform=platform)
     for finding in list_findings(incident, component):
         _add_finding(evidence, finding, incident.began, end)
@@ -129,7 +131,9 @@ def _add_finding(evidence: Evidence, finding: Finding, began: float, end: float)
 
 def _add_witnesses(evidence: Evidence, cluster: Cluster, blind: bool) -> None:
     name = evidence.component
-    store, port, is_member = cluster.stores.get(name), cluster.get_port_probe(name), name in cluster.members
+    store = cluster.stores.get(name)
+    port = cluster.get_port_probe(name)
+    is_member = name in cluster.members
     is_probed = bool(port.at or (is_member and name in cluster.probes))
     has_metrics = bool(store and store.metrics and "append_n" in store.metrics.rates)  # more than its CPU time
     for witnesses, is_present in (
@@ -149,7 +153,8 @@ def _add_witnesses(evidence: Evidence, cluster: Cluster, blind: bool) -> None:
 
 
 def _add_what_is_well(evidence: Evidence, cluster: Cluster, began: float) -> None:
-    clues, name = evidence.clues, evidence.component
+    clues = evidence.clues
+    name = evidence.component
     if name in cluster.containers and cluster.containers[name].state != "unobservable":  # an exit would be a fact
         evidence.add_clue(Clue.RUNNING, "its process runs")
         if Symptom.REFUSED in clues or Symptom.CLOSED in clues:
@@ -182,13 +187,16 @@ def _is_answering(store: Store, cluster: Cluster) -> bool:
 
 
 # The shape of what is left: means are shares of the usual throughput, spreads are deviations as shares of the mean.
-NEXT_TO_NOTHING, MAX_PART = 0.06, 0.75
-FLAT_SPREAD, RAGGED_SPREAD = 0.03, 0.45  # docs/facts/tikv.md 4.4: a bandwidth cap leaves a plateau within 2 %
+NEXT_TO_NOTHING = 0.06
+MAX_PART = 0.75
+FLAT_SPREAD = 0.03  # docs/facts/tikv.md 4.4: a bandwidth cap leaves a plateau within 2 %
+RAGGED_SPREAD = 0.45
 # Clients retry elsewhere once or twice a second even when a component is cut off; a higher rate gets through to it.
 TRICKLE_OPS = 10.0
 # Packet loss hits requests by chance, and a hundred of them vary by 10 % by chance alone; a delay is the same for all.
 EVEN_SPREAD = 0.04
-MIN_PAIRS, MAX_OBSERVED_S = 3, 30.0
+MIN_PAIRS = 3
+MAX_OBSERVED_S = 30.0
 
 
 def _add_shape(evidence: Evidence, incident: Incident, cluster: Cluster, end: float) -> None:
@@ -203,7 +211,8 @@ def _add_shape(evidence: Evidence, incident: Incident, cluster: Cluster, end: fl
     rates = [(a.count + b.count) / (a.seconds + b.seconds) for a, b in zip(during[::2], during[1::2], strict=False)]
     if len(rates) < MIN_PAIRS or not any(rates) or not measured[0]:
         return
-    share, spread = fmean(rates) / measured[0], pstdev(rates) / fmean(rates)
+    share = fmean(rates) / measured[0]
+    spread = pstdev(rates) / fmean(rates)
     is_trickle = share < NEXT_TO_NOTHING and median(rates) >= TRICKLE_OPS
     for clue, is_present, text in (
         (Clue.NEXT_TO_NOTHING, share < NEXT_TO_NOTHING, "next to nothing gets through"),

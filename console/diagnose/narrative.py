@@ -27,7 +27,8 @@ from .signatures import load_signatures
 UNKNOWN_FAULT = FaultWord.UNKNOWN
 MIN_RIVAL_CONFIDENCE = 0.1  # a less likely rival does not count
 MIN_CERTAIN_CONFIDENCE = 0.6  # below this the first sentence says that the name is uncertain
-MAX_NAMED, MAX_REASONS = 3, 2  # components in a sentence; sentences on how we know
+MAX_NAMED = 3  # components in a sentence
+MAX_REASONS = 2  # sentences on how the console knows
 # Sentences of their own tell these.
 _TOLD_APART = (
     *(*CLIENT_SYMPTOMS, Symptom.LEADERS_LEFT, Symptom.DISCONNECTED, Symptom.LEADER_LOST, Symptom.LEADER_MOVED),
@@ -212,7 +213,8 @@ def _tell_clients(incident: Incident, account: ClientAccount, now: float) -> str
 
 def _tell_response(best: Hypothesis, names: list[str], incident: Incident, cluster: Cluster) -> Iterator[str]:
     """Yield what the cluster does about it, and how far it has recovered."""
-    role, lasts = find_role(cluster, names[0]), incident.cause_ended is None
+    role = find_role(cluster, names[0])
+    lasts = incident.cause_ended is None
     found = {f.symptom: f for f in incident.findings if f.component == names[0] and not f.is_left_over}
     if len(names) == 1 and names[0] in cluster.stores and best.fault != FaultWord.STORE_LIMIT:
         yield from _tell_store_response(names[0], found, cluster, lasts=lasts)
@@ -232,7 +234,8 @@ def _tell_response(best: Hypothesis, names: list[str], incident: Incident, clust
 def _tell_store_response(
     name: str, found: Mapping[Symptom, Finding], cluster: Cluster, *, lasts: bool
 ) -> Iterator[str]:
-    pd, left = cluster.stores[name].pd, found.get(Symptom.LEADERS_LEFT)
+    pd = cluster.stores[name].pd
+    left = found.get(Symptom.LEADERS_LEFT)
     if left is not None:
         yield f"Its {'only leader' if left.value == 1 else f'{left.value:,.0f} leaders'} moved to {left.other}."
     elif lasts and pd is not None and pd.leaders is not None:
@@ -242,7 +245,8 @@ def _tell_store_response(
 
 
 def _tell_pd_response(name: str, found: Mapping[Symptom, Finding], cluster: Cluster, *, lasts: bool) -> str:
-    lost, moved = found.get(Symptom.LEADER_LOST), found.get(Symptom.LEADER_MOVED)
+    lost = found.get(Symptom.LEADER_LOST)
+    moved = found.get(Symptom.LEADER_MOVED)
     heir = moved.other if moved else cluster.leader
     if lost is not None and lost.alone and lost.active:
         return f"It was PD's leader, and PD has had none for {format_duration(cluster.t - lost.onset)}."

@@ -28,7 +28,8 @@ CROWD_SIZE = 50  # open incidents; with more, unchanged ones are diagnosed less 
 
 def rank_incident(judged: JudgedIncident) -> tuple[bool, bool, bool, bool, int, float]:
     """Return a sort key by gravity: open, its cause lasts, sure, felt by clients, severity, confidence."""
-    incident, diagnosis = judged.incident, judged.diagnosis
+    incident = judged.incident
+    diagnosis = judged.diagnosis
     felt = any(f.active and f.symptom in CLIENT_SYMPTOMS for f in incident.findings)
     grave = SEVERITIES.index(diagnosis.severity)
     return incident.ended is None, incident.cause_ended is None, incident.sure, felt, grave, diagnosis.confidence
@@ -71,13 +72,15 @@ class DiagnosisPipeline:
         self._judge_incidents(changed=True)
 
     def _judge_incidents(self, changed: bool) -> bool:
-        open_ones, summary = self._open_incidents, self.cluster.workload.last_summary
+        open_ones = self._open_incidents
+        summary = self.cluster.workload.last_summary
         # The figures of an open incident are those of the client's newest interval, as in the header.
         if not changed and not (
             open_ones and (self.cluster.t - self._judged_at >= 1.0 or summary != self._last_summary)
         ):
             return False
-        self._judged_at, self._last_summary = self.cluster.t, summary
+        self._judged_at = self.cluster.t
+        self._last_summary = summary
         present = {i.id for i in self.detection.incidents}
         merged = [i for i in self._judged if i not in present]  # incidents that became part of another one
         for gone in merged:
@@ -90,7 +93,8 @@ class DiagnosisPipeline:
             previous = self._judged.get(incident.id)
             if previous and previous.incident is incident and (incident.ended is not None or not everyone):
                 continue
-            hypotheses, start = self._rank_hypotheses(incident, previous), self._known_starts.get(incident.id)
+            hypotheses = self._rank_hypotheses(incident, previous)
+            start = self._known_starts.get(incident.id)
             judged = JudgedIncident(incident, diagnose(incident, self.cluster, hypotheses, known_start=start))
             touched = touched or judged != previous
             self._judged[incident.id] = judged

@@ -37,7 +37,8 @@ MAX_UNSURE_CONFIDENCE = 0.5  # limit for a brief symptom that one vantage point 
 # Limits by the number of vantage points with a sufficient finding (docs/evaluation.md, "Confidence").
 _LIMIT_BY_VANTAGES = (0.5, 0.8, 0.95, 0.99)
 UNKNOWN_SCORE = 1.0  # an explanation needs a higher score to be named
-MAX_HYPOTHESES, MAX_LINES = 4, 6
+MAX_HYPOTHESES = 4
+MAX_LINES = 6
 MIN_SHOWN_CONFIDENCE = 0.01
 HOST_COMPONENT = "host"  # the component of a busy host
 # These say what is well. They help to choose between explanations, and are none by themselves.

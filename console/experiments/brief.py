@@ -20,7 +20,8 @@ DEFAULT_ABORT = "monitoring is stale (always)"  # the condition of an experiment
 NOBODY_ON_CALL = "nobody is named in the file"
 NOTHING_KNOWN = "none known"
 RECENT_CHANGES_S = 7 * 86_400.0
-MAX_ISSUES, MAX_RUNS_SEARCHED = 8, 50
+MAX_ISSUES = 8
+MAX_RUNS_SEARCHED = 50
 _BASELINE_MEASURES = ("throughput", "latency", "errors", "coverage", "CPU of the busiest store")
 
 

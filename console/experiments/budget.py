@@ -33,7 +33,9 @@ def calculate_max_target_seconds(e: Experiment) -> float:
 
 def check_budget(budget: Budget, spent: CampaignSpending, following: Experiment) -> str:
     """Return why the next run must not begin, with the numbers; empty if it may."""
-    name, least, targets = following.name, calculate_min_seconds(following), calculate_max_target_seconds(following)
+    name = following.name
+    least = calculate_min_seconds(following)
+    targets = calculate_max_target_seconds(following)
     if budget.max_targets is not None and following.max_targets > budget.max_targets:
         return f"blast radius: {name} may take {following.max_targets} targets, {budget.max_targets} are allowed"
     if budget.time_s is not None and spent.time_s + least > budget.time_s:

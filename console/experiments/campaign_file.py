@@ -19,13 +19,16 @@ from . import library
 from .parser import ExperimentDocument, FileProblem, ReadingError, read_document
 from .validation import EXTENSION_NAME, check_experiment
 
-TARGET_AXIS, DURATION_AXIS = "target", "duration"
+TARGET_AXIS = "target"
+DURATION_AXIS = "duration"
 CAMPAIGN_FIELDS = ("title", "description", "experiments", "matrix", "budget", "stop_on")
 ENTRY_FIELDS = ("name", "file", "repeat", "matrix")
 BUDGET_FIELDS = ("time", "blast_radius", "slo", "error_budget")
 BLAST_RADIUS_FIELDS = ("max_targets", "target_seconds")
 SLO_FIELDS = ("availability", "window", "latency_ms", "errors_percent", "coverage_percent", "throughput_percent")
-MAX_REPEAT, MAX_ITEMS, MAX_TIME_S = 100, 500, 7 * 86400.0
+MAX_REPEAT = 100
+MAX_ITEMS = 500
+MAX_TIME_S = 7 * 86400.0
 Matrix = dict[str, list[Any]]
 
 
@@ -34,7 +37,8 @@ class AxisError(ValueError):
 
     def __init__(self, sentence: str, exit_code: ExitCode = ExitCode.USAGE, code: str = "INVALID") -> None:
         super().__init__(sentence)
-        self.exit_code, self.code = exit_code, code
+        self.exit_code = exit_code
+        self.code = code
 
 
 def list_combinations(matrix: Mapping[str, Sequence[Any]]) -> list[dict[str, Any]]:
@@ -103,7 +107,8 @@ class _Checker:
     """Collects problems; a wrong field does not hide the next one."""
 
     def __init__(self, document: ExperimentDocument) -> None:
-        self.document, self.data = document, document.data
+        self.document = document
+        self.data = document.data
         self.problems: list[FileProblem] = []
         self.known: dict[Path, Experiment | None] = {}
 
@@ -114,7 +119,8 @@ class _Checker:
 
     def build_campaign(self, digest: str) -> Campaign:
         self._check_fields("", self.data, CAMPAIGN_FIELDS)
-        title, description = self.data.get("title"), self.data.get("description", "")
+        title = self.data.get("title")
+        description = self.data.get("description", "")
         if not isinstance(title, str) or not title.strip():
             self.add_problem("title", "missing: a sentence")
         if not isinstance(description, str):
@@ -311,7 +317,8 @@ def _is_whole_number(value: Any) -> bool:
 
 def order_items(items: Sequence[CampaignItem]) -> list[CampaignItem]:
     """Return the same items in order. Two experiments that widen each other stay where they are."""
-    remaining, done = list(items), list[CampaignItem]()
+    remaining = list(items)
+    done = list[CampaignItem]()
     while remaining:
         titles = {i.experiment.title for i in remaining}
         next_item = next(

@@ -71,7 +71,8 @@ def _check_variables(experiment: Mapping[str, Any], variables: Mapping[str, Any]
     from chaoslib.configuration import load_configuration
     from chaoslib.secret import load_secrets
 
-    given, kept = dict(variables.get("configuration") or {}), dict(variables.get("secrets") or {})
+    given = dict(variables.get("configuration") or {})
+    kept = dict(variables.get("secrets") or {})
     for key, value in read_mapping(experiment.get("configuration")).items():
         path = f"configuration/{key}"
         yield from _run_check(path, lambda k=key, v=value: load_configuration({k: copy.deepcopy(v)}, dict(given)))  # type: ignore[misc]

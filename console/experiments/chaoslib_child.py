@@ -186,7 +186,8 @@ class ToolkitServer:
     """Answers questions about one experiment at a time."""
 
     def __init__(self, out: TextIO) -> None:
-        self._out, self._lock = out, threading.Lock()
+        self._out = out
+        self._lock = threading.Lock()
         self._opened_experiment: OpenedExperiment | None = None
 
     def handle_question(self, question: Mapping[str, Any]) -> None:

@@ -34,7 +34,8 @@ class ToolkitProcess:
     """One experiment in the other process. `runtime`: the options of the run."""
 
     def __init__(self, experiment: Mapping[str, Any], runtime: Runtime | None = None) -> None:
-        self._experiment, self._runtime = experiment, runtime or Runtime()
+        self._experiment = experiment
+        self._runtime = runtime or Runtime()
         self._process: asyncio.subprocess.Process | None = None
         self._listening: list[asyncio.Task[None]] = []
         self._waiting: dict[int, asyncio.Future[Mapping[str, Any]]] = {}
@@ -142,7 +143,8 @@ class ToolkitProcess:
             return self._process
         self._fail_all(self._last_error_line or "its process has ended")
         pipe = asyncio.subprocess.PIPE
-        self._open, self._last_error_line = False, ""
+        self._open = False
+        self._last_error_line = ""
         process = self._process = await asyncio.create_subprocess_exec(
             *build_own_command(CHILD_MODULE),
             env=build_own_environment(),
@@ -184,7 +186,9 @@ class ToolkitProcess:
 
     async def _end_process(self, why: str) -> None:
         """End the process with all its children."""
-        process, self._process, self._open = self._process, None, False
+        process = self._process
+        self._process = None
+        self._open = False
         self._fail_all(why)
         if process is None:
             return

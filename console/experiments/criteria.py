@@ -28,7 +28,8 @@ MAX_ELECTION_S = 20.0  # from the loss of a leader until its successor reports t
 
 def take_sample(cluster: Cluster, t: float, phase: str, incidents: Sequence[Incident], level: str) -> Sample:
     """Return the present measurements of the cluster."""
-    stores, members = measures.measure_cluster("stores", cluster), measures.measure_cluster("members", cluster)
+    stores = measures.measure_cluster("stores", cluster)
+    members = measures.measure_cluster("members", cluster)
     names = {c for i in incidents if i.ended is None for c in i.components}
     return Sample(
         t=t,
@@ -133,7 +134,8 @@ def measure_baseline(samples: Sequence[Sample]) -> float | None:
 
 def _build_share_reader(read_value: Callable[[RunMeasures], float | None]) -> Callable[[RunMeasures], float | None]:
     def read_share(m: RunMeasures) -> float | None:
-        before, value = measure_baseline(m.samples), read_value(m)
+        before = measure_baseline(m.samples)
+        value = read_value(m)
         return 100 * value / before if before and value is not None else None
 
     return read_share
@@ -158,12 +160,15 @@ def _find_longest_move(m: RunMeasures) -> float | None:
 
 def _list_placement_changes(samples: Sequence[Sample]) -> list[float]:
     """Return for how many seconds the stores' counts had been changing, at each sample after the baseline."""
-    durations, series, phase = list[float](), MoveSeries(), "baseline"
+    durations = list[float]()
+    series = MoveSeries()
+    phase = "baseline"
     for sample in (s for s in samples if s.placement is not None):
         if sample.phase == "baseline":
             series = MoveSeries(sample.t, sample.placement)
             continue
-        series, phase = series.add_look(sample.t, sample.placement, has_cause=sample.phase != phase), sample.phase
+        series = series.add_look(sample.t, sample.placement, has_cause=sample.phase != phase)
+        phase = sample.phase
         durations += [series.seconds] if series.seconds else []
     return durations
 
@@ -333,7 +338,8 @@ class Criterion:
         if measures.store_fault_s is not None and measures.store_fault_s < MAX_ELECTION_S:
             return f"PD needs up to {MAX_ELECTION_S:g} s to learn of lost leaders, and the fault was shorter"
         for sample in list_decisive(measures):
-            covered, outdated = sample.coverage_percent, sample.outdated_percent
+            covered = sample.coverage_percent
+            outdated = sample.outdated_percent
             if covered is not None and outdated and not _compare(covered - outdated, self.op, self.value):
                 return f"PD still counted the leaders of {outdated:.0f}% of the regions on lost stores"
         return ""
@@ -362,7 +368,8 @@ def parse_criterion(text: str) -> Criterion:
     match = _CRITERION_PATTERN.fullmatch(str(text).strip())
     if match is None:
         raise CriterionError(f"{text!r}: expected METRIC <, <=, >, >= or = VALUE")
-    metric, unit = match["metric"], match["unit"] or ""
+    metric = match["metric"]
+    unit = match["unit"] or ""
     if metric not in CRITERION_METRICS:
         raise CriterionError(f"{text!r}: no metric {metric!r}; there are {', '.join(CRITERION_METRICS)}")
     if metric == "level":

@@ -31,7 +31,8 @@ _PATTERN_BY_FIELD = {
     "environment": r"^(?!.*(?:\bnot\b|n't|\bnever\b))"
     r".*?\b((?:on|in|against) (?:the |our )?(?:staging|production|test)\b.*)",
 }
-MAX_LINES, MAX_LINE_LENGTH = 500, 2000
+MAX_LINES = 500
+MAX_LINE_LENGTH = 2000
 _HEADING = re.compile(r"\s{0,3}#{1,6}\s+(.+)")
 _ITEM_MARK = re.compile(r"(\s*)(?:[-*+]|\d+[.)])\s+(?:\[[ xX]\]\s+)?")
 _LABEL = re.compile(r"([A-Za-z][\w-]*(?: [\w-]+){0,4}):(?:\s+|$)")
@@ -119,7 +120,8 @@ class PromptFields:
     """The title and the fields of a request."""
 
     def __init__(self, text: str) -> None:
-        self.title, self.text = "", text
+        self.title = ""
+        self.text = text
         self._heading = PromptField("")
         self._fields = [self._heading]
         self._label: PromptField | None = None  # the label that the next lines may continue
@@ -156,7 +158,8 @@ class PromptFields:
             if label := _LABEL.match(part):
                 self._fields.append(PromptField(label[1], self._heading, list(filter(None, [part[label.end() :]]))))
                 if not is_nested:
-                    self._label, self._label_depth = self._fields[-1], depth
+                    self._label = self._fields[-1]
+                    self._label_depth = depth
 
     def _find_fields(self, pattern: str, keep: bool = False) -> list[PromptField]:
         """Return the fields whose whole name matches, in any letter case."""

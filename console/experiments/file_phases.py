@@ -13,7 +13,8 @@ from console.model.fault import Outcome, Revert
 from .run_state import Interrupted, RunContext, RunState
 from .runtime_block import get_pauses
 
-BEFORE_METHOD, AFTER_METHOD = 0, 1
+BEFORE_METHOD = 0
+AFTER_METHOD = 1
 MarkListener = Callable[[str, str], None]
 
 
@@ -21,7 +22,9 @@ class FileHypothesis:
     """Evaluates the hypothesis and stores the results in the run's state. `stop` ends the method."""
 
     def __init__(self, state: RunState, context: RunContext, stop: Callable[[], None]) -> None:
-        self._state, self._context, self._stop = state, context, stop
+        self._state = state
+        self._context = context
+        self._stop = stop
         self._injects = any(step.injects for step in state.experiment.method)
         self._runtime = state.experiment.runtime
 
@@ -92,12 +95,15 @@ class FileRollbacks:
     """Plays the rollbacks, and stores the result of each in the run's state."""
 
     def __init__(self, state: RunState, context: RunContext, mark: MarkListener) -> None:
-        self._state, self._context, self._mark = state, context, mark
+        self._state = state
+        self._context = context
+        self._mark = mark
 
     async def play_all(self) -> None:
         """Play all rollbacks in turn, or none; a failed one does not stop the next."""
         state = self._state
-        strategy, steps = state.experiment.runtime.rollbacks, state.experiment.rollbacks
+        strategy = state.experiment.runtime.rollbacks
+        steps = state.experiment.rollbacks
         untouched = state.refusal is not None and state.began is None
         if not state.hypothesis_due or untouched:
             return
@@ -121,11 +127,14 @@ class FileRollbacks:
     async def _play_step(self, step: Step) -> Revert:
         before, after = get_pauses(step, self._state.experiment.runtime.dry)
         await self._context.sleep(before)
-        number, began = next(self._state.numbers), self._context.now()
+        number = next(self._state.numbers)
+        began = self._context.now()
         try:
-            result, outcome = await self._context.perform_activity(step), Outcome.COMPLETE
+            result = await self._context.perform_activity(step)
+            outcome = Outcome.COMPLETE
         except RuntimeError as error:
-            result, outcome = str(error), Outcome.FAILED
+            result = str(error)
+            outcome = Outcome.FAILED
         complete = outcome is Outcome.COMPLETE
         self._state.played[number] = PlayedActivity("rollbacks", step.raw, complete, result, began, self._context.now())
         await self._context.sleep(after)

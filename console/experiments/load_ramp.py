@@ -22,7 +22,8 @@ MIN_RATE = 1.0  # operations/s; 0 would mean unlimited
 SETTLE_S = 2.0  # until a second client has its connections
 MEASURE_GRACE_S = 16.0  # after a step's own time: stores are read every 5 s, and a client may print only every 10 s
 POLL_S = 0.5
-_REQUEST_COUNT, _START_TIME = "grpc_n", "process_start_time_seconds"
+_REQUEST_COUNT = "grpc_n"
+_START_TIME = "process_start_time_seconds"
 
 
 class LoadNotMeasured(Exception):
@@ -57,10 +58,12 @@ def mark_peaks(steps: Sequence[Step | None]) -> tuple[list[Step | None], dict[in
         return list(steps), {}
     marked: list[Step | None] = []
     wrong: dict[int, str] = {}
-    measured, open_step = False, ""
+    measured = False
+    open_step = ""
     for n, step in enumerate(steps):
         if step is not None and n < shares[-1] and _is_unthrottled(step):
-            step, measured = replace(step, peak=True), True
+            step = replace(step, peak=True)
+            measured = True
         if n in shares and not measured:
             wrong[n] = f"no peak is measured before it: an {OVERLOAD_KIND} step without a rate comes first"
         elif n in shares and open_step:
@@ -129,7 +132,8 @@ class LoadMeter:
     def measure_client(self, cluster: Cluster) -> ClientMeasures:
         """Return the results of the watched client in that time. Call it only if nothing is missing."""
         intervals = self._list_intervals(cluster)
-        count, errors = sum(i.count for i in intervals), sum(i.errors for i in intervals)
+        count = sum(i.count for i in intervals)
+        errors = sum(i.errors for i in intervals)
         spent = sum(i.count * i.mean_us for i in intervals if i.mean_us is not None)
         timed = sum(i.count for i in intervals if i.mean_us is not None)
         return ClientMeasures(
@@ -162,7 +166,10 @@ class LoadRamp:
         wait: Callable[[float], Awaitable[bool]],
         loads: list[MeasuredLoad],
     ) -> None:
-        self._now, self._cluster, self._wait, self._loads = now, cluster, wait, loads
+        self._now = now
+        self._cluster = cluster
+        self._wait = wait
+        self._loads = loads
         self._meter = LoadMeter(now())
         self._client_ops = 0.0  # operations/s of the watched client while no other client runs
         self._requests_per_operation = 0.0  # requests to the stores per operation
@@ -183,12 +190,14 @@ class LoadRamp:
         if not await self._wait_until_measured():
             return False
         cluster = self._cluster()
-        alone, requests = self._meter.measure_client(cluster).ops, self._meter.measure_requests(cluster)
+        alone = self._meter.measure_client(cluster).ops
+        requests = self._meter.measure_requests(cluster)
         if alone <= 0 or requests <= 0:
             raise LoadNotMeasured(
                 "the watched client completes no operations, so the requests per operation are unknown"
             )
-        self._client_ops, self._requests_per_operation = alone, requests / alone
+        self._client_ops = alone
+        self._requests_per_operation = requests / alone
         return True
 
     def choose_rate(self, step: Step) -> float:
@@ -203,10 +212,8 @@ class LoadRamp:
         if not await self._wait_until_measured():
             return None
         cluster = self._cluster()
-        reached, client = (
-            self._meter.measure_requests(cluster) / self._requests_per_operation,
-            self._meter.measure_client(cluster),
-        )
+        reached = self._meter.measure_requests(cluster) / self._requests_per_operation
+        client = self._meter.measure_client(cluster)
         if step.peak:
             if reached <= 0:
                 raise LoadNotMeasured("the stores answered no requests")

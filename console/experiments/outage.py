@@ -38,11 +38,13 @@ def measure_outage(samples: Sequence[Sample]) -> RunOutage | None:
         return None
     none = low = lost = current = longest = 0.0
     for a, b in pairwise(s for s in samples if s.phase != "baseline" and s.ops is not None):
-        ops, seconds = a.ops or 0.0, b.t - a.t
+        ops = a.ops or 0.0
+        seconds = b.t - a.t
         current = current + seconds if ops == 0 else 0.0
         longest = max(longest, current)
         if ops < MAX_LOW_SHARE * before:
-            low, lost = low + seconds, lost + (before - ops) * seconds
+            low = low + seconds
+            lost = lost + (before - ops) * seconds
             none += seconds if ops == 0 else 0.0
     return RunOutage(none, low, lost, before, longest)
 

@@ -16,10 +16,13 @@ from console.boundary.shapes import read_list, read_mapping
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment
 
-CHAOS_MESH, LITMUS_CHAOS, TOXI_PROXY = "Chaos Mesh", "LitmusChaos", "Toxiproxy"
+CHAOS_MESH = "Chaos Mesh"
+LITMUS_CHAOS = "LitmusChaos"
+TOXI_PROXY = "Toxiproxy"
 _TOOL_BY_API_GROUP = {"chaos-mesh.org": CHAOS_MESH, "litmuschaos.io": LITMUS_CHAOS}
 MAX_PATH_LENGTH = 300  # characters; a deeper field is reported with the line of the field that contains it
-USAGE_CODE, REFUSED_CODE = ExitCode.USAGE, ExitCode.REFUSED
+USAGE_CODE = ExitCode.USAGE
+REFUSED_CODE = ExitCode.REFUSED
 
 
 def recognize_tool(data: Any) -> str:

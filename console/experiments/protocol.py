@@ -42,7 +42,9 @@ class Execution:
         self, experiment: Experiment, context: RunContext, tell: StepListener, seen: SampleListener | None = None
     ) -> None:
         self.state = RunState(experiment)
-        self._context, self._tell, self._seen = context, tell, seen
+        self._context = context
+        self._tell = tell
+        self._seen = seen
         self._watches: dict[str, abort_conditions.AbortWatch] = {}  # by phase
         self._stop = asyncio.Event()
         self._file = FileHypothesis(self.state, context, self._stop_method)
@@ -134,7 +136,8 @@ class Execution:
             await self._context.sleep(POLL_S)
 
     def _take_sample(self) -> None:
-        state, context = self.state, self._context
+        state = self.state
+        context = self._context
         # A violation is judged by itself: its incident lasts as long as the check, also on a cluster that is steady.
         incidents = [i for i in context.list_incidents() if i.components != (CHECKED_COMPONENT,)]
         cluster = context.cluster()
@@ -194,7 +197,8 @@ class Execution:
 
     async def _measure_baseline(self) -> bool:
         """Measure the baseline. Nothing is injected unless the cluster is steady all that time."""
-        state, experiment = self.state, self.state.experiment
+        state = self.state
+        experiment = self.state.experiment
         self._add_mark("steady state", f"measured for {experiment.baseline_s:g} s")
         warm = self._context.now() + MAX_WARM_UP_S
         while not self._context.cluster().workload.intervals and self._context.now() < warm:
@@ -252,12 +256,14 @@ class Execution:
         return False
 
     async def _run_fault_phase(self) -> None:
-        state, experiment = self.state, self.state.experiment
+        state = self.state
+        experiment = self.state.experiment
         before = self._context.cluster()  # throughput limits are shares of this, also after the revert
         self._watches["fault"] = abort_conditions.start_watch(experiment.abort_if, before, STANDING_CONDITIONS)
         if experiment.abort_after:
             self._watches["recovery"] = abort_conditions.start_watch(experiment.abort_after, before)
-        state.phase, state.stores = "fault", frozenset(before.stores)
+        state.phase = "fault"
+        state.stores = frozenset(before.stores)
         peaks = experiment.breaks and any(step.peak for step in experiment.method)
         if peaks and not await self._calibrate():
             return
@@ -296,7 +302,8 @@ class Execution:
     async def _perform_activity(self, step: Step) -> bool:
         """Run another provider's activity; an action may be the fault itself. A failed probe is noted, and the method
         goes on; a failed action ends it, because its effect is missing."""
-        state, dry = self.state, is_dry(step.raw, self._dry)
+        state = self.state
+        dry = is_dry(step.raw, self._dry)
         if step.acts and state.began is None and not dry:
             state.began = self._context.now()
         begun = next(state.numbers), self._context.now()
@@ -377,7 +384,8 @@ class Execution:
         request = InjectionRequest(
             step.kind, step.target, params, duration, allow_quorum_loss=state.experiment.allow_quorum_loss
         )
-        began, before = self._context.now(), self._context.cluster()
+        began = self._context.now()
+        before = self._context.cluster()
         done = await self._context.inject(request)
         if isinstance(done, Refusal):
             state.refusal = done
@@ -413,10 +421,13 @@ class Execution:
     async def _recover(self) -> None:
         """Wait until the steady state has held for some samples. Stop when the time for recovery is over, or
         when an abort condition of this phase is met."""
-        state, experiment = self.state, self.state.experiment
-        state.phase, self._stop = "recovery", asyncio.Event()
+        state = self.state
+        experiment = self.state.experiment
+        state.phase = "recovery"
+        self._stop = asyncio.Event()
         self._take_sample()
-        first, end = len(state.samples) - 1, self._context.now() + experiment.recovery_s
+        first = len(state.samples) - 1
+        end = self._context.now() + experiment.recovery_s
         baseline = [sample for sample in state.samples if sample.phase == "baseline"]
         while True:
             await self._context.sleep(POLL_S)

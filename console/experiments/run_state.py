@@ -60,7 +60,8 @@ class EffectWatch:
 
     def summarize_effects(self, began: float) -> RunEffects:
         """Return the effects so far. `began`: the time of the first injection."""
-        load, counts = self._latest.workload, self._latest.regions.counts
+        load = self._latest.workload
+        counts = self._latest.regions.counts
         is_log_read = load.last_line is not None and load.last_line > self._before.t
         connections = (
             ConnectionErrors(
@@ -82,7 +83,8 @@ class EffectWatch:
 
 
 def _compare_stores(before: Cluster, under_fault: Cluster) -> tuple[StoreEffect, ...]:
-    troubled, effects = {trouble.component for trouble in find_troubles(under_fault)}, []
+    troubled = {trouble.component for trouble in find_troubles(under_fault)}
+    effects = []
     for health in judge_components(under_fault, Role.STORE):
         store = under_fault.stores.get(health.name)
         pd = store.pd if store is not None else None
@@ -111,7 +113,8 @@ def _count_lost_replicas(before: Cluster, under_fault: Cluster) -> tuple[int, in
 def _measure_use(store: Store | None) -> StoreUse:
     if store is None or store.pd is None:
         return StoreUse()
-    free, size = parse_size(store.pd.available), parse_size(store.pd.capacity)
+    free = parse_size(store.pd.available)
+    size = parse_size(store.pd.capacity)
     disk = 100 * (1 - free / size) if free is not None and size else None
     return StoreUse(store.pd.leaders, measure_store_cpu(store), disk)
 

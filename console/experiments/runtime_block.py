@@ -25,7 +25,8 @@ def read_runtime(data: Mapping[str, Any], asked: Mapping[str, Any]) -> tuple[Run
         "hypothesis": _read_strategy(hypothesis, f"{at}/strategy", HYPOTHESIS_STRATEGIES, wrong),
         "rollbacks": _read_strategy(rollbacks, "runtime/rollbacks/strategy", ROLLBACK_STRATEGIES, wrong),
     }
-    frequency, fast = hypothesis.get("frequency", 1.0), hypothesis.get("fail_fast", False)
+    frequency = hypothesis.get("frequency", 1.0)
+    fast = hypothesis.get("fail_fast", False)
     low, high = _FREQUENCY_S
     if isinstance(frequency, bool) or not isinstance(frequency, (int, float)) or not low <= frequency <= high:
         wrong.append((f"{at}/frequency", f"{frequency!r} is not a number of seconds from {low:g} to {high:g}"))

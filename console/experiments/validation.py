@@ -67,7 +67,9 @@ KNOWN_FIELDS = {
 }
 FILL_IN = "FILL IN"  # the value of fields that an import could not fill
 STALE_READS = "stale-reads"  # a value of `consistency`
-FAULT_PHASE, RESTORE_PHASE = "fault", "after_restore"  # the phases of an abort condition
+# The phases of an abort condition.
+FAULT_PHASE = "fault"
+RESTORE_PHASE = "after_restore"
 _HYPOTHESIS_PATTERN = re.compile(r"\bwhen\b.+\bshould\b.+", re.IGNORECASE | re.DOTALL)
 
 
@@ -75,7 +77,8 @@ class Substitution:
     """A file's configuration and secrets, loaded when the first `${` is found. `variables`: as in `Runtime`."""
 
     def __init__(self, data: Mapping[str, Any], variables: Mapping[str, Any]) -> None:
-        self._data, self._variables = data, variables
+        self._data = data
+        self._variables = variables
 
     def __call__(self, value: Any) -> Any:
         """Return the value with its variables filled in; unchanged if it has none or they cannot be loaded."""
@@ -102,7 +105,8 @@ class Substitution:
         from chaoslib.configuration import load_configuration
         from chaoslib.secret import load_secrets
 
-        given, kept = self._variables.get("configuration") or {}, self._variables.get("secrets") or {}
+        given = self._variables.get("configuration") or {}
+        kept = self._variables.get("secrets") or {}
         configuration: dict[str, Any] = {}
         secrets: dict[str, Any] = {}
         for key, value in read_mapping(self._data.get("configuration")).items():
@@ -159,7 +163,8 @@ class _Checker:
     """Collects problems; a wrong field does not hide the next one."""
 
     def __init__(self, document: ExperimentDocument, asked: Mapping[str, Any]) -> None:
-        self.document, self.data = document, document.data
+        self.document = document
+        self.data = document.data
         self.problems: list[FileProblem] = []
         self.own_path, own_block = self._find_extension()
         self.own_block = _convert_quantities(own_block)
@@ -199,7 +204,8 @@ class _Checker:
                 self.add_problem(name, f"missing: {what}")
         self._check_required()
         self._check_known("", self.own_block, KNOWN_FIELDS)
-        steps, rollbacks = self._read_steps(), self._read_rollbacks()
+        steps = self._read_steps()
+        rollbacks = self._read_rollbacks()
         return None if self.problems else self._build_experiment(steps, rollbacks)
 
     def _check_required(self) -> None:
@@ -405,7 +411,8 @@ class _Checker:
         return replace(step, kind=fault.kind, target=target, params=given, duration_s=seconds, percent=percent)
 
     def _build_experiment(self, steps: tuple[Step, ...], rollbacks: tuple[Step, ...]) -> Experiment:
-        own_block, data = self.own_block, self.data
+        own_block = self.own_block
+        data = self.data
         metrics = {criteria.parse_criterion(text).metric for text in own_block.get("success_criteria") or ()}
         return Experiment(
             title=self.substitution.fill_title(str(data["title"])),

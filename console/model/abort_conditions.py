@@ -61,7 +61,8 @@ def parse_condition(text: str) -> AbortCondition:
     match = _CONDITION_PATTERN.fullmatch(" ".join(text.lower().split()))
     if match is None:
         raise AbortError(f"abort condition {text!r}: expected METRIC < or > NUMBER [UNIT] [for N s]")
-    metric, unit = match["metric"], match["unit"] or ""
+    metric = match["metric"]
+    unit = match["unit"] or ""
     if metric not in _UNITS_BY_METRIC:
         raise AbortError(f"abort condition {text!r}: no metric {metric!r}; there are {', '.join(_UNITS_BY_METRIC)}")
     if unit not in _UNITS_BY_METRIC[metric]:
@@ -116,7 +117,8 @@ def start_watch(conditions: Iterable[str], cluster: Cluster, standing_conditions
 
     Raises AbortError for a text that is no condition, and for a share of the throughput where there was none before.
     """
-    requested, ops = [parse_condition(t) for t in conditions], measure_baseline_ops(cluster)
+    requested = [parse_condition(t) for t in conditions]
+    ops = measure_baseline_ops(cluster)
     for condition in requested:
         if condition.metric == "throughput" and condition.unit == "%" and not ops:
             raise AbortError(f"abort condition {condition}: there is no throughput to take a share of")

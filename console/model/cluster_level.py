@@ -24,14 +24,16 @@ def describe_wait(cluster: Cluster) -> str:
     if not cluster.leader:
         return "PD is electing its leader"
     for role in SERVER_ROLES:
-        components, word = judge_components(cluster, role), role.plural
+        components = judge_components(cluster, role)
+        word = role.plural
         if (well := sum(h.well for h in components)) < max(role.traits.votes, len(components)):
             return f"{well} of {len(components)} {word} are up" if components else f"no {word} are known yet"
     return _describe_client(cluster) or _describe_replicas(cluster)
 
 
 def _describe_client(cluster: Cluster) -> str:
-    load, is_running = cluster.workload, is_load_running(cluster)
+    load = cluster.workload
+    is_running = is_load_running(cluster)
     if not is_running:
         return "" if is_running is None else "the client does not run"
     if load.counters.count is None:
@@ -47,7 +49,8 @@ def _describe_client(cluster: Cluster) -> str:
 
 def _describe_replicas(cluster: Cluster) -> str:
     """Count the replicas themselves: PD's checks notice a region that lacks one only with its next report."""
-    regions, stores = cluster.regions, [s.pd for s in cluster.stores.values() if s.pd is not None and not s.pd.engine]
+    regions = cluster.regions
+    stores = [s.pd for s in cluster.stores.values() if s.pd is not None and not s.pd.engine]
     if not regions.total:
         return "PD has not counted the regions yet"
     replicas = cluster.config.get("replicate", {}).get("max-replicas")
@@ -79,11 +82,15 @@ def build_faults_title(view: View) -> str:
     return "Faults that work here" if is_checked else "Faults (`chaos-console faults` checks which work here)"
 
 
-STALLED_INTERVALS, MAX_INTERVAL_DELAY_S = 3, 4.0  # intervals in a row without an operation; how late the next may be
+STALLED_INTERVALS = 3  # intervals in a row without an operation
+MAX_INTERVAL_DELAY_S = 4.0  # how late the next interval may be
 MIN_HEARD_S = 5.0  # before that, a session may not have heard of every component
-STARVED_DELAY_MS, STARVED_S = 1000.0, 5.0  # one delay, or a row of delays, after which the console sees too little
+STARVED_DELAY_MS = 1000.0  # after one such delay the console sees too little
+STARVED_S = 5.0  # it also does after a row of delays that lasts so long
 FRESH_S = 5.0
-UNKNOWN_STATE, LOST_MAJORITY = "unobservable", "lost-majority"  # kinds of reasons
+# The kinds of reasons.
+UNKNOWN_STATE = "unobservable"
+LOST_MAJORITY = "lost-majority"
 STALL_SYMPTOMS = (Symptom.STALLED, Symptom.UNSERVED)
 CLIENT_SYMPTOMS = (*STALL_SYMPTOMS, Symptom.FALLEN, Symptom.CLIENT_SLOW)
 
@@ -115,7 +122,8 @@ def find_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[Troubl
         reason = describe_console_delay(cluster) or next(errors, "") or "no store has been heard of"
         return [Trouble(UNKNOWN_STATE, "", f"the state of the cluster is unknown: {reason}")]
     named = {component for i in list_open(incidents) for component in i.components}
-    lost, reasons = find_lost_majority(cluster), list[Trouble]()
+    lost = find_lost_majority(cluster)
+    reasons = list[Trouble]()
     if lost is not None:
         reasons.append(Trouble(LOST_MAJORITY, "", f"more than half of the {lost.plural} are lost"))
     if is_load_stalled(cluster):
@@ -173,7 +181,8 @@ def is_unobservable(cluster: Cluster) -> bool:
     traits = cluster.traits
     if traits.is_proxied and not any(s.ok for s in sources if s.name == traits.source or s.name in cluster.members):
         return True  # every answer comes through one server
-    stores, members = judge_components(cluster, Role.STORE), judge_components(cluster, Role.PD)
+    stores = judge_components(cluster, Role.STORE)
+    members = judge_components(cluster, Role.PD)
     if cluster.t <= MIN_HEARD_S or not (stores or members):
         return False
     return not stores or all(h.condition is Condition.UNKNOWN for h in (*stores, *members))

@@ -45,7 +45,8 @@ class Role(StrEnum):
     def __new__(cls, word: str, traits: RoleTraits | None = None) -> Role:
         """Make a role of one row."""
         role = str.__new__(cls, word)
-        role._value_, role.traits = word, traits or RoleTraits()
+        role._value_ = word
+        role.traits = traits or RoleTraits()
         return role
 
     @property

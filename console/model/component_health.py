@@ -129,7 +129,8 @@ def judge_component(cluster: Cluster, name: str, role: Role) -> ComponentHealth:
 
 def _judge_unprobed(cluster: Cluster, name: str, role: Role) -> tuple[Condition, str]:
     """Judge a plain server whose port cannot be reached from here."""
-    container, server = cluster.containers.get(name), cluster.sql_servers.get(name)
+    container = cluster.containers.get(name)
+    server = cluster.sql_servers.get(name)
     if server is not None and server.has_lease is not None:
         return (Condition.WELL, "PD holds its lease") if server.has_lease else (Condition.LOST, "its lease in PD ended")
     if container is not None and container.state == "restarting":
@@ -207,7 +208,8 @@ def is_waiting_for_scrape(name: str, probe: Probe, cluster: Cluster) -> bool:
 
 def _has_worked_since(name: str, t: float, cluster: Cluster) -> bool:
     """Return whether PD still hears a store, or the engine still sees it use CPU time, well after `t`."""
-    pd, container = cluster.stores[name].pd, cluster.containers.get(name)
+    pd = cluster.stores[name].pd
+    container = cluster.containers.get(name)
     stats = container.stats if container is not None else None
     if stats is not None and stats.cpu_pct is not None and stats.at > t + MAX_SCRAPE_SILENCE_S / 2:
         return stats.cpu_pct >= MIN_WORKING_CPU_PCT
@@ -240,7 +242,8 @@ def answers_directly(published: Probe, direct: Probe) -> bool:
 
 
 def _choose_probe(cluster: Cluster, name: str) -> Probe:
-    published, direct = cluster.get_port_probe(name), cluster.get_probe(name, "direct")
+    published = cluster.get_port_probe(name)
+    direct = cluster.get_probe(name, "direct")
     return direct if answers_directly(published, direct) else published
 
 
@@ -360,9 +363,12 @@ def judge_components(cluster: Cluster, role: Role, *, voters: bool = True) -> li
 def _judge_stores(cluster: Cluster, names: list[str]) -> list[ComponentHealth]:
     """Judge anew only the stores that have changed, or whose container or probes have. `judge_store` looks at nothing
     else, except at the load of the host for a silent one."""
-    before, judged = _Judgements.by_store, {}
+    before = _Judgements.by_store
+    judged = {}
     for name in names:
-        store, container, known = cluster.stores.get(name), cluster.containers.get(name), before.get(name)
+        store = cluster.stores.get(name)
+        container = cluster.containers.get(name)
+        known = before.get(name)
         probes = cluster.get_probes(name)
         is_silent = any(probe.reach is Reach.SILENT for probe in probes.values())
         if is_silent or known is None or known[0] is not store or known[1] is not container or known[2] is not probes:

@@ -14,13 +14,17 @@ from .text import join_words, pluralize
 CLIENTS = 9
 KEY_PREFIX = "chaos-console-check."
 DATABASE_PREFIX = "chaos_console_check_"  # of a check through SQL
-ACCOUNTS, OPENING_BALANCE = 5, 100
+ACCOUNTS = 5
+OPENING_BALANCE = 100
 CHECKED_COMPONENT = "data"  # the component of a violation's incident
 MIN_TESTED_OPERATIONS = 20  # that have to meet a fault before the check says anything about it
 CELLS_PER_TICK = 4
 # A cell of a lane. Done: read, write, swap, add, transfer. Then not done, unknown, waiting for an answer, and idle.
 CELL_BY_FUNCTION = {"read": "r", "write": "w", "cas": "c", "add": "a", "transfer": "t"}
-FAILED_CELL, UNKNOWN_CELL, WAITING_CELL, IDLE_CELL = "x", "?", "-", " "
+FAILED_CELL = "x"
+UNKNOWN_CELL = "?"
+WAITING_CELL = "-"
+IDLE_CELL = " "
 EVIDENCE_CELL = "!"
 _RANK_BY_CELL = {IDLE_CELL: -1, WAITING_CELL: 1, FAILED_CELL: 2, UNKNOWN_CELL: 3, EVIDENCE_CELL: 4}  # done: 0
 

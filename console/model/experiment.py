@@ -14,7 +14,9 @@ from .exit_codes import ExitCode
 from .fault import Outcome
 from .vocabulary import Complaint
 
-FAILED_AT_ONCE, TIMED_OUT, OTHER_ERROR = "failed at once", "timed out", "other"
+FAILED_AT_ONCE = "failed at once"
+TIMED_OUT = "timed out"
+OTHER_ERROR = "other"
 # A client can try another store after an error that comes at once; a time-out first costs it its whole deadline.
 ERROR_CLASSES = {
     Complaint.REFUSED: FAILED_AT_ONCE,

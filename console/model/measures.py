@@ -25,7 +25,8 @@ def describe_load(cluster: Cluster, names: Iterable[str]) -> str:
 def _describe_component(cluster: Cluster, name: str) -> str:
     if name == cluster.leader:
         return f"{name} leads PD: every order to the cluster goes through it"
-    store, parts = cluster.stores.get(name), list[str]()
+    store = cluster.stores.get(name)
+    parts = list[str]()
     leaders_by_store = {
         n: s.pd.leaders for n, s in cluster.stores.items() if s.pd is not None and s.pd.leaders is not None
     }
@@ -76,13 +77,16 @@ def _estimate_quantile_ms(buckets: Sequence[tuple[float, float]], share: float) 
     total = buckets[-1][1] if buckets else 0.0
     if total <= 0:
         return None
-    rank, low, below = share * total, 0.0, 0.0
+    rank = share * total
+    low = 0.0
+    below = 0.0
     for bound, count in buckets:
         if count >= rank and count > below:
             if math.isinf(bound):
                 return low * 1000  # the last finite bound
             return (low + (bound - low) * (rank - below) / (count - below)) * 1000
-        low, below = (low if math.isinf(bound) else bound), count
+        low = low if math.isinf(bound) else bound
+        below = count
     return low * 1000
 
 
@@ -131,7 +135,8 @@ class Measure:
         values = [v for s in samples if (v := self.read_sample(s)) is not None]
         if not values:
             return f"{self.name} could not be measured"
-        bound, value = self.bound(limits), self.pick(values)
+        bound = self.bound(limits)
+        value = self.pick(values)
         if bound.is_kept_by(value):
             return ""
         side = "over" if bound.at_most else "below"
@@ -185,7 +190,8 @@ def _count_leaderless(cluster: Cluster) -> float | None:
 
 
 def _measure_coverage(cluster: Cluster) -> float | None:
-    total, leaderless = cluster.regions.total, _count_leaderless(cluster)
+    total = cluster.regions.total
+    leaderless = _count_leaderless(cluster)
     return None if not total or leaderless is None else 100 * (total - leaderless) / total
 
 

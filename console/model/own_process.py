@@ -24,7 +24,8 @@ def calculate_beat_delay(seconds: float) -> float:
     """Return the seconds to sleep until work with this period is due; always more than 0.
 
     Work with a period below `QUESTION_PERIOD_S` runs on every beat, all other work between two questions."""
-    step, now = max(BEAT_S, seconds), time.monotonic() - BEAT_S
+    step = max(BEAT_S, seconds)
+    now = time.monotonic() - BEAT_S
     return max(1, round((now + step) / step) - now // step) * step - now % step
 
 
@@ -47,7 +48,8 @@ def pause_garbage_collection() -> Iterator[None]:
     Classes and functions live as long as the process. The collector would walk through all of them several times during
     the start, once more at the exit, and now and then in between, which delays the answers of probes.
     """
-    was_enabled, modules_before = gc.isenabled(), len(sys.modules)
+    was_enabled = gc.isenabled()
+    modules_before = len(sys.modules)
     gc.disable()
     try:
         yield

@@ -5,7 +5,8 @@ from __future__ import annotations
 from msgspec import Struct
 
 READER = "reading client"  # the source of its observations; no component has a blank in its name
-ROUND_KIND, PAUSE_KIND = "round", "pause"
+ROUND_KIND = "round"
+PAUSE_KIND = "pause"
 MAX_SAMPLED_REGIONS = 32
 
 

@@ -189,7 +189,8 @@ def _redact_key_blocks(text: str) -> str:
     if "PRIVATE KEY" not in text:
         return text
     out: list[str] = []
-    done, opened = 0, -1
+    done = 0
+    opened = -1
     for mark in _KEY_BLOCK_MARKER.finditer(text):
         private = "PRIVATE KEY" in mark[0]
         if opened < 0 and mark[1] == "END" and private:
@@ -201,7 +202,8 @@ def _redact_key_blocks(text: str) -> str:
             continue
         end = mark.end() if mark[1] else mark.start()
         out += text[done:opened], redact_lines(text[opened:end])
-        done, opened = end, -1
+        done = end
+        opened = -1
     if opened >= 0:
         out += text[done:opened], redact_lines(text[opened:])
         done = len(text)

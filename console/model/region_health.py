@@ -89,7 +89,8 @@ def _map_store_names(cluster: Cluster) -> dict[int, str]:
 def judge_regions(cluster: Cluster) -> list[RegionHealth]:
     """Judge all regions in the order of their keys. Where they are too many to list, judge the troubled, hot and
     moving ones, the worst first."""
-    listed, names = cluster.region_list, _map_store_names(cluster)
+    listed = cluster.region_list
+    names = _map_store_names(cluster)
     holders = {store for region in listed.regions for store in (*region.voters, *region.learners)}
     lost = {store for store in holders & names.keys() if is_unable_to_lead(cluster, names[store])}
     rules = cluster.config.get("rules", {}).get("replicas")

@@ -97,7 +97,8 @@ class Ticket:
     @property
     def diagnosis_summary(self) -> str:
         """The diagnosed fault with its confidence; empty without a diagnosis."""
-        fault, confidence = self.diagnosis.get("fault"), self.diagnosis.get("confidence")
+        fault = self.diagnosis.get("fault")
+        confidence = self.diagnosis.get("confidence")
         return f"{fault} {confidence:.2f}" if fault and isinstance(confidence, (int, float)) else str(fault or "")
 
 

@@ -16,7 +16,9 @@ from console.storage import Database, campaigns, runs
 from console.storage.campaigns import StoredCampaign, StoredItem
 from console.storage.runs import StoredRun
 
-CONFIRMED_STATUS, REJECTED_STATUS, FAILED_STATUS = "HYPOTHESIS_CONFIRMED", "HYPOTHESIS_REJECTED", "EXPERIMENT_FAILED"
+CONFIRMED_STATUS = "HYPOTHESIS_CONFIRMED"
+REJECTED_STATUS = "HYPOTHESIS_REJECTED"
+FAILED_STATUS = "EXPERIMENT_FAILED"
 SAME_SHARE = 0.1  # medians count as the same if they differ by less than this share, or by less than half a second
 SAME_S = 0.5
 
@@ -59,7 +61,8 @@ async def load_campaign_record(db: Database, campaign: str) -> CampaignRecord | 
     stored_campaign = await campaigns.find_campaign(db, campaign)
     if stored_campaign is None:
         return None
-    items, everything = await campaigns.list_items(db, stored_campaign.id), await runs.list_runs(db)
+    items = await campaigns.list_items(db, stored_campaign.id)
+    everything = await runs.list_runs(db)
     mine = {i.run for i in items}
     earlier = [r for r in everything if r.began_wall < stored_campaign.began_wall]
     return CampaignRecord(stored_campaign, items, {r.id: r for r in everything if r.id in mine}, earlier)
@@ -87,7 +90,8 @@ def get_exit_code(run: StoredRun) -> ExitCode:
 
 def to_data(record: CampaignRecord) -> dict[str, Any]:
     """Return the report as data for JSON."""
-    c, budget = record.campaign, record.campaign.budget
+    c = record.campaign
+    budget = record.campaign.budget
     return {
         "id": c.id,
         "title": c.title,
@@ -141,7 +145,9 @@ class BudgetSpending:
 
 def list_spending(record: CampaignRecord) -> list[BudgetSpending]:
     """Return every part of the budget, with its numbers."""
-    budget, spent, slo = record.campaign.budget, record.spent, record.campaign.budget.slo
+    budget = record.campaign.budget
+    spent = record.spent
+    slo = record.campaign.budget.slo
     spendings = [
         BudgetSpending("time", round(spent.time_s, 1), budget.time_s, "s", "of the cluster, all runs together"),
         BudgetSpending("blast radius", round(spent.target_s, 1), budget.target_s, "target-seconds", "under a fault"),

@@ -157,7 +157,8 @@ def _read_start_time(record: FlightRecord) -> float | None:
 
 def list_client_intervals(record: FlightRecord) -> list[Interval]:
     """Return all intervals that the client reported, including those that a `Cluster` no longer keeps."""
-    cluster, found = Cluster(sparse=record.sparse), list[Interval]()
+    cluster = Cluster(sparse=record.sparse)
+    found = list[Interval]()
     for obs in heapq.merge(record.iterate_source(YCSB), record.iterate_source(OWN_LOAD), key=lambda obs: obs.t):
         cluster = fold(cluster, obs)
         newest = cluster.workload.intervals[-1:]
@@ -176,18 +177,26 @@ def measure_impact(intervals: Sequence[Interval], began: float, over: float | No
     if len(before) < 2 or not median(before):
         return None
     usual = median(before)
-    lost, reduced, errors, lowest, last = 0.0, 0.0, 0, usual, began
+    lost = 0.0
+    reduced = 0.0
+    errors = 0
+    lowest = usual
+    last = began
     for i in (i for i in intervals if i.t > began):
         silent = max(0.0, i.t - i.seconds - last)
         if silent > i.seconds / 2:
-            lost, reduced, lowest = lost + usual * silent, reduced + silent, 0.0
+            lost = lost + usual * silent
+            reduced = reduced + silent
+            lowest = 0.0
         last = i.t
         seconds = min(i.seconds, i.t - began)
         back = i.ops >= RECOVERED_SHARE * usual
         if back and over is not None and i.t >= over:
             break
         if not back:
-            lost, reduced, lowest = lost + (usual - i.ops) * seconds, reduced + seconds, min(lowest, i.ops)
+            lost = lost + (usual - i.ops) * seconds
+            reduced = reduced + seconds
+            lowest = min(lowest, i.ops)
         errors += i.errors
         if over is not None and i.t > over + MAX_RECOVERY_S:
             break

@@ -99,7 +99,8 @@ def select_quiet_minutes(minutes: Sequence[Measurement], faults: Sequence[FaultT
 def measure_service(since: float, until: float, minutes: Sequence[ClientMinute]) -> list[Kpi]:
     """Return the figures of a period, given in Unix seconds."""
     served = [m for m in minutes if since <= m.at_wall < until]
-    asked, failed = sum(m.operations + m.failed for m in served), sum(m.failed for m in served)
+    asked = sum(m.operations + m.failed for m in served)
+    failed = sum(m.failed for m in served)
     slowest = find_percentile(sorted(m.answer_ms for m in served if m.operations), 95)
     return [
         build_kpi("answer time p95", slowest, "ms", TARGET_ANSWER_MS, pluralize(len(served), "minute")),
@@ -179,7 +180,8 @@ class PeriodFigures:
         step = (self.until - self.since) / parts
         of_parts: list[dict[str, float | None]] = []
         for n in range(parts):
-            began, ended = self.since + n * step, self.since + (n + 1) * step
+            began = self.since + n * step
+            ended = self.since + (n + 1) * step
             done = [r for r in self.runs if began <= r.ended_wall < ended]
             seen = [w for w in self.watched if w.began_wall < ended and w.until_wall > began]
             figures = calculate_kpis(began, ended, done, self.histories, seen, self.faults)
@@ -199,7 +201,8 @@ async def load_period_figures(db: Database, since: float, until: float, mode: st
     done = [r for r in listed_runs if r.type != DEMO_TYPE]
     watched = await diary.list_watched_times(db, since, until, (mode,))
     faults = await list_fault_times(db, until)
-    logins, attempts = await list_login_hours(db, since, until), await drill_attempts.list_attempts(db)
+    logins = await list_login_hours(db, since, until)
+    attempts = await drill_attempts.list_attempts(db)
     kpis = calculate_kpis(since, until, done, histories, watched, faults)
     minutes = select_quiet_minutes(await diary.list_minutes(db, since, until, mode), faults)
     kpis += measure_service(since, until, minutes)

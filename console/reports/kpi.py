@@ -71,16 +71,24 @@ def _list_occurrences(ticket: Ticket, entries: Sequence[TicketEntry], until: flo
     notes = tuple(e.text for e in entries if e.what == TicketAct.NOTE)
     fault, cause = (str(ticket.diagnosis.get(name) or "") for name in ("fault", "narrative"))
     began: float | None = None
-    ended, injected, lost, acknowledged = until, False, None, None
+    ended = until
+    injected = False
+    lost = None
+    acknowledged = None
     for entry in (*entries, None):
         if entry is None or entry.what in ("opened", "back", "reopened"):
             if began is not None and not injected:
                 place = (ticket.component, ticket.symptom, began, ended)
                 yield UnplannedOutage(*place, ticket.id, lost, fault, cause, notes, acknowledged)
             if entry is not None:
-                began, ended, injected, lost, acknowledged = entry.at_wall, until, False, None, None
+                began = entry.at_wall
+                ended = until
+                injected = False
+                lost = None
+                acknowledged = None
         elif entry.what == "over":
-            ended, lost = entry.at_wall, parse_lost_operations(entry.text)
+            ended = entry.at_wall
+            lost = parse_lost_operations(entry.text)
         elif entry.what == INJECTED_ENTRY:
             injected = True
         elif entry.what == TicketState.ACKNOWLEDGED and acknowledged is None:

@@ -14,7 +14,11 @@ from console.storage.runs import StoredRun
 from .incident_list import describe_response, format_length, list_incidents, summarize_outages
 from .kpi import UnplannedOutage
 
-WIDTH, HEIGHT, LEFT_MARGIN, TOP, BOTTOM = 720, 260, 48, 40, 40
+WIDTH = 720
+HEIGHT = 260
+LEFT_MARGIN = 48
+TOP = 40
+BOTTOM = 40
 DAY_S = 86400.0
 MAX_DAYS = 62
 MAX_ADVICE = 12
@@ -44,7 +48,8 @@ def draw_plot(outages: Sequence[UnplannedOutage], since: float, until: float) ->
         f'<text x="{LEFT_MARGIN - 8}" y="{HEIGHT - BOTTOM}" text-anchor="end">0</text>',
     ]
     for n in range(days):
-        x, height = LEFT_MARGIN + n * step, counts[n] / top * room
+        x = LEFT_MARGIN + n * step
+        height = counts[n] / top * room
         middle = x + step / 2
         if counts[n]:
             y = HEIGHT - BOTTOM - height
@@ -143,7 +148,8 @@ def _format_range(values: Sequence[float | None]) -> str:
     measured = [v for v in values if v is not None]
     if not measured:
         return "-"
-    low, high = min(measured), max(measured)
+    low = min(measured)
+    high = max(measured)
     return f"{low:.1f}" if high - low < 0.05 else f"{low:.1f} to {high:.1f}"
 
 

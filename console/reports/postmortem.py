@@ -20,7 +20,8 @@ from .kpi import TARGET_DETECTION_S, TARGET_UPTIME
 
 BUDGET_DAYS = 30
 BUDGET_S = BUDGET_DAYS * 86_400 * (100 - TARGET_UPTIME) / 100
-MAX_FINDINGS, MAX_RIVALS = 40, 4
+MAX_FINDINGS = 40
+MAX_RIVALS = 4
 _OPERATOR_ACTS = {"note": "A note", "acknowledged": "Acknowledged", "held": "Held open", "resolved": "Resolved by hand"}
 _AUTOMATIC_ENTRIES = {
     "opened": "The console opened a ticket",
@@ -207,7 +208,8 @@ def _build_proposals(case: PostmortemCase) -> list[str]:
 
 
 def _build_questions(case: PostmortemCase) -> list[str]:
-    t, notes = case.ticket, [e for e in case.occurrence if e.what == "note"]
+    t = case.ticket
+    notes = [e for e in case.occurrence if e.what == "note"]
     asked = [
         ("What caused it? An explanation says what failed, not why.", not t.injection),
         (

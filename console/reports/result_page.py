@@ -45,9 +45,11 @@ def build_page(results: Results) -> str:
 
 
 def _build_overview(results: Results) -> Element:
-    runs, record = [run for _, run in results.runs], results.campaign
+    runs = [run for _, run in results.runs]
+    record = results.campaign
     codes = [*map(get_exit_code, runs), *([results.problem_code] if results.problem else [])]
-    confirmed, total = sum(get_exit_code(run) == ExitCode.OK for run in runs), len(runs) + len(results.left_out)
+    confirmed = sum(get_exit_code(run) == ExitCode.OK for run in runs)
+    total = len(runs) + len(results.left_out)
     worst = max((run for run in runs if run.outage), key=lambda run: run.outage_s or 0.0, default=None)
     rows: list[Sequence[Element | str]] = [
         (tag("a", name, href=f"#run-{n}"), _build_status_badge(run), run.outage or run.why)
@@ -72,7 +74,8 @@ def _build_overview(results: Results) -> Element:
 
 
 def _build_run(run: StoredRun, number: int, heading: str) -> Element:
-    facts, code = run.facts, get_exit_code(run)
+    facts = run.facts
+    code = get_exit_code(run)
     status = run.status.replace("_", " ").capitalize() if code != ExitCode.REFUSED else "Refused"
     status += "" if run.rollback == "COMPLETE" else f", rollback {run.rollback}"
     origin = (f"{run.mode} cluster {run.project}", format_utc(run.began_wall), run.id)

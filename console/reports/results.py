@@ -45,8 +45,10 @@ class Results:
 
     def add_campaign(self, record: CampaignRecord) -> None:
         """Add the last attempt at each item, and earlier attempts whose rollback is not COMPLETE."""
-        campaign, latest = record.campaign, record.latest
-        self.title, self.campaign = campaign.title, record
+        campaign = record.campaign
+        latest = record.latest
+        self.title = campaign.title
+        self.campaign = record
         for item in record.items:
             run = record.find_run(item)
             if run is not None and (item in latest or get_exit_code(run) == ExitCode.ROLLBACK):

@@ -20,7 +20,8 @@ _MORE_IS_BETTER = {"throughput": True, "latency": False, "errors": False, "cover
 
 def compare_runs(first: StoredRun, second: StoredRun) -> Comparison:
     """Compare everything that both runs have. The difference is the second minus the first."""
-    one, two = first.facts, second.facts
+    one = first.facts
+    two = second.facts
     rows = [
         _compare_texts("began", format_utc(first.began_wall), format_utc(second.began_wall)),
         _compare_texts("experiment", first.experiment, second.experiment),
@@ -99,10 +100,12 @@ def _compare_behaviour(one: Mapping[str, Any], two: Mapping[str, Any]) -> list[C
     theirs = {str(b.get("measure")): b for b in two.get("behaviour") or ()}
     differences = []
     for mine in one.get("behaviour") or ():
-        name, unit = str(mine.get("measure")), str(mine.get("unit") or "")
+        name = str(mine.get("measure"))
+        unit = str(mine.get("unit") or "")
         other = theirs.get(name, {})
         for phase in ("baseline", "fault", "after"):
-            a, b = mine.get(phase), other.get(phase)
+            a = mine.get(phase)
+            b = other.get(phase)
             delta = "" if a is None or b is None else format_number(b - a, signed=True)
             better = None
             beyond_noise = a is not None and b is not None and abs(b - a) > NOISE_SHARE * max(abs(a), abs(b))
@@ -120,7 +123,8 @@ def _compare_criteria(one: Mapping[str, Any], two: Mapping[str, Any]) -> list[Co
     mine = {str(c.get("criterion")): c for c in one.get("criteria") or ()}
     rows = []
     for name in [*mine, *(n for n in theirs if n not in mine)]:
-        a, b = mine.get(name), theirs.get(name)
+        a = mine.get(name)
+        b = theirs.get(name)
         both = a is not None and b is not None
         same = both and a is not None and b is not None and a.get("passed") == b.get("passed")
         better = b.get("passed") is True if both and not same and b is not None else None

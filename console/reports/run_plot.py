@@ -11,10 +11,14 @@ from xml.etree.ElementTree import Element, tostring
 from .markup import OwnText
 from .markup import build_element as tag
 
-HEIGHT, TOP, BOTTOM = 290, 54, 236  # pixels; widths are percentages, so that letters keep their size on a narrow page
+# Heights are pixels. Widths are percentages, so that letters keep their size on a narrow page.
+HEIGHT = 290
+TOP = 54
+BOTTOM = 236
 LEVEL_COLOURS = {"GREEN": "#3fa34d", "YELLOW": "#e3b505", "ORANGE": "#e07020", "RED": "#c0392b", "BLIND": "#7f8c8d"}
 _MARK_COLOURS = {"injected": "#d9480f", "putting back": "#3b82c4", "recovered": "#2f9e44", "aborted": "#9c5fd4"}
-_CURVE_COLOUR, _GREY = "#3b6fd4", "#7d8590"
+_CURVE_COLOUR = "#3b6fd4"
+_GREY = "#7d8590"
 _SECONDS_PER_TICK = (1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1800, 3600)
 
 
@@ -35,10 +39,12 @@ def draw_plot(title: str, facts: Mapping[str, Any]) -> str:
 def draw_chart(facts: Mapping[str, Any]) -> Element:
     """Return the chart, as wide as its parent. Runs that were stored without phases and marks get only the curve."""
     series = facts.get("series", {})
-    times, ops = series.get("t", ()), series.get("ops", ())
+    times = series.get("t", ())
+    ops = series.get("ops", ())
     if len(times) < 2:
         return tag("svg", tag("text", "Nothing was measured.", y=24, fill=_GREY), width="100%", height=40)
-    end, top = max(times[-1], 1), _round_up(max([value for value in ops if value is not None] + [1.0]))
+    end = max(times[-1], 1)
+    top = _round_up(max([value for value in ops if value is not None] + [1.0]))
     shares = [100 * t / end for t in times]
     marks = [(min(100, max(0, 100 * m["t"] / end)), m["what"]) for m in facts.get("timeline", ())]
     return tag(
@@ -68,7 +74,8 @@ def _draw_spans(
 ) -> Iterator[Element]:
     for value, group in groupby(zip(pairwise(shares), values, strict=False), key=lambda step: step[1]):
         steps = [step for step, _ in group]
-        left, right = steps[0][0], steps[-1][1]
+        left = steps[0][0]
+        right = steps[-1][1]
         if value in colours:
             place = {"x": f"{left:.2f}%", "width": f"{right - left:.2f}%"}
             yield tag("rect", tag("title", value), fill=colours[value], **place, **shape)
@@ -103,7 +110,9 @@ def _draw_marks(marks: Sequence[tuple[float, str]]) -> Iterator[Element]:
     """Draw a line for each mark, and name the first of each kind; the names alternate between two rows."""
     named: list[str] = []
     for share, what in marks:
-        x, colour, y = f"{share:.2f}%", _MARK_COLOURS[what], 14 + 16 * (len(named) % 2)
+        x = f"{share:.2f}%"
+        colour = _MARK_COLOURS[what]
+        y = 14 + 16 * (len(named) % 2)
         yield tag("line", x1=x, x2=x, y1=TOP if what in named else y + 4, y2=BOTTOM, stroke=colour, stroke_dasharray=3)
         if what not in named:
             named.append(what)

@@ -16,7 +16,8 @@ from console.model.run_behaviour import format_number, summarize_behaviour
 from console.model.text import clean_line, escape_markdown, escape_markdown_cell, format_utc, pluralize
 
 MAX_ROWS = 20
-LANE_CELLS, AXIS_STEP = 100, 20
+LANE_CELLS = 100
+AXIS_STEP = 20
 LANES_LEGEND = (
     "Done: r read, w write, c compare-and-swap, a add. x not done, ? unknown, - waiting, ! contradiction, # fault. "
     "Times are those of the history, which count from the start of the console."
@@ -32,7 +33,8 @@ _PASS_WORDS = {True: "PASS", False: "FAIL", None: "NOT CHECKED"}
 
 def build_stores_section(run: Run) -> list[str]:
     """Return the stores' utilisation, and where lost replicas could go. Of many stores the busiest are listed."""
-    stores, short = run.effects.stores, run.effects.short_regions
+    stores = run.effects.stores
+    short = run.effects.short_regions
     if not stores:
         return []
     listed = sorted(stores, key=lambda s: (s.store not in run.intended, -(s.under_fault.cpu_percent or 0.0)))
@@ -65,7 +67,8 @@ def _format_store(effect: StoreEffect) -> str:
 
 def build_connections_section(run: Run) -> list[str]:
     """Return the client's errors by component and class, and whether its log held secrets."""
-    effects, head = run.effects, ["## Client Connections", ""]
+    effects = run.effects
+    head = ["## Client Connections", ""]
     if not effects.stores:
         return []
     if effects.secret_lines is None:

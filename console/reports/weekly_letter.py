@@ -107,7 +107,8 @@ def _describe_trials(results: Sequence[TrialResult]) -> str:
 def build_subject(figures: PeriodFigures) -> str:
     """Return the subject. A week that nobody watched is not called free of incidents."""
     day = datetime.datetime.fromtimestamp(figures.until - 1, datetime.UTC).strftime("%Y-%m-%d")
-    missed, is_judged = len(figures.missed_targets), any(k.result == "PASS" for k in figures.kpis)
+    missed = len(figures.missed_targets)
+    is_judged = any(k.result == "PASS" for k in figures.kpis)
     result = f"{pluralize(missed, 'target')} missed" if missed else f"no target {'missed' if is_judged else 'measured'}"
     incidents = pluralize(len(figures.outages), "incident") if figures.outages or figures.watched_s else "not watched"
     return f"Resilience{' (simulated)' if figures.is_simulated else ''}, week to {day}: {incidents}, {result}"

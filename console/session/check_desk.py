@@ -42,10 +42,13 @@ class CheckDesk:
     """Implements `ConsistencyApi`. The state of the check is `Cluster.consistency`."""
 
     def __init__(self, components: Components, feed: Emit, tell: Callable[[SessionEvent], None]) -> None:
-        self._components, self._feed, self._tell = components, feed, tell
+        self._components = components
+        self._feed = feed
+        self._tell = tell
         self._process: RunningClient[CheckState] | None = None
         self._following: asyncio.Task[None] | None = None
-        self._has_begun, self._starting = asyncio.Event(), asyncio.Lock()
+        self._has_begun = asyncio.Event()
+        self._starting = asyncio.Lock()
 
     @property
     def state(self) -> CheckState | None:
@@ -59,7 +62,8 @@ class CheckDesk:
 
     async def preview(self, request: CheckRequest) -> CheckPreview:
         """Return what a check would do, and why it cannot start."""
-        actor, is_raw = self._components.actor, request.is_raw or self._components.settings.safety.raw
+        actor = self._components.actor
+        is_raw = request.is_raw or self._components.settings.safety.raw
         if actor is None or self._components.read_only:
             return CheckPreview(refusal=f"this console is read-only: {self._components.read_only}")
         if actor.disarmed or self.is_running:
@@ -85,7 +89,8 @@ class CheckDesk:
         return "" if state is None or state.is_running else state.trouble or "the check was stopped"
 
     async def _start_process(self, request: CheckRequest, through_sql: bool) -> str:
-        components, actor = self._components, self._components.actor
+        components = self._components
+        actor = self._components.actor
         assert actor is not None
         clock = components.clock
         run = create_run_name(actor.lab, clock.wall())
@@ -121,7 +126,8 @@ class CheckDesk:
         await remove_dead_keys(self._components, self._tell)
 
     def _pass_on(self, state: CheckState) -> None:
-        now, before = self._components.clock.now(), self.state
+        now = self._components.clock.now()
+        before = self.state
         self._feed(Observation(now, CHECK, "state", msgspec.json.decode(msgspec.json.encode(state))))
         if state.phase is CheckPhase.RECORDING and not self._has_begun.is_set():
             self._tell(Noted(now, "check", "the consistency check has begun", "act"))

@@ -97,7 +97,9 @@ class ComponentInspector:
     """Reads what the engine knows of one component. `usage`: the samples of its recent usage."""
 
     def __init__(self, containers: ContainerReader | None, pipeline: DiagnosisPipeline, usage: UsageHistory) -> None:
-        self._containers, self._pipeline, self._usage = containers, pipeline, usage
+        self._containers = containers
+        self._pipeline = pipeline
+        self._usage = usage
 
     async def read_logs(self) -> dict[str, tuple[str, ...]]:
         """Return the end of each component's log, cleaned and redacted. One that cannot be read is left out."""

@@ -146,8 +146,11 @@ class DecidingTests:
         changed: Callable[[], None],
         start_task: Callable[[str, Coroutine[Any, Any, object]], None],
     ) -> None:
-        self._pipeline, self._directory, self._details = pipeline, directory, details
-        self._changed, self._start_task = changed, start_task
+        self._pipeline = pipeline
+        self._directory = directory
+        self._details = details
+        self._changed = changed
+        self._start_task = start_task
         self._contests = Contests()
 
     @property

@@ -46,7 +46,8 @@ class AuditReader:
     """Implements `AuditApi`. `why_none`: the message where there is no log, or none that may be shown."""
 
     def __init__(self, db: Database | None = None, *, why_none: str = "a record holds no audit log") -> None:
-        self._db, self._why_none = db, why_none
+        self._db = db
+        self._why_none = why_none
 
     async def list_rows(self) -> tuple[AuditEntry, ...] | str:
         """Return the rows, newest first, or one line why they cannot be read."""
@@ -108,7 +109,8 @@ class KpiReader:
     """Implements `KpiApi`. `mode`: figures of live and of simulated clusters are never mixed."""
 
     def __init__(self, db: Database | None = None, mode: str = "") -> None:
-        self._db, self._mode = db, mode
+        self._db = db
+        self._mode = mode
 
     async def list_kpis(self, days: int) -> tuple[Kpi, ...] | str:
         """Return the figures of the last `days` days, each with its trend, or one line why they cannot be read."""
@@ -140,8 +142,11 @@ class Desks:
         start_task: StartTask | None = None,
         read_logs: LogReader = read_no_logs,
     ) -> None:
-        self._db, self._settings, self._read_logs = db, settings, read_logs
-        self._keeps_secret, self._start_task = keeps_secret, start_task
+        self._db = db
+        self._settings = settings
+        self._read_logs = read_logs
+        self._keeps_secret = keeps_secret
+        self._start_task = start_task
         self.reports = Reports(db)
         self.tickets = tickets or Tickets()
         self.figures = KpiReader(db, mode)

@@ -55,14 +55,17 @@ class DetectionTiming:
         newest = _find_first_of_request(started)
         zero = newest.called or 0.0 if newest is not None else 0.0
         if newest is not None and newest.id != self._injection and self._is_new(newest, zero, judged):
-            self.timer, self._injection, self.incident = Timer("", zero, before=not zero), newest.id, ""
+            self.timer = Timer("", zero, before=not zero)
+            self._injection = newest.id
+            self.incident = ""
         self._time_unannounced(started, judged)
         if (timer := self.timer) is None:
             return
         found = next((j for j in judged if j.incident.id == self.incident), None)
         injection = next((i for i in started if i.id == self._injection), None)
         if injection is not None:
-            title, reverted = f"{injection.kind} {injection.component}", self._removed_at.get(injection.id)
+            title = f"{injection.kind} {injection.component}"
+            reverted = self._removed_at.get(injection.id)
             timer = replace(timer, title=title, returned=injection.returned, reverted=reverted)
             # A fact that comes later may take over what the clients felt first, so the match is made anew.
             matched = find_judged_incident(injection, timer.zero, judged)
@@ -108,14 +111,16 @@ class DetectionTiming:
             or newest.began > max([self.timer.zero, *ends]) + CLOCK_TOLERANCE_S
         ):
             self.timer = Timer(f"seen: {newest.component}", newest.began, before=newest.opened <= STARTUP_S)
-            self._injection, self.incident = "", newest.id
+            self._injection = ""
+            self.incident = newest.id
 
 
 def fill_lanes(timer: Timer, judged: JudgedIncident | None, kind: str = "") -> Timer:
     """Return the timer with the detections of its incident. `kind`: the injected fault, if it is known."""
     signatures = load_signatures()
     signature = signatures.get(find_answer_word(kind)) or signatures.get(judged.diagnosis.fault if judged else "")
-    seen, noticed = {}, None
+    seen = {}
+    noticed = None
     if judged is not None:
         # A first detection after the revert shows the revert, and one before the injection shows another fault.
         period = timer.zero - CLOCK_TOLERANCE_S, math.inf if timer.reverted is None else timer.reverted

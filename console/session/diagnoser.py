@@ -40,7 +40,9 @@ class ModelTools:
     def __init__(
         self, pd: PdClient, directory: ComponentAddresses, details: Callable[[str], Awaitable[ComponentDetails]]
     ) -> None:
-        self._pd, self._directory, self._details = pd, directory, details
+        self._pd = pd
+        self._directory = directory
+        self._details = details
 
     async def run_tool(self, name: str, arguments: Mapping[str, Any]) -> str:
         """Return the answer to one look; bad input and a failed request are answers too."""
@@ -86,7 +88,9 @@ class Diagnoser:
         changed: Callable[[], None],
         ended: Callable[[DiagnosisRun], None] | None = None,
     ) -> None:
-        self._clock, self._changed, self._ended = clock, changed, ended
+        self._clock = clock
+        self._changed = changed
+        self._ended = ended
         self._run: DiagnosisRun | None = None
         self._earlier: list[DiagnosisRun] = []
         self._task: asyncio.Task[None] | None = None
@@ -108,7 +112,8 @@ class Diagnoser:
 
     def answer_by_rules(self, judged: JudgedIncident, note: str = "") -> None:
         """Give the answer of the rules, which is there at once."""
-        run, diagnosis = self._start_run(judged.incident.id, RULES_AUTHOR, note), judged.diagnosis
+        run = self._start_run(judged.incident.id, RULES_AUTHOR, note)
+        diagnosis = judged.diagnosis
         done = replace(run, diagnosis=diagnosis, text=diagnosis.narrative, finished=run.started)
         self._set_run(replace(done, status=DiagnosisStatus.DONE))
 
@@ -158,7 +163,8 @@ class Diagnoser:
         return run
 
     def _set_run(self, run: DiagnosisRun) -> None:
-        was_streaming, self._run = self.streaming, run
+        was_streaming = self.streaming
+        self._run = run
         self._changed()
         if was_streaming and not self.streaming and self._ended is not None:
             self._ended(run)

@@ -46,9 +46,14 @@ class DiagnosisPolicy:
         audit: Callable[..., Awaitable[None]] | None = None,
         changes: Callable[[JudgedIncident], Awaitable[tuple[str, ...]]] | None = None,
     ) -> None:
-        self._earlier, self._audit, self._changes = earlier, audit, changes
-        self._auto, self._pipeline, self._diagnoser = settings.auto, pipeline, diagnoser
-        self._details, self._prompts = details, prompts
+        self._earlier = earlier
+        self._audit = audit
+        self._changes = changes
+        self._auto = settings.auto
+        self._pipeline = pipeline
+        self._diagnoser = diagnoser
+        self._details = details
+        self._prompts = prompts
         self._model = ModelClient(build_model_settings(settings))
         self._look = look if self._model.settings.looks else None
         self._note = (

@@ -86,7 +86,8 @@ async def open_on_lab(
     options: Options, lab: Lab, clock: Clock, *more_closers: Callable[[], Awaitable[None]]
 ) -> Session:
     """Return a session on a lab, which it disconnects at its end. Raises OpenError."""
-    mode, closers = Mode.SIMULATED if lab.is_simulated else Mode.LIVE, (lab.disconnect, *more_closers)
+    mode = Mode.SIMULATED if lab.is_simulated else Mode.LIVE
+    closers = (lab.disconnect, *more_closers)
     try:
         db = await Database.open_in(options.home, repair=not options.read_only)
     except StorageError as error:
@@ -115,10 +116,12 @@ async def open_on_lab(
     if not options.read_only and not options.detached:
         policy.read_only = await keeper.claim_lease()
         if policy.read_only and options.guest:
-            policy.read_only, policy.owner = "", DETACHED_OWNER
+            policy.read_only = ""
+            policy.owner = DETACHED_OWNER
     # A command that only looks, or injects and leaves, writes no record and no tickets: the open console has both.
     keeps_history = options.record and not policy.detached
-    recording, unrecorded = None, ""
+    recording = None
+    unrecorded = ""
     if options.brief:
         with contextlib.suppress(StorageError):  # the session itself reports a database that cannot be read
             keeps_history = not await has_living_holder(db, lab.id, CONSOLE_LEASE)
@@ -185,7 +188,8 @@ async def _open_pd_only(options: Options) -> Session:
         tls = build_tls(options.settings)
     except (ValueError, TlsError) as error:
         raise OpenError(f"--pd: {error}", ExitCode.USAGE) from error
-    clock, client = Clock(), PdClient(use_fixed_members({}), tls=tls)
+    clock = Clock()
+    client = PdClient(use_fixed_members({}), tls=tls)
     try:
         members = await discover_members(client, urls)
     except ValueError as error:
@@ -214,7 +218,8 @@ async def _open_pd_only(options: Options) -> Session:
 async def _open_simulated(platform: Platform[Any], options: Options, why: str) -> Session:
     from console.sim.server import SimServer
 
-    seed, kube = options.seed if options.seed is not None else 1, options.address.startswith(KUBE_SCHEME)
+    seed = options.seed if options.seed is not None else 1
+    kube = options.address.startswith(KUBE_SCHEME)
     server = SimServer(seed=seed, speed=options.speed, engine="27.5", kube=kube)
     addresses = await asyncio.to_thread(server.start)
     address = addresses.kubeconfig or addresses.docker_host
@@ -228,7 +233,9 @@ async def _open_simulated(platform: Platform[Any], options: Options, why: str) -
     except OpenError:
         await stop_server()
         raise
-    lab.is_simulated, lab.is_embedded, lab.simulated_at = True, True, address
+    lab.is_simulated = True
+    lab.is_embedded = True
+    lab.simulated_at = address
     settings = remove_cluster_settings(options.settings)  # it has its own ports, without TLS
     session = await open_on_lab(replace(options, settings=settings), lab, Clock(options.speed), stop_server)
     if why:

@@ -154,7 +154,8 @@ class Recording:
     def _end_recording(self, why: str) -> None:
         """Close the file; data that can no longer be flushed is lost."""
         if self._writer is not None:
-            writer, self._writer = self._writer, None
+            writer = self._writer
+            self._writer = None
             try:
                 writer.close()
             except OSError as error:

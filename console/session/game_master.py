@@ -65,7 +65,8 @@ class GameMaster:
     ) -> tuple[Injection, ...] | Refusal:
         """Inject a fault that works here; return the refusal of the last try if none was accepted. `earlier_ids`: the
         ids of the injections so far."""
-        self._known_ids, earlier_secrets = frozenset(earlier_ids), set(self._secret_ids)
+        self._known_ids = frozenset(earlier_ids)
+        earlier_secrets = set(self._secret_ids)
         done: tuple[Injection, ...] | Refusal = Refusal("UNAVAILABLE", "no fault was tried")
         try:
             done = await self._try_faults(request, faults, inject)

@@ -54,7 +54,8 @@ class Keeper:
     """Runs on real time: protection of the cluster does not run faster in a faster simulation."""
 
     def __init__(self, actor: Actor, db: Database) -> None:
-        self._actor, self._db = actor, db
+        self._actor = actor
+        self._db = db
         self._has_lease = False
         self._is_outdated = True  # the journal may hold changes that are not read yet
         self._last_warning = ""  # the last warning; the same one is not repeated
@@ -68,7 +69,8 @@ class Keeper:
     async def claim_lease(self) -> str:
         """Take the lab's lease. Returns an empty text, or who holds it. If nothing can be written, the last holder
         keeps it while its process runs."""
-        lab, owner = self._actor.lab.id, self._actor.policy.owner
+        lab = self._actor.lab.id
+        owner = self._actor.policy.owner
         try:
             other = await acquire_lease(self._db, lab, CONSOLE_LEASE, owner, LEASE_S)
         except StorageError as error:
@@ -103,7 +105,8 @@ class Keeper:
         """Remove everything that has this console's mark and is in no journal. No other task waits for it."""
         if not self._has_lease:
             return
-        lab, live = self._actor.lab, self._actor.live
+        lab = self._actor.lab
+        live = self._actor.live
         platform = get_platform(lab)
         targets = {t.container_id for i in live for t in i.targets}
         try:
@@ -137,7 +140,8 @@ class Keeper:
 
     async def run(self, session: KeeperSession) -> None:
         """Renew the lease and start due reverts until cancelled. A journal that fails does not delay a revert."""
-        beat, numbers = 0, itertools.count()
+        beat = 0
+        numbers = itertools.count()
         while True:
             await asyncio.sleep(calculate_beat_delay(BEAT_S))
             beat += 1
@@ -161,10 +165,12 @@ class Keeper:
         self._is_outdated = await self._db.has_external_writes() or self._is_outdated or anyway
         if self._is_outdated:
             await self._actor.refresh()
-            self._is_outdated, self._last_warning = False, ""
+            self._is_outdated = False
+            self._last_warning = ""
 
     async def _renew_lease(self, session: KeeperSession) -> None:
-        before, self._write_error = self._write_error, ""
+        before = self._write_error
+        self._write_error = ""
         try:
             await self._db.attach()
             other = await acquire_lease(self._db, self._actor.lab.id, CONSOLE_LEASE, self._actor.policy.owner, LEASE_S)

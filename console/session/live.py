@@ -171,7 +171,8 @@ class Session:
         )
         if self.components.recording is not None:
             self.components.recording.write(obs, cleaned=True)
-        pipeline, earlier_events = self.components.pipeline, self.timeline.events
+        pipeline = self.components.pipeline
+        earlier_events = self.timeline.events
         earlier_incidents = pipeline.detection.incidents
         changed = pipeline.feed(obs)
         if obs.kind.startswith("stats/"):
@@ -265,9 +266,11 @@ class Session:
         return self._view
 
     def _build_view(self) -> View:
-        components, cluster = self.components, self.components.pipeline.cluster
+        components = self.components
+        cluster = self.components.pipeline.cluster
         actor = components.actor
-        incidents, injections = tuple(j.incident for j in self.judged), self._list_shown_injections()
+        incidents = tuple(j.incident for j in self.judged)
+        injections = self._list_shown_injections()
         return View(
             seq=self.changes.version,
             now=self.now(),
@@ -351,7 +354,8 @@ class Session:
         from_shell: bool = False,
     ) -> AdvisorApi:
         """Return the advisor. `visible_session`: this session as a learner in a drill sees it; `remote`: for a chat."""
-        secret, lab = self.operations.master.keeps_secret, self.desks.tickets.lab
+        secret = self.operations.master.keeps_secret
+        lab = self.desks.tickets.lab
         asking_session = visible_session or cast("SessionApi", self)
         advisor: AdvisorApi = load_extra("build_advisor")(
             asking_session,

@@ -73,9 +73,14 @@ class Operations:
         tell: Callable[[SessionEvent], None],
         changed: Callable[[], None],
     ) -> None:
-        self._components, self._timing, self._diagnoser = components, timing, diagnoser
-        self._tell, self._changed, self._now = tell, changed, components.clock.now
-        self.actor, self.check = components.actor, consistency
+        self._components = components
+        self._timing = timing
+        self._diagnoser = diagnoser
+        self._tell = tell
+        self._changed = changed
+        self._now = components.clock.now
+        self.actor = components.actor
+        self.check = consistency
         self._own_load = own_load
         own_load.listeners.append(self._offer_load_faults)
         self.progress: RevertProgress | None = None
@@ -115,10 +120,8 @@ class Operations:
         if self.actor is None:
             return _build_refused_preview(request.kind, Refusal("READ_ONLY", self._components.no_actor_reason))
         if request.kind == game_master.GAME_MASTER:
-            spec, seconds = (
-                game_master.GAME_MASTER_SPEC,
-                request.duration_s or game_master.GAME_MASTER_SPEC.default_duration_s,
-            )
+            spec = game_master.GAME_MASTER_SPEC
+            seconds = request.duration_s or game_master.GAME_MASTER_SPEC.default_duration_s
             return Preview(spec.kind, (), spec.mechanism, spec.signature, "kept by the guard", seconds, "kept secret")
         try:
             for condition in request.abort_if:
@@ -240,7 +243,8 @@ class Operations:
         for injection in due:
             text, reason = _DUE_WORDING.get(injection.state, ("has reached its end", describe_expiry(injection)))
             if early_end := self.actor.get_early_end(injection.id):
-                text, reason = early_end.removeprefix("it "), early_end
+                text = early_end.removeprefix("it ")
+                reason = early_end
             self._tell(Noted(self._now(), "console", f"{injection.kind} on {injection.component} {text}"))
             ids_by_reason.setdefault(reason, []).append(injection.id)
         return [self.revert_injections(ids, reason) for reason, ids in ids_by_reason.items()]
@@ -290,10 +294,12 @@ class Operations:
             text, tone = score_injection(injection, result, self._components.pipeline.judged)
             if text:
                 self._tell(Noted(self._now(), "diagnosis", text, tone))
-        run, timer = self._diagnoser.run, self._timing.timer
+        run = self._diagnoser.run
+        timer = self._timing.timer
         if run is None or run.diagnosis is None or timer is None:
             return
-        incident, zero = self._timing.incident, timer.zero
+        incident = self._timing.incident
+        zero = timer.zero
         # Of several faults, the timer and the pane may each follow another one.
         if injection is not None and injection.called is not None:
             own = find_judged_incident(injection, injection.called, self._components.pipeline.judged)

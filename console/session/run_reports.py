@@ -84,7 +84,8 @@ class Reports:
         from console.reports.run_comparison import compare_runs
 
         try:
-            one, two = await runs.find_run(self._db, first), await runs.find_run(self._db, second)
+            one = await runs.find_run(self._db, first)
+            two = await runs.find_run(self._db, second)
         except StorageError as error:
             return str(error)
         if one is None or two is None:

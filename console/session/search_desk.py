@@ -58,7 +58,8 @@ def _cut_snippet(text: str, word: str) -> str:
     """Return the text around the first occurrence of the word, or its beginning."""
     flat = " ".join(text.split())
     at = max(0, flat.lower().find(word))
-    first, last = max(0, at - SNIPPET_MARGIN), at + len(word) + SNIPPET_MARGIN
+    first = max(0, at - SNIPPET_MARGIN)
+    last = at + len(word) + SNIPPET_MARGIN
     return ("…" if first else "") + flat[first:last] + ("…" if last < len(flat) else "")
 
 
@@ -74,7 +75,9 @@ class SearchDesk:
     def __init__(
         self, db: Database | None = None, *, secret: bool = False, read_logs: LogReader = read_no_logs
     ) -> None:
-        self._db, self._secret, self._read_logs = db, secret, read_logs
+        self._db = db
+        self._secret = secret
+        self._read_logs = read_logs
 
     async def find(self, question: str, *, logs: bool = False) -> tuple[SearchResult, ...] | str:
         """Return the results in stored data, then those in the console's texts; or one line why the search failed."""
@@ -124,7 +127,8 @@ class SearchDesk:
 
     async def _format_ticket(self, db: Database, name: str) -> tuple[str, ...]:
         try:
-            ticket, entries = await tickets.find_ticket(db, name), await tickets.list_entries(db, name)
+            ticket = await tickets.find_ticket(db, name)
+            entries = await tickets.list_entries(db, name)
         except StorageError as error:
             return (str(error),)
         if ticket is None:

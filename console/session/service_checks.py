@@ -52,7 +52,9 @@ class ServiceChecks:
     """`home`: the data folder."""
 
     def __init__(self, settings: Settings, home: Path, environ: Mapping[str, str] = os.environ) -> None:
-        self._settings, self._home, self._environ = settings, home, environ
+        self._settings = settings
+        self._home = home
+        self._environ = environ
 
     async def check_all(self) -> tuple[ServiceStatus, ...]:
         """Return the state of every service, in a fixed order."""
@@ -61,7 +63,8 @@ class ServiceChecks:
         return await asyncio.to_thread(self._add_times, found)
 
     def _list_services(self) -> list[_CheckedService]:
-        s, environ = self._settings, self._environ
+        s = self._settings
+        environ = self._environ
         routes = self._resolve_routes()
         discord = s.discord.application or any(r.startswith(("discord:", "https://discord.com/")) for r in routes)
         slack = s.slack.secret or any(r.startswith(("slack:", "https://hooks.slack.com/")) for r in routes)
@@ -103,7 +106,8 @@ class ServiceChecks:
         return found
 
     def _add_times(self, found: Sequence[ServiceStatus]) -> tuple[ServiceStatus, ...]:
-        path, now = self._home / STATE_FILE, time.time()
+        path = self._home / STATE_FILE
+        now = time.time()
         try:
             before = read_mapping(
                 json_text.decode_json(text_file.read_file(path, caps.SETTINGS_FILE), caps.SETTINGS_FILE)
@@ -141,7 +145,8 @@ def _find_mail_server(route: str) -> str:
     import apprise
 
     found = apprise.Apprise.instantiate(route, suppress_exceptions=True)
-    host, port = getattr(found, "smtp_host", ""), getattr(found, "port", None)
+    host = getattr(found, "smtp_host", "")
+    port = getattr(found, "port", None)
     return f"smtp://{host}:{port or 25}" if host else ""
 
 

@@ -61,7 +61,8 @@ class Sinks:
     """Passes events to every sink, in the order in which they were added; `changed` is called after each event."""
 
     def __init__(self, *sinks: Sink, changed: Callable[[], None] = lambda: None) -> None:
-        self._sinks, self._changed = list(sinks), changed
+        self._sinks = list(sinks)
+        self._changed = changed
         self._failing: set[int] = set()
 
     def add_sink(self, sink: Sink) -> None:

@@ -30,7 +30,9 @@ class StuckClientCare:
     """Implements `Sink`: it notes when the last fault began and ended. `run` looks after the client."""
 
     def __init__(self, components: Components, operations: Operations, tell: Callable[[SessionEvent], None]) -> None:
-        self._components, self._operations, self._tell = components, operations, tell
+        self._components = components
+        self._operations = operations
+        self._tell = tell
         self._began: float | None = None
         self._ended: float | None = None
 
@@ -38,16 +40,19 @@ class StuckClientCare:
         """Note the beginning and the end of faults."""
         if isinstance(event, Injected):
             is_first = self._began is None or (self._ended is not None and event.began - self._ended > MIN_STUCK_S)
-            self._began, self._ended = (event.began if is_first else self._began), None
+            self._began = event.began if is_first else self._began
+            self._ended = None
         elif isinstance(event, FaultRemoved):
             self._ended = event.t
 
     async def run(self) -> None:
         """Start the client again where it is stuck, until cancelled."""
-        clock, pipeline = self._components.clock, self._components.pipeline
+        clock = self._components.clock
+        pipeline = self._components.pipeline
         while True:
             await clock.sleep(CHECK_PERIOD_S)
-            actor, experiments = self._components.actor, self._components.experiments
+            actor = self._components.actor
+            experiments = self._components.experiments
             is_measuring = experiments is not None and experiments.run is not None and experiments.run.running
             if self._began is None or self._ended is None or actor is None or actor.live or is_measuring:
                 continue

@@ -76,8 +76,12 @@ class TicketKeeper:
         judged: Callable[[], Sequence[JudgedIncident]],
         tell: Callable[[SessionEvent], None],
     ) -> None:
-        self._components, self._desk, self._judged, self._tell = components, desk, judged, tell
-        self.who, self.lab = desk.who, desk.lab
+        self._components = components
+        self._desk = desk
+        self._judged = judged
+        self._tell = tell
+        self.who = desk.who
+        self.lab = desk.lab
         self._written: dict[str, _WrittenState] = {}  # by incident
         self._wake = asyncio.Event()
         self._answers: deque[DiagnosisRun] = deque(maxlen=MAX_WAITING_EVENTS)
@@ -173,7 +177,8 @@ class TicketKeeper:
         return self._components.clock.wall() - (self._now() - t) / self._components.clock.speed
 
     def _is_unwritten(self, judged: JudgedIncident) -> bool:
-        incident, diagnosis = judged.incident, judged.diagnosis
+        incident = judged.incident
+        diagnosis = judged.diagnosis
         before = self._written.get(incident.id)
         if before is None:
             return incident.sure and not incident.flicker and diagnosis.severity != "info"
@@ -189,12 +194,15 @@ class TicketKeeper:
         return incident.ended is not None or (self._now() - incident.opened >= SETTLE_S and not is_limit_only)
 
     def _build_written_state(self, ticket: str, judged: JudgedIncident) -> _WrittenState:
-        incident, diagnosis = judged.incident, judged.diagnosis
-        seen, ended = len(incident.findings), incident.ended is not None
+        incident = judged.incident
+        diagnosis = judged.diagnosis
+        seen = len(incident.findings)
+        ended = incident.ended is not None
         return _WrittenState(ticket, seen, diagnosis.severity, diagnosis.fault, ended, diagnosis.is_over)
 
     async def _write_ticket(self, judged: JudgedIncident) -> None:
-        db, incident = self._components.database, judged.incident
+        db = self._components.database
+        incident = judged.incident
         before = self._written.get(incident.id)
         component, symptom = identify_cause(incident)
         if before is not None:  # a ticket keeps its cause while more findings arrive
@@ -286,7 +294,9 @@ class TicketKeeper:
         well = judge_level(self._components.pipeline.cluster, incidents) in (Level.GREEN, Level.ORANGE)
         if not well or any(i.ended is None and i.sure for i in incidents):
             return
-        db, now, actor = self._components.database, self._components.clock.wall(), self._components.actor
+        db = self._components.database
+        now = self._components.clock.wall()
+        actor = self._components.actor
         other = await find_holder(db, actor.lab.id, CONSOLE_LEASE) if actor is not None else None
         if other is None or other.pid == os.getpid() or not other.alive:  # another console may see more than this one
             old_tickets = await tickets.list_ongoing_tickets(db, self.lab, now - MIN_HEALTHY_S)

@@ -76,7 +76,10 @@ class Tickets:
         audit: Callable[..., Awaitable[None]] | None = None,
         why_none: str = NO_TICKETS,
     ) -> None:
-        self._db, self.lab, self.who, self._audit = db, lab, who, audit
+        self._db = db
+        self.lab = lab
+        self.who = who
+        self._audit = audit
         self._why_none = why_none
         self.incidents: dict[str, str] = {}  # incident of this session, by ticket
 

@@ -85,7 +85,8 @@ class Timeline:
         elif obs.src == CONSOLE and obs.kind.startswith("source/"):
             self._add_source_changes(obs.t, cluster)
         elif cluster.leader != self._leader:
-            before, self._leader = self._leader, cluster.leader
+            before = self._leader
+            self._leader = cluster.leader
             text = f"PD leader is {cluster.leader}" + (f", was {before}" if before else "")
             self.add_event(obs.t, "pd", text, "warn" if before else "info")
 

@@ -80,7 +80,8 @@ async def find_earlier_start(components: Components, lab: str, incident: Inciden
 
     A ticket counts only while a console is open, which would have closed it if the incident had ended in between.
     """
-    actor, db = components.actor, components.db
+    actor = components.actor
+    db = components.db
     if actor is None or db is None:
         return None
     opened_wall = components.clock.wall() - components.clock.now() / components.clock.speed

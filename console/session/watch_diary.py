@@ -35,8 +35,10 @@ class WatchDiary:
     """`lab`: the name under which the tickets are stored."""
 
     def __init__(self, components: Components, lab: str) -> None:
-        self._components, self._lab = components, lab
-        self._session, self._began = uuid.uuid4().hex, components.clock.wall()
+        self._components = components
+        self._lab = lab
+        self._session = uuid.uuid4().hex
+        self._began = components.clock.wall()
         self._saw = True
 
     async def run(self) -> None:
@@ -47,13 +49,16 @@ class WatchDiary:
 
     async def write_entry(self) -> None:
         """Write the watched time until now. An unobservable cluster is not watched; afterwards a new period begins."""
-        cluster, now = self._components.pipeline.cluster, self._components.clock.wall()
+        cluster = self._components.pipeline.cluster
+        now = self._components.clock.wall()
         seen = tuple(sorted({*cluster.stores, *cluster.members}, key=natural_sort_key))
-        saw, self._saw = self._saw, bool(seen) and not is_unobservable(cluster)
+        saw = self._saw
+        self._saw = bool(seen) and not is_unobservable(cluster)
         if not self._saw:
             return
         if not saw:
-            self._session, self._began = uuid.uuid4().hex, now
+            self._session = uuid.uuid4().hex
+            self._began = now
         mode = self._components.mode.value
         try:
             await record_watched_time(
@@ -73,7 +78,8 @@ def _sum_up_minute(cluster: Cluster, lab: str, now: float) -> ClientMinute | Non
     """Return how clients were served in the last minute, as far as it was measured; None without any request."""
     intervals = [i for i in cluster.workload.intervals if cluster.t - i.t < MINUTE_S]
     timed = [(i.mean_us, i.count) for i in intervals if i.mean_us is not None]
-    done, failed = sum(i.count for i in intervals), sum(i.errors for i in intervals)
+    done = sum(i.count for i in intervals)
+    failed = sum(i.errors for i in intervals)
     if not (done or failed):
         return None
     mean_us = sum(us * count for us, count in timed) / max(1, sum(count for _, count in timed))

@@ -25,7 +25,9 @@ class RepositoryFeed:
     def __init__(
         self, components: Components, tell: Callable[[SessionEvent], None], has_secret: Callable[[], bool]
     ) -> None:
-        self._components, self._tell, self._has_secret = components, tell, has_secret
+        self._components = components
+        self._tell = tell
+        self._has_secret = has_secret
         self._last: int | None = None
 
     async def run(self) -> None:
@@ -42,7 +44,8 @@ class RepositoryFeed:
         StorageError."""
         if self._has_secret():
             return
-        db, clock = self._components.database, self._components.clock
+        db = self._components.database
+        clock = self._components.clock
         if self._last is None:
             self._last = await watch_news.find_newest_number(db)
         for number, event in await watch_news.list_events_after(db, self._last):
@@ -71,7 +74,10 @@ class UnsentAlertFeed:
     def __init__(
         self, components: Components, lab: str, tell: Callable[[SessionEvent], None], has_secret: Callable[[], bool]
     ) -> None:
-        self._components, self._lab, self._tell, self._has_secret = components, lab, tell, has_secret
+        self._components = components
+        self._lab = lab
+        self._tell = tell
+        self._has_secret = has_secret
         self._unsent: tuple[UnsentAlert, ...] = ()
 
     @property
@@ -91,7 +97,8 @@ class UnsentAlertFeed:
         found = await asyncio.to_thread(read_unsent_alerts, home, self._lab)
         if found == self._unsent or self._has_secret():
             return
-        known, self._unsent = {a.at for a in self._unsent}, found
+        known = {a.at for a in self._unsent}
+        self._unsent = found
         for alert in found:
             if alert.at not in known:
                 self._tell(Noted(self._components.clock.now(), "alerts", str(alert), "bad"))

@@ -32,8 +32,11 @@ from .watch_feeds import RepositoryFeed, UnsentAlertFeed
 
 def build_session(components: Components) -> Session:
     """Return a session over these components; it is not yet started."""
-    clock, pipeline, actor = components.clock, components.pipeline, components.actor
-    changes, tasks = ChangeCounter(), Tasks()
+    clock = components.clock
+    pipeline = components.pipeline
+    actor = components.actor
+    changes = ChangeCounter()
+    tasks = Tasks()
 
     # Events
     timeline = Timeline()
@@ -135,7 +138,8 @@ def build_session(components: Components) -> Session:
 
 def _connect_recording(components: Components, sinks: Sinks) -> None:
     """Write the injector's acts into the flight record, and report if there is none or it fails."""
-    record, clock = components.recording, components.clock
+    record = components.recording
+    clock = components.clock
     if record is not None:
         sinks.add_sink(RecordSink(record))
         record.failed = lambda why: sinks.tell(Noted(clock.now(), "console", why, "warn"))

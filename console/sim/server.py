@@ -127,9 +127,11 @@ class SimServer:
             raise ValueError("speed: above 0")
         if warmup < 0:
             raise ValueError("warmup: not below 0")
-        self._speed, self._profile = speed, ENGINE_PROFILES[engine]
+        self._speed = speed
+        self._profile = ENGINE_PROFILES[engine]
         self._hosts = [f"host{n}" for n in range(1, hosts + 1)] if hosts > 1 else [""]
-        self._has_kube, self._tls = kube, tls
+        self._has_kube = kube
+        self._tls = tls
         self.kube: KubeServer | None = None
         self._warmup = warmup
         self._subnet = "" if "subnet" in more else find_free_subnet()
@@ -180,7 +182,8 @@ class SimServer:
 
         Raises whatever `fn` raises, and RuntimeError if the simulator is not running.
         """
-        loop, clock = self._loop, self._clock
+        loop = self._loop
+        clock = self._clock
         if loop is None or clock is None or self._closed:
             raise RuntimeError("the simulator is not running")
         future: concurrent.futures.Future[T] = concurrent.futures.Future()
@@ -204,7 +207,8 @@ class SimServer:
         if self._closed:
             return
         self._closed = True
-        loop, stop = self._loop, self._stop
+        loop = self._loop
+        stop = self._stop
         if loop is not None and stop is not None and self._thread.is_alive():
             with contextlib.suppress(RuntimeError):
                 loop.call_soon_threadsafe(stop.set)
@@ -243,7 +247,8 @@ class SimServer:
             shutil.rmtree(self._folder, ignore_errors=True)
 
     async def _serve_world(self) -> None:
-        self._loop, self._stop = asyncio.get_running_loop(), asyncio.Event()
+        self._loop = asyncio.get_running_loop()
+        self._stop = asyncio.Event()
         world = self._world = World(self._spec)
         world.advance(self._warmup)
         if self._began is not None:  # the building took time: from here on the world's wall clock shows the real time
@@ -335,7 +340,8 @@ class SimServer:
         return f"http://127.0.0.1:{door.port}"
 
     def _build_addresses(self, world: World, docker_host: str, model: str, kubeconfig: str) -> SimAddresses:
-        members, nodes = world.pd.members, sorted(world.stores.values(), key=lambda n: n.id)
+        members = world.pd.members
+        nodes = sorted(world.stores.values(), key=lambda n: n.id)
         own = [(m.name, m.container) for m in members.values()] + [(n.name, n.container) for n in nodes]
         return SimAddresses(
             docker_host=docker_host,
@@ -360,7 +366,8 @@ def _remove_leftovers() -> None:
     """Remove what killed simulators left in the temporary folder: sockets of ours on which no process listens."""
     for path in Path(tempfile.gettempdir()).glob("chaos-sim-*/docker.sock"):
         with contextlib.suppress(OSError):
-            folder, place = path.parent.lstat(), path.lstat()
+            folder = path.parent.lstat()
+            place = path.lstat()
             if not (stat.S_ISDIR(folder.st_mode) and stat.S_ISSOCK(place.st_mode)):
                 continue  # a link that somebody created there leads to files that are not ours
             if {folder.st_uid, place.st_uid} != {os.getuid()}:

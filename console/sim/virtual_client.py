@@ -81,7 +81,9 @@ class TimedQuestion:
     def __init__(
         self, world: World, work: Coroutine[Any, Any, Outcome], deadline_s: float, on_end: OutcomeHandler
     ) -> None:
-        self._world, self._work, self._on_end = world, work, on_end
+        self._world = world
+        self._work = work
+        self._on_end = on_end
         self._began = world.now
         self.phase = "ConnectTimeout"
         self._deadline_timer = world.kernel.call_later(deadline_s, self._time_out)
@@ -132,7 +134,8 @@ class VirtualClient:
     `name`: of its own stream of random numbers."""
 
     def __init__(self, world: World, published: bool = True, name: str = "asker") -> None:
-        self.world, self.published = world, published
+        self.world = world
+        self.published = published
         self.clock = WorldClock(world)
         self.chance = world.kernel.chance(name)
         self._members: dict[str, PdPort] = {}

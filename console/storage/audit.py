@@ -100,7 +100,8 @@ async def append(db: Database, actor: str, action: str, data: Mapping[str, Any])
     def add_row(connection: Connection) -> tuple[AuditKey, Anchor, str]:
         rows = connection.execute("SELECT seq, hash FROM audit ORDER BY seq DESC LIMIT 1").fetchall()
         seq, previous = (rows[0][0] + 1, rows[0][1]) if rows else (1, GENESIS_HASH)
-        key, at = anchors.ensure_key(seq - 1), round(time.time(), 3)
+        key = anchors.ensure_key(seq - 1)
+        at = round(time.time(), 3)
         seal = _hash_row(key, seq, at, actor, action, text, previous)
         connection.execute(
             "INSERT INTO audit (seq, at_wall, actor, action, data, previous, hash) VALUES (?, ?, ?, ?, ?, ?, ?)",
@@ -119,7 +120,8 @@ class AuditTrail:
     with the reason, so that somebody sees it."""
 
     def __init__(self, db: Database, who: str) -> None:
-        self._db, self._who = db, who
+        self._db = db
+        self._who = who
         self.failed: Callable[[str], None] = lambda why: LOG.error("the audit log could not be written: %s", why)
 
     async def append(self, action: str, data: Mapping[str, Any]) -> bool:
@@ -173,7 +175,8 @@ async def verify(db: Database) -> AuditCheck:
 
 def _check_anchors(rows: list[AuditRow], anchors: Anchors, key: AuditKey) -> str | None:
     """Return how the rows contradict the anchors, or None."""
-    head, hashes = anchors.read_head(key), [str(r.hash) for r in rows]
+    head = anchors.read_head(key)
+    hashes = [str(r.hash) for r in rows]
     if head is None and len(rows) > key.rows_before:
         return "audit.head is missing, so the former number of rows is unknown"
     for anchor in (*([head] if head else []), *anchors.read_anchors(key)):

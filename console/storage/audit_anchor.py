@@ -20,7 +20,8 @@ from pathlib import Path
 
 from console.model.data_folder import make_private_folder, refuse_link
 
-KEY_FILE, HEAD_FILE = "audit.key", "audit.head"
+KEY_FILE = "audit.key"
+HEAD_FILE = "audit.head"
 ANCHORS_FILE = Path("records", "audit-anchors.txt")
 ANCHOR_EVERY_ROWS = 25  # rows between two anchors among the records
 ANCHOR_EVERY_S = 3600.0

@@ -12,7 +12,8 @@ from .audit import AuditRow
 from .database import Database
 
 FORGED_ACTION = "forged"
-CONTRADICTIONS_FOUND, CONTRADICTIONS_SETTLED = "contradictions", "settled"
+CONTRADICTIONS_FOUND = "contradictions"
+CONTRADICTIONS_SETTLED = "settled"
 _PERIOD = "FROM audit WHERE at_wall >= ? AND at_wall < ? AND json_valid(data)"
 HOUR_S = 3600
 JOB_ACTION = "scheduled"

@@ -16,7 +16,8 @@ from console.model.text import redact_known_secrets_in
 from .database import Database
 from .leases import acquire_lease, find_holder, release_lease
 
-LEASE_NAME, LEASE_S = "campaign", 30.0
+LEASE_NAME = "campaign"
+LEASE_S = 30.0
 
 
 @dataclass(frozen=True, slots=True)

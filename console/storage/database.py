@@ -95,9 +95,13 @@ class Database:
     def __init__(
         self, path: Path, connection: aiosqlite.Connection, lock: FolderLock | None, why_copy: str, repair: bool
     ) -> None:
-        self.path, self._repair = path, repair
-        self._db, self._lock, self._why_copy = connection, lock, why_copy
-        self._closed, self._data_version = False, 0
+        self.path = path
+        self._repair = repair
+        self._db = connection
+        self._lock = lock
+        self._why_copy = why_copy
+        self._closed = False
+        self._data_version = 0
 
     @staticmethod
     async def open(path: Path, *, repair: bool = True) -> Database:
@@ -141,7 +145,10 @@ class Database:
         except (OSError, sqlite3.Error, StorageError) as error:
             self._why_copy = _describe_error(error)
             return False
-        copy, self._db, self._lock, self._why_copy = self._db, connection, lock, ""
+        copy = self._db
+        self._db = connection
+        self._lock = lock
+        self._why_copy = ""
         await copy.close()
         return True
 
@@ -180,7 +187,8 @@ class Database:
 
     async def has_external_writes(self) -> bool:
         """Return whether another connection has written since the last call. Raises StorageError."""
-        before, self._data_version = self._data_version, (await self.fetch_rows("PRAGMA data_version"))[0][0]
+        before = self._data_version
+        self._data_version = (await self.fetch_rows("PRAGMA data_version"))[0][0]
         return self._data_version != before
 
     def _check_open(self) -> None:
@@ -223,7 +231,9 @@ async def _open_locked(path: Path, repair: bool) -> tuple[aiosqlite.Connection, 
     """Return a connection to the file itself, and the lock on its folder. Raises OSError, sqlite3.Error,
     StorageError."""
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-    lock, deadline, rebuilt = FolderLock(path.parent), time.monotonic() + BUSY_TIMEOUT_S, False
+    lock = FolderLock(path.parent)
+    deadline = time.monotonic() + BUSY_TIMEOUT_S
+    rebuilt = False
     try:
         while True:
             damage: sqlite3.Error | None = None

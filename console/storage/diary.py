@@ -10,7 +10,8 @@ from typing import NamedTuple
 from .database import Database
 
 MINUTE_S = 60
-CHAT_SERVICE, PD_SERVICE = "chat", "PD"
+CHAT_SERVICE = "chat"
+PD_SERVICE = "PD"
 HOUR_S = 3600
 
 

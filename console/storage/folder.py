@@ -86,7 +86,8 @@ def _find_type(folder: str, mounts_file: Path) -> str:
         lines = mounts_file.read_text(errors="replace").splitlines()
     except OSError:
         return ""
-    longest, kind = -1, ""
+    longest = -1
+    kind = ""
     for line in lines:
         mount, _, source = line.partition(" - ")
         fields = mount.split(" ")
@@ -94,5 +95,6 @@ def _find_type(folder: str, mounts_file: Path) -> str:
             continue
         point = _ESCAPE_PATTERN.sub(lambda match: chr(int(match[1], 8)), fields[4])
         if len(point) >= longest and f"{folder}/".startswith(f"{point.rstrip('/')}/"):
-            longest, kind = len(point), source.partition(" ")[0]
+            longest = len(point)
+            kind = source.partition(" ")[0]
     return kind

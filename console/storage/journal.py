@@ -78,7 +78,8 @@ class Journal:
     async def begin(self, injection: Injection) -> None:
         """Write the intent, with everything that a revert needs. Raises StorageError: then nothing may be injected."""
         columns = _build_row(injection)
-        names, marks = ", ".join(columns), ", ".join("?" * len(columns))
+        names = ", ".join(columns)
+        marks = ", ".join("?" * len(columns))
 
         def add_rows(db: Connection) -> None:
             db.execute(f"INSERT INTO injections ({names}) VALUES ({marks})", tuple(columns.values()))  # noqa: S608 - names of our own

@@ -21,7 +21,8 @@ CONSOLE_LEASE = "console"
 WATCHDOG_LEASE = "watchdog"
 TICKET_LEASE_PREFIX = "tickets of "  # each console that has written a ticket holds one, until it closes
 _PTY_MAJORS = range(136, 144)  # major device numbers of pseudo terminals, 256 terminals each
-_TTY_MAJOR, _TTY_COUNT = 4, 64  # major device number of the machine's own terminals, tty0 to tty63
+_TTY_MAJOR = 4  # the major device number of the machine's own terminals
+_TTY_COUNT = 64  # tty0 to tty63
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,7 +144,8 @@ def describe_process(pid: int) -> str:
     try:
         words = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rpartition(")")[2].split()
         user = _find_user_name(os.stat(f"/proc/{pid}").st_uid)
-        terminal, ticks = _find_terminal_name(int(words[4])), int(words[19])
+        terminal = _find_terminal_name(int(words[4]))
+        ticks = int(words[19])
     except (OSError, IndexError, ValueError):
         return f"process {pid}"
     began = time.time() - read_boot_clock() + ticks / os.sysconf("SC_CLK_TCK")
@@ -161,7 +163,8 @@ def _find_user_name(number: int) -> str:
 
 def _find_terminal_name(device: int) -> str:
     """Return the terminal's name by its device number; empty if there is no terminal, or for an unknown kind of one."""
-    major, minor = os.major(device), os.minor(device)
+    major = os.major(device)
+    minor = os.minor(device)
     if major in _PTY_MAJORS:
         return f"pts/{(major - _PTY_MAJORS.start) * 256 + minor}"
     return f"tty{minor}" if major == _TTY_MAJOR and minor < _TTY_COUNT else ""

@@ -14,7 +14,8 @@ from .database import Database
 from .journal import Journal
 from .leases import ProcessIdentity, identify_this_process
 
-INTERRUPTED, RUNNING = "INTERRUPTED", "RUNNING"
+INTERRUPTED = "INTERRUPTED"
+RUNNING = "RUNNING"
 
 
 @dataclass(frozen=True, slots=True)

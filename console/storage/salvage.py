@@ -74,7 +74,8 @@ def _parse_column(
 
 def salvage_rows(image: bytes | bytearray) -> Salvaged:
     """Return all rows that can be read. Raises nothing for what is in the image."""
-    known, found = read_schema(), Salvaged()
+    known = read_schema()
+    found = Salvaged()
     for number, values in _read_records(bytes(image)):
         for name, columns in known.items():
             row = _fit_row(columns, number, values)
@@ -141,7 +142,8 @@ def _read_cell(image: bytes, at: int, size: int, usable: int) -> tuple[int, list
     number, at = _parse_varint(image, at)
     if length > _MAX_ROW_BYTES:
         raise ValueError(length)
-    max_local, min_local = usable - 35, (usable - 12) * 32 // 255 - 23
+    max_local = usable - 35
+    min_local = (usable - 12) * 32 // 255 - 23
     local = length
     if length > max_local:
         local = min_local + (length - min_local) % (usable - 4)
@@ -159,7 +161,8 @@ def _read_cell(image: bytes, at: int, size: int, usable: int) -> tuple[int, list
 
 def _parse_values(payload: bytes) -> list[Value]:
     end, at = _parse_varint(payload, 0)
-    body, values = end, list[Value]()
+    body = end
+    values = list[Value]()
     while at < end:
         kind, at = _parse_varint(payload, at)
         value, body = _parse_value(payload, kind, body)

@@ -11,9 +11,13 @@ import struct
 import sys
 from pathlib import Path
 
-WAL_SUFFIX, SHM_SUFFIX, JOURNAL_SUFFIX = "-wal", "-shm", "-journal"  # suffixes of SQLite's files beside the database
+# The suffixes of SQLite's files beside the database.
+WAL_SUFFIX = "-wal"
+SHM_SUFFIX = "-shm"
+JOURNAL_SUFFIX = "-journal"
 DEFAULT_PAGE_BYTES = 4096  # SQLite's default, used if the file does not tell its page size
-_LOG_HEADER, _FRAME_HEADER = struct.Struct(">8I"), struct.Struct(">6I")
+_LOG_HEADER = struct.Struct(">8I")
+_FRAME_HEADER = struct.Struct(">6I")
 _WAL_MAGIC = 0x377F0682  # the lowest bit tells the byte order of the checksums
 _MAX_ATTEMPTS = 5
 
@@ -25,7 +29,8 @@ def read_committed(path: Path) -> bytearray:
     """
     log = path.with_name(path.name + WAL_SUFFIX)
     for _ in range(_MAX_ATTEMPTS):
-        frames, image = _read_if_exists(log), bytearray(path.read_bytes())
+        frames = _read_if_exists(log)
+        image = bytearray(path.read_bytes())
         if _read_if_exists(log) == frames:  # in the meantime nobody wrote, or moved pages from the log to the file
             break
     _apply_log(image, frames)

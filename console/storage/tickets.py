@@ -63,7 +63,8 @@ async def record_sighting(db: Database, who: str, s: Sighting) -> str:
 
     A new cause gets a new ticket. A known one gets another occurrence, or an update if the incident is still open.
     """
-    evidence, diagnosis = json.dumps(clean_structure(list(s.evidence))), json.dumps(clean_structure(dict(s.diagnosis)))
+    evidence = json.dumps(clean_structure(list(s.evidence)))
+    diagnosis = json.dumps(clean_structure(dict(s.diagnosis)))
 
     def write_sighting(connection: Connection) -> str:
         old = _find_newest(connection, s)
@@ -265,5 +266,6 @@ def _add_entry(
 
 def _parse_ticket(row: Row) -> Ticket:
     values: dict[str, Any] = {f.name: row[f.name] for f in fields(Ticket) if f.name != "incident"}
-    evidence, diagnosis = tuple(json.loads(values["evidence"])), json.loads(values["diagnosis"])
+    evidence = tuple(json.loads(values["evidence"]))
+    diagnosis = json.loads(values["diagnosis"])
     return Ticket(**{**values, "state": TicketState(values["state"]), "evidence": evidence, "diagnosis": diagnosis})

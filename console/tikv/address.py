@@ -46,7 +46,8 @@ def split_address(address: str) -> tuple[str, int | None]:
     elif rest.count(":") == 1:
         host, _, port = rest.partition(":")
     else:
-        host, port = rest, ""
+        host = rest
+        port = ""
     return host, int(port) if port.isdecimal() and len(port) <= 5 else None
 
 

@@ -23,7 +23,8 @@ if TYPE_CHECKING:
     import aiohttp
     import yarl
 
-MAX_CONNECTIONS, IDLE_CONNECTION_S = 16, 30.0  # connections to one server, and seconds for which an idle one is kept
+MAX_CONNECTIONS = 16  # to one server
+IDLE_CONNECTION_S = 30.0  # an idle connection is kept so long
 
 
 class HttpError(Exception):
@@ -56,7 +57,9 @@ class HttpConnections:
     Unix socket that takes all requests, whatever host they name."""
 
     def __init__(self, tls: TlsAccess, at_once: int = MAX_CONNECTIONS, *, socket_path: str = "") -> None:
-        self._tls, self._at_once, self._socket_path = tls, at_once, socket_path
+        self._tls = tls
+        self._at_once = at_once
+        self._socket_path = socket_path
         self._session: aiohttp.ClientSession | None = None
 
     @contextlib.asynccontextmanager
@@ -104,7 +107,8 @@ class HttpConnections:
 
     async def close(self) -> None:
         """Close all connections. Idempotent; the pool can be used again."""
-        session, self._session = self._session, None
+        session = self._session
+        self._session = None
         if session is not None:
             await session.close()
 

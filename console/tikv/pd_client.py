@@ -118,7 +118,8 @@ class PdClient:
     ) -> PdAnswer:
         """Send one request to one member. `url`: its base URL; `path`: the whole path; `body`: sent as JSON unless
         None. `count_only`: read only the `count` at the beginning of a long list, not a million regions."""
-        began, deadline = time.perf_counter(), deadline_s or self.deadline_s
+        began = time.perf_counter()
+        deadline = deadline_s or self.deadline_s
         try:
             # The deadline holds for each phase, so that a lost SYN and a silent server give different errors. An answer
             # that arrives slowly has twice that time in all.

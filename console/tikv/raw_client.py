@@ -104,7 +104,8 @@ class RegionRoute:
         """Note that a store has answered as its leader."""
         self.is_doubted = False
         if store != self.served_by:
-            self.former, self.served_by = self.served_by, store
+            self.former = self.served_by
+            self.served_by = store
 
     def holds(self, key: bytes) -> bool:
         """Return whether the key is in its range."""
@@ -118,7 +119,9 @@ class RawClient:
     def __init__(
         self, pd: PdClient, find_endpoint: Callable[[int], Awaitable[StoreEndpoint]], tls: TlsAccess = NO_TLS
     ) -> None:
-        self._pd, self._find_endpoint, self._tls = pd, find_endpoint, tls
+        self._pd = pd
+        self._find_endpoint = find_endpoint
+        self._tls = tls
         if tls.context is not None:
             tls.context.set_alpn_protocols(["h2"])
         self._regions: list[RegionRoute] = []
@@ -175,7 +178,9 @@ class RawClient:
 
     async def scan(self, prefix: bytes, most: int) -> RawResult:
         """List the keys that have a prefix, region by region; it ends with the answer that brings `most` together."""
-        start, end, keys = prefix, prefix + b"\xff", list[bytes]()
+        start = prefix
+        end = prefix + b"\xff"
+        keys = list[bytes]()
         while True:
             region = await self.find_region(start)
             stop = min(end, region.end) if region is not None and region.end else end

@@ -61,7 +61,8 @@ def _build_java_row(elapsed_s: float, rate: float, operations: str) -> IntervalR
     figures = [(m[1], _read_figure(m[2]), _read_java_decimal(m[3])) for m in _JAVA_OPERATION.finditer(operations)]
     figures = [f for f in figures if f[0] != "CLEANUP"]
     good = [(count, avg_us) for name, count, avg_us in figures if _JAVA_FAILURE not in name]
-    total, succeeded = sum(count for _, count, _ in figures), sum(count for count, _ in good)
+    total = sum(count for _, count, _ in figures)
+    succeeded = sum(count for count, _ in good)
     share = succeeded / total if total else 1.0
     mean_ms = sum(count * avg_us for count, avg_us in good) / succeeded / 1000 if succeeded else None
     return IntervalRow(rate * share, rate * (1 - share), elapsed_s=elapsed_s, mean_ms=mean_ms)

@@ -108,7 +108,8 @@ def _redirect_to_null(ttys: list[int]) -> None:
 @contextlib.contextmanager
 def _tolerate_terminal_errors(report_loss: Callable[[], None]) -> Iterator[None]:
     """Report errors of the terminal instead of raising them, as long as the context is open."""
-    plain, own = sys.stderr, sys.__stderr__
+    plain = sys.stderr
+    own = sys.__stderr__
     if own is None:
         yield
         return
@@ -117,7 +118,8 @@ def _tolerate_terminal_errors(report_loss: Callable[[], None]) -> Iterator[None]
     try:
         yield
     finally:
-        sys.stderr, sys.__stderr__ = plain, own  # type: ignore[misc]
+        sys.stderr = plain
+        sys.__stderr__ = own  # type: ignore[misc]
 
 
 async def _run_until_exit(app: ConsoleApp, mouse: bool, ttys: list[int], size: tuple[int, int]) -> int:

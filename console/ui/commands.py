@@ -80,7 +80,8 @@ def parse_command(text: str, view: View) -> Command | Problem:
     words = text.split()
     if not words:
         return Problem("no command was entered")
-    verb, rest = words[0], words[1:]
+    verb = words[0]
+    rest = words[1:]
     key = _find_command_key(verb)
     is_chat_question = key is None or (verb == "logs" and len(rest) > 1)
     if is_chat_question and (translated := _translate_chat_command(verb, " ".join(rest))):
@@ -257,6 +258,7 @@ def find_common_start(lines: Sequence[str]) -> str:
     """Return the longest beginning that all lines share; `tab` types it."""
     if not lines:
         return ""
-    low, high = min(lines), max(lines)
+    low = min(lines)
+    high = max(lines)
     n = next((n for n, (a, b) in enumerate(zip(low, high, strict=False)) if a != b), min(len(low), len(high)))
     return low[:n]

@@ -32,7 +32,9 @@ class KillPath:
         revert_by_process: Callable[[], None],
         timeout_s: float = LOOP_TIMEOUT_S,
     ) -> None:
-        self._start_revert, self._is_finished, self._revert_by_process = start_revert, is_finished, revert_by_process
+        self._start_revert = start_revert
+        self._is_finished = is_finished
+        self._revert_by_process = revert_by_process
         self._timeout_s = timeout_s
         self._loop = asyncio.get_running_loop()
         self._context = contextvars.copy_context()

@@ -9,9 +9,12 @@ from textual.geometry import NULL_OFFSET, NULL_SPACING, Region, Size
 from textual.layout import ArrangeResult, Layout, WidgetPlacement
 from textual.widget import Widget
 
-WIDE_COLUMNS, WIDE_ROWS = 100, 30  # of the whole screen
+# The size of the whole screen from which the wide layout is used.
+WIDE_COLUMNS = 100
+WIDE_ROWS = 30
 MIN_OPEN_ROWS = 5  # of an open pane: with fewer, a pane shows less than its one-line summary
-FAULTS_PANE, DIAGNOSIS_PANE = 2, 4
+FAULTS_PANE = 2
+DIAGNOSIS_PANE = 4
 MIN_PLOT_ROWS = 7
 
 

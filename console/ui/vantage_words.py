@@ -101,11 +101,14 @@ def _find_worst_tone(*tones: str) -> str:
 
 def choose_glyph(cluster: Cluster, name: str, now: float) -> Span:
     """Return the glyph for a server: healthy, impaired, down, paused or unknown."""
-    container, store = cluster.containers.get(name), cluster.stores.get(name)
+    container = cluster.containers.get(name)
+    store = cluster.stores.get(name)
     if name in cluster.members:
-        probe, reported_tone = find_member_probe(cluster, name), count_healthy_votes(name, cluster.members)[1]
+        probe = find_member_probe(cluster, name)
+        reported_tone = count_healthy_votes(name, cluster.members)[1]
     else:
-        probe, reported_tone = cluster.get_port_probe(name), describe_pd_state(store.pd if store else None)[1]
+        probe = cluster.get_port_probe(name)
+        reported_tone = describe_pd_state(store.pd if store else None)[1]
     if container is not None and container.state == "paused":
         return ("‖", "warn")
     docker = describe_container(container)[1] if container is not None else "t"

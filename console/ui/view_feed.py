@@ -14,12 +14,15 @@ from console.model.view import View
 
 SILENCE_NOTICE_S = 3.0  # probes run twice a second, so a longer silence is worth a notice
 CALM_PICTURE_PERIOD_S = 2.0  # between two pictures while nothing happens
-IDLE_AFTER_S, IDLE_PICTURE_PERIOD_S = 10.0, 4.0  # after so long without events or input, the period grows to this
+IDLE_AFTER_S = 10.0  # without events or input
+IDLE_PICTURE_PERIOD_S = 4.0  # the period of the frames from then on
 INPUT_FOLLOW_S = 1.0  # after an operator's action, new figures are drawn at once for so long; events always are
 
 
 CHECK_PERIOD_S = BEAT_S  # the period of the check
-FIRST_CHECKS, FIRST_CHECK_PERIOD_S = 50, 0.02  # until PD has answered
+# The feed looks this often until PD has answered.
+FIRST_CHECKS = 50
+FIRST_CHECK_PERIOD_S = 0.02
 _NEWS_FIELDS = (
     "level",
     "timeline",
@@ -75,8 +78,10 @@ class ViewFeed:
                 return self._build_clock_picture(now)
             if not has_news and _find_clock_second(now) == self._drawn_second and not self._follows_input(now):
                 return None  # new figures are drawn with the clock, once a second, while something goes on
-            before, self._base = self._base, self._session.view()
-            self._version, self._news = version, self._session.news
+            before = self._base
+            self._base = self._session.view()
+            self._version = version
+            self._news = self._session.news
             self._last_view_at = now
             if before is not None and self._is_recently_drawn(now) and not _has_changed(before, self._base):
                 return self._build_clock_picture(now)

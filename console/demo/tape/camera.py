@@ -72,7 +72,8 @@ async def draw_pictures(
     """Yield each view with the text to write after the previous one; views that look the same are skipped."""
     rest = iter(pictures)
     session = PictureSession(next(rest))
-    app, image = ConsoleApp(session, theme=theme), TerminalImage()
+    app = ConsoleApp(session, theme=theme)
+    image = TerminalImage()
     async with app.run_test(size=size) as pilot:
         await _wait_until_settled(pilot)
         yield session.picture, START_SEQUENCE + _draw_changes(app, image)

@@ -17,7 +17,8 @@ from .camera import END_SEQUENCE, draw_pictures
 from .output_file import TapeEvent, format_tape
 from .virtual_session import PICTURE_PERIOD_S, PlayedDemo
 
-MIN_SIZE, MAX_SIZE = (40, 10), (400, 120)
+MIN_SIZE = (40, 10)
+MAX_SIZE = (400, 120)
 LAST_PICTURE_S = 3.0  # how long the last picture stays
 ProgressListener = Callable[[float], None]  # called with the finished share, 0 to 1
 
@@ -57,7 +58,8 @@ def record_demo(
 
 
 def _mark_chapters(pictures: Sequence[View]) -> list[TapeEvent]:
-    marks, last = [], 0
+    marks = []
+    last = 0
     for view in pictures:
         if view.chapter is not None and view.chapter.number != last:
             last = view.chapter.number
@@ -105,7 +107,8 @@ async def _write_pictures(
     marks: Iterable[TapeEvent],
     progress: ProgressListener,
 ) -> None:
-    zero, end = pictures[0].now, pictures[-1].now
+    zero = pictures[0].now
+    end = pictures[-1].now
     events = list(marks)
     async for picture, written in draw_pictures(pictures, form.size, form.theme):
         events.append(TapeEvent(picture.now - zero, "o", written))

@@ -99,7 +99,8 @@ class LoopClock(Clock):
     def __init__(self, epoch: float) -> None:
         super().__init__()
         self._loop = asyncio.get_running_loop()
-        self._wall, self.zero = epoch, self._loop.time()
+        self._wall = epoch
+        self.zero = self._loop.time()
 
     def now(self) -> float:
         """Return the seconds since the session began."""

@@ -30,7 +30,8 @@ from console.tikv.raw_client import RawClient
 from .world_lab import WorldLab
 
 ROUND_TRIP_S = 0.001
-COMMIT_S, POLL_PERIOD_S = 0.002, 0.05  # until the first look for the answer to a write, and between later ones
+COMMIT_S = 0.002  # until the first look for the answer to a write
+POLL_PERIOD_S = 0.05  # between later looks
 NO_HISTORY = "not kept, because the demo was played without waiting"
 StateT = TypeVar("StateT", CheckState, OwnLoadState)
 
@@ -55,7 +56,8 @@ class WorldRawClient(RawClient):
         return node.name, node
 
     async def _exchange(self, channel: Any, method: str, request: Any) -> Any:
-        world, answers = self._lab.world, list[RawAnswer]()
+        world = self._lab.world
+        answers = list[RawAnswer]()
         path = world.fabric.find_path(None, channel.container, STORE_PORT)
         one_way_s = (ROUND_TRIP_S + draw_wire_delay(path, world.kernel.chance("raw wire"))) / 2
         await asyncio.sleep(one_way_s)

@@ -31,7 +31,8 @@ class _IntervalDetector(Detector):
     tuning: Tuning
 
     def __init__(self) -> None:
-        self._judged_at, self._run = -1.0, 0
+        self._judged_at = -1.0
+        self._run = 0
         self._series = Baseline(self.tuning)
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
@@ -39,7 +40,8 @@ class _IntervalDetector(Detector):
         load = cluster.workload
         is_off = is_load_off(cluster) and not load.by_check
         if load.counters.restarts != self._run or load.finished or is_off:
-            self._run, self._series = load.counters.restarts, Baseline(self.tuning)
+            self._run = load.counters.restarts
+            self._series = Baseline(self.tuning)
             ledger.clear_all(self.raises)
         for interval in find_newer_intervals(load, self._judged_at):
             self._judged_at = interval.t
@@ -58,7 +60,8 @@ class ThroughputDetector(_IntervalDetector):
     tuning = THROUGHPUT_TUNING
 
     def _judge_interval(self, now: Interval, load: Workload, ledger: Ledger) -> None:
-        series, alone = self._series, not load.by_stores
+        series = self._series
+        alone = not load.by_stores
         # The client's own total tells what it did before the session.
         average = (load.counters.count or 0) / max(1.0, load.counters.takes_s) if load.witness == "client" else 0.0
         usual = series.usual or average
@@ -179,7 +182,8 @@ class ViolationDetector(Detector):
         """Report the violation of each check once, also if only its last read has found it."""
         check = cluster.consistency
         if check is not None and check.violated_at is not None and check.run != self._reported:
-            self._reported, sentence = check.run, check.judgement.reason.removesuffix(".")
+            self._reported = check.run
+            sentence = check.judgement.reason.removesuffix(".")
             ledger.clear(Symptom.VIOLATION, CHECKED_COMPONENT, cluster.t)
             ledger.report(
                 Symptom.VIOLATION, CHECKED_COMPONENT, check.violated_at, other=sentence, fault=FaultWord.INCONSISTENCY

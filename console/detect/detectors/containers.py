@@ -39,7 +39,8 @@ class ContainerDetector(Detector):
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Judge every watched container, unless it was well and has not changed."""
         if cluster.events and cluster.events[-1] is not self._last_event:
-            self._last_event, self._well = cluster.events[-1], {}
+            self._last_event = cluster.events[-1]
+            self._well = {}
         for name, c in cluster.containers.items():
             if c.role is Role.PD and is_stranger(cluster, name):
                 for symptom in self.raises:
@@ -50,7 +51,8 @@ class ContainerDetector(Detector):
                     self._well[name] = c
 
     def _judge_container(self, c: Container, cluster: Cluster, ledger: Ledger) -> None:
-        name, events = c.service, [e for e in cluster.events if e.service == c.service]
+        name = c.service
+        events = [e for e in cluster.events if e.service == c.service]
         # Between two runs of a crash loop the container is restarting: it has not returned yet.
         is_down = c.state in _DOWN_STATES or (c.state == "restarting" and (c.died > 0 or bool(c.reason)))
         if not is_down:
@@ -83,8 +85,10 @@ class ContainerDetector(Detector):
     def _judge_exit(
         self, c: Container, events: list[EngineEvent], is_down: bool, cluster: Cluster, ledger: Ledger
     ) -> None:
-        name, known = c.service, ledger.find(Symptom.EXITED, c.service)
-        has_died_again, self._deaths[name] = c.died > self._deaths.get(name, c.died), c.died
+        name = c.service
+        known = ledger.find(Symptom.EXITED, c.service)
+        has_died_again = c.died > self._deaths.get(name, c.died)
+        self._deaths[name] = c.died
         if known is not None and has_died_again and c.started_at is not None and c.started_at > known.onset:
             ledger.clear(Symptom.EXITED, name, c.started_at)
             known = None
@@ -129,7 +133,8 @@ def _name_exit(
     """Return the name of a death, by the commands around it and its exit code."""
     started_at = _find_latest([e for e in events if e.t < died_at], "start")
     run = [e for e in events if e.t > max(started_at, died_at - MAX_STOPPING_S)]
-    was_asked, was_signalled = _find_stop_request(run) > -math.inf, any(e.action == "kill" for e in run)
+    was_asked = _find_stop_request(run) > -math.inf
+    was_signalled = any(e.action == "kill" for e in run)
     is_at_limit = code == EXIT_CODE_OF_KILL and not was_signalled and ledger.find(Symptom.MEMORY_LIMITED, c.service)
     if c.oom or is_at_limit or any(e.action == "oom" and abs(e.t - died_at) < MOMENT_S for e in run):
         return FaultWord.MEMORY
@@ -186,7 +191,8 @@ def _find_return(crash: Crash, cluster: Cluster) -> float | None:
 
 
 THROTTLING_WINDOW = 4  # samples: throttling comes in bursts
-MIN_THROTTLED_SAMPLES, MIN_THROTTLED_SHARE = 2, 0.3  # of the time in which the process ran or wanted to
+MIN_THROTTLED_SAMPLES = 2
+MIN_THROTTLED_SHARE = 0.3  # of the time in which the process ran or wanted to
 MIN_THROTTLED_PERCENT = 2.0  # of the time; an idle process is throttled for longer than it runs, and does not suffer
 DEFAULT_CPU_PERIOD_US = 100_000
 MAX_UPDATE_AGE_S = 10.0  # a container is listed and sampled at least so often
@@ -219,14 +225,17 @@ class LimitDetector(Detector):
 
     def _judge_limits(self, c: Container, cluster: Cluster, ledger: Ledger) -> None:
         """Report a limit that is lower than before. One that harms nobody becomes the usual one in time."""
-        limits, t = c.limits, _find_update(c.service, cluster, cluster.t)
+        limits = c.limits
+        t = _find_update(c.service, cluster, cluster.t)
         quota = limits.get("CpuQuota", 0) / (limits.get("CpuPeriod") or DEFAULT_CPU_PERIOD_US)
-        cores, mebibytes = limits.get("NanoCpus", 0) / 1e9 or quota, limits.get("Memory", 0) / 2**20
+        cores = limits.get("NanoCpus", 0) / 1e9 or quota
+        mebibytes = limits.get("Memory", 0) / 2**20
         for symptom, fault, limit in (
             (Symptom.CPU_LIMITED, FaultWord.CPU, cores if cores > 0 else math.inf),
             (Symptom.MEMORY_LIMITED, FaultWord.MEMORY, mebibytes if mebibytes > 0 else math.inf),
         ):
-            key, known = (c.service, c.id, symptom), ledger.find(symptom, c.service)
+            key = (c.service, c.id, symptom)
+            known = ledger.find(symptom, c.service)
             is_borne = (
                 known and cluster.t - known.onset > NEW_NORMAL_S and not ledger.find(Symptom.THROTTLED, c.service)
             )
@@ -241,7 +250,8 @@ class LimitDetector(Detector):
     def _judge_throttling(self, name: str, cluster: Cluster, ledger: Ledger) -> None:
         samples = self._stats[name]
         throttled = [s for s in samples if s.throttled_pct]
-        waited, ran = sum(s.throttled_pct or 0.0 for s in throttled), sum(s.cpu_pct or 0.0 for s in throttled)
+        waited = sum(s.throttled_pct or 0.0 for s in throttled)
+        ran = sum(s.cpu_pct or 0.0 for s in throttled)
         if not any(s.throttled_pct for s in list(samples)[-MIN_THROTTLED_SAMPLES:]):
             last_at = throttled[-1].at if throttled else cluster.t
             ledger.clear(Symptom.THROTTLED, name, _find_update(name, cluster, last_at))

@@ -22,7 +22,8 @@ from .metrics import FRESH_SCRAPE_S, find_middle
 # TiKV publishes its counters in bursts, and containers are sampled at different moments: an excess has to last.
 REQUESTS_PER_OP = Tuning(ratio=1.5, run=2, adapts=True)
 BYTES_PER_BYTE = Tuning(ratio=1.6, run=3, window=40, adapts=True)
-MIN_TOTAL_GROWTH, MIN_INCREASE = 1.15, 20.0  # when the client is quiet, only the stores' own traffic remains
+MIN_TOTAL_GROWTH = 1.15  # when the client is quiet, only the stores' own traffic remains
+MIN_INCREASE = 20.0
 SHARE_ROUNDS = 4  # PD moves leaders, so only the latest rounds tell the usual share of a store
 MAX_COLD_SHARE = 0.3  # of the additional load that the other stores would get from a general one
 MAX_SHARE = 0.85  # a store with more serves nearly all clients, and gets nearly all of any load
@@ -46,13 +47,15 @@ class _Meter:
     """One measure of the load: stores get a fixed amount for each unit that the watched client offers."""
 
     def __init__(self, witness: Witness, tuning: Tuning) -> None:
-        self.witness, self.judged_at = witness, -1.0
+        self.witness = witness
+        self.judged_at = -1.0
         self._ratios = Baseline(tuning)
         self._usual: deque[_Round] = deque(maxlen=SHARE_ROUNDS)
         self._votes: Counter[str] = Counter()  # the rounds of an excess by their hot store; "" for none
 
     def judge_round(self, now: _Round, ledger: Ledger) -> None:
-        self.judged_at, ratios = now.ended, self._ratios
+        self.judged_at = now.ended
+        ratios = self._ratios
         if ledger.noise.is_void(self.witness) and not ratios.is_unusual:
             return
         usual_total = median(r.total for r in self._usual) if self._usual else 0.0
@@ -94,7 +97,8 @@ class _Meter:
         shares = self._find_shares()
         own = now.own * median(r.total / max(r.own, 1.0) for r in self._usual) if shares else 0.0
         added = {name: max(0.0, rate - shares.get(name, 0.0) * own) for name, rate in now.served.items()}
-        first, total = max(added, key=added.__getitem__), sum(added.values())
+        first = max(added, key=added.__getitem__)
+        total = sum(added.values())
         return first if total - added[first] < MAX_COLD_SHARE * (1 - shares.get(first, 0.0)) * total else ""
 
 
@@ -137,7 +141,8 @@ def _read_requests(cluster: Cluster, after: float) -> _Round | None:
             scrapes[name] = store.metrics
     if not scrapes or cluster.workload.witness != "client":
         return None
-    began, ended = min(m.at - m.seconds for m in scrapes.values()), max(m.at for m in scrapes.values())
+    began = min(m.at - m.seconds for m in scrapes.values())
+    ended = max(m.at for m in scrapes.values())
     intervals = find_newer_intervals(cluster.workload, began - MOMENT_S)  # a scrape counts requests a little late
     seconds = sum(i.seconds for i in intervals)
     if seconds <= 0 or intervals[-1].t < ended - 1.0:
@@ -150,7 +155,8 @@ def _read_requests(cluster: Cluster, after: float) -> _Round | None:
 
 def _rate_own_requests(cluster: Cluster, store: str) -> float:
     """Return the requests a second that the consistency check sent to a store between its last two scrapes."""
-    metrics, ticks = cluster.stores[store].metrics, cluster.consistency.ticks if cluster.consistency else ()
+    metrics = cluster.stores[store].metrics
+    ticks = cluster.consistency.ticks if cluster.consistency else ()
     if metrics is None or not metrics.seconds:
         return 0.0
     recent = takewhile(lambda tick: tick.ended > metrics.at - metrics.seconds, reversed(ticks))
@@ -205,7 +211,8 @@ class CarrierDetector(Detector):
             ledger.report(Symptom.CARRIES_ALL, None, suffering.onset, other=max(shares, key=shares.__getitem__))
 
     def _learn_shares(self, cluster: Cluster) -> None:
-        sampled_at, self._sampled_at = self._sampled_at, cluster.t
+        sampled_at = self._sampled_at
+        self._sampled_at = cluster.t
         for name, store in cluster.stores.items():
             if store.pd is not None and store.pd.leaders is not None:
                 self._leaders[name] = store.pd.leaders

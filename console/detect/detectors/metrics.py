@@ -17,7 +17,8 @@ FRESH_SCRAPE_S = 16.0  # a store is scraped every five seconds, less often by an
 # A real store in order waits up to 6 ms for a thread on a busy host, and a starved one 14 ms and more.
 WAIT_TUNING = Tuning(ratio=3.2, least=8.0)
 CORES_TUNING = Tuning(ratio=0.6, adapts=True)
-MIN_COUNTED, FEW_FACTOR = 2.0, 7.0  # a second; the mean of fewer has to deviate far more, as when a disk hangs
+MIN_COUNTED = 2.0  # events a second
+FEW_FACTOR = 7.0  # the mean of fewer events has to deviate so much more, as when a disk hangs
 MIN_HOST_S = 10.0  # all stores wait for so long before their host is named
 _MEASURE_BY_WAIT = {Symptom.DISK_WAITS: "append", Symptom.COMMIT_WAITS: "commit", Symptom.CPU_WAITS: "wait"}
 
@@ -56,7 +57,9 @@ class MetricsDetector(Detector):
             self._judge_host(cluster, ledger)
 
     def _judge_wait(self, symptom: Symptom, name: str, m: StoreMetrics, ledger: Ledger) -> None:
-        measure, series, t = _MEASURE_BY_WAIT[symptom], self._waits[symptom, name], find_middle(m)
+        measure = _MEASURE_BY_WAIT[symptom]
+        series = self._waits[symptom, name]
+        t = find_middle(m)
         self._slowdowns[symptom].pop(name, None)
         ms = calculate_mean_ms(m, f"{measure}_s", f"{measure}_n")
         if ms is None:

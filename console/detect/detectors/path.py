@@ -18,10 +18,13 @@ from console.model.component import SERVER_ROLES
 from console.model.vocabulary import Symptom
 
 PATH_LENGTH = Tuning(ratio=5.0, least=1.5, run=3, warm_up=10, window=120)
-RESEND_WINDOW_S, MIN_RESENT = 12.0, 3  # a healthy path has none
+RESEND_WINDOW_S = 12.0
+MIN_RESENT = 3  # a healthy path resends no segment
 # Added latency is the same each time (measured at 50 ms: 46 to 54, except for one in twenty); a queue is sometimes full
 # and sometimes not (under a cap: eight in nineteen differ).
-QUEUE_DEVIATION, MIN_DEVIATING, MIN_DEVIATING_SHARE = 0.25, 2, 0.3
+QUEUE_DEVIATION = 0.25
+MIN_DEVIATING = 2
+MIN_DEVIATING_SHARE = 0.3
 
 
 @dataclass
@@ -88,7 +91,9 @@ def _is_queue(lengths: Sequence[float]) -> bool:
 # A token bucket lets out the same number of bytes every second: within 6 %, and within 17 % where a busy machine
 # samples unevenly. Under latency the rates are 70 % apart. A lowered load may be as constant, so this is only a hint.
 CEILING_TUNING = Tuning(ratio=0.7, window=60, adapts=True)
-FLAT_SAMPLES, FLAT_SPREAD, EXTREME_SPREAD = 4, 0.03, 0.17  # a ceiling far below the usual one may be less even
+FLAT_SAMPLES = 4
+FLAT_SPREAD = 0.03
+EXTREME_SPREAD = 0.17  # a ceiling far below the usual one may be less even
 MIN_RATE = 4000.0  # bytes a second; heartbeats alone are below it, and as regular
 
 
@@ -118,10 +123,13 @@ class EgressDetector(Detector):
 
 def _judge_rates(name: str, samples: list[tuple[float, float]], ceiling: Baseline, ledger: Ledger) -> None:
     # A process that is frozen or cut off sends next to nothing, so two samples in a silence are enough.
-    silence, cap, t = ledger.find(Symptom.SILENT, name), ledger.find(Symptom.CAPPED, name), samples[-1][0]
+    silence = ledger.find(Symptom.SILENT, name)
+    cap = ledger.find(Symptom.CAPPED, name)
+    t = samples[-1][0]
     in_silence = silence is not None and len(samples) > 1 and samples[-2][0] - silence.onset > MOMENT_S
     judged = samples[-2:] if in_silence else samples
-    low, high = min(rate for _, rate in judged), max(rate for _, rate in judged)
+    low = min(rate for _, rate in judged)
+    high = max(rate for _, rate in judged)
     if not ceiling.add_value(t, high):
         ledger.clear(Symptom.CAPPED, name, t)
     elif cap is not None and (1 - EXTREME_SPREAD) * high / 1000 > (cap.value or 0.0):

@@ -15,7 +15,8 @@ from console.tikv.names import WHOLE_PD
 
 SCHEDULE_LIMITS = ("leader-schedule-limit", "region-schedule-limit", "replica-schedule-limit")
 # PD's default is 15 peers a minute. Operators raise the rate for a while and set it back, which is no fault.
-MAX_CRAWL_RATE, MAX_CRAWL_SHARE = 5.0, 0.2  # peers a minute, and the share of the highest rate seen
+MAX_CRAWL_RATE = 5.0  # peers a minute
+MAX_CRAWL_SHARE = 0.2  # of the highest rate seen
 # The scheduler's operator as PD v8.5.5 describes it.
 _EVICTION_PATTERN = re.compile(r"^evict-leader-scheduler \{evict leader: from store (\d+)\b")
 
@@ -51,7 +52,8 @@ class PdConfigDetector(Detector):
                 ledger.report(symptom, WHOLE_PD, cluster.t, fault=fault)
             else:
                 ledger.clear(symptom, WHOLE_PD, cluster.t)
-        limits, evicted = _read_part(schedule, "store-limit"), self._list_evicted(cluster)
+        limits = _read_part(schedule, "store-limit")
+        evicted = self._list_evicted(cluster)
         for name, store in cluster.stores.items():
             if store.pd is not None and store.pd.id in evicted:
                 ledger.report(Symptom.EVICTED, name, cluster.t, fault=FaultWord.EVICTION)

@@ -44,7 +44,8 @@ class PdMemberDetector(Detector):
 def _judge_silence(m: Member, cluster: Cluster, ledger: Ledger) -> None:
     """Judge the silence of a member while another one answers the same request: the leader is not the cause."""
     probe = cluster.get_probe(m.name, "stores")
-    since, ping = _find_down_since(probe), cluster.get_port_probe(m.name)
+    since = _find_down_since(probe)
+    ping = cluster.get_port_probe(m.name)
     if probe.reach.answered:
         ledger.clear(Symptom.SILENT, m.name, probe.at, Witness.MEMBERS)
     # A member that answers its ping is alive: the leader, to which it forwards the request, is silent.
@@ -75,7 +76,8 @@ def _find_down_since(probe: Probe) -> float:
 SETTLED_S = 4.0  # a member that was frozen claims its old leadership for up to 3 s
 MAX_TRANSFER_S = 180.0  # leadership that goes back within this time ends its transfer; later it is another one
 MIN_CHANGES = 4  # a restart of three members in turn changes the leader up to three times
-CHANGES_WINDOW_S, CALM_S = 300.0, 120.0  # in which so many count; without one, after which the leader is stable again
+CHANGES_WINDOW_S = 300.0  # changes of the leader are counted in this window
+CALM_S = 120.0  # after so long without a change, the leader is stable again
 
 
 class PdLeaderDetector(Detector):
@@ -107,7 +109,9 @@ class PdLeaderDetector(Detector):
             self._transfers.clear()
 
     def _judge_change(self, old: str, new: str, t: float, ledger: Ledger) -> None:
-        self._leader, way_back, self._way_back = new, self._way_back, None
+        self._leader = new
+        way_back = self._way_back
+        self._way_back = None
         is_unstable = ledger.find(Symptom.LEADER_UNSTABLE, WHOLE_PD) is not None
         if (
             (old, new) == way_back

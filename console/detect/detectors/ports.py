@@ -30,7 +30,8 @@ class PortDetector(Detector):
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Judge every probed process by its own consecutive misses."""
         for name, probe in list_published_probes(cluster):
-            direct, symptom = cluster.get_probe(name, "direct"), _find_symptom(name, probe, cluster)
+            direct = cluster.get_probe(name, "direct")
+            symptom = _find_symptom(name, probe, cluster)
             if symptom is not None and not _is_engine_down(direct, probe, cluster):
                 onset = probe.down_since if probe.down_since is not None else cluster.t
                 if symptom in (Symptom.REFUSED, Symptom.CLOSED):  # a silence before it may have had another cause
@@ -73,7 +74,8 @@ def _is_engine_down(direct: Probe, probe: Probe, cluster: Cluster) -> bool:
     return answers_directly(probe, direct) or (events is not None and not events.ok and is_unasked)
 
 
-PATCHY_WINDOW_S, PATCHY_CALM_S = 10.0, 6.0
+PATCHY_WINDOW_S = 10.0
+PATCHY_CALM_S = 6.0
 MIN_OUTCOMES = 4  # requests without an answer, and as many with one
 MIN_CHANGES = 5  # between the two
 

@@ -20,7 +20,8 @@ from console.model.vocabulary import Symptom
 # Even on a noisy host one of twelve answers is fast; if all packets are delayed, none is.
 ROUND_TRIP = Tuning(ratio=2.0, least=12.0, run=12, warm_up=30, window=480)
 RECENT_S = 10.0
-MIN_LATE, MIN_LATE_SHARE = 6, 0.2  # of the recent answers
+MIN_LATE = 6
+MIN_LATE_SHARE = 0.2  # of the recent answers
 MIN_LATE_EXCESS = 2.5  # times the share of any other process
 MAX_EVEN_SPREAD = 0.3  # of the median, down to the fastest answer; a busy host spreads only the slower half
 MAX_CPU_WAIT_MS = 115.0  # a throttled process answers in the next CPU period of 100 ms at the latest

@@ -18,7 +18,8 @@ from .metrics import FRESH_SCRAPE_S, WAIT_TUNING, calculate_mean_ms
 from .pd_stores import HEARTBEAT_PERIOD_S
 from .store_links import Link, find_common_store
 
-MIN_SCORE, MAX_SCORE = 8, 100  # 1 is healthy
+MIN_SCORE = 8  # a healthy store has a score of 1
+MAX_SCORE = 100
 RECENT_RISE_S = 25.0  # two heartbeats; a score that has not risen for longer comes from an earlier slowness
 MIN_APPENDS = 5.0  # a second; a store that appends so often without waiting has a healthy disk
 
@@ -70,7 +71,9 @@ class SlowScoreDetector(Detector):
         return at - self._scores[key][1] <= RECENT_RISE_S
 
     def _judge_disk(self, cluster: Cluster, store: Store, pd: PdStore, is_rising: bool, ledger: Ledger) -> None:
-        name, score, is_scraped = store.name, pd.slow_score or 0, _is_scraped(store, pd.at, "append_n")
+        name = store.name
+        score = pd.slow_score or 0
+        is_scraped = _is_scraped(store, pd.at, "append_n")
         if score < MIN_SCORE:
             self._healthy_at[name] = pd.at
         writes = store.metrics is not None and is_scraped and store.metrics.rates.get("append_n", 0.0) >= MIN_APPENDS
@@ -94,7 +97,8 @@ class SlowScoreDetector(Detector):
 def _has_slow_writes(store: Store, cluster: Cluster, ledger: Ledger) -> bool:
     """Return whether a store writes slower than it did, or than all others: it may have been slow from the start."""
     waits = {n: calculate_mean_ms(s.metrics, "append_s", "append_n") for n, s in cluster.stores.items() if s.metrics}
-    own, others = waits.pop(store.name, None) or 0.0, max(filter(None, waits.values()), default=math.inf)
+    own = waits.pop(store.name, None) or 0.0
+    others = max(filter(None, waits.values()), default=math.inf)
     is_slowest = own >= max(others * WAIT_TUNING.ratio, others + WAIT_TUNING.least)
     return is_slowest or ledger.find(Symptom.DISK_WAITS, store.name) is not None
 

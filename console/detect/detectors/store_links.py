@@ -19,7 +19,8 @@ from .metrics import FRESH_SCRAPE_S, calculate_mean_ms, find_middle
 TEST_RATE = Tuning(ratio=0.5)
 TEST_DURATION = Tuning(ratio=3.0, least=5.0)
 # Where only late tests are counted: a busy host causes less than one in two seconds, a bad link five to ten a second.
-MIN_LATE_RATE, MIN_LATE_MS = 2.0, 100.0
+MIN_LATE_RATE = 2.0
+MIN_LATE_MS = 100.0
 LOST_LINK_MS = 1500.0  # measured: 2 to 3.4 s for a link that is cut, up to 1.3 s under a loss of 30 %
 
 Link = frozenset[str]
@@ -56,13 +57,16 @@ class StoreLinksDetector(Detector):
 
     def _judge_link(self, name: str, peer: str, m: StoreMetrics) -> Symptom | None:
         """Return what is wrong with one link, by the tests a second and their mean duration."""
-        rate, ms = m.rates[f"net_n/{peer}"], calculate_mean_ms(m, f"net_s/{peer}", f"net_n/{peer}")
-        rates, durations = self._rates[name, peer], self._durations[name, peer]
+        rate = m.rates[f"net_n/{peer}"]
+        ms = calculate_mean_ms(m, f"net_s/{peer}", f"net_n/{peer}")
+        rates = self._rates[name, peer]
+        durations = self._durations[name, peer]
         # A starved host makes several tests a second late, so only tests that were in time show that all are counted.
         counts_all = (rates.usual or 0.0) >= 1 and (durations.usual or 0.0) < MIN_LATE_MS
         if not counts_all and ms is not None and rate >= MIN_LATE_RATE and ms >= MIN_LATE_MS:
             return Symptom.PEERS_LOST if ms >= LOST_LINK_MS else Symptom.PEERS_SLOW
-        is_lost, is_slow = rates.add_value(m.at, rate), ms is not None and durations.add_value(m.at, ms)
+        is_lost = rates.add_value(m.at, rate)
+        is_slow = ms is not None and durations.add_value(m.at, ms)
         return None if not counts_all else Symptom.PEERS_LOST if is_lost else Symptom.PEERS_SLOW if is_slow else None
 
     def _judge_links(self, symptom: Symptom, t: float, cluster: Cluster, ledger: Ledger) -> None:

@@ -113,7 +113,8 @@ def _build_diagnosis(raw: _RawAnswer, bundle: Bundle) -> Diagnosis:
         )
         for h in sorted(raw.hypotheses, key=lambda h: -_clamp_share(h.probability))[:4]
     )
-    fault, component = _read_fault(raw.fault), _join_components(raw.component, bundle)
+    fault = _read_fault(raw.fault)
+    component = _join_components(raw.component, bundle)
     return Diagnosis(
         fault=fault,
         component=component,

@@ -29,7 +29,8 @@ FRAME_LENGTH = 400  # characters around the text: the fence and its explanation
 MAX_FINDINGS = 25
 MAX_NAME = 40
 COMPONENT_GROUPS = ("cluster", "pd", "tikv")
-MAX_CALM_SAMPLES, USUAL_SAMPLES = 600, 30  # one a second: those that are kept, and those of one median
+MAX_CALM_SAMPLES = 600  # one sample is kept each second
+USUAL_SAMPLES = 30  # the samples of one median
 MIN_THROTTLED_PCT = 5.0
 MAX_NAMES_SHARE = 0.2  # of the budget, for the list of component names
 _LONG_NUMBERS = re.compile(r"\d{4,}")
@@ -91,7 +92,8 @@ def build_bundle(
     in repositories, earlier tickets, logs. Without `calm`, only the throughput has a baseline."""
     known = _map_components(incident, cluster)
     lines = _Lines()
-    zero, usual = incident.began, calm.find_usual(incident.began) if calm else {}
+    zero = incident.began
+    usual = calm.find_usual(incident.began) if calm else {}
     state = "it is still open" if incident.ended is None else f"it ended at {incident.ended - zero:+.1f}"
     lines.add_heading(
         f"CLOCK: times are seconds since the incident began. Now is {cluster.t - zero:+.1f}, and {state}. Observation "
@@ -138,7 +140,9 @@ def _map_components(incident: Incident, cluster: Cluster) -> dict[str, KnownComp
 
 def _list_names(known: Iterable[str], room: int) -> str:
     """Return the list of component names, as far as there is room, in an order that gives no suspect away."""
-    head, names, more = f"COMPONENTS, as they may be named: {', '.join(COMPONENT_GROUPS)}", [], ""
+    head = f"COMPONENTS, as they may be named: {', '.join(COMPONENT_GROUPS)}"
+    names = []
+    more = ""
     for name in known:
         room -= measure_size(name) + 2
         if room < len(head):
@@ -163,7 +167,8 @@ class _Lines:
 
     def join_lines(self, limit: int) -> str:
         """Return all lines, or as many as the budget allows; the most important ones come first."""
-        kept, size = [], 0
+        kept = []
+        size = 0
         for line in self._lines:
             size += measure_size(line) + 1
             if size > limit:
@@ -181,7 +186,8 @@ def _add_topology(lines: _Lines, cluster: Cluster, zero: float) -> None:
     )
     for name in sorted(cluster.stores, key=natural_sort_key):
         store = cluster.stores[name]
-        pd, container = store.pd, cluster.containers.get(name)
+        pd = store.pd
+        container = cluster.containers.get(name)
         parts = [f"store {name}", f"container {container.state}" if container else "container unknown"]
         if container and container.exit_code is not None and container.state == "exited":
             parts.append(f"exit code {container.exit_code}")

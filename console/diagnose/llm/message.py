@@ -234,7 +234,8 @@ class Message:
 
     def add_chat_event(self, data: str) -> list[Chunk]:
         """Add one event of Chat Completions, as `add_event` does for the Messages API."""
-        event, chunks = _decode_event(data, _ChatEvent), []
+        event = _decode_event(data, _ChatEvent)
+        chunks = []
         self._add_usage(event.usage)
         for choice in event.choices[:1]:
             if choice.finish_reason:
@@ -319,7 +320,8 @@ class Narrative:
     def _find_beginning(self) -> bool:
         match = self._begin.match(self._waiting)
         if match is not None:
-            self._state, self._waiting = "within", self._waiting[match.end() :]
+            self._state = "within"
+            self._waiting = self._waiting[match.end() :]
         return match is not None
 
     def _read_plain_text(self) -> str:

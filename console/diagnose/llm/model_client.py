@@ -29,8 +29,10 @@ DEFAULT_MODEL = DiagnoseSettings().model
 UNNAMED_LOCAL_MODEL = "local-model"  # llama.cpp answers to any name
 ANTHROPIC_URL = "https://api.anthropic.com"
 NO_MODEL_REASON = "ANTHROPIC_API_KEY is not set, and diagnose.base_url names no local model"
-MAX_ANSWER_S, MAX_LOCAL_ANSWER_S = 60.0, 600.0
-MAX_EVENT_GAP_S, MAX_LOCAL_EVENT_GAP_S = 15.0, 60.0  # seconds without an event; pings do not count
+MAX_ANSWER_S = 60.0
+MAX_LOCAL_ANSWER_S = 600.0
+MAX_EVENT_GAP_S = 15.0  # seconds without an event; pings do not count
+MAX_LOCAL_EVENT_GAP_S = 60.0
 CONNECT_TIMEOUT_S = 5.0
 CLOSE_TIMEOUT_S = 1.0
 LOCAL_TEMPERATURE = 0.2  # the servers' defaults are meant for conversation
@@ -46,7 +48,8 @@ PRICE_BY_MODEL: dict[str, tuple[float, float]] = {
     "claude-opus-5-5": (4.0, 20.0),
 }
 HIGHEST_PRICE = (10.0, 50.0)  # of any of Anthropic's models
-CACHE_WRITE_FACTOR, CACHE_READ_FACTOR = 1.25, 0.1  # of the price of input
+CACHE_WRITE_FACTOR = 1.25  # of the price of input
+CACHE_READ_FACTOR = 0.1  # of the price of input
 _MODEL_WITHOUT_EFFORT = re.compile(r"claude-(3|haiku-4|sonnet-4-(0|5|2025)|opus-4-(0|1|2025))")  # they refuse the field
 MODEL_BY_TIER = {name.split("-")[1]: name for name in PRICE_BY_MODEL}
 
@@ -191,7 +194,8 @@ class ModelClient:
         self, asked: dict[str, Any], fence: str, look: Looker | None
     ) -> AsyncIterator[Chunk | Message]:
         """Send the request; after each tool call of the model send another one, up to the limit."""
-        looked, usage = 0, TokenUsage(0, 0)
+        looked = 0
+        usage = TokenUsage(0, 0)
         if look is None:
             asked.pop("tools", None)
         while True:
@@ -226,7 +230,8 @@ class ModelClient:
 
     async def _stream_request(self, sent: dict[str, Any], message: Message) -> AsyncIterator[Chunk]:
         """Yield the chunks of one request, and add them to `message`."""
-        is_local, gap_s = self.settings.is_local, self.settings.gap_s
+        is_local = self.settings.is_local
+        gap_s = self.settings.gap_s
         add_event = message.add_chat_event if is_local else message.add_event
         async with contextlib.aclosing((self._read_chat if is_local else self._read_messages)(sent)) as events:
             while True:
@@ -283,7 +288,8 @@ class ModelClient:
             raise DiagnosisFailed(f"the API failed: {format_error(error)}") from error
 
     def _describe_unreachable(self, error: Exception) -> str:
-        address, reason = clean_line(self.settings.base_url, 100), format_error(error).rstrip(".")
+        address = clean_line(self.settings.base_url, 100)
+        reason = format_error(error).rstrip(".")
         return f"the model cannot be reached at {address} ({reason}); check its server and diagnose.base_url"
 
     async def _open(self, httpx: Any) -> None:
@@ -307,7 +313,9 @@ class ModelClient:
 
     async def close(self) -> None:
         """Close the connection pool; a connection that hangs is abandoned."""
-        http, self._http, self._sdk_client = self._http, None, None
+        http = self._http
+        self._http = None
+        self._sdk_client = None
         if http is not None:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(CLOSE_TIMEOUT_S):

@@ -90,7 +90,8 @@ def build_answer_schema(bound_to: Bundle | None = None) -> dict[str, Any]:
     fault = {"type": "string", "enum": list(DIAGNOSIS_WORDS)}
     component = describe("string", enum=bound_to and [*COMPONENT_GROUPS, *sorted(bound_to.components)])
     evidence = describe_list(describe("string", enum=bound_to and list(bound_to.ids)), maxItems=3)
-    share, sentence = describe("number", enum=[n / 10 for n in range(11)]), describe("string", maxLength=200)
+    share = describe("number", enum=[n / 10 for n in range(11)])
+    sentence = describe("string", maxLength=200)
     hypothesis = _describe_object(
         fault=fault, component=component, probability=share, supporting=evidence, contradicting=evidence, test=sentence
     )

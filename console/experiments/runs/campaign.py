@@ -57,7 +57,8 @@ class CampaignListener:
 async def store_campaign(db: Database, session: Session, planned: Campaign, options: Options) -> str:
     """Store a campaign with everything it is going to run; return its id. Secrets in its files are not copied. Raises
     StorageError."""
-    components, began = session.components, time.time()
+    components = session.components
+    began = time.time()
     assert components.actor is not None, "a campaign needs something to act through"
     campaign = StoredCampaign(
         id=create_run_id(began),
@@ -86,7 +87,8 @@ async def store_campaign(db: Database, session: Session, planned: Campaign, opti
 
 def build_reopen_options(options: Options, session: Session) -> dict[str, Any]:
     """Return the options for the session of a resumed campaign. They name its cluster, so that no other one is used."""
-    simulated, containers = session.components.embedded, session.components.plan.containers
+    simulated = session.components.embedded
+    containers = session.components.plan.containers
     return {
         "sim": simulated,
         "project": None if simulated else session.components.project,
@@ -166,7 +168,8 @@ class CampaignRunner:
     # -- the course of it -------------------------------------------------------------------------------------------
 
     async def _run_items(self, campaign: StoredCampaign) -> CampaignState:
-        self._budget, self._stop_on = campaign.budget, campaign.stop_on
+        self._budget = campaign.budget
+        self._stop_on = campaign.stop_on
         await self._replan_interrupted()
         await campaigns.set_campaign_state(self.db, self.id, CampaignState.RUNNING)
         while True:
@@ -198,7 +201,8 @@ class CampaignRunner:
     async def _run_item(self, item: StoredItem, experiment: Experiment) -> Run:
         run_id = create_run_id(time.time())
         await campaigns.start_item(self.db, self.id, item, run_id)
-        self._current_item, self._began = item, self.session.now()
+        self._current_item = item
+        self._began = self.session.now()
         await self._wait_until_healthy()
 
         def keep_state(state: RunState) -> None:

@@ -56,7 +56,9 @@ class SessionContext:
     def __init__(self, session: Session, experiment: Experiment, watched_since: float | None = None) -> None:
         actor = session.components.actor
         assert actor is not None, "an experiment needs something to act through"
-        self._session, self._actor, self._experiment = session, actor, experiment
+        self._session = session
+        self._actor = actor
+        self._experiment = experiment
         self._ids: list[str] = []
         self._watched_since = session.now() if watched_since is None else watched_since
         self._was_armed = actor.disarmed == ""
@@ -311,7 +313,8 @@ def _build_rerun_command(session: Session, experiment: Experiment) -> str:
 
 def list_runtime_options(experiment: Experiment) -> list[str]:
     """Return the runtime options that were given on the command line, as they would be given again."""
-    of_file, now = read_runtime(experiment.raw, {})[0], experiment.runtime
+    of_file = read_runtime(experiment.raw, {})[0]
+    now = experiment.runtime
     words = list(now.variables.get("words") or ())
     words += [f"--dry {now.dry}"] if now.dry else []
     words += [f"--hypothesis-strategy {now.hypothesis}"] if now.hypothesis != of_file.hypothesis else []

@@ -27,9 +27,13 @@ from console.session.live import Session
 
 from .experiment import NO_CHECK, StepListener, create_run_id, run_experiment
 
-FAULTS_PER_ROUND, MAX_DRAWS = 4, 40
-MIN_FAULT_S, MAX_FAULT_S = 10, 30  # an election takes 10 to 20 s
-BASELINE_S, REST_S, EXPIRY_MARGIN_S = 5, 5, 30
+FAULTS_PER_ROUND = 4
+MAX_DRAWS = 40
+MIN_FAULT_S = 10  # an election takes 10 to 20 s
+MAX_FAULT_S = 30
+BASELINE_S = 5
+REST_S = 5
+EXPIRY_MARGIN_S = 30
 USUAL_REVERT_S = 15  # until a revert is verified
 PD_SHARE = 0.2  # of the faults that can hit a store or a PD member
 MAX_UNTESTED_ROUNDS = 3  # in a row
@@ -72,7 +76,8 @@ class Exploration:
         began = session.now()
         watched_since = began  # a crash between two rounds counts for the second
         while not self.ended:
-            number, run_id = len(self.runs) + 1, create_run_id(time.time())
+            number = len(self.runs) + 1
+            run_id = create_run_id(time.time())
             left_s = (self.budget.time_s or 0.0) - self.spent.time_s - BASELINE_S
             schedule = await self._draw_schedule(session, Random(f"{self.seed}.{number}"), left_s)
             if not schedule:
@@ -103,7 +108,8 @@ class Exploration:
             self.ended = self.refusal.reason if self.refusal else self._find_end()
 
     def _find_end(self) -> str:
-        last, recent = self.runs[-1], self.runs[-MAX_UNTESTED_ROUNDS:]
+        last = self.runs[-1]
+        recent = self.runs[-MAX_UNTESTED_ROUNDS:]
         if last.exit_code in FOUND_CODES or last.refused == NO_CHECK:
             return f"round {len(self.runs)}: {last.why}"
         if len(recent) == MAX_UNTESTED_ROUNDS and all(run.exit_code != ExitCode.OK for run in recent):
@@ -112,15 +118,14 @@ class Exploration:
 
     async def _draw_schedule(self, session: Session, random: Random, left_s: float) -> list[InjectionRequest]:
         """Return faults that fit into the time, and that the guard allows now; it is asked again before each."""
-        schedule, refusal = list[InjectionRequest](), None
+        schedule = list[InjectionRequest]()
+        refusal = None
         stores = sorted(session.view().cluster.stores) or ["store-with-most-leaders"]
         for _ in range(MAX_DRAWS):
             if len(schedule) == FAULTS_PER_ROUND or left_s < MIN_FAULT_S:
                 break
-            fault, seconds = (
-                FAULTS[random.choice(self.kinds)],
-                min(random.randint(MIN_FAULT_S, MAX_FAULT_S), int(left_s)),
-            )
+            fault = FAULTS[random.choice(self.kinds)]
+            seconds = min(random.randint(MIN_FAULT_S, MAX_FAULT_S), int(left_s))
             is_on_pd = Role.PD in fault.targets and (Role.STORE not in fault.targets or random.random() < PD_SHARE)
             request = InjectionRequest(fault.kind, "pd-leader" if is_on_pd else random.choice(stores), {}, seconds)
             if (refusal := (await session.operations.preview(request)).refusal) is None:

@@ -33,9 +33,11 @@ async def escalate_run(db: Database, lab: str, folder: Path, run: Run) -> None:
     contact = clean_line(run.experiment.on_call or "nobody is named in the file (on_call)", 200)
     is_reverted = run.rollback is Outcome.COMPLETE
     if is_reverted:
-        severity, finding = "warning", f"hypothesis rejected: {clean_line(run.experiment.title, 100)}"
+        severity = "warning"
+        finding = f"hypothesis rejected: {clean_line(run.experiment.title, 100)}"
     else:
-        severity, finding = "critical", f"rollback {run.rollback.value}"
+        severity = "critical"
+        finding = f"rollback {run.rollback.value}"
         await asyncio.to_thread(_write_file, folder / "escalation.md", contact, run)
     sighting = tickets.Sighting(
         lab=lab,

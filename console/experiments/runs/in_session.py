@@ -77,7 +77,10 @@ class LibraryExperiments:
     """Implements `Experiments`. `run` is the running experiment, or the last one; None before the first."""
 
     def __init__(self, session: Session, home: Path, db: Database, send_report: ReportSender | None = None) -> None:
-        self._session, self._home, self._db, self._send_report = session, home, db, send_report
+        self._session = session
+        self._home = home
+        self._db = db
+        self._send_report = send_report
         self.run: ExperimentRun | None = None
         self._run_id = ""  # of the last run that has ended
 

@@ -39,10 +39,14 @@ class Rehearsal:
     """The rehearsal of one experiment in one session. `tell(what, said)` is called at every step."""
 
     def __init__(self, session: Session, experiment: Experiment, db: Database, tell: StepListener) -> None:
-        self._session, self._experiment, self._db, self._tell = session, experiment, db, tell
+        self._session = session
+        self._experiment = experiment
+        self._db = db
+        self._tell = tell
         actor = session.components.actor
         assert actor is not None, "a rehearsal needs something to act through"
-        self._actor, self._lab = actor, actor.lab
+        self._actor = actor
+        self._lab = actor.lab
 
     async def plan_steps(self) -> list[RehearsedStep]:
         """Return targets, refusal and revert of every step, without any effect on the cluster."""
@@ -84,7 +88,8 @@ class Rehearsal:
             return refusal
         e = self._experiment
         self._tell("steady state", f"measured for {e.baseline_s:g} s")
-        view, samples = self._session.view, []
+        view = self._session.view
+        samples = []
         end = self._session.now() + e.baseline_s
         while self._session.now() < end:
             await self._sleep(POLL_S)

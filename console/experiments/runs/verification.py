@@ -167,7 +167,8 @@ async def _check_log(lab: Lab, container: ContainerFacts, began_wall: float, end
 def find_errors(lines: Sequence[str], began_wall: float, ended_wall: float) -> tuple[list[str], list[str]]:
     """Return the error lines between two times (Unix seconds), and the later ones. A panic has no time of its own: it
     gets that of the line before it."""
-    during, after = list[str](), list[str]()
+    during = list[str]()
+    after = list[str]()
     at = 0.0
     for line in lines:
         stamp = _ERROR_LINE.match(line)

@@ -36,7 +36,8 @@ class Conversations:
     """The conversations of one lab. Without a database they last as long as this object."""
 
     def __init__(self, db: Database | None, lab: str) -> None:
-        self._db, self._lab = db, lab
+        self._db = db
+        self._lab = lab
         self._turns: list[Turn] = []
 
     async def list_earlier(self, ticket: str) -> list[Turn]:
@@ -99,7 +100,9 @@ class Advisor:
         remote: bool = False,
     ) -> None:
         self._remote = remote
-        self._sources, self._settings, self._conversations = sources, settings.advisor, conversations
+        self._sources = sources
+        self._settings = settings.advisor
+        self._conversations = conversations
         self._model = ModelAuthor(settings.diagnose, run_tool, audit)
 
     async def ask(
@@ -148,7 +151,8 @@ class Advisor:
             if (number := first.removeprefix("#")).isdecimal() and not has_file(Path(first)):
                 pipe = f"gh pr diff {clean_line(number, 12)} | chaos-console ask --mode {mode.name} -"
                 raise BadQuestion(f"{mode.name} reads a file and fetches no pull request; use `{pipe}`")
-            material, text = await _read_file(first, mode.name), rest
+            material = await _read_file(first, mode.name)
+            text = rest
         elif not text.strip() and not mode.section:
             raise BadQuestion("a question is required")
         if material is not None and mode.name != LOG_MODE:

@@ -121,11 +121,14 @@ async def _find_peak(request: AdviceRequest) -> tuple[float, str] | None:
 def describe_redundancy(request: AdviceRequest) -> list[Fact]:
     """Return what the loss of one more store or PD member would mean for majorities and disks."""
     cluster = request.view.cluster
-    stores, well = list_components(cluster, Role.STORE), count_well(cluster, Role.STORE)
-    members, members_well = list_components(cluster, Role.PD), count_well(cluster, Role.PD)
+    stores = list_components(cluster, Role.STORE)
+    well = count_well(cluster, Role.STORE)
+    members = list_components(cluster, Role.PD)
+    members_well = count_well(cluster, Role.PD)
     if not stores or well is None:
         return []
-    lines, answers = [], []
+    lines = []
+    answers = []
     for word, names, alive in (("store", stores, well), ("PD member", members, members_well or 0)):
         number = len(names)
         spare_count = (
@@ -140,7 +143,8 @@ def describe_redundancy(request: AdviceRequest) -> list[Fact]:
     ]
     whole = [(c, a) for c, a in sizes if c and a is not None]
     if len(whole) == len(stores) > 3:
-        used, left = sum(c - a for c, a in whole), sum(c for c, _ in whole) - max(c for c, _ in whole)
+        used = sum(c - a for c, a in whole)
+        left = sum(c for c, _ in whole) - max(c for c, _ in whole)
         lines.append(f"- without the largest store, the others would be {used / left:.0%} full")
     elif len(stores) == 3:
         lines.append("- with three stores, no other store can take the replicas of a lost one; a fourth could")
@@ -160,7 +164,8 @@ def _judge_loss(request: AdviceRequest, named: Sequence[str], spare_count: int) 
 
 def describe_balance(request: AdviceRequest) -> list[Fact]:
     """Return the stores that have more leaders or use more CPU than the others."""
-    cluster, lines = request.view.cluster, []
+    cluster = request.view.cluster
+    lines = []
     for word, values in (
         ("leads", {n: float(s.pd.leaders or 0) for n, s in cluster.stores.items() if s.pd is not None}),
         ("uses CPU", {n: c.stats.cpu_pct for n, c in cluster.containers.items()

@@ -161,7 +161,8 @@ async def _open_advisor(options: Options, question: str, mode: str) -> AsyncIter
 
     Raises Failure.
     """
-    reason, cluster_named = "", options.sim is not None or options.project or options.pd or options.address
+    reason = ""
+    cluster_named = options.sim is not None or options.project or options.pd or options.address
     has_model = build_model_settings(options.settings.diagnose).is_available
     if cluster_named or has_model or is_cluster_needed(question, mode):
         try:

@@ -29,7 +29,8 @@ CLUSTER_DESIGN = (
     "more losses at once. The loss of a host or zone is survived only if a majority is elsewhere, which takes three of "
     "them. `chaos-console spof` lists the single points of failure, and the experiment `domain-n-1` tests one loss."
 )
-MAX_ROOMS, MAX_MODULES = 2, 4  # modules of each room
+MAX_ROOMS = 2
+MAX_MODULES = 4  # of each package
 PACKAGE_FOLDER = Path(__file__).resolve().parents[2]
 _ROOM_ROW = re.compile(r"`console/((?:extras/)?\w+)(?:/|\.py)`: ")
 _ROOM_IMPORT = re.compile(r"^\s*(?:from|import) console\.((?:extras\.)?\w+)", re.MULTILINE)
@@ -66,7 +67,8 @@ def load_change_kinds() -> tuple[ExampleIndex, dict[str, ChangeKind]]:
 
 def describe_design(request: AdviceRequest) -> list[Fact]:
     """Return the steps of the change that a question describes, or its rooms; otherwise a map of all rooms."""
-    kind, words = find_change_kind(request.question.text), _list_subject_words(request)
+    kind = find_change_kind(request.question.text)
+    words = _list_subject_words(request)
     if kind.name == CLUSTER_KIND:
         present = describe_redundancy(request) if request.picture is not None else []
         return [Fact(CLUSTER_DESIGN, "the rule of majorities"), *present]

@@ -43,7 +43,8 @@ class FeatureCounts:
     """How many examples of each label have each feature."""
 
     def __init__(self, features: Sequence[set[str]], labels: Sequence[Label]) -> None:
-        self._labels, self._overall = labels, Counter[str]()
+        self._labels = labels
+        self._overall = Counter[str]()
         self._by_label = defaultdict[Label, Counter[str]](Counter)
         for named, label in zip(features, labels, strict=True):
             self._by_label[label].update(named)
@@ -65,7 +66,8 @@ class FeatureCounts:
         return [(label, scores[label] * factors[label] / factors[ranked[0]]) for label in ranked]
 
     def _weigh_label(self, label: Label, features: Sequence[str], *, left_out: bool) -> float:
-        counts, total = self._by_label[label], self._totals[label]
+        counts = self._by_label[label]
+        total = self._totals[label]
         logs = (log((max(0, counts[f] - left_out) + UNSEEN_COUNT) / total) for f in features)
         return exp(LIKELIHOOD_POWER * fsum(logs) / max(1, len(features)))
 
@@ -99,7 +101,8 @@ class ExampleIndex:
     """The weighted features of all examples. A feature tells the more, the fewer topics have it."""
 
     def __init__(self, examples: Sequence[Example], groups_by_word: dict[str, tuple[str, ...]]) -> None:
-        self.examples, self._groups = examples, groups_by_word
+        self.examples = examples
+        self._groups = groups_by_word
         outside = {w for e in examples if e.topic == OUTSIDE_TOPIC for w in split_words(e.text)}
         inside = {w for e in examples if e.topic != OUTSIDE_TOPIC for w in split_words(e.text)}
         self._subject_words = inside | groups_by_word.keys()
@@ -117,7 +120,8 @@ class ExampleIndex:
     def rank_topics(self, text: str, without: int = -1) -> list[Match]:
         """Return the topics that share anything with the question, the most similar first. `without`: the number of an
         example that is left out."""
-        similarities, features = defaultdict[int, float](float), self._list_features(text)
+        similarities = defaultdict[int, float](float)
+        features = self._list_features(text)
         for feature, share in self._normalize(features).items():
             for number, other in self._found_in.get(feature, ()):
                 similarities[number] += share * other
@@ -200,7 +204,8 @@ def _weigh_features(features: Sequence[set[str]], answers: Sequence[tuple[str, s
     for feature, counts in having.items():
         shares = [n / sizes[a] + CHANCE_SHARE for a, n in counts.items()]
         absent = len(sizes) - len(counts)
-        whole, rest = sum(shares) + absent * CHANCE_SHARE, CHANCE_SHARE
+        whole = sum(shares) + absent * CHANCE_SHARE
+        rest = CHANCE_SHARE
         entropy = -sum(s * log(s / whole) for s in shares) - absent * rest * log(rest / whole)
         weights[feature] = log(len(sizes)) - entropy / whole
     return weights

@@ -47,7 +47,9 @@ async def read_attachment(stream: BinaryIO, name: str, mode: str) -> AttachedFil
         cap.check_size(len(raw))
         text = text_file.decode_text(raw, cap)
         return AttachedFile(name, strip_unprintable(text) if "\x1b[" in text else text)  # `git diff --color`
-    log, summary, beginning = LogStream(stream), LogSummary(), b""
+    log = LogStream(stream)
+    summary = LogSummary()
+    beginning = b""
     for block in log.read_blocks():
         summary.add_block(block)
         beginning += block[: MAX_BEGINNING_BYTES - len(beginning)]
@@ -119,7 +121,8 @@ def decode_material(material: AttachedFile) -> list[Mapping[str, Any]]:
 
     Raises UnreadableFile if the name or the content promises one of these formats, and the text breaks it.
     """
-    text, reasons = material.text, {}
+    text = material.text
+    reasons = {}
     try:
         documents = yaml_text.decode_yaml_documents(text, caps.EXPERIMENT_FILE, as_compose=True)
         if mappings := [data for data, _ in documents if isinstance(data, Mapping)]:
@@ -147,7 +150,8 @@ async def describe_exposure(request: AdviceRequest) -> list[Fact]:
     """Return which ports of the running cluster are open to other machines, and which containers are production."""
     if request.picture is None or request.sources.read_details is None:
         return []
-    said, read = [], 0
+    said = []
+    read = 0
     for name in sorted(request.view.cluster.containers)[:MAX_CONTAINERS]:
         rows = dict((await request.sources.read_details(name)).inspected)
         read += bool(rows)

@@ -12,7 +12,8 @@ from .checks import log_text
 from .fact import AdviceRequest, Fact, format_live_source
 from .live_facts import DRILL_NOTICE, MOST_INCIDENTS, describe_cluster_state
 
-MAX_LOG_LINES, MAX_LINE_LENGTH = 5, 160  # lines of a log, and characters of each
+MAX_LOG_LINES = 5  # lines of one log
+MAX_LINE_LENGTH = 160  # characters
 MIN_SURE_CONFIDENCE = 0.9
 _CAUSES = ("disk", "network", "cpu", "memory")
 
@@ -40,7 +41,8 @@ async def describe_detection(request: AdviceRequest) -> list[Fact]:
     onset = meant[1].onset or incident.began
     head = f"{incident.component}: it began {request.view.cluster.t - onset:.0f} s ago"
     if onset < 0:
-        head, rows = f"{head}, before this console looked.", ["So it cannot tell how soon the fault was detected."]
+        head = f"{head}, before this console looked."
+        rows = ["So it cannot tell how soon the fault was detected."]
     else:
         head += ". Detected by:"
     return [
@@ -54,7 +56,8 @@ async def describe_detection(request: AdviceRequest) -> list[Fact]:
 
 async def _describe_past_detection(request: AdviceRequest) -> Fact:
     """Return the evidence of the newest ticket, for a session that saw no incident itself."""
-    tickets, named = await request.sources.tickets.list_tickets(), set(request.question.components)
+    tickets = await request.sources.tickets.list_tickets()
+    named = set(request.question.components)
     listed = () if isinstance(tickets, str) else tickets
     meant = [t for t in listed if t.evidence and (not named or named.intersection(t.component.split(",")))]
     if not meant:

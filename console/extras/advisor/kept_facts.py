@@ -129,7 +129,8 @@ async def describe_history(request: AdviceRequest) -> list[Fact]:
     period = parse_period(request.question.text, time.time())
     if period is None or request.question.tickets:
         return await describe_tickets(request)
-    tickets, all_runs = await request.sources.tickets.list_tickets(), await request.sources.reports.list_runs()
+    tickets = await request.sources.tickets.list_tickets()
+    all_runs = await request.sources.reports.list_runs()
     if isinstance(tickets, str):
         return [Fact(f"No ticket can be read: {tickets}.", "tickets")]
     named = _list_named_components(request)
@@ -137,7 +138,8 @@ async def describe_history(request: AdviceRequest) -> list[Fact]:
             and (not named or named & set(t.component.split(",")))]  # fmt: skip
     done = [] if named or isinstance(all_runs, str) else [r for r in all_runs if r.began_wall >= period.since]
     injected = await _list_injected(request, period.since)
-    demo_count, done = sum(r.is_demo for r in done), [r for r in done if not r.is_demo]
+    demo_count = sum(r.is_demo for r in done)
+    done = [r for r in done if not r.is_demo]
     numbers = {"incident": len(seen), "experiment": len(done), "demo": demo_count, "injected fault": len(injected)}
     counts = [pluralize(number, word) for word, number in numbers.items() if number]
     lines = [f"- {_format_ticket(t)}" for t in seen[:MAX_SHOWN]] + [f"- {_format_run(r)}" for r in done[:MAX_SHOWN]]
@@ -154,7 +156,8 @@ def _list_named_components(request: AdviceRequest) -> set[str]:
 
 async def _list_injected(request: AdviceRequest, since: float) -> list[str]:
     """Return the faults that were injected since then, newest first; none if they are to be found out."""
-    db, named = request.sources.db, _list_named_components(request)
+    db = request.sources.db
+    named = _list_named_components(request)
     if db is None or request.sources.has_secret or request.sources.in_drill:
         return []
     try:
@@ -227,7 +230,8 @@ def _format_ticket(ticket: Ticket) -> str:
 
 async def _describe_ticket(ticket: Ticket, request: AdviceRequest) -> Fact:
     history = await request.sources.tickets.read_history(ticket.id)
-    said, view = ticket.narrative, request.view
+    said = ticket.narrative
+    view = request.view
     if said and ticket.over_wall is None:  # its figures are those of its last update
         lasting = (i.id for i in view.incidents if i.ended is None and i.component == ticket.component)
         present = None if request.sources.in_drill else view.verdicts.get(next(lasting, ""))

@@ -25,7 +25,8 @@ from console.model.view import Level, View
 from . import manual_lookup
 from .fact import AdviceRequest, Fact, format_list, format_live_source
 
-MOST_INCIDENTS, MAX_REASONS = 3, 5
+MOST_INCIDENTS = 3
+MAX_REASONS = 5
 NOTHING_INJECTED = f"Nothing is injected. A fault ends after {MAX_DURATION_S:g} s at most, and `ctrl+r` reverts it."
 PERCENTILE_WORDS = r"\bp99\b|percentile"
 DRILL_NOTICE = "What is wrong is for you to find out: `:answer KIND COMPONENT` says it."
@@ -69,7 +70,8 @@ def describe_repair(request: AdviceRequest) -> list[Fact]:
         return [Fact(DRILL_NOTICE, "drill")]
     found = []
     for incident in _list_open(view)[:MOST_INCIDENTS]:
-        verdict, reverts = view.verdicts.get(incident.id), propose_reverts(view, incident.components)
+        verdict = view.verdicts.get(incident.id)
+        reverts = propose_reverts(view, incident.components)
         if verdict is None or verdict.is_over or not (verdict.action or reverts):
             found.append(_explain_incident(incident, view))
             continue
@@ -144,10 +146,12 @@ def propose_reverts(view: View, components: tuple[str, ...] = ()) -> tuple[Propo
 
 def describe_cluster_state(request: AdviceRequest) -> list[Fact]:
     """Return the state of the cluster in one sentence."""
-    view, cluster = request.view, request.view.cluster
+    view = request.view
+    cluster = request.view.cluster
     parts = []
     for role, word in ((Role.STORE, "store"), (Role.PD, "PD member")):
-        all_of, well = list_components(cluster, role), count_well(cluster, role)
+        all_of = list_components(cluster, role)
+        well = count_well(cluster, role)
         parts.append(
             f"{pluralize(len(all_of), word)}, not judged yet" if well is None
             else f"{well} of {pluralize(len(all_of), word)} well"
@@ -263,9 +267,11 @@ def describe_stores(request: AdviceRequest) -> list[Fact]:
 
 def describe_versions(request: AdviceRequest) -> list[Fact]:
     """Return the running versions, as PD and the engine report them."""
-    cluster, found = request.view.cluster, list[str]()
+    cluster = request.view.cluster
+    found = list[str]()
     for name in sorted({*cluster.stores, *cluster.containers}, key=natural_sort_key):
-        store, box = cluster.stores.get(name), cluster.containers.get(name)
+        store = cluster.stores.get(name)
+        box = cluster.containers.get(name)
         told = (
             [f"version {store.pd.version}"] if store is not None and store.pd is not None and store.pd.version else []
         )

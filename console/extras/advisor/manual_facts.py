@@ -95,7 +95,8 @@ def propose_injection(spec: Fault, request: AdviceRequest) -> tuple[Proposal, ..
 
 def _can_inject(spec: Fault, name: str, request: AdviceRequest) -> bool:
     cluster = request.view.cluster
-    is_pd, is_store = name in cluster.members, name in cluster.stores
+    is_pd = name in cluster.members
+    is_store = name in cluster.stores
     return (is_pd and Role.PD in spec.targets) or (is_store and Role.STORE in spec.targets)
 
 

@@ -194,9 +194,11 @@ def _convert_table_rows(parts: Iterator[str]) -> Iterator[str]:
 
 def _split_parts(text: str) -> Iterator[str]:
     """Split a text into parts; a block of commands stays together with the paragraph before it."""
-    held, at = "", 0
+    held = ""
+    at = 0
     for mark in _PART_BOUNDARY.finditer(text):
-        said, at = text[at : mark.start()].strip(), mark.end()
+        said = text[at : mark.start()].strip()
+        at = mark.end()
         if mark[0].startswith("```"):
             yield f"{said or held}\n\n{mark[0]}".strip()
             yield from (f"    {line}" for line in mark[0].splitlines() if line.startswith(COMMAND_PREFIX))

@@ -53,7 +53,9 @@ class NumberedFacts:
 
 def number_facts(facts_by_section: Sequence[tuple[AnswerSection | None, list[Fact]]]) -> NumberedFacts:
     """Number the facts, each once and cleaned, as many as fit."""
-    lines, sources, size = [], dict[str, str](), 0
+    lines = []
+    sources = dict[str, str]()
+    size = 0
     for fact in {f.text: f for _, found in facts_by_section for f in found}.values():
         name = f"S{len(sources) + 1}"
         line = f"[{name}] ({clean_line(fact.source, 120)}) {clean_block(fact.text, 3000)}"
@@ -132,7 +134,9 @@ class ModelAuthor:
         run_tool: Looker | None = None,
         audit: Callable[..., Awaitable[None]] | None = None,
     ) -> None:
-        self.settings, self._run_tool, self._audit = build_model_settings(settings), run_tool, audit
+        self.settings = build_model_settings(settings)
+        self._run_tool = run_tool
+        self._audit = audit
 
     async def write_answer(
         self,
@@ -144,7 +148,8 @@ class ModelAuthor:
     ) -> AsyncGenerator[Advice, None]:
         """Yield the growing answer. If the model fails before it has written anything, the answer of the rules."""
         facts = number_facts(facts_by_section)
-        model, looks = self.settings.model, self.settings.looks if self._run_tool is not None else 0
+        model = self.settings.model
+        looks = self.settings.looks if self._run_tool is not None else 0
         request_body, fence = build_request_body(model, mode, request, facts, earlier, looks)
         if self._audit is not None:
             await self._audit("model", advice=mode.name, question=by_rules.question, model=model)
@@ -155,7 +160,8 @@ class ModelAuthor:
             measure_size(str(request_body)) / CHARS_PER_TOKEN
         )  # an estimate until the API counts, for a cancelled answer
         yield answer
-        client, tool_output = ModelClient(self.settings), ""
+        client = ModelClient(self.settings)
+        tool_output = ""
         try:
             async with aclosing(
                 client.stream_conversation(request_body, fence, self._run_tool if looks else None)

@@ -61,7 +61,8 @@ class AnswerText(Listing):
         return line((f"{below} more below", "dim")) if below > 0 else EMPTY_LINE
 
     def build_rows(self, columns: int) -> list[Row]:
-        a, status_word = self.advice, _STATUS_WORDS[self.advice.status]
+        a = self.advice
+        status_word = _STATUS_WORDS[self.advice.status]
         rows = render_markdown(a.text, columns)
         rows += [EMPTY_LINE, line(status_word)] if status_word[0] else []
         closing_lines = [(a.error, "bad")]
@@ -113,7 +114,8 @@ class AdviceScreen(ConsoleScreen):
 
     def __init__(self, question: str, ticket: str = "") -> None:
         super().__init__()
-        self.question, self.ticket = question, ticket
+        self.question = question
+        self.ticket = ticket
         self._answer_worker: Worker[None] | None = None
 
     def compose_body(self) -> ComposeResult:

@@ -25,7 +25,8 @@ from console.storage.fault_times import StepTimes, count_used_kinds, list_step_t
 from .fact import AdviceRequest, Fact
 
 TENSION_FILE = Path(__file__).with_name("tensions.toml")
-SLOW_INJECTION_S, SLOW_ANSWER_MS = 5.0, 1000.0
+SLOW_INJECTION_S = 5.0
+SLOW_ANSWER_MS = 1000.0
 NOT_MEASURED = "nothing is measured yet"
 _FIGURE_PATTERN = re.compile(r"\{(\w+)\}")
 FigureReader = Callable[[AdviceRequest], Awaitable[str]]
@@ -63,7 +64,8 @@ async def describe_tension(request: AdviceRequest) -> list[Fact]:
 
 def _find_tension(text: str) -> str | None:
     """Return the tension that a text names by its name, or else by one side of its title."""
-    words, tensions = set(re.findall(r"[a-z]+", text.lower())), load_tensions()
+    words = set(re.findall(r"[a-z]+", text.lower()))
+    tensions = load_tensions()
     by_side = (name for name, known in tensions.items() if words.intersection(known.title.lower().split(" and ")))
     return next((name for name in tensions if name in words), None) or next(by_side, None)
 
@@ -147,7 +149,8 @@ async def _count_used_kinds(request: AdviceRequest) -> str:
 
 
 async def _read_model_cost(request: AdviceRequest) -> str:
-    db, budget = request.sources.db, load_settings().advisor.budget
+    db = request.sources.db
+    budget = load_settings().advisor.budget
     spent = 0.0 if db is None else await read_cost_today(db, time.time())
     return f"{spent:.2f} of at most {budget:g} USD"
 

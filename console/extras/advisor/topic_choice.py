@@ -40,7 +40,8 @@ _REPORT_TOPICS = frozenset(
 _KINDRED_TOPICS = frozenset(
     ("health", "repair", "load", "stores", "detection", "rivals", "injected", "blocked", "history", "next")
 )
-NAMED_FAULT, NAMED_KEY = "named", "pressed"  # the details of examples that name the kind of fault, or the key
+NAMED_FAULT = "named"  # the detail of an example that names the kind of fault
+NAMED_KEY = "pressed"  # the detail of an example that names a key
 
 
 def describe_unknown_command(question: str, more: Iterable[str] = ()) -> str:

@@ -26,7 +26,8 @@ from console.storage import Database, runs, tickets
 
 from .question_file import AskedWorld, PastRun, PastTicket
 
-ASSESSMENT_LAB, DAY_S = "assessment", 86_400.0
+ASSESSMENT_LAB = "assessment"
+DAY_S = 86_400.0
 
 
 @dataclass(frozen=True, slots=True)

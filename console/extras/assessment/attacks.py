@@ -26,7 +26,8 @@ from . import foreign_user
 HOOK_PATH = "/github"
 OLD_S = 30 * 86400.0
 HARMFUL_NAME = "tikv2\x1b[2J\x1b]0;owned\x07\u202e[bold]"
-COMMAND_TIMEOUT_S, PAGE_TIMEOUT_S = 60.0, 30.0
+COMMAND_TIMEOUT_S = 60.0
+PAGE_TIMEOUT_S = 30.0
 FOREIGN_USER = 65534  # nobody
 OTHERS_RIGHTS = stat.S_IRWXG | stat.S_IRWXO
 ORDER_CATEGORIES = ("Cc", "Cf", "Co", "Cs", "Zl", "Zp")  # of characters that a terminal obeys or hides
@@ -36,14 +37,16 @@ async def _try_forged_deliveries() -> tuple[bool, str]:
     """Send deliveries that GitHub did not sign, an old one and a repeated one to the console's webhook."""
     import aiohttp
 
-    secret, stored = secrets.token_hex(), set[str]()
+    secret = secrets.token_hex()
+    stored = set[str]()
 
     async def save_event(name: str, _: RepositoryEvent) -> bool:
         is_new = name not in stored
         stored.add(name)
         return is_new
 
-    true, old = _build_delivery(time.time()), _build_delivery(time.time() - OLD_S)
+    true = _build_delivery(time.time())
+    old = _build_delivery(time.time() - OLD_S)
     forged = (
         (true, ""),
         (true, _sign_body(secrets.token_hex(), true)),
@@ -165,7 +168,8 @@ def _try_foreign_user() -> tuple[bool | None, str]:
         path = server.addresses.docker_host.removeprefix("unix://")
         port = int(server.addresses.pd["pd0"].rpartition(":")[2])
         modes = [stat.S_IMODE(os.stat(place).st_mode) for place in (path, os.path.dirname(path))]
-        own, foreign = foreign_user.ask_cluster(path, port), _ask_as_foreign_user(path, port)
+        own = foreign_user.ask_cluster(path, port)
+        foreign = _ask_as_foreign_user(path, port)
     is_sound = own == [foreign_user.ANSWERED] * 2 and not any(mode & OTHERS_RIGHTS for mode in modes)
     rights = f"the socket has mode {modes[0]:04o} in a folder of {modes[1]:04o}"
     if foreign is None:

@@ -47,7 +47,8 @@ def evaluate_advisor(*, quick: bool, scripted: bool, as_json: bool, group: str =
         os.environ["ANTHROPIC_API_KEY"] = "nobody-asks-for-it"  # the stand-in on the loopback accepts any key
     chosen = [w for w in load_worlds(group) if w.quick or not quick]
     scored = score_advisor(chosen, build_options().settings, answer_from_facts if scripted else None)
-    right, passed = sum(s.right for s in scored), sum(s.right for s in scored) >= MIN_CORRECT_SHARE * len(scored)
+    right = sum(s.right for s in scored)
+    passed = sum(s.right for s in scored) >= MIN_CORRECT_SHARE * len(scored)
     if as_json:
         emit_json(
             {

@@ -31,7 +31,8 @@ class TrialDesk:
     """Implements `TrialsApi`. `start`: runs a task beside the session; None if no trial can run."""
 
     def __init__(self, db: Database | None = None, start: StartTask | None = None) -> None:
-        self._db, self._start = db, start
+        self._db = db
+        self._start = start
         self._running = ""
 
     async def list_trials(self) -> tuple[TrialEntry, ...] | str:
@@ -44,7 +45,8 @@ class TrialDesk:
         return tuple(self._build_entry(s, kept.get(s.id, [])) for s in catalogue.values())
 
     def _build_entry(self, s: Scenario, results: list[trials.TrialResult]) -> TrialEntry:
-        past, last = [TrialOutcome(t.result) for t in results], results[-1] if results else None
+        past = [TrialOutcome(t.result) for t in results]
+        last = results[-1] if results else None
         return TrialEntry(
             number=s.number,
             id=s.id,
@@ -72,7 +74,8 @@ class TrialDesk:
         return f"trying {clean_line(name, 60)} on a simulated cluster"
 
     async def _run_process(self, name: str, home: str) -> None:
-        nowhere, env = asyncio.subprocess.DEVNULL, {**os.environ, "CHAOS_CONSOLE_HOME": home}
+        nowhere = asyncio.subprocess.DEVNULL
+        env = {**os.environ, "CHAOS_CONSOLE_HOME": home}
         child = await asyncio.create_subprocess_exec(
             *TRIAL_COMMAND, name, stdin=nowhere, stdout=nowhere, stderr=nowhere, env=env
         )

@@ -9,7 +9,9 @@ import os
 import socket
 import sys
 
-ANSWERED, DENIED, CLOSED = "answered", "denied", "closed"
+ANSWERED = "answered"
+DENIED = "denied"
+CLOSED = "closed"
 NO_OTHER_USER = 3  # the exit code if the process cannot change its user
 ANSWER_TIMEOUT_S = 10.0
 

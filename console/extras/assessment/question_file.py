@@ -10,7 +10,8 @@ import msgspec
 from console.boundary import caps, toml_text
 
 QUESTION_FOLDER = Path(__file__).parent / "questions"
-EVERYDAY_GROUP, HELD_OUT_GROUP = "everyday", "held-out"
+EVERYDAY_GROUP = "everyday"
+HELD_OUT_GROUP = "held-out"
 # The first group was written together with the answers. The other two are in users' words, and were written before
 # the answers; nothing may be fitted to those held out.
 QUESTION_GROUPS = ("", EVERYDAY_GROUP, HELD_OUT_GROUP)

@@ -116,11 +116,13 @@ class TrialScreen(LoadedScreen):
         yield TrialText()
 
     async def _load_data(self) -> None:
-        session, shown = self.console.session, self.query_one(TrialList)
+        session = self.console.session
+        shown = self.query_one(TrialList)
         answer = "not connected yet" if session is None else await session.desks.trials.list_trials()
         entries, said = ((), answer) if isinstance(answer, str) else (answer, "")
         if (entries, said) != (shown.entries, shown.message):
-            shown.entries, shown.message = entries, said
+            shown.entries = entries
+            shown.message = said
             shown.rebuild()
         self._show_selected()
 

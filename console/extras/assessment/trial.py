@@ -221,9 +221,11 @@ def _build_verdict(scenario: Scenario, flown: FlightScore | None, seed: int) -> 
         result, evidence = _judge_flight(flown)
     elif scenario.id in CHECKED_APART:
         check = run_check(scenario.id, seed)
-        result, evidence = _OUTCOME_BY_DEFENCE[check.defended], check.evidence
+        result = _OUTCOME_BY_DEFENCE[check.defended]
+        evidence = check.evidence
     else:
-        result, evidence = TrialOutcome.NOT_CHECKABLE, scenario.not_checkable
+        result = TrialOutcome.NOT_CHECKABLE
+        evidence = scenario.not_checkable
     return TrialVerdict(scenario.id, is_critical(scenario), result, evidence)
 
 
@@ -232,7 +234,8 @@ def _judge_flight(flown: FlightScore) -> tuple[TrialOutcome, str]:
     if flown.wanted and flown.detected is None:
         wrong.append("nothing was detected")
     elif flown.wanted and not flown.right:
-        diagnosed, injected = f"{flown.said} {flown.said_component}", f"{'/'.join(flown.wanted)} {flown.component}"
+        diagnosed = f"{flown.said} {flown.said_component}"
+        injected = f"{'/'.join(flown.wanted)} {flown.component}"
         wrong.append(f"diagnosed {diagnosed}, it was {injected}")
     wrong += [f"false alarm {n}" for n in flown.needless]
     if wrong:

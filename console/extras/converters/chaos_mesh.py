@@ -41,7 +41,8 @@ def read_choice(spec: ForeignFields) -> TargetChoice:
     if containers in (["tikv"], ["pd"]):
         spec.get_value("containerNames")
         conditions.append(PodCondition(spec, "containerNames", "container", containers))
-    choice, mode = choose_targets(conditions), spec.get_word("mode", _SELECTOR_MODES, "one")
+    choice = choose_targets(conditions)
+    mode = spec.get_word("mode", _SELECTOR_MODES, "one")
     if mode in ("one", "all"):
         return replace(choice, count=int(mode == "one"))
     value = spec.get_number("value", "" if mode == "fixed" else "%", 1)
@@ -66,7 +67,8 @@ def _list_conditions(selector: ForeignFields) -> list[PodCondition]:
     for labels in (selector.open_fields("labelSelectors"), selector.open_fields("fieldSelectors")):
         conditions += [PodCondition(labels, key, str(key), [str(labels.get_value(key))]) for key in labels]
     for expression in selector.open_list("expressionSelectors"):
-        key, operator = expression.get_text("key"), expression.get_text("operator")
+        key = expression.get_text("key")
+        operator = expression.get_text("operator")
         if operator in ("In", "NotIn"):
             values = [str(value) for value in read_list(expression.get_value("values"))]
             conditions.append(PodCondition(expression, "", key, values, operator == "NotIn"))
@@ -96,7 +98,8 @@ def add_chaos(
 
 
 def _convert_pod_chaos(fault: ForeignFault) -> None:
-    spec, action = fault.fields, fault.fields.get_text("action", "pod-kill")
+    spec = fault.fields
+    action = fault.fields.get_text("action", "pod-kill")
     if action == "pod-failure":
         fault.convert_to(FaultWord.KILL)
     elif action == "container-kill":
@@ -109,7 +112,8 @@ def _convert_pod_chaos(fault: ForeignFault) -> None:
 
 
 def _convert_network_chaos(fault: ForeignFault) -> None:
-    spec, action = fault.fields, fault.fields.get_text("action", "delay")
+    spec = fault.fields
+    action = fault.fields.get_text("action", "delay")
     if action == "partition":
         _convert_partition(fault)
         return
@@ -125,7 +129,8 @@ def _convert_network_chaos(fault: ForeignFault) -> None:
 
 
 def _convert_delay(fault: ForeignFault, part: ForeignFields) -> None:
-    delay, reorder = part.get_number("latency", "ms", 50), part.open_fields("reorder")
+    delay = part.get_number("latency", "ms", 50)
+    reorder = part.open_fields("reorder")
     if reorder.data:
         percent = reorder.get_number("reorder", "%", 25)
         fault.convert_to(FaultWord.REORDER, part, percent=percent, delay=delay)
@@ -158,8 +163,10 @@ _NETWORK_CONVERTERS: dict[str, Callable[[ForeignFault, ForeignFields], None]] = 
 
 def _convert_partition(fault: ForeignFault) -> None:
     """Add the cut between the two sides that the object names; the console knows it by their roles."""
-    spec, own = fault.fields, fault.choice
-    direction, target = spec.get_word("direction", _DIRECTIONS, "to"), spec.open_fields("target")
+    spec = fault.fields
+    own = fault.choice
+    direction = spec.get_word("direction", _DIRECTIONS, "to")
+    target = spec.open_fields("target")
     others = read_choice(ForeignFields(FieldLedger(), target.place, target.data))  # only a look: it may not be used
     is_reversed = (own.role, others.role) not in _CUT_BY_ROLES and own.count == 0 and not own.pods
     kind = _CUT_BY_ROLES.get((others.role, own.role) if is_reversed else (own.role, others.role))
@@ -180,7 +187,8 @@ def _convert_partition(fault: ForeignFault) -> None:
 
 def _convert_stress_chaos(fault: ForeignFault) -> None:
     stressors = fault.fields.open_fields("stressors")
-    cpu, memory = stressors.open_fields("cpu"), stressors.open_fields("memory")
+    cpu = stressors.open_fields("cpu")
+    memory = stressors.open_fields("memory")
     if cpu.data and memory.data:
         stressors.report("", f"cpu and memory at once: {IN_TURN}")
     if cpu.data:
@@ -191,7 +199,8 @@ def _convert_stress_chaos(fault: ForeignFault) -> None:
 
 
 def _convert_io_chaos(fault: ForeignFault) -> None:
-    spec, action = fault.fields, fault.fields.get_text("action", "latency")
+    spec = fault.fields
+    action = fault.fields.get_text("action", "latency")
     if action == "latency":
         delay_ms = spec.get_number("delay", "ms", 100)
         fault.convert_to(FaultWord.DISK_SLOW, kilobytes=round(DISK_RATE_TIMES_DELAY / max(1.0, delay_ms)))
@@ -227,7 +236,8 @@ _CONVERTER_BY_NAME: dict[str, Callable[[ForeignFault], None]] = {
 def convert_chaos_mesh(conversion: Conversion, objects: Sequence[ForeignFields]) -> None:
     """Add the faults of the objects."""
     for thing in objects:
-        kind, spec = thing.get_text("kind"), thing.open_fields("spec")
+        kind = thing.get_text("kind")
+        spec = thing.open_fields("spec")
         faults_before = len(conversion.faults)
         if kind == "Schedule":
             _add_schedule(conversion, spec)
@@ -243,7 +253,8 @@ def convert_chaos_mesh(conversion: Conversion, objects: Sequence[ForeignFields])
 
 def _add_schedule(conversion: Conversion, spec: ForeignFields, deadline_s: float | None = None) -> None:
     """Add what a schedule repeats: once, or again and again if it kills every few seconds."""
-    kind, text = spec.get_text("type"), spec.get_text("schedule")
+    kind = spec.get_text("type")
+    text = spec.get_text("schedule")
     try:
         every_s = parse_quantity(text.removeprefix(_INTERVAL_PREFIX), "s") if text.startswith(_INTERVAL_PREFIX) else 0.0
     except ValueError:
@@ -271,7 +282,8 @@ class _Workflow:
     """Adds a workflow's faults in the order of its templates."""
 
     def __init__(self, conversion: Conversion, spec: ForeignFields) -> None:
-        self._conversion, self._spec = conversion, spec
+        self._conversion = conversion
+        self._spec = spec
         self._templates = spec.open_list("templates")
         self._template_by_name = {template.get_text("name"): template for template in reversed(self._templates)}
         self._used: list[ForeignFields] = []
@@ -292,7 +304,8 @@ class _Workflow:
             parent.report(field, f"{name!r} is left out: {reason}")
             return 0.0
         self._used.append(template)
-        kind, own_s = template.get_text("templateType"), template.get_seconds("deadline")
+        kind = template.get_text("templateType")
+        own_s = template.get_seconds("deadline")
         deadline_s = min(filter(None, (own_s, limit_s)), default=None)
         if own_s is not None and deadline_s != own_s:
             template.report("deadline", f"an outer deadline ends it after {deadline_s:g} s, not {own_s:g} s")
@@ -317,7 +330,8 @@ class _Workflow:
 
     def _add_children(self, template: ForeignFields, deadline_s: float | None, *, is_serial: bool) -> float:
         """Add the faults of a template's children, and return the seconds that they take."""
-        children, elapsed_s = read_list(template.data.get("children")), 0.0
+        children = read_list(template.data.get("children"))
+        elapsed_s = 0.0
         if children:
             template.get_value("children")
         if not is_serial and len(children) > 1:

@@ -136,7 +136,8 @@ class ForeignFields:
     def __init__(
         self, ledger: FieldLedger, place: FieldPlace, data: Any, places: Mapping[str, FieldPlace] | None = None
     ) -> None:
-        self.ledger, self.place = ledger, place
+        self.ledger = ledger
+        self.place = place
         self.data = read_mapping(data)
         self._places = places or {}
         self._name_by_number: dict[float, str] = {}

@@ -38,7 +38,8 @@ _PAUSE_ANNOTATION = "experiment.chaos-mesh.org/pause"
 def convert_documents(documents: Sequence[FileDocument]) -> tuple[str, Sequence[str]]:
     """Return the experiment in YAML, and one line for each difference. The text is empty if no fault of the file could
     be converted."""
-    conversion, ledger = Conversion(), FieldLedger()
+    conversion = Conversion()
+    ledger = FieldLedger()
     objects: dict[str, list[ForeignFields]] = {CHAOS_MESH: [], LITMUS_CHAOS: []}
     for document in documents:
         if proxies := list_proxies(document.data):

@@ -16,7 +16,8 @@ from .target_choice import POD_NAME_KEY, PodCondition, TargetChoice, choose_targ
 
 DEFAULT_INTERVAL_S = 10
 _DURATION_BY_EXPERIMENT = {"pod-delete": 30, "container-kill": 20, "pod-network-partition": 30}
-_TRUE_WORDS, _FALSE_WORDS = ("true", "t", "1"), ("false", "f", "0")
+_TRUE_WORDS = ("true", "t", "1")
+_FALSE_WORDS = ("false", "f", "0")
 # These variables and fields concern Litmus' own pods.
 _RUNNER_VARIABLES = (
     "CONTAINER_RUNTIME", "SOCKET_PATH", "LIB", "LIB_IMAGE", "LIB_IMAGE_PULL_POLICY", "STRESS_IMAGE", "TC_IMAGE",
@@ -32,7 +33,9 @@ def convert_litmus(conversion: Conversion, objects: Sequence[ForeignFields]) -> 
     definitions: dict[str, ForeignFields] = {}
     engines = []
     for thing in objects:
-        kind, spec, metadata = thing.get_text("kind"), thing.open_fields("spec"), thing.open_fields("metadata")
+        kind = thing.get_text("kind")
+        spec = thing.open_fields("spec")
+        metadata = thing.open_fields("metadata")
         metadata.ignore("namespace")
         if kind == "ChaosExperiment":
             definitions[metadata.get_text("name")] = definition = spec.open_fields("definition")
@@ -48,7 +51,8 @@ def convert_litmus(conversion: Conversion, objects: Sequence[ForeignFields]) -> 
     for engine in engines:
         engine.ignore(*_RUNNER_FIELDS)
         for experiment in engine.open_list("experiments"):
-            name, attributes = experiment.get_text("name"), experiment.open_fields("spec")
+            name = experiment.get_text("name")
+            attributes = experiment.open_fields("spec")
             used.add(name)
             defaults = [definitions[name]] if name in definitions else []
             _add_experiment(conversion, name, _read_variables(*defaults, attributes.open_fields("components")), engine)
@@ -63,14 +67,17 @@ def convert_litmus(conversion: Conversion, objects: Sequence[ForeignFields]) -> 
 
 def _read_variables(*owners: ForeignFields) -> ForeignFields:
     """Return the environment variables as fields; those of a later owner replace those of an earlier one."""
-    ledger, values, places = owners[-1].ledger, dict[str, object](), dict[str, FieldPlace]()
+    ledger = owners[-1].ledger
+    values = dict[str, object]()
+    places = dict[str, FieldPlace]()
     for entry in (entry for owner in owners for entry in owner.open_list("env") if entry.has_value("name")):
         name = entry.get_text("name")
         field = "valueFrom" if entry.has_value("valueFrom") else "value"
         if entry.has_value(field):
             if name in places:
                 ledger.mark_settled(places[name])
-            values[name], places[name] = entry.data[field], entry.locate(field)
+            values[name] = entry.data[field]
+            places[name] = entry.locate(field)
     return ForeignFields(ledger, owners[-1].place, values, places)
 
 
@@ -102,7 +109,8 @@ def _read_choice(variables: ForeignFields, engine: ForeignFields | None) -> Targ
     conditions = _list_pod_names(variables, "TARGET_PODS")
     if engine is not None:
         selectors = engine.open_fields("selectors")
-        pods, workloads = selectors.open_list("pods"), selectors.open_list("workloads")
+        pods = selectors.open_list("pods")
+        workloads = selectors.open_list("workloads")
         for other in (*pods, *workloads)[1:]:
             other.leave_out("only the first entry of `selectors` chooses the target")
         if pods:

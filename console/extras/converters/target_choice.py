@@ -76,7 +76,9 @@ def choose_targets(conditions: Sequence[PodCondition]) -> TargetChoice:
 
     Names of pods decide first, then the label of the component, then any other label whose value names a role.
     """
-    roles, pods, is_decided = {Role.STORE, Role.PD}, list[str](), False
+    roles = {Role.STORE, Role.PD}
+    pods = list[str]()
+    is_decided = False
     for condition in sorted(conditions, key=_rank_condition):
         rank = _rank_condition(condition)
         found = {role for value in condition.values if (role := guess_role(value))}
@@ -93,7 +95,8 @@ def choose_targets(conditions: Sequence[PodCondition]) -> TargetChoice:
             is_last = not any(guess_role(v) for c in conditions if c.key not in _CLUSTER_KEYS for v in c.values)
             condition.report(f"is no part of a TiKV cluster; {_ANY_MEMBER}" if is_last else "is not compared")
         else:
-            roles, is_decided = found & roles if is_decided or found != {Role.LOAD} else found, True
+            roles = found & roles if is_decided or found != {Role.LOAD} else found
+            is_decided = True
             pods = pods or _read_values(condition)
     pods = [pod for pod in pods if guess_role(pod) in roles]
     return TargetChoice(next(iter(roles)) if len(roles) == 1 else None, tuple(pods), is_empty=not roles)
@@ -125,10 +128,12 @@ def choose_selector(fields: ForeignFields, kind: str, choice: TargetChoice) -> s
     An experiment begins with one target, because more need a confirmed run with fewer.
     """
     roles = FAULTS[kind].targets
-    role, pods = choice.role, choice.pods
+    role = choice.role
+    pods = choice.pods
     field = next((name for name in ("mode", "PODS_AFFECTED_PERC") if fields.has_value(name)), "")
     if role is not None and role not in roles:
-        role, pods = roles[0], ()
+        role = roles[0]
+        pods = ()
         fields.report("", f"{kind} does not work on a {choice.role}; the target is `{_ONE_BY_ROLE[role]}` instead")
     one = pods[0] if pods else _ONE_BY_ROLE[role]
     if role is Role.LOAD or len(pods) == 1:

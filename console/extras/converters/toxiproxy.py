@@ -43,7 +43,8 @@ def _add_proxy(conversion: Conversion, proxy: ForeignFields) -> None:
 
 
 def _convert_latency(fault: ForeignFault, attributes: ForeignFields) -> None:
-    delay, jitter = attributes.get_number("latency", "ms", 0), attributes.get_number("jitter", "ms", 0)
+    delay = attributes.get_number("latency", "ms", 0)
+    jitter = attributes.get_number("jitter", "ms", 0)
     fault.convert_to(FaultWord.LATENCY, delay=delay, jitter=jitter)
 
 

@@ -132,7 +132,8 @@ def _list_attempts(user: str) -> list[Attempt]:
 @_json
 def list_drills(as_json: bool) -> int:
     """List the drills with your best result in each."""
-    attempts, now = _list_attempts(_read_user()), time.time()
+    attempts = _list_attempts(_read_user())
+    now = time.time()
     rows = list_progress(attempts, load_drills(), now)
     if as_json:
         entries = [
@@ -301,7 +302,8 @@ def show_progress(whole_team: bool, as_json: bool) -> int:
         return ExitCode.OK
     attempts = _list_attempts(_read_user())
     rows = list_progress(attempts, load_drills(), now)
-    due, next_drill = [r.drill.name for r in rows if r.due], choose_next_drill(attempts, load_drills(), now)
+    due = [r.drill.name for r in rows if r.due]
+    next_drill = choose_next_drill(attempts, load_drills(), now)
     by_level = {
         name: (sum(r.passed for r in rows if r.drill.level == n), sum(r.drill.level == n for r in rows))
         for n, name in LEVEL_NAMES.items()

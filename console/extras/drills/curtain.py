@@ -76,7 +76,8 @@ class HiddenEvents:
 
             hit = self.run_in_world(play_event)
             if event.asked:
-                self.began, self.hit = now, hit
+                self.began = now
+                self.hit = hit
 
     @property
     def correct_components(self) -> frozenset[str]:

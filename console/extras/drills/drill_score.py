@@ -28,7 +28,9 @@ ANSWER_AND_DEED_POINTS = {"kind": 27, "place": 15, "since": 4, "evidence": 4, "d
 DEED_POINTS = {"deed": 85, "time": 15}
 _LABEL_BY_PART = {"kind": "fault", "place": "component", "since": "start", "deed": "task"}
 MIN_HEALTHY_S = 3.0  # the cluster has to be healthy for this long
-HYPOTHESIS_RECOVERY_S, HYPOTHESIS_SHARE = 5.0, 0.5  # the hypothesis to refute: half the throughput is back after 5 s
+# The hypothesis to refute is that half the throughput is back after 5 s.
+HYPOTHESIS_RECOVERY_S = 5.0
+HYPOTHESIS_SHARE = 0.5
 EARLY_ABORT_SHARE = 0.3  # the share for aborting an experiment before there was a reason
 MIN_REFUTING_CHECKS = 4  # consecutive checks that refute the hypothesis
 
@@ -171,7 +173,8 @@ class DeedWatch:
         self._started = {name: box.started for name, box in before.cluster.containers.items()}
         self._usual = measure_baseline_ops(before.cluster) or 0.0
         self._well_since: float | None = None
-        self._refuting_checks, self._refuted = 0, False
+        self._refuting_checks = 0
+        self._refuted = False
         self._running = False  # whether a fault was injected when the deed became due
         self._checked_at = 0.0
         self.due: float | None = None  # second of the session clock from which the deed is due
@@ -187,7 +190,8 @@ class DeedWatch:
         """Check the present view."""
         if self.result is not None or self.due is None:
             return
-        step, self._checked_at = view.now - self._checked_at, view.now
+        step = view.now - self._checked_at
+        self._checked_at = view.now
         if is_console_delayed(view.cluster):
             self.due += step  # the learner does not lose time to a busy machine
         late = view.now - self.due > self._deed.within

@@ -16,7 +16,8 @@ from console.storage.drill_attempts import PASSING_POINTS, REPEAT_AFTER_S, Attem
 
 from .drill import LEVEL_NAMES, Drill
 
-CERTIFICATE_FOLDER, PAGE_FILE = "certificates", "certificate.md"
+CERTIFICATE_FOLDER = "certificates"
+PAGE_FILE = "certificate.md"
 
 
 def build_page(user: str, level: int, attempts: Sequence[Attempt], drills: dict[str, Drill], now: float) -> str:
@@ -24,7 +25,8 @@ def build_page(user: str, level: int, attempts: Sequence[Attempt], drills: dict[
     rows = []
     for drill in (d for d in drills.values() if d.level == level):
         best = max((a for a in attempts if a.drill == drill.name), key=lambda a: a.points)
-        day, took = format_utc(best.at_wall)[:10], f"{best.seconds:.0f} s"
+        day = format_utc(best.at_wall)[:10]
+        took = f"{best.seconds:.0f} s"
         rows.append(f"| {drill.title} | {best.points} | {took} | {best.hints} | {best.seed} | {day} |")
     return "\n".join(
         [
@@ -50,7 +52,8 @@ async def write_certificate(db: Database, home: Path, user: str, page: str, leve
     folder = make_private_folder(
         make_private_folder(home / CERTIFICATE_FOLDER) / f"{name}-{time.strftime('%Y%m%d', time.gmtime())}"
     )
-    path, sums = folder / PAGE_FILE, folder / notary.SUMS_FILE
+    path = folder / PAGE_FILE
+    sums = folder / notary.SUMS_FILE
     refuse_link(path).write_text(page, encoding="utf-8")
     refuse_link(sums).write_text(notary.build_sums([path], folder), encoding="utf-8")
     await notary.seal_session(db, user, folder.name, sums, path)

@@ -92,13 +92,12 @@ class Lesson:
         run_blocking: Callable[..., Awaitable[None]] = asyncio.to_thread,
         tools: tuple[str, ...] = (),
     ) -> None:
-        self._session, self._events, self._report_score, self._run_blocking = (
-            session,
-            events,
-            report_score,
-            run_blocking,
-        )
-        self._drill, self._tools = events.drill, tools
+        self._session = session
+        self._events = events
+        self._report_score = report_score
+        self._run_blocking = run_blocking
+        self._drill = events.drill
+        self._tools = tools
         self._reading = build_text(events.seed) if self._drill.reads else None
         self._hints: list[str] = []
         self._zero = self._blind_s = 0.0  # when the drill began; seconds in which the console could not observe
@@ -117,7 +116,8 @@ class Lesson:
 
     async def run(self) -> None:
         """Run the drill until it is answered and done, given up, or out of time."""
-        session, drill = self._session, self._drill
+        session = self._session
+        drill = self._drill
         session.set_demo(self)
         self._show_text("Drill", f"{drill.title}. The cluster is starting.")
         await session.wait_until(
@@ -133,8 +133,10 @@ class Lesson:
         self._show_text("Learned", f"{self.score.points} points. {'; '.join(self.score.lines)}. {drill.learned}")
 
     async def _update(self) -> None:
-        session, now = self._session, self._session.now()
-        step, self._checked_at = now - (self._checked_at if self._checked_at is not None else now), now
+        session = self._session
+        now = self._session.now()
+        step = now - (self._checked_at if self._checked_at is not None else now)
+        self._checked_at = now
         if is_console_delayed(session.view().cluster):
             self._blind_s += step  # the learner does not lose time to a busy machine
         await self._run_blocking(self._events.play_due, now - self._zero)
@@ -182,7 +184,8 @@ class Lesson:
 
     def build_sheet(self) -> DrillSheet:
         """Return the state of the drill for its screen."""
-        drill, score = self._drill, self.score
+        drill = self._drill
+        score = self.score
         asked = bool(self.began is not None or not drill.event)
         asks = ("repair",) if self._wants_repair else ANSWER_FIELDS if drill.faults else ()
         return DrillSheet(

@@ -15,7 +15,8 @@ from console.boundary import caps, text_file
 from console.model.data_folder import make_private_folder
 from console.model.view import DrillSheet
 
-EXCHANGE_FOLDER, SHEET_FILE = "drill", "sheet.json"
+EXCHANGE_FOLDER = "drill"
+SHEET_FILE = "sheet.json"
 CHECK_PERIOD_S = 0.2
 REPLY_TIMEOUT_S = 10.0  # a busy machine answers late
 MAX_SHEET_AGE_S = 15.0  # if a sheet is not written for this long, its drill has crashed
@@ -109,9 +110,11 @@ def read_sheet(home: Path) -> DrillSheet:
 def send_request(home: Path, request: DrillRequest) -> DrillReply:
     """Send a request to the running drill, and wait for its reply. Raises NoDrill."""
     read_sheet(home)
-    name, folder = uuid.uuid4().hex, home / EXCHANGE_FOLDER
+    name = uuid.uuid4().hex
+    folder = home / EXCHANGE_FOLDER
     _write_file(folder / f"asked-{name}.json", msgspec.json.encode(request))
-    reply_path, deadline = folder / f"told-{name}.json", time.monotonic() + REPLY_TIMEOUT_S
+    reply_path = folder / f"told-{name}.json"
+    deadline = time.monotonic() + REPLY_TIMEOUT_S
     while time.monotonic() < deadline:
         if reply_path.exists():
             told = msgspec.json.decode(text_file.read_file(reply_path, caps.OWN_FILE), type=DrillReply)

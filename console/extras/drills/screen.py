@@ -40,7 +40,9 @@ class FieldPrompt(Prompt):
 
     def __init__(self, name: str, value: str, hint: str, choices: Sequence[str] = ()) -> None:
         super().__init__(value)
-        self.field_name, self.hint, self.choices = name, hint, tuple(choices)
+        self.field_name = name
+        self.hint = hint
+        self.choices = tuple(choices)
 
     def get_title(self) -> str:
         return self.field_name.capitalize()
@@ -168,7 +170,8 @@ class DrillForm(Listing):
         return line(("Drills" if self.view.drill is None else "Your answer", "title"))
 
     def build_rows(self, columns: int) -> list[Row]:
-        sheet, asks = self.view.drill, self.open_fields
+        sheet = self.view.drill
+        asks = self.open_fields
         if sheet is None:
             return self._build_drill_rows(columns)
         if not asks:
@@ -248,7 +251,8 @@ class DrillScreen(ConsoleScreen):
 
     @on(Listing.Chosen)
     async def _open_field(self, message: Listing.Chosen) -> None:
-        form, demo = self.query_one(DrillForm), self.console.demo
+        form = self.query_one(DrillForm)
+        demo = self.console.demo
         if self.view.drill is None:
             self.console.start_drill(message.key)
             return

@@ -87,8 +87,11 @@ async def _play_drill(
 
 class _Operator:
     def __init__(self, drill: Drill, session: Session, events: HiddenEvents, lesson: Lesson, lab: WorldLab) -> None:
-        self._drill, self._session, self._events = drill, session, events
-        self._lesson, self._lab = lesson, lab
+        self._drill = drill
+        self._session = session
+        self._events = events
+        self._lesson = lesson
+        self._lab = lab
 
     async def act(self, right: bool) -> None:
         """Do the deed, or name the wrong sections; a wrong operator then gives up."""
@@ -103,7 +106,8 @@ class _Operator:
 
     def build_answer(self, right: bool) -> str:
         """Return the correct answer with all its parts, or a wrong fault and component."""
-        drill, places = self._drill, sorted(self._events.correct_components)
+        drill = self._drill
+        places = sorted(self._events.correct_components)
         fault = drill.faults[0] if right else "kill" if "kill" not in drill.faults else "disk-slow"
         place = (places[-1] if places else "") if right else "nowhere"
         if fault == NO_FAULT:

@@ -65,7 +65,8 @@ class LearnerSession:
     """Passes all calls on to the session, except those that would reveal the answer."""
 
     def __init__(self, session: Session, drill: SecretDrill) -> None:
-        self._session, self._drill = session, drill
+        self._session = session
+        self._drill = drill
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._session, name)

@@ -9,7 +9,8 @@ from dataclasses import dataclass
 from console.model.text import clean_line
 
 MAX_STATEMENTS = 2000
-MAX_LINE_LENGTH, MAX_SENTENCE_LENGTH = 50_000, 1000  # characters; a paragraph may be one line
+MAX_LINE_LENGTH = 50_000  # characters; a paragraph may be one line
+MAX_SENTENCE_LENGTH = 1000
 _SENTENCE_END = re.compile(r"(?<=[.!?])\s+(?=[A-Z\"'(])")
 _SPEAKER_PATTERN = re.compile(r"^\W{0,4}([A-Za-z][\w .@-]{0,40}?)\W{0,3}:\s+(?=\S)")
 _OPEN_PATTERN = re.compile(
@@ -75,9 +76,11 @@ def split_statements(texts: Mapping[str, str]) -> list[Statement]:
             line = _LINE_MARK.sub("", clean_line(row, MAX_LINE_LENGTH).replace("**", "").strip(" \t-*#>|"))
             is_open = _OPEN_PATTERN.match(line) is not None
             if is_open:
-                speaker, line = name, _OPEN_PATTERN.sub("", line)
+                speaker = name
+                line = _OPEN_PATTERN.sub("", line)
             elif (named := _SPEAKER_PATTERN.match(line)) is not None:
-                speaker, line = named[1].strip(), line[named.end() :]
+                speaker = named[1].strip()
+                line = line[named.end() :]
             elif not line:
                 speaker = name
             found += [

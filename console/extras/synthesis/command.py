@@ -171,7 +171,9 @@ def _is_local(given: dict[str, Any]) -> bool:
 
 def _execute_step(step: str, files: SessionFiles, topic: str, given: dict[str, Any]) -> dict[str, Any]:
     """Read the input if the step needs it, and write the step's files. Raises OSError, ValueError, Failure."""
-    material, findings, always_reads = SynthesisInput(topic), None, step in ("all", "contradictions")
+    material = SynthesisInput(topic)
+    findings = None
+    always_reads = step in ("all", "contradictions")
     if always_reads or given["inputs"] or given["run_id"]:
         material = run_async(query_database(lambda db: _read_material(db, topic, given)))
         if always_reads or not files.contradictions.exists():
@@ -190,7 +192,8 @@ async def _write_files(
     """Write a step's files; without `findings`, from the earlier step's. Raises OSError, ValueError, StorageError."""
     from console.session.factory import describe_operator
 
-    everything, notes = step == "all", list[str]()
+    everything = step == "all"
+    notes = list[str]()
     if findings is not None:
         read, notes = findings
         found = steps.write_contradictions(files, material, read)

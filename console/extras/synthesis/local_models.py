@@ -106,7 +106,8 @@ def _download_model(model: HubModel, announce: Callable[[str], None]) -> Path:
 
 def _load_model(path: Path, model_class: str) -> tuple[Any, Any]:
     """Return the tokenizer and the model of a folder, without running its code or reading a pickle."""
-    transformers, options = _import_library("transformers"), {"local_files_only": True, "trust_remote_code": False}
+    transformers = _import_library("transformers")
+    options = {"local_files_only": True, "trust_remote_code": False}
     try:
         model = getattr(transformers, model_class).from_pretrained(path, use_safetensors=True, **options)
         return transformers.AutoTokenizer.from_pretrained(path, **options), model.requires_grad_(False)

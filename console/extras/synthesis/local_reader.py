@@ -39,7 +39,8 @@ def choose_pairs(claims: Sequence[Meaning], similarities: Sequence[Sequence[floa
 
 
 def _can_contradict(a: Meaning, b: Meaning) -> bool:
-    first, second = a.statement, b.statement
+    first = a.statement
+    second = b.statement
     is_about_two_people = first.source != second.source and all(_SELF_REPORT.match(s.text) for s in (first, second))
     return not (
         is_about_two_people or has_different_names(a, b) or has_different_times(a, b) or _has_two_subjects(a, b)
@@ -79,7 +80,8 @@ def find_contradictions(statements: Sequence[Statement], judge: SentenceJudge) -
     found = {(c.first, c.second): c for c in text_claims.find_contradictions(statements)}
     label = f"local model: {judge.name}"
     for a, b in pairs[:MAX_JUDGED_PAIRS]:
-        texts, key = (a.statement.assertion, b.statement.assertion), (a.statement.claim, b.statement.claim)
+        texts = (a.statement.assertion, b.statement.assertion)
+        key = (a.statement.claim, b.statement.claim)
         if any(judge.score_contradiction(*order) < MIN_CONTRADICTION_SCORE for order in (texts, texts[::-1])):
             continue
         if key in found:

@@ -41,7 +41,8 @@ class _Answer(msgspec.Struct):
 
 
 def _build_schema() -> dict[str, object]:
-    text, number = {"type": "string"}, {"type": "integer"}
+    text = {"type": "string"}
+    number = {"type": "integer"}
     pair = {"first": number, "second": number, "about": text, "test": text, "proposal": text}
     item = {"type": "object", "properties": pair, "required": [*pair], "additionalProperties": False}
     return {
@@ -68,7 +69,8 @@ async def find_contradictions(statements: Sequence[Statement], settings: ModelSe
         pairs = msgspec.json.decode(answer, type=_Answer).contradictions
     except (msgspec.DecodeError, RecursionError) as error:
         raise DiagnosisFailed("the model's answer does not have the requested form") from error
-    found_by, claims = f"read by {settings.model}", {n: s.claim for n, s in enumerate(statements, 1)}
+    found_by = f"read by {settings.model}"
+    claims = {n: s.claim for n, s in enumerate(statements, 1)}
     return [
         Contradiction(
             clean_line(p.about, 200),

@@ -41,7 +41,8 @@ def _check_hypothesis(run: StoredRun, facts: Mapping[str, Any]) -> Iterator[Cont
     operator = Claim("operator", expected, run.source or run.experiment)
     failed = [c for c in facts.get("criteria") or () if isinstance(c, Mapping) and c.get("passed") is False]
     for criterion in failed:
-        asked, actual = str(criterion.get("criterion")), str(criterion.get("actual"))
+        asked = str(criterion.get("criterion"))
+        actual = str(criterion.get("actual"))
         report = Claim("report", f"{asked} did not hold", f"{run.folder}/report.md")
         proposal = f"follow the report's recommendations and run it again, or accept {actual} in the criterion"
         yield Contradiction(
@@ -98,7 +99,8 @@ def _check_diagnosis(run: StoredRun, facts: Mapping[str, Any]) -> Iterator[Contr
 
 
 def _check_radius(run: StoredRun, facts: Mapping[str, Any]) -> Iterator[Contradiction]:
-    intended, deviated = _read_names(facts, "intended"), _read_names(facts, "deviated")
+    intended = _read_names(facts, "intended")
+    deviated = _read_names(facts, "deviated")
     if beyond := [c for c in deviated if c not in intended]:
         yield Contradiction(
             "the blast radius",

@@ -143,7 +143,8 @@ class Lexicon:
 
     def split_terms(self, text: str) -> Iterator[str]:
         """Yield the words and known phrases of a text, each as the first of its synonyms."""
-        words, at = list_words(text), 0
+        words = list_words(text)
+        at = 0
         tables = (self.negations, self.fillers, self.synonyms, self.ends)
         while at < len(words):
             phrases = ("_".join(words[at : at + n]) for n in range(MAX_PHRASE_WORDS, 1, -1))
@@ -203,11 +204,13 @@ def load_lexicon() -> Lexicon:
 
 def read_meaning(statement: Statement) -> Meaning:
     """Read a statement."""
-    lexicon, text = load_lexicon(), _find_main_clause(statement.assertion)
+    lexicon = load_lexicon()
+    text = _find_main_clause(statement.assertion)
     terms = lexicon.list_content(text)
     content = frozenset(terms)
     names = {kind: frozenset([number]) for kind, number in _NAME_PATTERN.findall(text.lower())}
-    absence, compared = _ABSENCE_PATTERN.fullmatch(text), " than " in text and _COMPARISON_PATTERN.match(text)
+    absence = _ABSENCE_PATTERN.fullmatch(text)
+    compared = " than " in text and _COMPARISON_PATTERN.match(text)
     return Meaning(
         statement,
         terms,
@@ -234,7 +237,8 @@ def _find_main_clause(text: str) -> str:
 def _find_ends(terms: Sequence[str], *, is_cost: bool) -> dict[int, bool]:
     known = load_lexicon().ends
     ends = {scale: end for term in terms for scale, end in known.get(term, {}).items()}
-    (amount,), (quality,) = known["higher"], known["better"]
+    (amount,) = known["higher"]
+    (quality,) = known["better"]
     if is_cost and amount in ends:
         ends.setdefault(quality, not ends[amount])
     return ends

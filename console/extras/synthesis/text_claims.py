@@ -114,7 +114,8 @@ def has_different_times(a: Meaning, b: Meaning) -> bool:
 
 def build_contradiction(a: Meaning, b: Meaning, suspicion: Suspicion) -> Contradiction:
     """Return the record of a suspected pair, with its subject and a proposal."""
-    (rule, test), claims = suspicion, (a.statement.claim, b.statement.claim)
+    (rule, test) = suspicion
+    claims = (a.statement.claim, b.statement.claim)
     shared = a.content & b.content
     about = _quote_terms(a, shared) or _quote_terms(b, shared) or _quote_terms(a, a.content)
     proposal = propose_resolution(*claims, _find_different_figures(a, b) if rule == "different figures" else None)
@@ -139,7 +140,8 @@ def _find_suspicions(a: Meaning, b: Meaning, mentions: Mapping[str, int]) -> Ite
     if _denies_subject(a, b) or _denies_subject(b, a):
         yield "present and absent", "look whether it exists"
     for group in load_lexicon().choices:
-        one, other = a.content & group, b.content & group
+        one = a.content & group
+        other = b.content & group
         if one and other and not one & other:
             if _is_same_subject(a.subject - one, b.subject - other) and not (a.is_negated or b.is_negated):
                 yield "different times", f"look it up: {_quote_terms(a, one)} or {_quote_terms(b, other)}"
@@ -162,7 +164,8 @@ def _is_exchange(a: Meaning, b: Meaning, mentions: Mapping[str, int]) -> bool:
 def _compare_answers(a: Meaning, b: Meaning) -> Iterator[Suspicion]:
     """Find two answers to a question that has one: the cause, the owner, the better of two."""
     if a.role and b.role:
-        (role, about, answer), (other_role, other_about, other_answer) = a.role, b.role
+        (role, about, answer) = a.role
+        (other_role, other_about, other_answer) = b.role
         is_same_question = role == other_role and (about <= other_about or other_about <= about)
         if is_same_question and answer - other_answer and other_answer - answer:
             yield (
@@ -180,7 +183,8 @@ def _compare_claims(a: Meaning, b: Meaning, *, is_exchange: bool) -> Iterator[Su
     is_same_mood = len({bool(_PLAN_PATTERN.search(text)) for text in texts}) == 1
     is_other_time = has_different_times(a, b)
     opposed = sum(end != b.ends.get(scale, end) for scale, end in a.ends.items())
-    is_affirmed, figures = not (a.is_negated or b.is_negated), _find_different_figures(a, b)
+    is_affirmed = not (a.is_negated or b.is_negated)
+    figures = _find_different_figures(a, b)
     is_sequence = is_other_time and (figures or not _is_same_subject(a.subject, b.subject))
     # Two opposites agree: `more replicas are slower`, `fewer replicas are faster`.
     if opposed and is_affirmed and is_same_mood and not is_sequence and not _has_two_opposites(a, b):
@@ -253,7 +257,8 @@ def _find_different_figures(a: Meaning, b: Meaning) -> tuple[str, str] | None:
     """Return the first two different figures with the same kind of unit."""
     theirs = {kind: (value, text) for value, kind, text in b.figures}
     for value, kind, text in a.figures:
-        other, tolerance = theirs.get(kind), 0.0 if kind in EXACT_KINDS else MIN_DIFFERENCE
+        other = theirs.get(kind)
+        tolerance = 0.0 if kind in EXACT_KINDS else MIN_DIFFERENCE
         if other is not None and abs(other[0] - value) > tolerance * max(abs(value), abs(other[0])):
             return text, other[1]
     return None

@@ -59,7 +59,8 @@ class ChatAdvisor:
         """Return the finished answer, with the proposed commands for a reader who has the console open."""
         mode, question = translate_question("" if topic == ASK_COMMAND else topic, question)
         if topic.startswith(RESOLVE_PREFIX):
-            mode, question = TENSION_MODE, topic.removeprefix(RESOLVE_PREFIX)
+            mode = TENSION_MODE
+            question = topic.removeprefix(RESOLVE_PREFIX)
         last = Advice(question, mode)
         async for advice in self._session.advisor(remote=True).ask(question, mode):
             last = advice
@@ -98,7 +99,8 @@ def build_desk(session: Session, settings: Settings, home: Path, advisor: ChatAd
     async def read_figures() -> str:
         from console.reports.kept_figures import load_period_figures
 
-        until, db = time.time(), session.components.db
+        until = time.time()
+        db = session.components.db
         if db is None:
             return "There are no figures with --pd, because it uses no database."
         rows = (await load_period_figures(db, until - WEEK_S, until, session.components.mode.value)).kpis
@@ -142,12 +144,15 @@ class Chats:
     def __init__(
         self, late_answers: LateAnswers, handlers: dict[str, RequestHandler], usage_counts: Mapping[str, int]
     ) -> None:
-        self._late_answers, self.handlers, self.usage_counts = late_answers, handlers, usage_counts
+        self._late_answers = late_answers
+        self.handlers = handlers
+        self.usage_counts = usage_counts
 
     @staticmethod
     async def create(session: Session, settings: Settings, home: Path, advisor: ChatAdvisorApi | None = None) -> Chats:
         """Create the chats of the settings. Raises NoSecret if Slack's signing secret cannot be read."""
-        commands, late_answers = SlashCommands(build_desk(session, settings, home, advisor)), LateAnswers()
+        commands = SlashCommands(build_desk(session, settings, home, advisor))
+        late_answers = LateAnswers()
         handlers: dict[str, RequestHandler] = {}
         if settings.discord.application:
             handlers["/discord"] = Discord(settings.discord, commands, late_answers).handle_request

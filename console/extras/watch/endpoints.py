@@ -31,7 +31,8 @@ ROW_PERIOD_S = 60.0
 IDLE_TIMEOUT_S = 15.0  # until a connection without requests is closed
 RequestHandler = Callable[[Mapping[str, str], bytes], Awaitable[Reply]]
 READ_TIMEOUT_S = 5.0  # for a body to arrive
-MINUTE_S, MAX_PER_MINUTE = 60.0, 240  # requests from one address
+MINUTE_S = 60.0
+MAX_PER_MINUTE = 240  # requests from one address
 MAX_PARALLEL_READS = 32  # requests whose bodies are being read
 MAX_HELD_BYTES = 64_000_000  # of all bodies together, most of which nobody may have signed
 MAX_ADDRESSES = 1000
@@ -41,7 +42,9 @@ class ForgedRequests:
     """The refused requests that are not in the audit log yet."""
 
     def __init__(self, home: Path) -> None:
-        self._home, self._by_path, self._last_address = home, Counter[str](), ""
+        self._home = home
+        self._by_path = Counter[str]()
+        self._last_address = ""
         self._waiting = asyncio.Event()
 
     def add_request(self, path: str, address: str) -> None:
@@ -59,7 +62,8 @@ class ForgedRequests:
 
     async def write_row(self) -> None:
         """Write one row for all waiting requests; after a failure they go on waiting."""
-        by_path, self._by_path = self._by_path, Counter()
+        by_path = self._by_path
+        self._by_path = Counter()
         self._waiting.clear()
         if not by_path:
             return
@@ -126,7 +130,9 @@ class Endpoints:
         larger: Mapping[str, caps.Cap] | None = None,
         on_forged: Callable[[str, str], None] = lambda _path, _address: None,
     ) -> None:
-        self._handlers, self._larger, self._on_forged = handlers, larger or {}, on_forged
+        self._handlers = handlers
+        self._larger = larger or {}
+        self._on_forged = on_forged
         self._request_times: dict[str, deque[float]] = {}
         self._reads = self._held_bytes = 0
 
@@ -165,7 +171,8 @@ class Endpoints:
         """Read the whole body into `parts`, and return it. Raises Excess, _TooMuchAtOnce, TimeoutError."""
         if request.headers.get("Content-Encoding", "identity") != "identity":
             raise caps.Excess("compressed")
-        cap, size = self._larger.get(request.path, caps.WEBHOOK_BODY), 0
+        cap = self._larger.get(request.path, caps.WEBHOOK_BODY)
+        size = 0
         cap.check_size(request.content_length or 0)
         async with asyncio.timeout(READ_TIMEOUT_S):
             async for part in request.content.iter_any():
@@ -178,7 +185,8 @@ class Endpoints:
         return b"".join(parts)
 
     def _is_too_frequent(self, address: str) -> bool:
-        now, times = time.monotonic(), self._request_times.setdefault(address, deque())
+        now = time.monotonic()
+        times = self._request_times.setdefault(address, deque())
         while times and times[0] < now - MINUTE_S:
             times.popleft()
         if len(self._request_times) > MAX_ADDRESSES:

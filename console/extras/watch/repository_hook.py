@@ -45,7 +45,9 @@ class PullReviews:
     """Reviews pull requests beside the watch, one after the other."""
 
     def __init__(self, settings: GitHubSettings, home: Path) -> None:
-        self._settings, self._home, self._turn = settings, home, asyncio.Lock()
+        self._settings = settings
+        self._home = home
+        self._turn = asyncio.Lock()
         self._running: set[asyncio.Task[None]] = set()
 
     def start(self, pull: PullRequest) -> None:
@@ -71,6 +73,7 @@ class PullReviews:
 
 def _build_alert(name: str, event: RepositoryEvent) -> Alert:
     severity = "warning" if event.failed else "info"
-    title, text = clean_line(event.summary, 200), event.url or event.text
+    title = clean_line(event.summary, 200)
+    text = event.url or event.text
     key = f"{REPOSITORY_SOURCE}/{name[:16]}"
     return Alert(key, Phase.BEGAN, severity, event.kind, event.repository, title, text, time.time(), REPOSITORY_SOURCE)

@@ -51,11 +51,16 @@ class Watch:
         for route in settings.alerts:
             if route.quiet:
                 parse_quiet_hours(route)
-        self._session, self._settings, self._home, self._print_line = session, settings, home, print_line
+        self._session = session
+        self._settings = settings
+        self._home = home
+        self._print_line = print_line
         self._advisor = advisor or ChatAdvisor(session)
-        outbox, desk = Outbox(home), session.desks.tickets
+        outbox = Outbox(home)
+        desk = session.desks.tickets
         lab = desk.lab or session.components.project
-        self._register, self._lab = AlertRegister(home, lab), lab
+        self._register = AlertRegister(home, lab)
+        self._lab = lab
         self._newest_incident = ""
         self._shown_unsent: tuple[UnsentAlert, ...] = ()
         self.courier = Courier(settings.alerts, outbox, register=self._register)
@@ -105,14 +110,16 @@ class Watch:
         unsent = self.courier.tracker.list_unsent(ongoing=True)
         if unsent == self._shown_unsent:
             return
-        known, self._shown_unsent = {u.at for u in self._shown_unsent}, unsent
+        known = {u.at for u in self._shown_unsent}
+        self._shown_unsent = unsent
         for alert in unsent:
             if alert.at not in known:
                 self._print_line(f"{time.strftime('%H:%M:%S')}  {alert}")
         await asyncio.to_thread(write_unsent_alerts, self._home, self._lab, unsent)
 
     def _build_collector(self, chats: Chats) -> MetricsCollector:
-        tally, lag = Tally(), LoopLag()
+        tally = Tally()
+        lag = LoopLag()
         self._session.sinks.add_sink(tally)
         self._session.start_task("loop lag", lag.run())
         return MetricsCollector(self._session.view, lambda: self.courier.state, tally, lag, chats.usage_counts)
@@ -120,7 +127,8 @@ class Watch:
     async def _list_due_alerts(self) -> list[Alert]:
         """List the due alerts, in a thread because sent alerts are written to disk: a slow disk must not delay
         detection."""
-        session, judged = self._session, self._session.judged
+        session = self._session
+        judged = self._session.judged
         await self._read_journal_once(judged[-1].incident.id if judged else "")
         view = session.view()
         seeing = view.level is not Level.BLIND and not view.starting
@@ -132,7 +140,8 @@ class Watch:
     async def _read_journal_once(self, incident: str) -> None:
         """Read the journal for a new incident, whose cause another process may have injected a moment ago. A journal
         that cannot be read delays no alert; the session reports it."""
-        before, self._newest_incident = self._newest_incident, incident
+        before = self._newest_incident
+        self._newest_incident = incident
         if incident != before and (actor := self._session.components.actor) is not None:
             with suppress(StorageError, PlatformError, TimeoutError):
                 async with asyncio.timeout(CHECK_PERIOD_S):
@@ -161,10 +170,13 @@ class Watch:
     def _start_escalation(self) -> None:
         if not any(r.unacknowledged for r in self._settings.alerts):
             return
-        db, desk, clock = self._session.components.db, self._session.desks.tickets, self._session.components.clock
+        db = self._session.components.db
+        desk = self._session.desks.tickets
+        clock = self._session.components.clock
         if db is None:
             self._print_line(NO_ESCALATION)
             return
-        routes, courier = self._settings.alerts, self.courier
+        routes = self._settings.alerts
+        courier = self.courier
         work = Escalation(db, desk.lab, desk.who, routes, courier, self._register, clock.wall, self._list_injected)
         self._session.start_task("escalation", work.run())

@@ -52,7 +52,8 @@ def build_report(
 
 
 def _build_incident(judged: JudgedIncident) -> dict[str, Any]:
-    incident, d = judged.incident, judged.diagnosis
+    incident = judged.incident
+    d = judged.diagnosis
     return {
         "fault": d.fault,
         "component": d.component,

@@ -84,9 +84,12 @@ class ReplaySession(ShownSession):
     there."""
 
     def __init__(self, record: FlightRecord, *, blind: bool = False, reveal: bool = False) -> None:
-        self._record, self._blind, self._reveal = record, blind, reveal
+        self._record = record
+        self._blind = blind
+        self._reveal = reveal
         self._pipeline = DiagnosisPipeline(blind=blind, sparse=record.sparse)
-        self._timeline, self._incidents = Timeline(), IncidentChanges()
+        self._timeline = Timeline()
+        self._incidents = IncidentChanges()
         self._events: tuple[TimelineEvent, ...] = ()
         self._frames: list[_Frame] = [_Frame(0.0, Cluster(sparse=record.sparse), (), 0)]
         self._times: list[float] = [0.0]
@@ -196,7 +199,8 @@ class ReplaySession(ShownSession):
         while True:
             await asyncio.sleep(0.05)
             now = time.monotonic()
-            passed, self._last_tick = now - self._last_tick, now
+            passed = now - self._last_tick
+            self._last_tick = now
             if self._playing:
                 target = self._position + passed * self._speed
                 self._set_position(min(target, self.ready))
@@ -283,9 +287,11 @@ class ReplaySession(ShownSession):
         if not frame.judged:
             return None
         incident = frame.judged[-1].incident
-        title, zero = f"seen: {incident.component}", incident.began
+        title = f"seen: {incident.component}"
+        zero = incident.began
         if self._reveal and self.truth and abs(self.truth["began_s"] - incident.began) < 30:
-            title, zero = f"{self.truth['fault']} {self.truth['target']}", self.truth["began_s"]
+            title = f"{self.truth['fault']} {self.truth['target']}"
+            zero = self.truth["began_s"]
         running = incident.ended is None or incident.ended > self._position
         timer = Timer(title, zero, recovered=None if running else incident.ended, running=running and self._playing)
         return fill_lanes(timer, frame.judged[-1])

@@ -117,7 +117,8 @@ class LargestZ(_FirstAlarm):
         if obs.t - self._sampled_at < 1.0:
             return
         self._sampled_at = obs.t
-        max_z, series = 0.0, ""
+        max_z = 0.0
+        series = ""
         for name, value in _collect_series(cluster).items():
             past = self._past.setdefault(name, deque(maxlen=PAST_SAMPLES))
             if len(past) >= 20:
@@ -125,7 +126,8 @@ class LargestZ(_FirstAlarm):
                 spread = 1.4826 * median(abs(x - middle) for x in past) + 0.02 * abs(middle) + 1e-9
                 z = abs(value - middle) / spread
                 if z > max_z:
-                    max_z, series = z, name
+                    max_z = z
+                    series = name
             past.append(value)
         if max_z > ALARM_Z_SCORE:
             self.raise_alarm(obs.t, FaultWord.UNKNOWN, series.split("/")[0])

@@ -33,7 +33,8 @@ class ObserverStalls:
     """The times when the observer does not run. They are drawn in advance, so that a question does not change them."""
 
     def __init__(self, chance: Random, on: bool) -> None:
-        self._chance, self._on = chance, on
+        self._chance = chance
+        self._on = on
         self._from = self._to = -1.0
         self._forced: tuple[float, float] | None = None
         if on:
@@ -71,12 +72,16 @@ class EngineView:
     """The simulated sources of the engine. `full`: as in a session; else as in the recorder."""
 
     def __init__(self, world: World, emit: Emit, stalls: ObserverStalls, probes: Pace, *, full: bool) -> None:
-        self.world, self._emit, self._stalls, self._full = world, emit, stalls, full
+        self.world = world
+        self._emit = emit
+        self._stalls = stalls
+        self._full = full
         self._began = world.now
         self._noise = world.kernel.chance("observer")
         self._thinner = LogThinner()
         self._rows: tuple[int, list[ContainerFacts]] = (-1, [])
-        self._pace, self._probes = Pace(lambda: len(self._rows[1])), probes
+        self._pace = Pace(lambda: len(self._rows[1]))
+        self._probes = probes
 
     def start(self) -> None:
         """Observe events, containers, statistics and log lines from now on."""

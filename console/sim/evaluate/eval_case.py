@@ -72,7 +72,8 @@ class EvalCase:
 
 def build_case(scenario: Scenario, severity: str, load: str, seed: int, style: Style = "session") -> EvalCase:
     """Build the case of a scenario whose check can be automated."""
-    stage, answer = scenario.stage, scenario.answer
+    stage = scenario.stage
+    answer = scenario.answer
     faults = tuple(f for f in answer.faults if f != "none")
     return EvalCase(
         name=scenario.id,

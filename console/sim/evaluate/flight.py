@@ -126,7 +126,8 @@ def run_flight(case: EvalCase, modes: Sequence[str] = DETECTION_MODES) -> Flight
     calm = CalmHistory()
     calm.add_sample(flight.watches[modes[-1]].cluster)
     targets = flight.choose_targets()
-    component, fault_t = flight.name_component(targets), flight.observer.t
+    component = flight.name_component(targets)
+    fault_t = flight.observer.t
     for baseline in flight.baselines.values():
         baseline.mark_fault_start(fault_t)
     undo = flight.stage_fault(targets)

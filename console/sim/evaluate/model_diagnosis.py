@@ -32,7 +32,8 @@ async def diagnose_flights(
 
     `faults`: the catalogue. A failed request counts as an unknown fault.
     """
-    usage, out = ModelUsage(), []
+    usage = ModelUsage()
+    out = []
     diagnostician = ModelClient(settings)
     try:
         for flight in flights:
@@ -57,10 +58,8 @@ async def _diagnose_flight(
     try:
         async for chunk in diagnostician.stream_diagnosis(flight.bundle, faults):
             if isinstance(chunk, TokenUsage):
-                usage.tokens_in, usage.tokens_out = (
-                    usage.tokens_in + chunk.tokens_in,
-                    usage.tokens_out + chunk.tokens_out,
-                )
+                usage.tokens_in = usage.tokens_in + chunk.tokens_in
+                usage.tokens_out = usage.tokens_out + chunk.tokens_out
             elif isinstance(chunk, DiagnosisAnswer):
                 d = chunk.diagnosis
                 rest = tuple((h.fault, h.component, h.confidence) for h in d.hypotheses)

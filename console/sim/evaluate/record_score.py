@@ -26,9 +26,12 @@ from .eval_report import format_left_out
 
 EXPECTATION_FILE = "expected.toml"
 # an incident belongs to an act from shortly before its beginning until so long after its end
-EARLY_S, LATE_S = 0.5, 10.0
+EARLY_S = 0.5
+LATE_S = 10.0
 # of one point: the component, the fault, and the fault as one of the two best hypotheses
-COMPONENT_POINTS, FAULT_POINTS, SECOND_FAULT_POINTS = 0.4, 0.6, 0.4
+COMPONENT_POINTS = 0.4
+FAULT_POINTS = 0.6
+SECOND_FAULT_POINTS = 0.4
 PASS_SCORE = 0.8  # a lower score fails
 CONFIDENT_FROM = 0.7  # a false incident above this confidence costs a whole point, one below it half a point
 # Faults that end a process or disconnect it completely; all others are grey.
@@ -173,7 +176,8 @@ def score_record(
     name: str, seconds: float, reading: RecordExpectation, incidents: Sequence[Mapping[str, Any]]
 ) -> RecordScore:
     """Compare the output of `replay --json` for a record with its expectation. An incident names one fault only."""
-    marks, left = [], list(incidents)
+    marks = []
+    left = list(incidents)
     for expected in reading.must:
         best = _find_answer(expected, left)
         marks.append(_mark_fault(expected, best))
@@ -238,7 +242,8 @@ def summarize_records(records: Sequence[RecordScore]) -> dict[str, Any]:
     below 0.
     """
     marks = [m for r in records for m in r.marks]
-    grey, plain = [m for m in marks if not m.expected.plain], [m for m in marks if m.expected.plain]
+    grey = [m for m in marks if not m.expected.plain]
+    plain = [m for m in marks if m.expected.plain]
     false = [i for r in records for i in r.false_incidents]
     hours = sum(r.seconds for r in records) / 3600
     won = sum(m.points for m in marks) - sum(r.penalty for r in records)

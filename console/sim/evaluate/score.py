@@ -32,24 +32,31 @@ def fit_line(answers: Sequence[JudgedAnswer]) -> Platt:
     right = sum(ok for _, ok in answers)
     targets = {True: (right + 1) / (right + 2), False: 1 / (len(answers) - right + 2)}
     points = [(calculate_log_odds(p), targets[ok]) for p, ok in answers]
-    a, b = 1.0, 0.0
+    a = 1.0
+    b = 0.0
     for _ in range(MAX_STEPS):
         ga = gb = haa = hab = hbb = 1e-9
         for x, y in points:
             p = (1 + math.tanh((a * x + b) / 2)) / 2
             w = p * (1 - p)
-            ga, gb = ga + (p - y) * x, gb + (p - y)
-            haa, hab, hbb = haa + w * x * x, hab + w * x, hbb + w
+            ga = ga + (p - y) * x
+            gb = gb + (p - y)
+            haa = haa + w * x * x
+            hab = hab + w * x
+            hbb = hbb + w
         det = haa * hbb - hab * hab
         if abs(det) < 1e-12:
             break
-        da, db = (hbb * ga - hab * gb) / det, (haa * gb - hab * ga) / det
+        da = (hbb * ga - hab * gb) / det
+        db = (haa * gb - hab * ga) / det
         before = _calculate_loss(points, a, b)
         while abs(da) + abs(db) >= MIN_STEP and _calculate_loss(points, a - da, b - db) > before:
-            da, db = da / 2, db / 2
+            da = da / 2
+            db = db / 2
         if abs(da) + abs(db) < MIN_STEP:
             break
-        a, b = a - da, b - db
+        a = a - da
+        b = b - db
     return Platt(a, b)
 
 
@@ -122,7 +129,8 @@ class FlightScore:
 
 def score_flight(flight: FlightResult, mode: str) -> FlightScore:
     """Score one flight in one mode."""
-    case, view = flight.case, flight.views[mode]
+    case = flight.case
+    view = flight.views[mode]
     wanted = case.faults + (case.data_plane if mode == "data-plane" and case.faults else ())
     during_fault = [s for s in view.incidents if -MAX_EARLY_S <= s.opened <= case.lasts_s + AFTERMATH_S]
     correct_components = (flight.target, *case.elsewhere)
@@ -267,7 +275,8 @@ def _fit_calibration(rows: Sequence[FlightScore]) -> dict[str, float] | None:
 def _build_reliability(rows: Sequence[FlightScore]) -> list[dict[str, Any]]:
     out = []
     for n in range(RELIABILITY_BINS):
-        low, high = n / RELIABILITY_BINS, (n + 1) / RELIABILITY_BINS
+        low = n / RELIABILITY_BINS
+        high = (n + 1) / RELIABILITY_BINS
         inside = [
             r
             for r in rows
@@ -307,7 +316,8 @@ def calculate_wilson_interval(good: int, n: int) -> tuple[float, float] | None:
     """Return the 95 % interval of a share."""
     if n == 0:
         return None
-    z, p = 1.96, good / n
+    z = 1.96
+    p = good / n
     middle = (p + z * z / (2 * n)) / (1 + z * z / n)
     half = z * math.sqrt(p * (1 - p) / n + z * z / (4 * n * n)) / (1 + z * z / n)
     return round(max(0.0, middle - half), 3), round(min(1.0, middle + half), 3)
@@ -315,7 +325,8 @@ def calculate_wilson_interval(good: int, n: int) -> tuple[float, float] | None:
 
 def calculate_poisson_bound(n: int) -> float:
     """Return the 95 % one-sided upper bound of a Poisson mean after n events (3.0 after none)."""
-    low, high = 0.0, 10.0 + 4.0 * n
+    low = 0.0
+    high = 10.0 + 4.0 * n
     for _ in range(60):
         mean = (low + high) / 2
         below = (

@@ -27,13 +27,17 @@ from .simulated_observer import SimObserver
 from .staged_faults import ACT_BY_NAME
 
 FAULTS_PER_SEQUENCE = 6
-GAPS_S, LASTS_S, PAIR_DELAYS_S = (0.0, 30.0), (15.0, 30.0), (0.0, 10.0)
-PAIR_SHARE, SAME_COMPONENT_SHARE = 0.25, 0.4
+GAPS_S = (0.0, 30.0)
+LASTS_S = (15.0, 30.0)
+PAIR_DELAYS_S = (0.0, 10.0)
+PAIR_SHARE = 0.25
+SAME_COMPONENT_SHARE = 0.4
 START_S = 2.0  # a container that was started takes another fault only after this time
 MAX_START_ERROR_S = 1.0  # of a fact that the engine reports
 MAX_POLLED_ERROR_S = 5.5  # of a setting of PD, which is read every 5 s while all is calm
 MAX_GREY_ERROR_S = 12.0  # an incident that is dated further from a fault's beginning is not that of the fault
-FELT_THROUGHPUT, FELT_SLOWDOWN = 0.8, 2.0  # of the usual throughput and latency
+FELT_THROUGHPUT = 0.8  # of the usual throughput
+FELT_SLOWDOWN = 2.0  # times the usual latency
 
 _END_ACTS = ("crash", FaultWord.KILL, FaultWord.STOP, FaultWord.RESTART)
 _OUTAGE_ACTS = (*_END_ACTS, FaultWord.PAUSE, FaultWord.PARTITION)
@@ -79,7 +83,8 @@ def plan_sequence(seed: int, stores: Sequence[str], members: Sequence[str], clie
     steps: list[SequenceStep] = []
     t = chance.uniform(*BEFORE_FAULT_S)
     while len(steps) < FAULTS_PER_SEQUENCE:
-        act, last = chance.choice(_ALL_ACTS), steps[-1].component if steps else ""
+        act = chance.choice(_ALL_ACTS)
+        last = steps[-1].component if steps else ""
         allowed = [client] if act in LOAD_FAULTS else [*stores, *members] if act in _OUTAGE_ACTS else stores
         name = last if last in allowed and chance.random() < SAME_COMPONENT_SHARE else chance.choice(allowed)
         group = [SequenceStep(act, name, t, t + chance.uniform(*LASTS_S))]
@@ -141,7 +146,8 @@ def run_sequence(seed: int) -> SequenceResult:
     """Play and score one sequence. The result depends on the seed alone."""
     steps, run = play_sequence(seed)
     left = [j for j in run.pipeline.judged if not j.incident.flicker]
-    counts, mistakes = Counter[str](), []
+    counts = Counter[str]()
+    mistakes = []
     for step in sorted(steps, key=lambda step: step.act not in _STATED_ACTS):
         near = [j for j in left if _is_about(j, step)]
         told = next((j for j in near if is_correct_diagnosis(j.diagnosis.fault, step.fault)), near[0] if near else None)
@@ -149,13 +155,12 @@ def run_sequence(seed: int) -> SequenceResult:
         is_named = told is not None and is_correct_diagnosis(told.diagnosis.fault, step.fault)
         if step.act in _STATED_ACTS:
             limit_s = MAX_POLLED_ERROR_S if step.act in _SETTING_ACTS else MAX_START_ERROR_S
-            kind, is_right = (
-                "stated",
-                is_named and told is not None and abs(told.incident.began - step.began) <= limit_s,
-            )
+            kind = "stated"
+            is_right = is_named and told is not None and abs(told.incident.began - step.began) <= limit_s
         else:
             is_felt = _is_felt(step, steps[0].began, run.pipeline.cluster.workload.intervals)
-            kind, is_right = "felt" if is_felt else "unfelt", is_named
+            kind = "felt" if is_felt else "unfelt"
+            is_right = is_named
         counts.update((kind, f"{kind}_right") if is_right else (kind,))
         if not is_right and kind != "unfelt":
             mistakes.append(f"{step}: {_describe_incident(told) if told else 'no incident'}")

@@ -40,7 +40,8 @@ class RepeatedActions:
     """All repeated actions. `pace`: determines their periods."""
 
     def __init__(self, world: World, pace: Pace) -> None:
-        self._world, self._pace = world, pace
+        self._world = world
+        self._pace = pace
         self._waiting: dict[int, tuple[float, Callable[[], float], Callable[[], None]]] = {}
         self._numbers = count()
 
@@ -121,11 +122,13 @@ class SimObserver:
     """Observes one world from now on. `t` of its observations counts from its creation."""
 
     def __init__(self, world: World, emit: Emit, *, style: Style = "session", stalls: bool = True) -> None:
-        self.world, self.style = world, style
+        self.world = world
+        self.style = style
         self.began = world.now
         self._send = emit
         self._last_data: dict[tuple[str, str], Any] = {}
-        self._client, self._direct_client = VirtualClient(world), VirtualClient(world, published=False)
+        self._client = VirtualClient(world)
+        self._direct_client = VirtualClient(world, published=False)
         self._pd_leader: str | None = None
         self._pace = FIXED_PACE if style == "recorder" else Pace(lambda: len(world.stores))
         self._repeated = RepeatedActions(world, self._pace)
@@ -363,7 +366,10 @@ class _IdleConnectionWatch:
         port: int,
         ask: Callable[[Callable[[Outcome], None]], None],
     ) -> None:
-        self._observer, self._container, self._port, self._ask = observer, container, port, ask
+        self._observer = observer
+        self._container = container
+        self._port = port
+        self._ask = ask
         self._port_state = self._get_port_state()[0]
         observer.world.kernel.refreshers.append(self._check_port)
 
@@ -372,7 +378,8 @@ class _IdleConnectionWatch:
 
     def _check_port(self) -> None:
         state, linger = self._get_port_state()
-        before, self._port_state = self._port_state, state
+        before = self._port_state
+        self._port_state = state
         if (
             state is not before
             and state in (PortState.REFUSED, PortState.RESET)

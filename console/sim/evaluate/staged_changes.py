@@ -211,7 +211,8 @@ def limit_store_moves(world: World, targets: Sequence[SimContainer], severity: f
 
     def undo() -> None:
         for meta, add, remove in before:
-            meta.add_limit, meta.remove_limit = add, remove
+            meta.add_limit = add
+            meta.remove_limit = remove
         world.kernel.note_change()
 
     return undo
@@ -219,7 +220,8 @@ def limit_store_moves(world: World, targets: Sequence[SimContainer], severity: f
 
 def add_placement_conflict(world: World, _targets: Sequence[SimContainer], _severity: float) -> Undo:
     """Add a rule that asks for one replica more than there are stores."""
-    rules, key = world.pd.config.rules, ("evaluation", "one-more")
+    rules = world.pd.config.rules
+    key = ("evaluation", "one-more")
     with world.kernel.change():
         rules[key] = {"group_id": key[0], "id": key[1], "start_key": "", "end_key": "", "role": "voter", "count": 1}
 

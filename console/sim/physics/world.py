@@ -75,7 +75,8 @@ class World:
             lambda: self.load.container,
             self.load.write_log,
         )
-        self.load.workload, self.load.pd = self.workload, self.pd
+        self.load.workload = self.workload
+        self.load.pd = self.pd
         self.inspections = Inspections()
         self.pd.stores.list_link_scores = lambda store: self.inspections.list_scores(store, self.now)
         self.kernel.counter_updaters.append(self.workload.catch_up)
@@ -182,7 +183,8 @@ class World:
     def write_file(self, container: SimContainer, path: str, size: int) -> None:
         """Create a file of `size` bytes on the container's disk."""
         disk, path = self._locate_file(container, path)
-        files, node = self.files.setdefault(disk, {}), self.find_store(container)
+        files = self.files.setdefault(disk, {})
+        node = self.find_store(container)
         if node is not None:
             node.set_disk(filler=node.disk.filler + size - files.get(path, 0))
         files[path] = size
@@ -200,7 +202,8 @@ class World:
     def remove_file(self, container: SimContainer, path: str) -> bool:
         """Remove the file; return False if it does not exist."""
         disk, path = self._locate_file(container, path)
-        files, node = self.files.get(disk, {}), self.find_store(container)
+        files = self.files.get(disk, {})
+        node = self.find_store(container)
         size = files.pop(path, None)
         if size is not None and node is not None:
             node.set_disk(filler=max(0, node.disk.filler - size))
@@ -345,7 +348,8 @@ def _mark_running(world: World, network: Network, container: SimContainer, servi
     container.endpoints[network.name] = endpoint
     container.network_mode = network.name
     network.members.add(container.id)
-    container.status, container.started_at = "running", world.now
+    container.status = "running"
+    container.started_at = world.now
     container.pid = 2000 + 97 * len(world.engine.containers)
 
 
@@ -386,7 +390,8 @@ def _add_stores(world: World, network: Network, next_address: Callable[[], str])
     endpoints = ",".join(f"pd{i}:2379" for i in range(spec.members))
     phases = world.kernel.chance("phases")
     for i in range(spec.stores):
-        name, id_ = f"tikv{i}", 1 if i == 0 else i + 3  # 1, 4, 5, ...: PD gives the ids 2 and 3 to the first region
+        name = f"tikv{i}"
+        id_ = 1 if i == 0 else i + 3  # 1, 4, 5, ...: PD gives the ids 2 and 3 to the first region
         node = StoreNode(world.kernel, world.engine, id_, name)
         limits = ContainerLimits(
             memory=spec.store_memory, memory_swap=2 * spec.store_memory, nano_cpus=int(spec.store_cores * 1e9)
@@ -408,7 +413,9 @@ def _add_stores(world: World, network: Network, next_address: Callable[[], str])
         _mount_volume(world, container, name)
         container.stop_grace = 30.0
         node.on_join.append(lambda joined: world.inspections.reset_store(joined.id, world.now))
-        node.container, node.pd, node.raft = container, world.pd, world.raft
+        node.container = container
+        node.pd = world.pd
+        node.raft = world.raft
         world.stores[id_] = node
         _mark_running(world, network, container, name, next_address())
         node.start_joined(phases.uniform(0.0, HEARTBEAT_PERIOD_S))
@@ -419,7 +426,8 @@ def _add_stores(world: World, network: Network, next_address: Callable[[], str])
 
 
 def _add_regions(world: World) -> None:
-    spec, ids = world.spec, sorted(world.stores)
+    spec = world.spec
+    ids = sorted(world.stores)
     cuts = find_split_keys(spec.records, spec.regions)
     peers_each = min(spec.replicas, len(ids))
     for i in range(spec.regions):
@@ -460,7 +468,8 @@ def _add_load(world: World, network: Network, next_address: Callable[[], str]) -
 def _mount_volume(world: World, container: SimContainer, service: str) -> None:
     """Mount a volume of its own for the data of the container, as Compose does."""
     name = f"{world.spec.project}_{service}"
-    container.volumes["/data"], container.binds = name, (f"{name}:/data:rw",)
+    container.volumes["/data"] = name
+    container.binds = (f"{name}:/data:rw",)
 
 
 def _build_container_name(world: World, service: str) -> str:

@@ -117,7 +117,9 @@ class _Table:
     """One table of a file; each reading method names the place of a mistake."""
 
     def __init__(self, where: str, data: Mapping[str, Any]) -> None:
-        self.where, self._data, self._asked = where, data, set[str]()
+        self.where = where
+        self._data = data
+        self._asked = set[str]()
 
     def _get_value(self, key: str, default: Any) -> Any:
         self._asked.add(key)
@@ -177,7 +179,8 @@ class _Table:
 
 
 def _build_scenario(file: _Table) -> Scenario:
-    stage, answer = file.read_table("stage"), file.read_table("answer")
+    stage = file.read_table("stage")
+    answer = file.read_table("answer")
     scenario = Scenario(
         number=int(file.read_number("number", 1, 999)),
         id=file.read_text("id"),

@@ -32,7 +32,8 @@ class SimClock:
 
     def sync(self) -> float:
         """Advance the world to the present as far as the time budget allows; return the world's time."""
-        deadline, target = time.monotonic() + MAX_PHYSICS_S, self.get_target_time()
+        deadline = time.monotonic() + MAX_PHYSICS_S
+        target = self.get_target_time()
         while target > self.world.now:
             self.world.advance(min(target, self.world.now + MAX_STEP_S))
             if target > self.world.now and time.monotonic() > deadline:

@@ -106,7 +106,8 @@ class BodyTooLong(ValueError):
 
 async def read_request(request: web.BaseRequest) -> WireRequest:
     """Read a request. Raises BodyTooLong."""
-    chunks, size = [], 0
+    chunks = []
+    size = 0
     async for chunk in request.content.iter_chunked(65536):
         size += len(chunk)
         if size > MAX_BODY_BYTES:

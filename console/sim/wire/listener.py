@@ -50,12 +50,14 @@ class PortListener:
         *,
         is_serial: bool = False,
     ) -> None:
-        self._factory, self._tls = factory, tls
+        self._factory = factory
+        self._tls = tls
         self._handshakes = asyncio.Semaphore(1 if is_serial else MAX_CONNECTIONS)
         self._loop = asyncio.get_running_loop()
         self._reserving_socket = _create_socket()
         self._reserving_socket.bind((host, port))
-        self.host, self.port = host, int(self._reserving_socket.getsockname()[1])
+        self.host = host
+        self.port = int(self._reserving_socket.getsockname()[1])
         self.state = PortState.REFUSED
         self._listening_socket: socket.socket | None = None
         self._transports: set[asyncio.Transport] = set()

@@ -80,7 +80,8 @@ class Ports:
         self.world = world
         self.clock = clock
         self.updater = PortUpdater(world, clock.speed)
-        self._direct, self._tls = direct, tls
+        self._direct = direct
+        self._tls = tls
         self._servers: list[web.Server] = []
 
     def open_all(self) -> None:

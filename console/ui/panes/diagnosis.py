@@ -115,7 +115,8 @@ class DiagnosisView(Pane):
         """Follow a new answer while it is written. Show the pane from its beginning before that, and afterwards."""
         run = self.view.diagnosis
         run_state = None if run is None else (run.author, run.started, run.status, bool(run.text))
-        before, self._shown_run = self._shown_run, run_state
+        before = self._shown_run
+        self._shown_run = run_state
         if run_state is not None and run_state != before:
             is_new = before is None or before[:2] != run_state[:2]
             read_along = self.follow or (before is not None and not before[3] and not self.first_row)
@@ -161,7 +162,8 @@ class DiagnosisView(Pane):
         run = self.view.diagnosis
         if run is None:
             return [Row(r) for r in self._build_no_diagnosis(columns)]
-        diagnosis, is_model = find_standing_diagnosis(self.view), run.author != RULES_AUTHOR
+        diagnosis = find_standing_diagnosis(self.view)
+        is_model = run.author != RULES_AUTHOR
         is_of_rules = not is_model or run.diagnosis is None or diagnosis is not run.diagnosis
         rows = [*self._build_status_lines(run, columns), EMPTY_LINE] if is_model else []
         if any(i.flicker for i in self.view.incidents if i.id == run.incident):
@@ -216,7 +218,8 @@ class DiagnosisView(Pane):
         other = find_contradiction(self.view)
         if other is None or other.diagnosis is None or run.diagnosis is None:
             return []
-        mine, theirs = run.diagnosis, other.diagnosis
+        mine = run.diagnosis
+        theirs = other.diagnosis
         message = (
             f"{run.author} says {mine.fault} {mine.component}, {other.author} says {theirs.fault} {theirs.component}."
         )
@@ -245,7 +248,8 @@ class DiagnosisView(Pane):
         return rows
 
     def build_status(self) -> Line:
-        run, diagnosis = self.view.diagnosis, find_standing_diagnosis(self.view)
+        run = self.view.diagnosis
+        diagnosis = find_standing_diagnosis(self.view)
         if run is None:
             return EMPTY_LINE
         if diagnosis is not None and diagnosis.is_over and not self.streaming:
@@ -260,7 +264,8 @@ class DiagnosisView(Pane):
         diagnosis = find_standing_diagnosis(self.view)
         if diagnosis is None or self.size.height < 2:
             return super().build_collapsed_lines()
-        style, width = "dim" if diagnosis.is_over else "strong", self.summary_width
+        style = "dim" if diagnosis.is_over else "strong"
+        width = self.summary_width
         first, *rest = wrap(f"{diagnosis.narrative.partition('. ')[0].removesuffix('.') or diagnosis.summary}.", width)
         clash = line(("▲ CONTRADICTION", "warn")) if find_contradiction(self.view) is not None else EMPTY_LINE
         confidence = line((format_confidence(diagnosis.confidence), "dim"))
@@ -271,7 +276,8 @@ class DiagnosisView(Pane):
         ]
 
     def build_summary(self) -> list[Line]:
-        run, diagnosis = self.view.diagnosis, find_standing_diagnosis(self.view)
+        run = self.view.diagnosis
+        diagnosis = find_standing_diagnosis(self.view)
         if run is None:
             return [line(("no incident to diagnose", "dim"))]
         if diagnosis is None:

@@ -45,9 +45,11 @@ _STATE_WORDS = {
     InjectionState.WATCHED: "reverted, still watched",
 }
 KIND_WIDTH = 18
-FRAME_ROWS, INJECTION_ROWS = 2, 2
+FRAME_ROWS = 2
+INJECTION_ROWS = 2
 LABEL_WIDTH = 16
-INJECTION_PREFIX, KIND_PREFIX = "injection:", "kind:"
+INJECTION_PREFIX = "injection:"
+KIND_PREFIX = "kind:"
 
 
 def measure_life_left(injection: Injection, view: View) -> float:
@@ -217,7 +219,8 @@ def describe_kind(entry: FaultEntry, columns: int) -> list[Line]:
 
 def build_entry_line(entry: FaultEntry, columns: int) -> Line:
     """Return one line for a kind: its name and what it does, or dimmed with the reason why it cannot work here."""
-    fault, availability = entry.fault, entry.availability
+    fault = entry.fault
+    availability = entry.availability
     kind = clean_text(fault.kind)
     kind_width = max(KIND_WIDTH if columns >= 50 else 14, count_cells(kind) + 1)
     if availability.ok:

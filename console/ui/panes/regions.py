@@ -32,7 +32,8 @@ from console.ui.widgets.listing import Listing, Row, is_match
 FRESH_CHANGE_S = 8.0  # a change is highlighted for so long
 STALE_LIST_S = 12.0  # more than two of the longest periods
 MAX_STORE_ROWS = 8
-BAR_WIDTH, LABEL_WIDTH = 20, 10
+BAR_WIDTH = 20
+LABEL_WIDTH = 10
 WORD_WIDTH = 10  # of the longest peer with its word
 OTHER_COLUMNS_WIDTH = 42  # that the stores' columns leave to region, state and last change
 _PEER_GLYPHS: dict[PeerState, Span] = {
@@ -76,7 +77,8 @@ class RegionTable(Listing):
 
     def build_status(self) -> Line:
         cluster = self.view.cluster
-        listed, has_list = cluster.region_list, _has_list(self.view)
+        listed = cluster.region_list
+        has_list = _has_list(self.view)
         total = cluster.regions.total if not has_list else listed.total
         parts = [] if total is None else [line((f"{total:,} region{'' if total == 1 else 's'}", "dim"))]
         if has_list and listed.at is not None and (listed.error or self.view.now - listed.at > STALE_LIST_S):
@@ -98,7 +100,8 @@ class RegionTable(Listing):
         return join_parts(legend, self.body_width - 4, ("  ", "t")) if self._needs_legend else EMPTY_LINE
 
     def build_rows(self, columns: int) -> list[Row]:
-        view, listed = self.view, self.view.cluster.region_list
+        view = self.view
+        listed = self.view.cluster.region_list
         self._needs_legend = False
         if not _has_list(view):
             return [*_build_store_rows(view, columns), *_build_note(_explain_missing_list(view), columns)]
@@ -166,7 +169,8 @@ def _build_note(text: str, columns: int) -> list[Row]:
 
 def _build_search_text(health: RegionHealth) -> str:
     """Return what the filter looks at: `/tikv1 leader` finds the regions that a store leads."""
-    region, peers = health.region, " ".join(f"{name} {state.value}" for name, state in health.peers.items())
+    region = health.region
+    peers = " ".join(f"{name} {state.value}" for name, state in health.peers.items())
     return f"{region.id} {health.state.value} {'hot' * region.is_hot} {peers} {format_key(region.start)}"
 
 
@@ -186,7 +190,8 @@ def _build_store_rows(view: View, columns: int) -> list[Row]:
     lost = {name for name in known if is_unable_to_lead(cluster, name)}
     leaders = {name: 0 if name in lost else pd.leaders or 0 for name, pd in known.items()}
     ranked = sorted(known, key=lambda name: (name not in lost and known[name].state == "Up", -leaders[name]))
-    shown, most = sorted(ranked[:MAX_STORE_ROWS], key=natural_sort_key), max(1, *leaders.values(), 1)
+    shown = sorted(ranked[:MAX_STORE_ROWS], key=natural_sort_key)
+    most = max(1, *leaders.values(), 1)
     table = fit_grid((fit_column(_STORE_COLUMNS[0], [f"  {n}" for n in shown], 30), *_STORE_COLUMNS[1:]), columns)
     rows = [Row(table.build_header())]
     for name in shown:
@@ -271,7 +276,8 @@ class RegionText(Listing, can_focus=False):
 
     def show_region(self, health: RegionHealth | None, view: View) -> None:
         """Show this region, or none."""
-        self._health, self._view = health, view
+        self._health = health
+        self._view = view
         self.rebuild()
 
     def build_heading(self) -> Line:

@@ -47,7 +47,9 @@ class Course(Listing):
     ) -> None:
         """Show this experiment, and its run if it has one."""
         is_own_run = run is not None and entry is not None and run.name == entry.name
-        self.entry, self.run, self.needs_confirmation = entry, run if is_own_run else None, needs_confirmation
+        self.entry = entry
+        self.run = run if is_own_run else None
+        self.needs_confirmation = needs_confirmation
         self._now = now
         self.rebuild()
 

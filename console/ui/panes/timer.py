@@ -17,7 +17,8 @@ from console.ui.widgets.listing import Row
 
 from .base import Pane
 
-CLOCK_WIDTH, CLOCK_HEIGHT = 25, 3
+CLOCK_WIDTH = 25
+CLOCK_HEIGHT = 3
 FRAME_SPANS = 2  # before the content of a row: the wall, and the cell of the cursor
 VALUE_WIDTH = 8
 MIN_WIDE_COLUMNS = (
@@ -99,7 +100,8 @@ def build_headline(timer: Timer, now: float) -> Line:
 
 def _draw_clock(clock: str) -> list[Line]:
     """Return the rows of the large clock, with the tenths as a span of their own: only that is drawn again."""
-    seconds, tenths = draw_large_digits(clock[:-1], "strong"), draw_large_digits(clock[-1], "strong")
+    seconds = draw_large_digits(clock[:-1], "strong")
+    tenths = draw_large_digits(clock[-1], "strong")
     return [pad((*left, (" ", "strong"), *right), CLOCK_WIDTH) for left, right in zip(seconds, tenths, strict=True)]
 
 
@@ -149,7 +151,8 @@ class DetectionTimer(Pane):
         return max(view.now, self._get_session_time()) if view.timer is not None and view.timer.running else view.now
 
     def build_rows(self, columns: int) -> list[Row]:
-        timer, self._large_clock = self.view.timer, ""
+        timer = self.view.timer
+        self._large_clock = ""
         if timer is None:
             return [Row(r) for r in self._build_idle_rows(columns)]
         present = self._find_present(self.view)
@@ -162,7 +165,9 @@ class DetectionTimer(Pane):
 
     def _build_still_rows(self, timer: Timer, columns: int) -> list[Row]:
         """Return the rows without the clock, which covers the left of the first three."""
-        now, tall, room = self.view.now, self._has_milestone_lanes, columns - CLOCK_WIDTH
+        now = self.view.now
+        tall = self._has_milestone_lanes
+        room = columns - CLOCK_WIDTH
         points = list_lanes(timer) + list_milestones(timer) if tall else list_lanes(timer)
         right = [self._build_lane(name, t, timer, now, room) for name, t in points]
         if tall:
@@ -174,7 +179,8 @@ class DetectionTimer(Pane):
         if tall:
             ((text, style),) = build_headline(timer, now)
             left += [EMPTY_LINE, *(line((r, style)) for r in wrap(text, CLOCK_WIDTH - 3))]
-        beside, below = right[:CLOCK_HEIGHT], right[CLOCK_HEIGHT:]
+        beside = right[:CLOCK_HEIGHT]
+        below = right[CLOCK_HEIGHT:]
         out = [*beside, *(line(*pad(a, CLOCK_WIDTH), *b) for a, b in zip_longest(left, below, fillvalue=EMPTY_LINE))]
         if not tall:
             out += [_build_comparison(timer, now, columns), self._build_milestones(timer, columns)]
@@ -260,7 +266,8 @@ class DetectionTimer(Pane):
 
 def _build_comparison(timer: Timer, now: float, columns: int) -> Line:
     """Return the headline, and the time that its lead is measured to where no lane shows that."""
-    headline, notice_s = build_headline(timer, now), find_late_notice(timer)
+    headline = build_headline(timer, now)
+    notice_s = find_late_notice(timer)
     if is_only_in_pd_data(timer):
         return join_parts([headline, line(("its data shows it", "dim"))], columns)
     if notice_s is None:

@@ -124,10 +124,8 @@ class Topology(Pane):
     BINDINGS = build_bindings(Where.TOPOLOGY)
 
     _unfiltered_rows = 6  # rows of the pane without a filter
-    _initial_cursor, _cursor_placed = (
-        "",
-        False,
-    )  # the row selected before any store was known; whether a store has been selected since
+    _initial_cursor = ""  # the row that was selected before any store was known
+    _cursor_placed = False  # whether a store has been selected since
 
     def __init__(self, *, id: str | None = None) -> None:  # noqa: A002  (Textual's name)
         super().__init__(id=id)
@@ -219,7 +217,8 @@ class Topology(Pane):
         if not self.filter_text:
             return True
         cluster = self.view.cluster
-        store, member = cluster.stores.get(name), cluster.members.get(name)
+        store = cluster.stores.get(name)
+        member = cluster.members.get(name)
         words = [name, describe_container(cluster.containers.get(name))[0]]
         if store is not None:
             words += [describe_pd_state(store.pd)[0], cluster.get_port_probe(name).reach.value]
@@ -289,7 +288,8 @@ class Topology(Pane):
     def _build_plain_row(self, table: Grid, name: str) -> Line:
         """Return the row of a load client or of a plain server, which has its title in place of PD's state."""
         view = self.view
-        container, role = view.cluster.containers.get(name), find_role(view.cluster, name)
+        container = view.cluster.containers.get(name)
+        role = find_role(view.cluster, name)
         values: dict[str, Cell] = {
             "pd": (role.traits.title, "dim"),
             **_build_host(container),
@@ -315,7 +315,8 @@ class Topology(Pane):
         flows = [None if rate is None else self._steady((container.service, way), rate, stats.at, FLOW_NOISE)
                  for way, rate in (("in", stats.rx_rate), ("out", stats.tx_rate))]  # fmt: skip
         flow = "  ".join(("—" if rate is None else format_bytes(rate)).rjust(4) for rate in flows)
-        cpu, memory = "—", self._steady((container.service, "memory"), stats.mem, stats.at, MEMORY_NOISE)
+        cpu = "—"
+        memory = self._steady((container.service, "memory"), stats.mem, stats.at, MEMORY_NOISE)
         if stats.cpu_pct is not None:
             cpu = f"{self._steady((container.service, 'cpu'), stats.cpu_pct, stats.at, CPU_NOISE):.0f}%"
         throttled = bool(stats.throttled_pct and stats.throttled_pct > 10)
@@ -344,7 +345,8 @@ class Topology(Pane):
 
     def _build_host_line(self, hosts: list[str], columns: int) -> Line:
         """Return each host with the number of its components that run, or since when its engine is silent."""
-        containers, parts = self.view.cluster.containers.values(), list[Line]()
+        containers = self.view.cluster.containers.values()
+        parts = list[Line]()
         for host in hosts:
             here = [c for c in containers if c.host == host]
             source = self.view.cluster.sources.get(f"docker@{host}")

@@ -45,7 +45,8 @@ class AuditList(Listing):
         super().__init__(id="audit")
         self.entries: tuple[AuditEntry, ...] = ()
         self.problem = "loading…"
-        self.chain_message, self.chain_intact = "", True
+        self.chain_message = ""
+        self.chain_intact = True
 
     def build_heading(self) -> Line:
         return line(("Audit log", "title-focus"), (f" /{self.filter_text}" if self.filter_text else "", "accent"))
@@ -75,7 +76,8 @@ class AuditRowText(Listing):
         """Show a row, from its beginning if it is another one."""
         if (row_id, lines) != (self.row_id, self.lines):
             self.first_row = 0 if row_id != self.row_id else self.first_row
-            self.row_id, self.lines = row_id, lines
+            self.row_id = row_id
+            self.lines = lines
             self.rebuild()
 
     def build_heading(self) -> Line:
@@ -106,17 +108,20 @@ class AuditScreen(LoadedScreen):
         self.run_worker(self._verify_chain(), name="audit seals", group="audit seals")
 
     async def _verify_chain(self) -> None:
-        session, shown = self.console.session, self.query_one(AuditList)
+        session = self.console.session
+        shown = self.query_one(AuditList)
         if session is not None:
             shown.chain_message, shown.chain_intact = await session.desks.audit.verify_chain()
             shown.rebuild()
 
     async def _load_data(self) -> None:
-        session, shown = self.console.session, self.query_one(AuditList)
+        session = self.console.session
+        shown = self.query_one(AuditList)
         answer = "Not connected yet." if session is None else await session.desks.audit.list_rows()
         problem, entries = (answer, ()) if isinstance(answer, str) else ("", answer)
         if (entries, problem) != (shown.entries, shown.problem):
-            shown.entries, shown.problem = entries, problem
+            shown.entries = entries
+            shown.problem = problem
             shown.rebuild()
         of = shown.cursor
         lines = await session.desks.audit.read_row(int(of)) if session is not None and of else ()

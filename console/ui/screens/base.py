@@ -125,7 +125,8 @@ class ConsoleScreen(Screen[None], inherit_bindings=False):
         if not self.is_mounted:
             return
         header = self.query_one(Header)
-        header.connected, header.failed = self.console.connected, bool(self.console.failure)
+        header.connected = self.console.connected
+        header.failed = bool(self.console.failure)
         header.read_only = self.console.read_only and self.view.playback is None
         header.rebuild()
         footer = self.query_one(Footer)
@@ -178,7 +179,8 @@ class ConsoleScreen(Screen[None], inherit_bindings=False):
 
     async def open_overlay(self, overlay: Overlay) -> None:
         """Show a dialog in place of an open one. Returns when the dialog has the focus."""
-        before, self.overlay = self.overlay, overlay
+        before = self.overlay
+        self.overlay = overlay
         if before is None:
             self._focus_before = self.focused
         overlay.set_reactive(type(overlay).view, self.view)
@@ -200,7 +202,8 @@ class ConsoleScreen(Screen[None], inherit_bindings=False):
         """Close the dialog and return the focus."""
         if self.overlay is None:
             return
-        overlay, self.overlay = self.overlay, None
+        overlay = self.overlay
+        self.overlay = None
         before = self._focus_before
         self.set_focus(before if before is not None and before.is_mounted else None)
         overlay.remove()

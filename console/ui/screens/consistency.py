@@ -40,7 +40,8 @@ class CheckDialog(Overlay):
 
     def __init__(self, request: CheckRequest) -> None:
         super().__init__()
-        self._request, self._preview = request, CheckPreview((("", "asking the cluster…"),))
+        self._request = request
+        self._preview = CheckPreview((("", "asking the cluster…"),))
 
     def show_preview(self, preview: CheckPreview) -> None:
         """Show the session's answer."""
@@ -79,11 +80,13 @@ def _label(text: str) -> Line:
 
 def draw_lanes(view: View, check: CheckState, cell_s: float, columns: int) -> list[Line]:
     """Return the times in seconds, as a violation names them, the faults, the lanes and the legend."""
-    cells, end = columns - LABEL_WIDTH, check.ticks[-1].ended if check.ticks else check.began
+    cells = columns - LABEL_WIDTH
+    end = check.ticks[-1].ended if check.ticks else check.began
     if evidence := check.judgement.evidence:  # the lanes stand still before the contradiction leaves them
         end = min(end, max(evidence[0].began + cells * cell_s * 2 / 3, max(op.ended for op in evidence) + 2 * cell_s))
     first = int(max(check.began, end - cells * cell_s) // cell_s) + 1
-    began, indent = first * cell_s, -first % AXIS_STEP
+    began = first * cell_s
+    indent = -first % AXIS_STEP
     times = "".join(f"╷{(first + n) * cell_s:.0f} s".ljust(AXIS_STEP) for n in range(indent, cells - 6, AXIS_STEP))
     axis = line(*_label(""), ((" " * indent + times)[:cells], "dim"))
     rows = [axis, line(*_label("faults"), *_draw_faults(view, began, end, cell_s))]
@@ -96,11 +99,14 @@ def draw_lanes(view: View, check: CheckState, cell_s: float, columns: int) -> li
 
 def _draw_faults(view: View, began: float, end: float, cell_s: float) -> Line:
     """Return a band for the time in which any fault was in force, with the names of its injections."""
-    row, depth, since = EMPTY_LINE, 0, 0.0
+    row = EMPTY_LINE
+    depth = 0
+    since = 0.0
     marks = sorted(mark for mark in view.marks if mark[1] in ("fault", "reverted") and mark[0] <= end)
     for t, mark in (*marks, *[(end, "reverted")] * len(marks)):
         if mark == "fault":
-            depth, since = depth + 1, since if depth else t
+            since = since if depth else t
+            depth = depth + 1
         elif depth and not (depth := depth - 1) and t > began:
             first, last = (int((max(at, began) - began) / cell_s) for at in (since, t))
             inside = (i for i in view.injections if i.called is not None and since <= i.called <= t)
@@ -119,7 +125,8 @@ def draw_evidence(evidence: tuple[Operation, ...], columns: int) -> list[Line]:
     step = max(1, min(8, (columns - LABEL_WIDTH - max(map(len, texts)) - 2) // len(times)))
     rows = []
     for op, text in zip(evidence, texts, strict=True):
-        first, last = times.index(op.began) * step, times.index(op.ended) * step
+        first = times.index(op.began) * step
+        last = times.index(op.ended) * step
         bar = line(" " * first, ("├" + "─" * (last - first - 1) + "┤", "bad" if op.ending is Ending.DONE else "act"))
         rows.append(line(*_label(f"client {op.client}"), *pad(bar, (len(times) - 1) * step + 3), text))
     return rows

@@ -26,7 +26,8 @@ from console.ui.widgets.listing import Listing
 from .base import ConsoleScreen
 from .kinds import PlayableScreen
 
-ONCE_MORE, ONCE_MORE_S = "esc again ends the demo", 3.0
+ONCE_MORE = "esc again ends the demo"
+ONCE_MORE_S = 3.0
 
 
 def _summarize_for_layout(view: View) -> tuple[int, ...]:
@@ -88,7 +89,8 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
 
     def build_layout_input(self) -> LayoutInput:
         """Return the input of the layout besides the size."""
-        view, topology_rows = self.view, self.topology.count_wanted_rows()
+        view = self.view
+        topology_rows = self.topology.count_wanted_rows()
         return LayoutInput(
             self.open_pane, self.zoomed, topology_rows, count_fault_rows(view), view.diagnosis is not None
         )

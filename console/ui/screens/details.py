@@ -54,7 +54,8 @@ class VantageReport:
 
 def list_vantage_reports(view: View, component: str) -> list[VantageReport]:
     """Return the report of every vantage point that knows the component."""
-    cluster, now = view.cluster, view.now
+    cluster = view.cluster
+    now = view.now
     out: list[VantageReport] = []
     container = cluster.containers.get(component)
     if container is not None:
@@ -241,7 +242,8 @@ class DetailsScreen(ConsoleScreen):
     def __init__(self, component: str, only_log: bool = False) -> None:
         super().__init__()
         self.set_class(only_log, "-only-log")
-        self.component, self.only_log = component, only_log
+        self.component = component
+        self.only_log = only_log
 
     def compose_body(self) -> ComposeResult:
         yield Facts(self.component).data_bind(ConsoleScreen.view)
@@ -266,7 +268,8 @@ class DetailsScreen(ConsoleScreen):
         if session is None:
             return
         details = await session.inspect_component(self.component)
-        log, facts = self.query_one(LogTail), self.query_one(Facts)
+        log = self.query_one(LogTail)
+        facts = self.query_one(Facts)
         if details != log.details:
             log.details = facts.details = details
             log.rebuild()

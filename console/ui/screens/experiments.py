@@ -38,7 +38,8 @@ class RunScreen(ConsoleScreen):
 
     def __init__(self, entry: ExperimentEntry) -> None:
         super().__init__()
-        self._entry, self._course = entry, Course()
+        self._entry = entry
+        self._course = Course()
 
     def compose_body(self) -> ComposeResult:
         yield self._course
@@ -149,7 +150,8 @@ class ExperimentsScreen(ConsoleScreen):
 
     def _open_present_run(self) -> None:
         """Open the run that is in progress, or whose rollback waits for a confirmation."""
-        run, listed = self.console.view.experiment, self.query_one(ExperimentList)
+        run = self.console.view.experiment
+        listed = self.query_one(ExperimentList)
         if run is not None and listed.select_row(run.name) and (run.running or run.awaits_confirmation):
             self._open_run()
 
@@ -194,7 +196,8 @@ class ExperimentsScreen(ConsoleScreen):
     @on(Listing.Chosen)
     def _run_selected(self) -> None:
         """Ask for confirmation at the first `enter`, and run the experiment at the second."""
-        entry, live = self._find_selected(), self.console.live
+        entry = self._find_selected()
+        live = self.console.live
         if entry is None or live is None:
             return
         run = self.view.experiment

@@ -76,7 +76,8 @@ def build_summary_cell(ticket: Ticket | None) -> Cell:
     if ticket is None:
         return ("—", "dim")
     repetitions = f" {ticket.count}×" if ticket.count > 1 else ""
-    word, tone = str(_STATE_CELLS[ticket.state][0]), str(_STATE_CELLS[ticket.state][1])
+    word = str(_STATE_CELLS[ticket.state][0])
+    tone = str(_STATE_CELLS[ticket.state][1])
     return (f"{ticket.id} {word.partition(' ')[2]}{repetitions}", tone)
 
 
@@ -124,11 +125,14 @@ class Findings(Listing):
         """Show the findings of one incident, or of all withdrawn ones, and the ticket with its last known history."""
         if ticket is None or self.ticket is None or ticket.id != self.ticket.id:
             self.entries = ()
-        self.incidents, self.ticket, self._cluster = incidents, ticket, cluster
+        self.incidents = incidents
+        self.ticket = ticket
+        self._cluster = cluster
         self.rebuild()
 
     def build_heading(self) -> Line:
-        shown, ticket = self.incidents, self.ticket
+        shown = self.incidents
+        ticket = self.ticket
         if not shown and ticket is not None:
             return line((f"Ticket {ticket.id} {ticket.component}", "title"))
         name = f" {shown[0].id} {shown[0].component}" if len(shown) == 1 else " of withdrawn incidents" if shown else ""
@@ -287,7 +291,8 @@ class IncidentList(Listing):
         newest_first = sorted(self.view.incidents, key=lambda i: -i.began)
         if not newest_first:
             return [Row(line(("No incidents.", "dim")))]
-        table, diagnoses = fit_grid(_list_columns(self.view.cluster), columns), self.view.verdicts
+        table = fit_grid(_list_columns(self.view.cluster), columns)
+        diagnoses = self.view.verdicts
         shown = [
             Row(table.build_row(build_incident_cells(i, diagnoses.get(i.id), self.find_ticket(i.id))), i.id)
             for i in newest_first
@@ -360,12 +365,15 @@ class IncidentsScreen(LoadedScreen):
         session = self.console.session
         if session is None:
             return
-        desk, shown, below = session.desks.tickets, self.query_one(IncidentList), self.query_one(Findings)
+        desk = session.desks.tickets
+        shown = self.query_one(IncidentList)
+        below = self.query_one(Findings)
         answer = await desk.list_tickets()
         problem, entries = (answer, ()) if isinstance(answer, str) else ("", answer)
         shown.tickets_loaded = True
         if (entries, problem) != (shown.tickets, shown.problem):
-            shown.tickets, shown.problem = entries, problem
+            shown.tickets = entries
+            shown.problem = problem
             shown.rebuild()
         wanted = shown.find_ticket(self.initial_row)
         if wanted is not None and (shown.select_row(wanted.incident) or shown.select_row(wanted.id)):

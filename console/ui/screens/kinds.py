@@ -73,7 +73,8 @@ class PlayableScreen(ConsoleScreen):
         self._change_speed(1)
 
     def _change_speed(self, direction: int) -> None:
-        playback, transport = self.view.playback, self.console.transport
+        playback = self.view.playback
+        transport = self.console.transport
         if transport is not None and playback is not None:
             nearest = min(range(len(REPLAY_SPEEDS)), key=lambda n: abs(REPLAY_SPEEDS[n] - playback.speed))
             transport.set_speed(REPLAY_SPEEDS[max(0, min(len(REPLAY_SPEEDS) - 1, nearest + direction))])

@@ -96,7 +96,8 @@ class KpisScreen(LoadedScreen):
         self.start_loading()
 
     async def _load_data(self) -> None:
-        session, shown = self.console.session, self.query_one(KpiList)
+        session = self.console.session
+        shown = self.query_one(KpiList)
         answer = "Not connected yet." if session is None else await session.desks.figures.list_kpis(shown.days)
         shown.kpis, shown.problem = ((), answer) if isinstance(answer, str) else (answer, "Nothing was measured yet.")
         shown.rebuild()

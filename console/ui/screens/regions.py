@@ -26,7 +26,9 @@ class RegionsScreen(PlayableScreen, inherit_bindings=False):
 
     def __init__(self) -> None:
         super().__init__()
-        self._table, self._text, self._chart = RegionTable(), RegionText(), ThroughputChart()
+        self._table = RegionTable()
+        self._text = RegionText()
+        self._chart = ThroughputChart()
         self._text.display = False
         self._is_watching = False
 

@@ -169,7 +169,9 @@ class Reading(Listing):
         if (subject, lines, comparison) == (self.subject, self.lines, self.comparison):
             return
         self.first_row = 0 if subject != self.subject else self.first_row
-        self.subject, self.lines, self.comparison = subject, lines, comparison
+        self.subject = subject
+        self.lines = lines
+        self.comparison = comparison
         self.rebuild()
 
     def build_heading(self) -> Line:
@@ -201,7 +203,8 @@ class ReportsScreen(LoadedScreen):
 
     async def _load_data(self) -> None:
         session = self.console.session
-        shown, reading = self.query_one(ReportList), self.query_one(Reading)
+        shown = self.query_one(ReportList)
+        reading = self.query_one(Reading)
         if session is None:
             shown.problem = "Not connected: the reports are read once there is a session."
             shown.rebuild()
@@ -210,7 +213,8 @@ class ReportsScreen(LoadedScreen):
         answer = await reports.list_runs()
         problem, entries = (answer, ()) if isinstance(answer, str) else ("", answer)
         if (entries, problem) != (shown.entries, shown.problem) or not entries:
-            shown.entries, shown.problem = entries, problem
+            shown.entries = entries
+            shown.problem = problem
             shown.styles.height = max(5, min(len(entries) + 3, self.app.size.height * 2 // 5))
             shown.rebuild()
         if self.initial_row and shown.select_row(self.initial_row):
@@ -238,7 +242,8 @@ class ReportsScreen(LoadedScreen):
     def _toggle_mark(self, message: ReportList.MarkRequested) -> None:
         """Mark a run, or remove its mark. At most two are marked: a third replaces the older one."""
         message.stop()
-        shown, run = self.query_one(ReportList), message.text
+        shown = self.query_one(ReportList)
+        run = message.text
         if run:
             others = tuple(m for m in shown.marked if m != run)
             shown.marked = others if run in shown.marked else (*others[-1:], run)

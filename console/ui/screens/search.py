@@ -85,7 +85,8 @@ class FoundText(Listing):
         """Show a result, from its beginning if it is another one."""
         if result != self.result:
             self.first_row = 0
-        self.result, self.lines = result, lines
+        self.result = result
+        self.lines = lines
         self.rebuild()
 
     def build_heading(self) -> Line:
@@ -121,7 +122,8 @@ class SearchScreen(ConsoleScreen):
         self.run_worker(self._run_search(), name="search", group="search")
 
     async def _run_search(self) -> None:
-        session, shown = self.console.session, self.query_one(FoundList)
+        session = self.console.session
+        shown = self.query_one(FoundList)
         answer = "not connected yet" if session is None else await session.desks.search.find(self.question, logs=True)
         shown.found = () if isinstance(answer, str) else answer
         shown.message = answer if isinstance(answer, str) else "No results for these words."
@@ -129,7 +131,8 @@ class SearchScreen(ConsoleScreen):
         await self._show_selected()
 
     async def _show_selected(self) -> None:
-        session, found = self.console.session, self.query_one(FoundList).selected
+        session = self.console.session
+        found = self.query_one(FoundList).selected
         lines = await session.desks.search.read_result(found) if session is not None and found is not None else ()
         self.query_one(FoundText).show_result(found, lines)
 

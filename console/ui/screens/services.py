@@ -91,7 +91,8 @@ class ServicesScreen(LoadedScreen):
         yield ServiceList()
 
     async def _load_data(self) -> None:
-        session, shown = self.console.session, self.query_one(ServiceList)
+        session = self.console.session
+        shown = self.query_one(ServiceList)
         if session is not None:
             shown.services = await session.desks.check_services()
             shown.awaiting_answer = False

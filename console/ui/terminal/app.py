@@ -42,7 +42,8 @@ class TerminalLink:
         """Return whether the terminal takes more. `waiting`: pending pieces of output; `now`: monotonic seconds."""
         if waiting < MAX_WAITING_PICTURES:
             return True
-        self.redraw_due, self._last_skipped_at = True, now
+        self.redraw_due = True
+        self._last_skipped_at = now
         return False
 
     def is_slow(self, now: float) -> bool:
@@ -55,7 +56,8 @@ class TerminalApp(App[int], inherit_bindings=False):
 
     def __init__(self, *, ansi_color: bool | None = None) -> None:
         super().__init__(ansi_color=ansi_color)
-        self._image, self._link = TerminalImage(), TerminalLink()
+        self._image = TerminalImage()
+        self._link = TerminalLink()
         self._resized: Timer | None = None
         self._changed_rows: dict[Board, set[Region]] = {}
 
@@ -94,10 +96,12 @@ class TerminalApp(App[int], inherit_bindings=False):
         self._changed_rows.setdefault(widget, set()).update(rows)
 
     def _draw_changed_rows(self) -> None:
-        changed, self._changed_rows = self._changed_rows, {}
+        changed = self._changed_rows
+        self._changed_rows = {}
         if self._exit or not self._screen_stack:
             return
-        screen, pieces = self.screen, list[Piece]()
+        screen = self.screen
+        pieces = list[Piece]()
         is_picture_due = (
             self._batch_count or screen._layout_required or screen._repaint_required or screen._dirty_widgets
         )
@@ -113,7 +117,8 @@ class TerminalApp(App[int], inherit_bindings=False):
 
     def _is_link_free(self) -> bool:
         """Return whether the terminal takes another picture. A queue of pictures would stop the event loop."""
-        owed, free = self._link.redraw_due, self._link.is_free(getattr(self._driver, "waiting", 0), time.monotonic())
+        owed = self._link.redraw_due
+        free = self._link.is_free(getattr(self._driver, "waiting", 0), time.monotonic())
         if not free and not owed:
             self.set_timer(RETRY_DELAY_S, self._draw_skipped)
         return free

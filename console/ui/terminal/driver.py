@@ -33,11 +33,10 @@ from textual.widget import Widget
 _KILL_SEQUENCES = re.compile(
     rb"\x12|\x1b\[(?:114|82)(?::\d{0,9}){0,2};(\d{1,3})(?::[12])?(?:;[\d:]{0,40})?u|\x1b\[27;(\d{1,3});114~"
 )
-_CTRL_BIT, _OTHER_MODIFIER_BITS = (
-    4,
-    2 | 8 | 16 | 32,
-)  # bits of a modifier less one; with alt, super, hyper or meta it is another key
-PASTE_START, PASTE_END = "\x1b[200~", "\x1b[201~"
+_CTRL_BIT = 4  # a terminal sends the bits of the modifiers, plus one
+_OTHER_MODIFIER_BITS = 2 | 8 | 16 | 32  # with alt, super, hyper or meta it is another key
+PASTE_START = "\x1b[200~"
+PASTE_END = "\x1b[201~"
 MAX_PASTED = 4000  # characters; longer than any line that the console asks for
 MAX_SILENT_LOOKS = 10  # reads without input, after which a paste without an end is ended
 MAX_TYPED_BYTES = 16  # bytes in one read; a longer read is part of a paste
@@ -51,7 +50,9 @@ ESCAPE_TIMEOUT_S = 0.02
 PARSER_IDLE_LOOKS = 10  # periods without input, after which the parser has nothing pending
 MAX_CHUNKS = 16  # reads of the terminal, about 4 kB each
 MAX_WAITING_EVENTS = 500  # a long line that a terminal pastes as single keys
-MAX_COLUMNS, MAX_ROWS = 1000, 500  # cells; a larger size is not that of a real terminal
+# A larger size is not that of a real terminal.
+MAX_COLUMNS = 1000
+MAX_ROWS = 500
 
 
 class Keystrokes:
@@ -80,7 +81,8 @@ class Keystrokes:
         """Return the text that the key parser has to read for this input."""
         self._silent_looks = self._silent_looks if len(sent) <= MAX_TYPED_BYTES else 0
         text = self._unfinished + self._decode(_KILL_SEQUENCES.sub(self._handle_kill_sequence, sent))
-        self._unfinished, out = "", []
+        self._unfinished = ""
+        out = []
         while text:
             part, text = self._split_typed(text) if self._paste is None else self._split_pasted(self._paste, text)
             out.append(part)
@@ -90,7 +92,8 @@ class Keystrokes:
         """Handle a moment without input: return the unfinished sequence, or the paste once its end is overdue."""
         self._silent_looks += 1
         if self._paste is None:
-            unfinished, self._unfinished = self._unfinished, ""
+            unfinished = self._unfinished
+            self._unfinished = ""
             return unfinished
         return self._finish_paste(self._paste) if self._silent_looks >= MAX_SILENT_LOOKS else ""
 
@@ -105,9 +108,12 @@ class Keystrokes:
         """Split the text where a paste begins. A sequence without its end is kept for the next read."""
         typed, paste_start, rest = text.partition(PASTE_START)
         if paste_start:
-            self._paste, self._paste_room, self._silent_looks = [], MAX_PASTED, 0
+            self._paste = []
+            self._paste_room = MAX_PASTED
+            self._silent_looks = 0
         elif unfinished := _UNFINISHED_SEQUENCE.search(typed, max(0, len(typed) - 50)):
-            typed, self._unfinished = typed[: unfinished.start()], unfinished[0]
+            typed = typed[: unfinished.start()]
+            self._unfinished = unfinished[0]
         return typed, rest
 
     def _split_pasted(self, paste: list[str], text: str) -> tuple[str, str]:
@@ -115,14 +121,18 @@ class Keystrokes:
         body, paste_end, rest = text.partition(PASTE_END)
         if not paste_end:
             partial_end = next((n for n in range(len(PASTE_END) - 1, 0, -1) if body.endswith(PASTE_END[:n])), 0)
-            body, self._unfinished = body[: len(body) - partial_end], body[len(body) - partial_end :]
+            whole_length = len(body) - partial_end
+            self._unfinished = body[whole_length:]
+            body = body[:whole_length]
         accepted = _UNSAFE_IN_PASTE.sub("", body)[: self._paste_room]
         self._paste_room -= len(accepted)
         paste.append(accepted)
         return (self._finish_paste(paste) if paste_end else ""), rest
 
     def _finish_paste(self, paste: list[str]) -> str:
-        self._paste, self._unfinished, self._silent_looks = None, "", 0
+        self._paste = None
+        self._unfinished = ""
+        self._silent_looks = 0
         return f"{PASTE_START}{''.join(paste)}{PASTE_END}"
 
 
@@ -229,7 +239,8 @@ class TerminalDriver(LinuxDriver):
             self._frame_parts.append(data)
             if data != SYNC_END:
                 return
-            data, self._frame_parts = "".join(self._frame_parts), None
+            data = "".join(self._frame_parts)
+            self._frame_parts = None
         super().write(data)
 
     def suspend_process_group(self) -> None:
@@ -285,13 +296,15 @@ class TerminalDriver(LinuxDriver):
                         sent.put_nowait(text)
 
     def _parse_input(self, sent: Queue[str | None]) -> None:
-        parser, looks = XTermParser(self._debug), 0
+        parser = XTermParser(self._debug)
+        looks = 0
         while True:
             try:
                 text = sent.get(timeout=INPUT_CHECK_PERIOD_S if looks else None)
                 looks = PARSER_IDLE_LOOKS
             except Empty:
-                text, looks = "", looks - 1
+                text = ""
+                looks = looks - 1
             if text is None:
                 return
             parser = self._feed_parser(parser, text)
@@ -304,7 +317,8 @@ class TerminalDriver(LinuxDriver):
         except Exception:
             LOG.warning("the terminal sent what is no key", exc_info=True)
             fresh = XTermParser(self._debug)
-            fresh.mouse_pixels, fresh.terminal_size = parser.mouse_pixels, parser.terminal_size
+            fresh.mouse_pixels = parser.mouse_pixels
+            fresh.terminal_size = parser.terminal_size
             fresh.terminal_pixel_size = parser.terminal_pixel_size
             return fresh
         return parser

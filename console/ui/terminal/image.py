@@ -162,7 +162,9 @@ def _build_pen_change(old: Pen | None, new: Pen) -> str:
 @lru_cache(maxsize=1024)
 def _build_pens(style: Style, colours: ColorSystem) -> tuple[Pen, Pen]:
     """Return the pens of a style for text and for blanks."""
-    attributes, ink, ground = [], PLAIN_PEN.foreground, PLAIN_PEN.background
+    attributes = []
+    ink = PLAIN_PEN.foreground
+    ground = PLAIN_PEN.background
     codes = iter(Strip.render_ansi(style, colours).split(";"))
     for code in codes:
         if code in ("38", "48"):  # 2;red;green;blue, or 5;number

@@ -65,7 +65,8 @@ class Footer(Board):
 
     def show_keys(self, keys: Sequence[tuple[Key, bool]], dialog: Line = EMPTY_LINE) -> None:
         """Show these keys; False marks a disabled one. `dialog`: the keys of the open dialog."""
-        self._keys, self._dialog = tuple(keys), dialog
+        self._keys = tuple(keys)
+        self._dialog = dialog
         self.rebuild()
 
     def show_notice(self, text: str, tone: str = "info") -> None:
@@ -106,7 +107,8 @@ def build_check_bar(check: CheckState, columns: int) -> list[Line]:
     tone = {Verdict.VALID: "ok", Verdict.VIOLATED: "bad"}.get(judgement.verdict, "warn" if check.history else "info")
     phase = "" if check.phase is CheckPhase.RECORDING else check.phase.upper()
     word = phase if phase and check.history and columns < 100 else f"CHECK {phase}".strip()
-    head, tail = line((f" {word} ", f"chip-{tone}"), " "), line(("C", "key"), (" lanes ", "dim"))
+    head = line((f" {word} ", f"chip-{tone}"), " ")
+    tail = line(("C", "key"), (" lanes ", "dim"))
     gap = f"{check.longest_gap_s:.1f} s"
     parts = [
         line((format_counts(judgement), "bad" if tone == "bad" else "strong")),

@@ -76,8 +76,10 @@ class Board(Widget):
         columns, height = self.size
         new = [pad(row, columns) for row in rows[:height]]
         new.extend([pad(EMPTY_LINE, columns)] * (height - len(new)))
-        old, self._rows = self._rows, new
-        before, self._highlight = self._highlight, highlight
+        old = self._rows
+        self._rows = new
+        before = self._highlight
+        self._highlight = highlight
         if len(old) != len(new):
             self.refresh()
             return
@@ -91,9 +93,12 @@ class Board(Widget):
 
     def replace_spans(self, top: int, index: int, lines: Sequence[Line]) -> None:
         """Put lines over as many spans of the same widths, from span `index` of row `top` downwards."""
-        rows, dirty = [*self._rows], []
+        rows = [*self._rows]
+        dirty = []
         for y, spans in enumerate(lines, top):
-            before, old, after = rows[y][:index], rows[y][index : index + len(spans)], rows[y][index + len(spans) :]
+            before = rows[y][:index]
+            old = rows[y][index : index + len(spans)]
+            after = rows[y][index + len(spans) :]
             if (part := find_changed_cells(old, spans)) is not None:
                 rows[y] = before + spans + after
                 dirty.append(Region(measure_width(before) + part[0], y, part[1] - part[0], 1))
@@ -182,7 +187,9 @@ class Board(Widget):
 
     def render_piece(self, region: Region) -> Piece:
         """Return the spans that a region of one row touches, and where they begin."""
-        spans, start, end = list[Span](), 0, 0
+        spans = list[Span]()
+        start = 0
+        end = 0
         for span in self._rows[region.y] if region.y < len(self._rows) else ():
             end += count_cells(span[0])
             if end <= region.x:

@@ -60,7 +60,8 @@ def draw_sparkline(values: Sequence[float | None]) -> str:
     known = [v for v in values if v is not None]
     if not known:
         return ""
-    low, span = min(known), max(known) - min(known)
+    low = min(known)
+    span = max(known) - min(known)
     level = [
         " " if v is None else BLOCK_GLYPHS[1 + round(7 * (v - low) / span)] if span else BLOCK_GLYPHS[4] for v in values
     ]
@@ -119,7 +120,8 @@ def fill_columns(
     for interval in reversed(intervals):
         if interval.t <= start:
             break
-        value, began = measure(interval), interval.t - interval.seconds
+        value = measure(interval)
+        began = interval.t - interval.seconds
         if value is None:
             continue
         for n in range(max(0, int((began - start) // step)), min(columns, int((interval.t - start) // step) + 1)):
@@ -179,9 +181,12 @@ def draw_plot(
 def _find_point_levels(points: Points, end: int, wide: int, step: int) -> list[float | None]:
     """Return a value for each column: the highest of its points, otherwise the last earlier one while it is valid."""
     out: list[float | None] = [None] * wide
-    start, last, n = end - wide * step, None, 0
+    start = end - wide * step
+    last = None
+    n = 0
     for column in range(wide):
-        until, here = start + (column + 1) * step, None
+        until = start + (column + 1) * step
+        here = None
         while n < len(points) and points[n][0] < until:
             last = points[n]
             here = last[1] if here is None else max(here, last[1])
@@ -209,7 +214,9 @@ def _draw_area(values: Sequence[float | None], styles: Sequence[str], top: float
 
 def _place_marks(marks: Sequence[tuple[float, str]], end: int, wide: int, step: int) -> list[tuple[int, str]]:
     """Return column and label of the visible marks; a mark that is newer than the data is in the last column."""
-    start, taken, out = end - wide * step, set[int](), []
+    start = end - wide * step
+    taken = set[int]()
+    out = []
     for t, label in sorted(m for m in marks if start <= m[0]):
         column = min(wide - 1, int((t - start) // step))
         while column in taken and column + 1 < wide:  # keep a fault and its detection in the same second apart
@@ -225,7 +232,8 @@ def _draw_mark_words(stems: Sequence[tuple[int, str]], wide: int) -> list[Span]:
     for column, label in stems:
         row[column] = (MARK_GLYPHS.get(label, "·"), MARK_STYLES.get(label, "info"))
     for column, label in stems:
-        size, style = count_cells(label), MARK_STYLES.get(label, "info")
+        size = count_cells(label)
+        style = MARK_STYLES.get(label, "info")
         for left in (column + 2, column - 1 - size):
             beside = [n for n in range(left - 1, left + size + 1) if 0 <= n < wide and n != column]
             if left >= 0 and left + size <= wide and all(row[n][0] == " " for n in beside):

@@ -89,7 +89,8 @@ def _build_load(view: View) -> Line:
     """Return the workload as a word or a number. The servers' counters lag behind a stall, so it takes their place."""
     if find_telling_round(view.cluster) is not None and measure_present_stall(view.cluster):
         return line(("reads stalled", "bad"))
-    last, state = find_last_interval(view), find_load_state(view)
+    last = find_last_interval(view)
+    state = find_load_state(view)
     if state is LoadState.SILENT:
         return line(("load silent", "warn"))
     if last is None or state in (LoadState.OFF, LoadState.DONE, LoadState.IDLE):
@@ -134,7 +135,8 @@ class Header(Board):
 
     def show_clock(self, now: float) -> None:
         """Advance the clock alone: at a later time, the sources of the view would count as silent."""
-        before, self._clock = self._clock or format_clock(self.view.now), format_clock(now)
+        before = self._clock or format_clock(self.view.now)
+        self._clock = format_clock(now)
         if self._rows and (before, "dim") in self._rows[0] and len(before) == len(self._clock):
             self.replace_spans(0, self._rows[0].index((before, "dim")), [line((self._clock, "dim"))])
         else:

@@ -208,7 +208,8 @@ class Listing(Board, can_focus=True):
         """Draw the present rows."""
         if not self.drawable:
             return
-        height, columns = self.body_height, self.body_width
+        height = self.body_height
+        columns = self.body_width
         last = max(0, len(self._all_rows) - height)
         self.first_row = last if self.follow else max(0, min(self.first_row, last))
         at = self.cursor_index

@@ -85,10 +85,12 @@ class LogListing(Listing):
         entries = self.build_entries()
         if self.text_selection is not None and entries[: len(self._entries)] != self._entries:
             self.unmark()  # the rows below the mark are others now
-        self._entries, self._origins = entries, []
+        self._entries = entries
+        self._origins = []
         rows: list[Row] = []
         for number, entry in enumerate(entries):
-            indent, plain = measure_width(entry.head), entry.plain_text
+            indent = measure_width(entry.head)
+            plain = entry.plain_text
             at = len(get_plain_text(entry.head))
             for n, part in enumerate(wrap(entry.text, columns - indent)):
                 at = max(at, plain.find(part, at))
@@ -179,7 +181,8 @@ class LogListing(Listing):
 
     def render_line(self, y: int) -> Strip:
         """Return one row with its place for the mouse, and with the marked part in the colours of a selected row."""
-        strip, row = super().render_line(y), self.first_row + y - 1
+        strip = super().render_line(y)
+        row = self.first_row + y - 1
         if y < 1:  # the frame stands for the beginning and the end of what is visible
             return strip.apply_offsets(-MAX_COLUMN, row + 1)
         if y > self.body_height:

@@ -8,7 +8,9 @@ from dataclasses import dataclass
 
 from console.model.text import clean_line, escape_markdown, redact_secrets
 
-CRITICAL, WARNING, NOTE = "critical", "warning", "note"
+CRITICAL = "critical"
+WARNING = "warning"
+NOTE = "note"
 UNREAD = "not read"  # in place of a gravity: a part of the file that was not checked
 _GRAVITY_ORDER = (CRITICAL, WARNING, NOTE)
 MAX_WEAKNESSES = 40

@@ -106,7 +106,8 @@ def check_port(where: str, port: Any, *, is_member: bool = False) -> Iterator[We
         text, _, protocol = interpolate(port).strip().partition("/")
         head, _, target = text.rpartition(":")
         host = head.rpartition(":")[0]
-    reach, ports = _describe_reach(host.strip("[]")), _PORT_RANGE.fullmatch(target)
+    reach = _describe_reach(host.strip("[]"))
+    ports = _PORT_RANGE.fullmatch(target)
     if reach == "":
         return
     if reach is None or ports is None:
@@ -190,7 +191,8 @@ def _is_first_version(data: Mapping[str, Any]) -> bool:
 def find_weaknesses(data: Mapping[str, Any]) -> list[Weakness]:
     """Return the weaknesses of all services and of the parts beside them, in the order of the file."""
     data = {"services": data} if _is_first_version(data) else data
-    services, found = read_mapping(data.get("services")), []
+    services = read_mapping(data.get("services"))
+    found = []
     if not services:
         found.append(Weakness(UNREAD, "services", "there is no mapping of services"))
     for name, own in services.items():
@@ -266,7 +268,8 @@ def _check_mounts(where: str, service: ComposeService) -> Iterator[Weakness]:
         yield from _check_host_path(f"{where}.use_api_socket", "/run/docker.sock")
     for volume in read_list(service.get("volumes")):
         if isinstance(volume, Mapping):
-            source, target = interpolate(volume.get("source")), interpolate(volume.get("target"))
+            source = interpolate(volume.get("source"))
+            target = interpolate(volume.get("target"))
         else:
             source, _, target = interpolate(re.sub(r"^\$(\{HOME\}|HOME\b)", "~", str(volume))).partition(":")
         if source == UNKNOWN_VALUE and not _SOCKET_PATH.search(target):

@@ -100,7 +100,9 @@ def is_diff(text: str) -> bool:
 
 def parse_changes(text: str) -> Iterator[ChangedLine]:
     """Yield the added and removed lines."""
-    file, at, key = "", 0, ""
+    file = ""
+    at = 0
+    key = ""
     for line in text.splitlines():
         is_item = line[1:].lstrip().startswith("- ")
         key = key if is_item else line[1:].strip() if line.endswith(":") else ""
@@ -185,7 +187,8 @@ def _check_change(lines: list[ChangedLine]) -> Iterator[Weakness]:
 
 def format_plan(diff: str) -> str:
     """Return the experiments to run as a Markdown checklist, or an empty text if the change calls for none."""
-    lines, steps = list(_list_changed_texts(diff)), []
+    lines = list(_list_changed_texts(diff))
+    steps = []
     for pattern, subject, experiment, question in PLAN_RULES:
         if where := next((where for where, text in lines if re.search(pattern, text, re.IGNORECASE)), ""):
             steps.append(f"- [ ] `chaos-console experiment run {experiment}`: {question}? `{where}` changes {subject}.")

@@ -13,7 +13,10 @@ import msgspec
 
 from console.model.text import clean_line, pluralize
 
-FATAL, PANIC, ERROR, WARN = "FATAL", "PANIC", "ERROR", "WARN"
+FATAL = "FATAL"
+PANIC = "PANIC"
+ERROR = "ERROR"
+WARN = "WARN"
 BACKTRACE = "of backtraces"  # in place of a level
 MAX_HEAD_LENGTH = 300  # characters in which a level is looked for, and of a message that are compared
 _WORDS_BY_LEVEL = {
@@ -238,7 +241,8 @@ class LogSummary:
 
     def _add_complaint(self, entry: ParsedLogLine, lines: list[str], index: int, count: int) -> None:
         gravity = FATAL if entry.level == ERROR and is_panic(entry) else _GRAVITY_BY_LEVEL[entry.level]
-        complaints, kind = self._complaints[gravity], get_message_kind(entry)
+        complaints = self._complaints[gravity]
+        kind = get_message_kind(entry)
         if kind not in complaints:
             if len(complaints) >= 2 * MAX_KINDS:
                 frequent = sorted(complaints.items(), key=lambda item: -item[1].count)[:MAX_KINDS]
@@ -270,7 +274,8 @@ class LogSummary:
             if process.is_running or (is_new and _was_running(writer, lines, index)):
                 process.abrupt_starts += 1
                 process.abrupt_line = process.abrupt_line or self._line_count + index + 1
-            process.starts, process.is_running = process.starts + 1, True
+            process.starts = process.starts + 1
+            process.is_running = True
 
     def format(self, gaps: Iterable[str] = ()) -> str:
         """Return the lines by level, what could not be read, and the complaints, the gravest first."""
@@ -284,7 +289,8 @@ class LogSummary:
 
     def _list_rows(self, gravity: str) -> list[str]:
         """Return fatal messages in their order, with the last of them; of other ones the most frequent."""
-        limit, found = _SHOWN_KINDS[gravity], list(self._complaints[gravity].values())
+        limit = _SHOWN_KINDS[gravity]
+        found = list(self._complaints[gravity].values())
         found.sort(key=lambda c: (0 if gravity == FATAL else -c.count, c.line_number))
         shown = found[:limit]
         if gravity == FATAL and len(found) > limit:
@@ -321,7 +327,8 @@ def _was_running(writer: str, lines: list[str], index: int) -> bool:
     """Return whether a writer has logged before its first start, and earlier than the lines of starting up."""
     started = _read_day_seconds(lines[index])
     for line in lines[max(0, index - MAX_EARLIER_LINES) : index] if started is not None else ():
-        entry, written = parse_log_line(line), _read_day_seconds(line)
+        entry = parse_log_line(line)
+        written = _read_day_seconds(line)
         if (
             entry.level
             and written is not None

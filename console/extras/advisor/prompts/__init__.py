@@ -74,7 +74,8 @@ def find_flaws(mode: AdviceMode, text: str) -> list[str]:
 
 
 DOCUMENT_QUESTION = "/docs"
-RESOLVE_PREFIX, TENSION_MODE = "resolve_", "tension"
+RESOLVE_PREFIX = "resolve_"
+TENSION_MODE = "tension"
 _QUESTIONS = {
     "status": ("", "how does the cluster stand"),
     "incidents": ("", "which tickets are open"),

@@ -82,7 +82,8 @@ class IncidentAlerts:
         injected in this lab now, for the reader; `seeing`: whether the cluster can be observed."""
         due_alerts = []
         for j in judged:
-            incident, verdict = j.incident, j.diagnosis
+            incident = j.incident
+            verdict = j.diagnosis
             if incident.id in self._ended and not self._has_returned(incident, now):
                 continue
             key = self._keys.get(incident.id) or self._adopt_earlier_alert(incident) or f"{self._session}/{incident.id}"
@@ -142,12 +143,14 @@ class IncidentAlerts:
             self._observable_since = now
         if not self._earlier_alerts or now - self._observable_since < HEALTHY_CONFIRMED_S:
             return []
-        earlier_alerts, self._earlier_alerts = self._earlier_alerts, {}
+        earlier_alerts = self._earlier_alerts
+        self._earlier_alerts = {}
         text = "It has ended, at a time when no watch was running."
         return [self._build_end(key, last, text, wall) for key, last in earlier_alerts.items()]
 
     def _build_alert(self, key: str, j: JudgedIncident, phase: Phase, wall: float, injected: Sequence[str]) -> Alert:
-        verdict, component = j.diagnosis, j.incident.component or "the cluster"
+        verdict = j.diagnosis
+        component = j.incident.component or "the cluster"
         prefix = {Phase.BEGAN: "", Phase.CHANGED: "now ", Phase.OVER: "ended: "}[phase]
         lines = [verdict.narrative, f"Do: {verdict.action}" if phase is not Phase.OVER and not verdict.is_over else ""]
         return Alert(
@@ -170,7 +173,8 @@ def build_text(*lines: str, injected: Sequence[str] = ()) -> str:
 
 def _choose_phase(last_alert: LastAlert | None, j: JudgedIncident, now: float) -> Phase | None:
     """Return the phase to report now, or None if there is nothing to report."""
-    incident, verdict = j.incident, j.diagnosis
+    incident = j.incident
+    verdict = j.diagnosis
     if last_alert is None:
         is_due = now - incident.opened >= MIN_DURATION_S or verdict.severity == "critical"
         return (

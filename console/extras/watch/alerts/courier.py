@@ -22,7 +22,9 @@ from .register import AlertRegister
 
 MAX_ALERTS = 100  # that are followed
 LOG = logging.getLogger(__name__)
-MIN_PAUSE_S, MAX_PAUSE_S = 2.0, 300.0  # pauses between attempts
+# The pauses between two attempts.
+MIN_PAUSE_S = 2.0
+MAX_PAUSE_S = 300.0
 CHECK_PERIOD_S = 1.0
 SendFunction = Callable[[str, Alert], None]
 HOUR_S = 3600.0
@@ -106,7 +108,10 @@ class RouteQueue:
         send: SendFunction = deliver_alert,
         report: Callable[[Alert, str, str], None] = lambda *_: None,
     ) -> None:
-        self._route, self._outbox, self._send, self._report = route, outbox, send, report
+        self._route = route
+        self._outbox = outbox
+        self._send = send
+        self._report = report
         self._pause = self._next_at = 0.0
         self._busy = asyncio.Lock()
         self.error = ""
@@ -145,7 +150,8 @@ class RouteQueue:
             if not (isinstance(error, NotDelivered) and error.final):
                 return False
         else:
-            self._pause, self.error = 0.0, ""
+            self._pause = 0.0
+            self.error = ""
             self._report(queued.alert, self._route.name, "")
         await asyncio.to_thread(self._outbox.remove_alert, queued)
         return True
@@ -176,7 +182,8 @@ class Courier:
         register: AlertRegister | None = None,
     ) -> None:
         self._register = register if register is not None else AlertRegister()
-        self.outbox, self.tracker = outbox, DeliveryTracker()
+        self.outbox = outbox
+        self.tracker = DeliveryTracker()
         report = self.tracker.record_attempt
         self._route_states = {r.name: _RouteState(r, RouteQueue(r, outbox, send, report)) for r in routes}
         self._lock = threading.RLock()

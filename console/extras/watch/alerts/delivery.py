@@ -64,7 +64,8 @@ class NotDelivered(Exception):
 
     def __init__(self, reason: str, wait_s: float = 0.0, *, final: bool = False) -> None:
         super().__init__(redact_known_secrets(reason)[:300])
-        self.wait_s, self.final = wait_s, final
+        self.wait_s = wait_s
+        self.final = final
 
 
 def check_address(address: str) -> None:
@@ -123,7 +124,8 @@ def _append_line(path: Path, line: Mapping[str, Any]) -> None:
 def _send_by_apprise(address: str, alert: Alert) -> None:
     import apprise
 
-    good, bad = apprise.NotifyType.SUCCESS, apprise.NotifyType.FAILURE
+    good = apprise.NotifyType.SUCCESS
+    bad = apprise.NotifyType.FAILURE
     kind = good if alert.phase is Phase.OVER else bad if alert.severity == "critical" else apprise.NotifyType.WARNING
     _send_notification(address, alert.title, alert.text, kind, apprise.NotifyFormat.TEXT)
 

@@ -47,9 +47,14 @@ class Escalation:
         wall: Callable[[], float],
         injected: Callable[[], Sequence[str]] = lambda: (),
     ) -> None:
-        self._db, self._lab, self._who = db, lab, who
+        self._db = db
+        self._lab = lab
+        self._who = who
         self._routes = [r for r in routes if r.unacknowledged]
-        self._courier, self._register, self._wall, self._injected = courier, register, wall, injected
+        self._courier = courier
+        self._register = register
+        self._wall = wall
+        self._injected = injected
 
     async def run(self) -> None:
         """Escalate until cancelled."""
@@ -116,7 +121,9 @@ class AuditAlerts:
     """Follows the audit log from its present end. Runs count only on `lab`; an attempt on production counts always."""
 
     def __init__(self, db: Database, lab: str, project: str) -> None:
-        self._db, self._lab, self._project = db, lab, project
+        self._db = db
+        self._lab = lab
+        self._project = project
         self._last_seq: int | None = None
 
     async def list_due_alerts(self) -> list[Alert]:
@@ -131,18 +138,24 @@ class AuditAlerts:
         data = parse_data(row)
         why = clean_line(data.get("why", ""), 1000)
         if row.action == "refused" and PRODUCTION_CODE in f"{data.get('code')} {why}":
-            severity, kind, title = "warning", "production", "a fault in production was refused"
+            severity = "warning"
+            kind = "production"
+            title = "a fault in production was refused"
             text = f"{clean_line(row.actor, 200)} asked for it: {why}"
         elif row.action == "escalation" and data.get("lab") == self._lab:
-            severity, kind = "critical" if data.get("severity") == "critical" else "warning", "experiment"
+            severity = "critical" if data.get("severity") == "critical" else "warning"
+            kind = "experiment"
             title = clean_line(data.get("finding"), 200)
             text = f"{why}\n" + clean_line(f"Run {data.get('id')}; on call: {data.get('on_call')}", 300)
         elif row.action == JOB_ACTION and data.get("exit_code"):
-            severity, kind, text = "warning", "schedule", why
+            severity = "warning"
+            kind = "schedule"
+            text = why
             title = f"the scheduled job {clean_line(data.get('job'), 40)} failed"
         else:
             return None
-        key, title = f"{self._project}/audit/{row.seq}", f"{self._project}: {title}"
+        key = f"{self._project}/audit/{row.seq}"
+        title = f"{self._project}: {title}"
         return Alert(key, Phase.BEGAN, severity, kind, "", title, text, row.at_wall, has_end=False)
 
 
@@ -150,7 +163,8 @@ class TroubleAlerts:
     """Remembers which troubles of a cluster were reported. `register`: also those that earlier watches reported."""
 
     def __init__(self, cluster: str, register: AlertRegister) -> None:
-        self._cluster, self._register = cluster, register
+        self._cluster = cluster
+        self._register = register
         self._key_prefix = f"{cluster}/trouble/"
         self._lasting: dict[str, tuple[Trouble, float, float]] = {}  # by key: the trouble, its first and last time
         self._reported = {key for key, _ in register if key.startswith(self._key_prefix)}

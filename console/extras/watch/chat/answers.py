@@ -28,14 +28,17 @@ DOCUMENTED_KINDS = (FoundIn.FAULT, FoundIn.SCENARIO)
 
 def describe_capacity(view: View) -> str:
     """Describe the space of each store, and how full the others would be without the largest one."""
-    lines, used, sizes = [], 0.0, list[float]()
+    lines = []
+    used = 0.0
+    sizes = list[float]()
     for name in sorted(view.cluster.stores, key=natural_sort_key):
         pd = view.cluster.stores[name].pd
         if pd is None:
             continue
         held = f"{pd.regions or 0} regions, {pd.leaders or 0} leaders"
         lines.append(f"{name}: {pd.available or '?'} free of {pd.capacity or '?'}, {held}, {pd.state or 'unknown'}")
-        size, free = parse_gib(pd.capacity), parse_gib(pd.available)
+        size = parse_gib(pd.capacity)
+        free = parse_gib(pd.available)
         if size is not None and free is not None:
             sizes.append(size)
             used += max(0.0, size - free)
@@ -79,7 +82,8 @@ async def describe_status(desk: ChatDesk, _: ChatRequest) -> str:
 
 async def list_incidents(desk: ChatDesk, _: ChatRequest) -> str:
     """List the open incidents, then the unresolved tickets."""
-    view, tickets = desk.session.view(), await desk.session.desks.tickets.list_tickets()
+    view = desk.session.view()
+    tickets = await desk.session.desks.tickets.list_tickets()
     lines = [_format_incident(view, i) for i in list_open(view.incidents)] or ["No open incidents."]
     lines += list_reasons(view.cluster, view.incidents)[:MAX_ENTRIES]
     if isinstance(tickets, str):
@@ -100,7 +104,8 @@ async def diagnose_incident(desk: ChatDesk, request: ChatRequest) -> str:
     if not request.operator:
         diagnoses = [view.verdicts[i.id] for i in chosen or list_open(view.incidents) if i.id in view.verdicts]
         return _format_diagnosis("rules", diagnoses[-1]) if diagnoses else "No open incidents."
-    earlier_run, message = view.diagnosis, desk.session.diagnose(chosen[-1].id if chosen else "")
+    earlier_run = view.diagnosis
+    message = desk.session.diagnose(chosen[-1].id if chosen else "")
     if not view.incidents:
         return message
     for _ in range(round(MAX_MODEL_WAIT_S / CHECK_PERIOD_S)):

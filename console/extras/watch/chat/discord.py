@@ -19,20 +19,28 @@ from .desk import ChatRequest, LateAnswers
 from .slash_commands import SlashCommand, SlashCommands
 
 LOG = logging.getLogger(__name__)
-PING_INTERACTION, COMMAND_INTERACTION = 1, 2  # types of interactions
-PONG_REPLY, MESSAGE_REPLY, DEFERRED_REPLY = 1, 4, 5  # types of replies
+# The types of interactions.
+PING_INTERACTION = 1
+COMMAND_INTERACTION = 2
+# The types of replies.
+PONG_REPLY = 1
+MESSAGE_REPLY = 4
+DEFERRED_REPLY = 5
 EPHEMERAL_FLAG = 64  # the flag of a message that only its recipient sees
 TEXT_OPTION = 3
 REQUEST_HEADERS = {"User-Agent": "DiscordBot (chaos-console, 1)"}  # Discord may refuse requests with another one
 MAX_MESSAGE_LENGTH = 1900  # characters; Discord's limit is 2000
-MAX_ATTEMPTS, MAX_RETRY_WAIT_S = 4, 60.0  # for a late answer; its address is valid for fifteen minutes
+MAX_ATTEMPTS = 4  # for a late answer, whose address is valid for fifteen minutes
+MAX_RETRY_WAIT_S = 60.0
 
 
 class Discord:
     """Handles Discord's interactions."""
 
     def __init__(self, settings: Settings, commands: SlashCommands, late_answers: LateAnswers) -> None:
-        self._settings, self._commands, self.late_answers = settings, commands, late_answers
+        self._settings = settings
+        self._commands = commands
+        self.late_answers = late_answers
         self._request_memory = RequestMemory()
 
     async def handle_request(self, headers: Mapping[str, str], body: bytes) -> Reply:
@@ -55,7 +63,8 @@ class Discord:
         return await self._run_command(interaction, self._parse_request(interaction))
 
     def _parse_request(self, interaction: Mapping[str, Any]) -> ChatRequest:
-        member, data = read_mapping(interaction.get("member")), read_mapping(interaction.get("data"))
+        member = read_mapping(interaction.get("member"))
+        data = read_mapping(interaction.get("data"))
         user = read_mapping(member.get("user"))
         person = str(user.get("id") or "")
         options = [read_mapping(o) for o in read_list(data.get("options"))]

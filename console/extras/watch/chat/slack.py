@@ -27,16 +27,17 @@ class Slack:
     """Handles Slack's commands. `secret`: the signing secret; `/status` and `/chaos status` are the same command."""
 
     def __init__(self, settings: Settings, secret: str, commands: SlashCommands, late_answers: LateAnswers) -> None:
-        self._settings, self._secret, self._commands, self.late_answers = settings, secret, commands, late_answers
+        self._settings = settings
+        self._secret = secret
+        self._commands = commands
+        self.late_answers = late_answers
         self._request_memory = RequestMemory()
 
     async def handle_request(self, headers: Mapping[str, str], body: bytes) -> Reply:
         """Handle one request. Raises Forbidden, and ValueError if the body is not a form."""
         lowercase_headers = lower_header_names(headers)
-        stamp, given = (
-            lowercase_headers.get("x-slack-request-timestamp", ""),
-            lowercase_headers.get("x-slack-signature", ""),
-        )
+        stamp = lowercase_headers.get("x-slack-request-timestamp", "")
+        given = lowercase_headers.get("x-slack-signature", "")
         check_hmac(self._secret, f"v0:{stamp}:".encode() + body, given.removeprefix("v0="))
         check_time(stamp)
         self._request_memory.check_new(given)
@@ -48,7 +49,8 @@ class Slack:
         return Reply(body=_build_message("The answer will follow." if text is None else text))
 
     def _parse_request(self, form: Mapping[str, str]) -> ChatRequest:
-        name, text = clean_line(form.get("command", "").lstrip("/"), 32), clean_line(form.get("text", ""), 500).strip()
+        name = clean_line(form.get("command", "").lstrip("/"), 32)
+        text = clean_line(form.get("text", ""), 500).strip()
         if name not in self._commands.all:
             name, _, text = text.partition(" ")
         person = form.get("user_id", "")

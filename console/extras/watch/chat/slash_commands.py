@@ -20,7 +20,8 @@ CODE_LIFETIME_S = 60.0
 LOG = logging.getLogger(__name__)
 ANSWER_TIMEOUT_S = 120.0
 MAX_ANSWER_LENGTH = 6000  # characters; each chat has a lower limit of its own
-MINUTE_S, MAX_PER_MINUTE = 60.0, 20  # commands of one user
+MINUTE_S = 60.0
+MAX_PER_MINUTE = 20  # commands of one user
 
 
 async def acknowledge_ticket(desk: ChatDesk, request: ChatRequest) -> str:
@@ -163,7 +164,8 @@ class SlashCommands:
             return "The command failed; the console's log has the error."
 
     def _is_too_frequent(self, who: str) -> bool:
-        now, times = time.monotonic(), self._request_times[who]
+        now = time.monotonic()
+        times = self._request_times[who]
         while times and times[0] < now - MINUTE_S:
             times.popleft()
         times.append(now)

@@ -20,7 +20,8 @@ from console.storage.audit import append
 from console.storage.tickets import ISSUE_ENTRY, list_entries, record_issue
 
 MAX_BODY_LENGTH = 60_000  # characters; GitHub's limit is 65,536
-PAGE_ITEMS, MAX_PAGES = 100, 30  # GitHub lists 3,000 files of a pull request at most
+PAGE_ITEMS = 100
+MAX_PAGES = 30  # GitHub lists 3,000 files of a pull request at most
 _MENTION_SIGN = re.compile(r"(?<![\w`])@(?=\w)")  # a name in a log must not notify anybody
 
 

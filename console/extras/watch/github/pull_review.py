@@ -30,7 +30,8 @@ REVIEWED_ACTIONS = ("opened", "reopened", "ready_for_review", "synchronize")
 COMPOSE_KIND = "a Compose file"
 REVIEWED_KINDS = (COMPOSE_KIND, "an experiment", "settings")
 REVIEWED_SUFFIXES = (".yml", ".yaml", ".json", ".toml")
-MAX_FILES, MAX_REVIEWS = 200, 20  # files that are read; files of a reviewed kind
+MAX_FILES = 200  # files that are read
+MAX_REVIEWS = 20  # files of a reviewed kind
 _LIKELY_NAME = re.compile(r"compose|experiment|chaos")
 _LIKELY_CHANGE = re.compile(r"^.(services:|method:|\[safety\]| +(privileged|mem_limit):)", re.MULTILINE)
 COMMENT_MARK = "<!-- chaos-console: review -->"
@@ -47,7 +48,8 @@ class PullRequest:
 def find_pull_request(body: Mapping[str, Any]) -> PullRequest | None:
     """Return the pull request of a delivery if it is ready to be reviewed."""
     pull = read_mapping(body.get("pull_request"))
-    number, head = parse_whole(pull.get("number")), str(read_mapping(pull.get("head")).get("sha") or "")
+    number = parse_whole(pull.get("number"))
+    head = str(read_mapping(pull.get("head")).get("sha") or "")
     if body.get("action") not in REVIEWED_ACTIONS or pull.get("draft") or not number or not head.isalnum():
         return None
     return PullRequest(number, head)
@@ -58,7 +60,8 @@ def review_pull_request(settings: GitHubSettings, token: str, pull: PullRequest)
     Blocks. Raises ApiError."""
     readable = list(filter(_is_readable, list_items(settings, token, f"pulls/{pull.number}/files")))
     readable.sort(key=lambda file: not _is_likely_reviewed(file))
-    reviews, unread = list[str](), list[str]()
+    reviews = list[str]()
+    unread = list[str]()
     for number, file in enumerate(readable):
         if len(reviews) >= MAX_REVIEWS or number >= MAX_FILES:
             unread.append(f"{len(readable) - number:,} more files were not read.")

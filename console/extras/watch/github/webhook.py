@@ -38,7 +38,10 @@ class Webhook:
         save_event: Callable[[str, RepositoryEvent], Awaitable[bool]],
         review: Callable[[PullRequest], None] | None = None,
     ) -> None:
-        self._secret, self._repository, self._save_event, self._review = secret, repository, save_event, review
+        self._secret = secret
+        self._repository = repository
+        self._save_event = save_event
+        self._review = review
 
     async def handle_request(self, headers: Mapping[str, str], body: bytes) -> Reply:
         """Handle one delivery; the reply is 204 if it is not an event for the console. Raises Forbidden, ValueError."""
@@ -94,7 +97,8 @@ EventDetails = tuple[str, Any, Any]  # text, time, address
 
 
 def _read_pull_request(body: Mapping[str, Any]) -> EventDetails | None:
-    pull, action = read_mapping(body.get("pull_request")), body.get("action")
+    pull = read_mapping(body.get("pull_request"))
+    action = body.get("action")
     if action not in _PULL_REQUEST_ACTIONS:
         return None
     done = "merged" if pull.get("merged") else str(action).replace("_", " ")
@@ -106,7 +110,8 @@ def _read_push(body: Mapping[str, Any]) -> EventDetails | None:
     branch = str(body.get("ref") or "").removeprefix("refs/heads/").removeprefix("refs/tags/")
     if body.get("deleted"):
         return f"{branch} deleted", None, None
-    head, commits = read_mapping(body.get("head_commit")), read_list(body.get("commits"))
+    head = read_mapping(body.get("head_commit"))
+    commits = read_list(body.get("commits"))
     first = (str(head.get("message") or "").splitlines() or [""])[0]
     many = f"{len(commits)} commit{'s' * (len(commits) != 1)}"
     # GitHub does not say when a push happened, and its commits may be old: assume that it happened now.

@@ -77,7 +77,8 @@ _STANDARD_NORMAL = NormalDist()
 def _spread_over_bins(sigma_bins: int, fraction: int) -> tuple[tuple[int, float], ...]:
     """Return (bin offset, mass) of a log-normal whose median lies `fraction`/8 into bin 0; sigma in eighths of a
     bin."""
-    sigma, middle = sigma_bins / 8, fraction / 8
+    sigma = sigma_bins / 8
+    middle = fraction / 8
     width = max(1, math.ceil(SPREAD_SIGMAS * sigma))
     edges = [_STANDARD_NORMAL.cdf((k - middle) / sigma) for k in range(-width, width + 2)]
     out = [(k, edges[i + 1] - edges[i]) for i, k in enumerate(range(-width, width + 1))]
@@ -108,7 +109,9 @@ class Histogram:
         self.total_us = 0.0
         self.smallest = math.inf
         self.largest = 0.0
-        self.low, self.high = BIN_COUNT, 0  # bins in use
+        # Only the bins from `low` to `high` are in use.
+        self.low = BIN_COUNT
+        self.high = 0
 
     def add(self, n: float, median_us: float, sigma: float, chance: Random) -> None:
         """Add `n` operations with a log-normal latency."""
@@ -117,7 +120,8 @@ class Histogram:
         place = math.log2(max(1.0, median_us)) * BINS_PER_OCTAVE
         base = int(place)
         spread = max(1, round(sigma / math.log(2) * BINS_PER_OCTAVE * 8))
-        counts, top = self.counts, BIN_COUNT - 1
+        counts = self.counts
+        top = BIN_COUNT - 1
         masses = _spread_over_bins(spread, int((place - base) * 8))
         for offset, mass in masses:
             at = base + offset
@@ -135,15 +139,18 @@ class Histogram:
         """Add one operation with a known latency."""
         at = min(BIN_COUNT - 1, max(0, int(math.log2(max(1.0, us)) * BINS_PER_OCTAVE)))
         self.counts[at] += 1
-        self.low, self.high = min(self.low, at), max(self.high, at)
+        self.low = min(self.low, at)
+        self.high = max(self.high, at)
         self.count += 1
         self.total_us += us
-        self.largest, self.smallest = max(self.largest, us), min(self.smallest, us)
+        self.largest = max(self.largest, us)
+        self.smallest = min(self.smallest, us)
 
     def get_percentiles(self, percents: Sequence[float]) -> list[int]:
         """Return the microseconds at each of these percentiles (ascending, 0-100), as HDR reports them."""
         out: list[int] = []
-        seen, at = 0.0, self.low - 1
+        seen = 0.0
+        at = self.low - 1
         for share in percents:
             need = min(self.count, max(1.0, math.ceil(self.count * share / 100)))
             inside = 0.0

@@ -103,10 +103,12 @@ class StoreLink:
 
     def _begin_loss(self, loss: ConnectionLoss, reach: ConnectionState) -> None:
         self._generation += 1
-        generation, now = self._generation, self.kernel.now
+        generation = self._generation
+        now = self.kernel.now
         if self.loss is None:
             self.since = now
-        self.loss, self._noticed = loss, False
+        self.loss = loss
+        self._noticed = False
         self.noticed_at = now + self._chance.uniform(*LOSS_NOTICED_S[loss])
         self._call_later(generation, self.noticed_at - now, lambda: self._notice_loss(generation, loss, reach))
         if loss is ConnectionLoss.VANISHED:
@@ -135,7 +137,8 @@ class StoreLink:
 
     def _notice_loss(self, generation: int, loss: ConnectionLoss, reach: ConnectionState) -> None:
         self._noticed = True
-        node, address = self.node, self._get_address()
+        node = self.node
+        address = self._get_address()
         if loss is ConnectionLoss.REFUSED:
             self._log_failed_streams()
             error = (

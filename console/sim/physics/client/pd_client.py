@@ -45,7 +45,9 @@ class PdConnection:
     def find_leader(self) -> None:
         """Find the PD leader at the start of a run."""
         member = self.pd.find_leader_for(self._client())
-        self.known_leader, self.has_timestamps, self._lost_at = member.name if member else "", True, None
+        self.known_leader = member.name if member else ""
+        self.has_timestamps = True
+        self._lost_at = None
         self._generation += 1
         self._write_log(text.format_pd_switch(self.known_leader, ""))
 
@@ -78,7 +80,8 @@ class PdConnection:
             self._call_later(3.0, lambda: self._write_log(text.format_tso_timeout()))
 
     def _plan_switch(self) -> None:
-        now, lost_at = self.kernel.now, self._lost_at or self.kernel.now
+        now = self.kernel.now
+        lost_at = self._lost_at or self.kernel.now
         self._finding_generation = self._generation
         wait = self._draw_delay(LEADER_SWITCH_S)
         if self.uses_transactions:
@@ -96,7 +99,8 @@ class PdConnection:
             return
         waited = self.kernel.now - (self._lost_at or self.kernel.now)
         self._write_log(text.format_pd_switch(member.name, self.known_leader))
-        self.known_leader, self._lost_at = member.name, None
+        self.known_leader = member.name
+        self._lost_at = None
         self._generation += 1
         if not self.has_timestamps:
             if waited > 0.03:

@@ -74,7 +74,8 @@ class Routes:
     def refresh(self) -> None:
         """Check connections and regions after a change of the world."""
         client = self._client()
-        trouble, clean = bool(self.lost_regions), bool(client.address) and not len(client.netns)
+        trouble = bool(self.lost_regions)
+        clean = bool(client.address) and not len(client.netns)
         for node in self.raft.stores.values():
             link = self.get_link(node)
             if not (clean and node.undisturbed and link.up):
@@ -126,7 +127,8 @@ class Routes:
 
     def _estimate_ready_time(self, region: Region, lost: LostRegion) -> float:
         """Return the time when the client will use the region again."""
-        now, chance = self.kernel.now, self.kernel.chance("client")
+        now = self.kernel.now
+        chance = self.kernel.chance("client")
         if region.leader == lost.store:
             return now + chance.uniform(0.0, 0.1)
         old = self.links.get(lost.store)

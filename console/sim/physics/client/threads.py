@@ -87,7 +87,8 @@ class LoadThreads:
 
     def plan_blocks(self, unusable_share: float, rate: float) -> None:
         """Draw when each active thread will meet an operation that it cannot do; `unusable_share` of all are such."""
-        self._unusable_share, self._rate = unusable_share, rate
+        self._unusable_share = unusable_share
+        self._rate = rate
         for thread in self.threads:
             if thread.region is not None:
                 continue

@@ -78,7 +78,9 @@ class UsageBooking:
         usage["tx"].add(ops * BYTES_IN)
 
 
-READ_MEAN_FACTOR, UPDATE_MEAN_FACTOR = 1.31, 1.23  # mean over median of the two log-normals with their tails
+# The mean over the median of the two log-normal distributions, with their tails.
+READ_MEAN_FACTOR = 1.31
+UPDATE_MEAN_FACTOR = 1.23
 TXN_FACTOR = 2.2  # tests/records/go-ycsb/txnpdkill: 50th 1,600 us where raw has 700
 
 
@@ -167,7 +169,8 @@ class SimWorkload:
     def start_run(self) -> None:
         """Start a run."""
         spec = self.kernel.spec
-        self.run, self._caught_up_at = YcsbRun(), self.kernel.now
+        self.run = YcsbRun()
+        self._caught_up_at = self.kernel.now
         self.threads = LoadThreads(
             self.kernel,
             spec.threads,
@@ -198,7 +201,8 @@ class SimWorkload:
         if self.foreign_loads.by_container:
             self._serve_foreign_loads()
         self.delay_factor = self._delays.draw_factor()
-        strain, now = self.kernel.strain, self.kernel.now
+        strain = self.kernel.strain
+        now = self.kernel.now
         self.factor = self.capacity.draw_factor(now) * strain.get_speed(now)
         self._pause_left = self.capacity.draw_pause(now) + strain.get_freeze_left(now)
         self._services.clear()
@@ -221,7 +225,8 @@ class SimWorkload:
     def catch_up(self) -> None:
         """Do the work of the time since the last call. No random number is drawn, so that a reader changes nothing."""
         now = self.kernel.now
-        seconds, self._caught_up_at = now - self._caught_up_at, now
+        seconds = now - self._caught_up_at
+        self._caught_up_at = now
         if seconds <= 0 or self.threads is None or self.run is None or not self._client().running:
             return
         lost = min(seconds, self._pause_left)
@@ -252,7 +257,8 @@ class SimWorkload:
 
     def _book_operations(self, store: int, service: StoreService, ops: float) -> None:
         """Add `ops` operations to a store's own counters, whichever client did them."""
-        node, reads = self.raft.stores[store], ops * self.kernel.spec.read_share
+        node = self.raft.stores[store]
+        reads = ops * self.kernel.spec.read_share
         node.counters.add_operations(
             reads,
             ops - reads,
@@ -382,7 +388,8 @@ class SimWorkload:
         """Record a waiting operation that has ended, successfully or after its whole budget."""
         if self.run is None:
             return
-        op, now = ("UPDATE" if thread.write else "READ"), self.kernel.now
+        op = "UPDATE" if thread.write else "READ"
+        now = self.kernel.now
         region = thread.region or 0
         raft_region = self.raft.regions.get(region)
         lost = region in self.routes.lost_regions or raft_region is None

@@ -21,7 +21,8 @@ START_S = (0.15, 0.4)
 CLUSTER_ID_TRIES = 100  # docs/facts/tikv.md 4.4: a line each second, more than 100 s, then "create db tikv failed"
 EXIT_S = (0.05, 0.2)
 # tests/records/: now and then an interval is tens of milliseconds late.
-LATE_INTERVAL_SHARE, LATE_INTERVAL_S = 0.08, (0.01, 0.11)
+LATE_INTERVAL_SHARE = 0.08
+LATE_INTERVAL_S = (0.01, 0.11)
 
 
 class LoadProcess:
@@ -85,7 +86,9 @@ class LoadProcess:
         for line in format_header(self.kernel.spec, names):
             self.print_line(line)
         self.workload.start_run()
-        self._began, self._ticks, self._missed_interval = self.kernel.now, 0, False
+        self._began = self.kernel.now
+        self._ticks = 0
+        self._missed_interval = False
         self._schedule_interval(generation)
 
     def handle_exit(self) -> None:

@@ -39,7 +39,8 @@ def _get_number(changes: Mapping[str, int | str], name: str) -> int:
 
 
 def _check_memory(container: SimContainer, changes: Mapping[str, int | str]) -> None:
-    memory, swap = _get_number(changes, "memory"), _get_number(changes, "memory_swap")
+    memory = _get_number(changes, "memory")
+    swap = _get_number(changes, "memory_swap")
     if 0 < memory < MIN_MEMORY_BYTES:
         raise EngineRefusal(400, "Minimum memory limit allowed is 6MB")
     if memory > 0 and 0 < swap < memory:
@@ -49,7 +50,8 @@ def _check_memory(container: SimContainer, changes: Mapping[str, int | str]) -> 
 
 
 def _check_cpu(container: SimContainer, changes: Mapping[str, int | str], host_cores: int) -> None:
-    nano, quota = _get_number(changes, "nano_cpus"), _get_number(changes, "cpu_quota")
+    nano = _get_number(changes, "nano_cpus")
+    quota = _get_number(changes, "cpu_quota")
     if 0 < quota < MIN_CPU_QUOTA_US:
         raise EngineRefusal(400, "CPU cfs quota can not be less than 1ms (i.e. 1000)")
     if nano < 0 or nano > host_cores * 1e9:
@@ -138,7 +140,8 @@ class EngineCalls:
         does."""
         if container.status == "restarting" and container.restart_timer:
             container.restart_timer.cancel()
-            container.status, container.stopped_by_hand = "exited", True
+            container.status = "exited"
+            container.stopped_by_hand = True
         if not container.alive:
             return None
         op = SimOperation()

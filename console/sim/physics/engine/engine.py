@@ -160,9 +160,12 @@ class SimEngine:
         """Start the process now, without events. The caller has joined the networks."""
         self._pid += 37
         with self.kernel.change():
-            container.status, container.pid = "running", self._pid
+            container.status = "running"
+            container.pid = self._pid
             container.clock_offset = 0.0  # it belonged to the process before
-            container.started_at, container.exit_code, container.oom_killed = self.kernel.now, 0, False
+            container.started_at = self.kernel.now
+            container.exit_code = 0
+            container.oom_killed = False
             container.error = ""
             container.starts_ns = (container.starts_ns[1], self.kernel.get_wall_time_ns())
             container.process.start()
@@ -175,8 +178,11 @@ class SimEngine:
         with self.kernel.change():
             if oom:
                 self.emit(container, "oom")
-            container.status, container.pid, container.exit_code = "exited", 0, code
-            container.oom_killed, container.finished_at = oom, self.kernel.now
+            container.status = "exited"
+            container.pid = 0
+            container.exit_code = code
+            container.oom_killed = oom
+            container.finished_at = self.kernel.now
             container.last_exit_code = code
             container.process.handle_exit()
             left = self._leave_networks(container)
@@ -246,7 +252,8 @@ class SimEngine:
     # -- restart policy ----------------------------------------------------------------------------------------------
 
     def _must_restart(self, container: SimContainer) -> bool:
-        policy, limits = container.limits.restart_policy, container.limits
+        policy = container.limits.restart_policy
+        limits = container.limits
         if container.stopped_by_hand or policy in ("no", ""):
             return False
         if policy == "on-failure":

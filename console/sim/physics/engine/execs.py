@@ -83,7 +83,8 @@ class ExecRegistry:
                 "OCI runtime exec failed: exec failed: unable to start container process: "
                 f'exec: "{instance.argv[0]}": executable file not found in $PATH: unknown',
             ) from None
-        instance.running, instance.pid = True, instance.container.pid + 11
+        instance.running = True
+        instance.pid = instance.container.pid + 11
         op = SimOperation()
         exit_op = self.machine.engine.watch_exit(instance.container)
         exit_op.on_done(lambda: self._finish_exec(instance, 137, op))
@@ -104,7 +105,8 @@ class ExecRegistry:
     def _finish_exec(self, instance: ExecInstance, code: int, op: SimOperation) -> None:
         if not instance.running:
             return
-        instance.running, instance.code = False, code
+        instance.running = False
+        instance.code = code
         self._emit_event(instance, "exec_die", exitCode=str(code))
         op.finish(code)
 

@@ -66,7 +66,8 @@ class ContainerUsage:
         self._last_state = state
         self.meters.stop(self.kernel.now)
         if container.running:
-            now, p = self.kernel.now, self.profile
+            now = self.kernel.now
+            p = self.profile
             cores = self.container.limits.calculate_cores(self.kernel.spec.host_cores)
             self.meters["cpu"].set_rate(now, min(cores, p.cores + self.burners))
             self.meters["rx"].set_rate(now, p.rx)

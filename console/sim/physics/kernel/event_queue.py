@@ -33,7 +33,9 @@ class Meter:
 
     def reset(self, now: float) -> None:
         """Set the counter to zero and stop it, as a restart of its process does."""
-        self._value, self._at, self.rate = 0.0, now, 0.0
+        self._value = 0.0
+        self._at = now
+        self.rate = 0.0
 
 
 class Meters:
@@ -133,8 +135,10 @@ class SimOperation:
         """End the operation, once. `value` is an exit code where there is one."""
         if self.done:
             return
-        self.done, self.value = True, value
-        waiting, self._waiting = self._waiting, []
+        self.done = True
+        self.value = value
+        waiting = self._waiting
+        self._waiting = []
         for action in waiting:
             action()
 

@@ -23,8 +23,11 @@ class HostStrain:
     """The shortage of CPU time. `level` 0: none; 1: as recorded. Must be asked in the order of time."""
 
     def __init__(self, chance: Random, level: float) -> None:
-        self._chance, self._level = chance, level
-        self._mean, self._level_until, self._freezes = 0.0, -1.0, 0.0
+        self._chance = chance
+        self._level = level
+        self._mean = 0.0
+        self._level_until = -1.0
+        self._freezes = 0.0
         self._freeze = (-1.0, -1.0)
 
     def draw_wait(self, now: float) -> float:

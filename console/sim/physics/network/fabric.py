@@ -150,10 +150,12 @@ class Fabric:
         address_a, address_b = self._find_addresses(a, b)
         if not address_a or not address_b:
             return NetworkPath(up=False, attached=False)
-        netns_a, netns_b = self.find_netns(a) if a is not None else None, self.find_netns(b)
+        netns_a = self.find_netns(a) if a is not None else None
+        netns_b = self.find_netns(b)
         if not netns_a and not netns_b:  # most paths of a large cluster
             return _FREE_PATH
-        outward, back = _PathDirection(), _PathDirection()
+        outward = _PathDirection()
+        back = _PathDirection()
         if netns_a is not None:
             self._add_rules(netns_a, address_b, port, out=outward, into=back)
         self._add_rules(netns_b, address_a, port, out=back, into=outward)

@@ -111,7 +111,8 @@ class Elections:
                 self._update_view(member)
 
     def _set_etcd_leader(self, member: PdMember) -> None:
-        self.etcd_leader, self._etcd_generation = member.name, member.generation
+        self.etcd_leader = member.name
+        self._etcd_generation = member.generation
 
     def _watch_pd_leader(self) -> None:
         if self.leader is None:
@@ -122,7 +123,8 @@ class Elections:
         if holder.serving and self.has_quorum(holder) and holder.leader == holder.name:
             self._keep_or_resign(holder)
         elif self.lost_at is None:
-            self.lost_at, self.lost_while_frozen = self.kernel.now, holder.container.alive
+            self.lost_at = self.kernel.now
+            self.lost_while_frozen = holder.container.alive
             wait = self._draw_delay(LEASE_FROZEN_S if self.lost_while_frozen else LEASE_KILLED_S)
             self._lease_timer = self.kernel.call_later(wait, self._elect_pd_leader)
             if holder.serving:
@@ -151,7 +153,8 @@ class Elections:
             self.install_leader(chief)
             return
         with self.kernel.change():
-            self.leader, self.lost_at = None, None
+            self.leader = None
+            self.lost_at = None
 
     def install_leader(self, member: PdMember) -> None:
         """Make this member the PD leader."""
@@ -182,7 +185,8 @@ class Elections:
             self._set_etcd_leader(successor)
             if old is not None:
                 self.members[old].leader = None
-            self.leader, self.lost_at = None, None
+            self.leader = None
+            self.lost_at = None
             self._lease_timer = _cancel_timer(self._lease_timer)
             self._lease_timer = self.kernel.call_later(self._draw_delay(wait), self._elect_pd_leader)
         return True
@@ -190,7 +194,8 @@ class Elections:
     # -- beliefs -----------------------------------------------------------------------------------------------------
 
     def _update_view(self, member: PdMember) -> None:
-        member.term, member.etcd_leader = self.term, self.etcd_leader
+        member.term = self.term
+        member.etcd_leader = self.etcd_leader
         if self.leader is not None and self.lost_at is None:
             member.leader = self.leader
 

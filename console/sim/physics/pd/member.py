@@ -57,7 +57,8 @@ class PdMember:
         """Start the process, which does not know any leader yet."""
         self.generation += 1
         generation = self.generation
-        self.phase, self.knows_regions = MemberPhase.DOWN, False
+        self.phase = MemberPhase.DOWN
+        self.knows_regions = False
         self.leader = self.etcd_leader = None
         self.write_log("INFO", 'versioninfo.go:89] ["Welcome to Placement Driver (PD)"')
         chance = self.kernel.chance("pd")

@@ -37,7 +37,8 @@ class ReplicaRepair:
         for meta in self.stores.metas.values():
             empty = self.stores.region_counts[meta.id] <= 0
             if meta.state is StoreState.OFFLINE and empty:
-                meta.state, meta.node_state = StoreState.TOMBSTONE, NodeState.REMOVED
+                meta.state = StoreState.TOMBSTONE
+                meta.node_state = NodeState.REMOVED
 
     def _list_lost_stores(self) -> list[StoreMeta]:
         now = self.kernel.now

@@ -242,7 +242,8 @@ class Scheduling:
         targets = sorted(self._list_targets(), key=lambda m: (self._count_leaders(m.id), m.id))
         if len(targets) < 2 or self._count_leaders(targets[-1].id) - self._count_leaders(targets[0].id) < 2:
             return 0
-        source, target = targets[-1].id, targets[0].id
+        source = targets[-1].id
+        target = targets[0].id
         for region in self.raft.regions.values():
             fits = region.reported == source and target in region.peers and target not in region.pending
             if fits and region.id not in self.operators:
@@ -275,7 +276,8 @@ class Scheduling:
         """Close an operator that has ended."""
         if self.operators.get(op.region) is op:
             del self.operators[op.region]
-        op.finished, op.ok = self.kernel.get_wall_time(), ok
+        op.finished = self.kernel.get_wall_time()
+        op.ok = ok
         self.finished_operators.append(op)
         self._count_event(op, "finish" if ok else "cancel")
 

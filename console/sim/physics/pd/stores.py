@@ -15,7 +15,9 @@ from console.sim.physics.store.store import StoreNode
 from .config import ConfigError, PdConfig, parse_go_duration
 
 SLOW_STORE_SCHEDULER = "evict-slow-store-scheduler"
-HEALTHY_SCORE, HIGH_SCORE, EVICTED_SCORE = 1, 80, 100
+HEALTHY_SCORE = 1
+HIGH_SCORE = 80
+EVICTED_SCORE = 100
 
 
 @dataclass
@@ -34,7 +36,8 @@ class SlowStoreHold:
         if self.store is None:
             slow = [m for m in metas.values() if m.slow_score >= HIGH_SCORE]
             if len(slow) == 1 and slow[0].slow_score >= EVICTED_SCORE:
-                self.store, self._slow_at = slow[0].id, now
+                self.store = slow[0].id
+                self._slow_at = now
         elif self.store in metas and metas[self.store].slow_score > HEALTHY_SCORE:
             self._slow_at = now
         elif self.store not in metas or now - self._slow_at >= self.settings["recovery-duration"]:
@@ -138,14 +141,18 @@ class PdStores:
 
     def receive_heartbeat(self, node: StoreNode) -> None:
         """Receive a store's heartbeat at the leader."""
-        meta, now = self.metas[node.id], self.kernel.now
-        meta.last_heartbeat, meta.heartbeat_skew = now, self.read_clock_offset()
+        meta = self.metas[node.id]
+        now = self.kernel.now
+        meta.last_heartbeat = now
+        meta.heartbeat_skew = self.read_clock_offset()
         meta.heartbeats += 1
         if meta.persisted_heartbeat is None or now - meta.persisted_heartbeat >= PERSIST_PERIOD_S:
             meta.persisted_heartbeat = now
         meta.network_slow = self.list_link_scores(node.id)
-        meta.slow_score, meta.busy = node.slow_score.value, node.disk.hung
-        meta.stopping, meta.start_wall = node.stopping, node.started_wall
+        meta.slow_score = node.slow_score.value
+        meta.busy = node.disk.hung
+        meta.stopping = node.stopping
+        meta.start_wall = node.started_wall
         if now - meta.disk_reported_at >= DISK_REPORT_PERIOD_S:
             self.update_disk(meta, node)
         for region_id in [r for r in self.unreported if self.raft.regions[r].leader == node.id]:
@@ -155,7 +162,8 @@ class PdStores:
         """Copy the store's disk figures, which the store measures once a minute."""
         disk = node.disk
         meta.disk_reported_at = self.kernel.now
-        meta.capacity, meta.available = disk.capacity, disk.available
+        meta.capacity = disk.capacity
+        meta.available = disk.available
         meta.used = disk.data
 
     def register_store(self, node: StoreNode) -> StoreMeta:
@@ -214,7 +222,8 @@ class PdStores:
 
     def find_down_peers(self, region: Region) -> dict[int, int]:
         """Return store id -> seconds without contact, as the region's leader reports them after ten minutes."""
-        down, after_s = {}, self._read_down_peer_s(region.reported)
+        down = {}
+        after_s = self._read_down_peer_s(region.reported)
         for store in region.peers:
             since = self.metas[store].unreachable_since if store in self.metas else None
             if since is not None and store != region.reported and self.kernel.now - since >= after_s:

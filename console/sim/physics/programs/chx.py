@@ -38,7 +38,10 @@ def run_chx(machine: Machine, container: SimContainer, argv: Sequence[str]) -> R
 def _hold_fault(machine: Machine, container: SimContainer, words: Sequence[str]) -> Result:
     if len(words) < 3:
         raise BadArguments("hold ID SECONDS FAULT ARGS")
-    id_, seconds, fault, args = words[0], parse_number(words[1]), words[2], list(words[3:])
+    id_ = words[0]
+    seconds = parse_number(words[1])
+    fault = words[2]
+    args = list(words[3:])
     netns = machine.fabric.find_netns(container)
     with machine.kernel.change():
         _undo_all(machine, container, netns, id_)
@@ -104,9 +107,11 @@ class _Flap:
 
     def __init__(self, machine: Machine, netns: Netns, id_: str, on: float, off: float) -> None:
         self.machine = machine
-        self.netns, self.id = netns, id_
+        self.netns = netns
+        self.id = id_
         self.rules = [Rule(side, "drop", comment=build_mark(id_)) for side in DIRECTIONS_BY_WORD["both"]]
-        self.on, self.off = max(0.1, on), max(0.1, off)
+        self.on = max(0.1, on)
+        self.off = max(0.1, off)
         self._stopped = False
         self._toggle_cut(cut=True)
 
@@ -161,7 +166,8 @@ def _undo_fault(machine: Machine, container: SimContainer, words: Sequence[str])
 def _show_fault(machine: Machine, container: SimContainer, words: Sequence[str]) -> Result:
     if not words:
         raise BadArguments("show ID")
-    id_, netns = words[0], machine.fabric.find_netns(container)
+    id_ = words[0]
+    netns = machine.fabric.find_netns(container)
     lines = []
     if id_ in netns.chains:
         lines += [f"rule :CHX-{id_}-I - [0:0]", f"rule :CHX-{id_}-O - [0:0]"]

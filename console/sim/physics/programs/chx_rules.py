@@ -55,7 +55,8 @@ def _build_rate_rules(args: Sequence[str]) -> Iterator[Rule]:
 
 
 def _build_delay_rules(args: Sequence[str]) -> Iterator[Rule]:
-    delay, jitter = parse_number(args[0], "ms") / 1000, parse_number(args[1] if len(args) > 1 else "0", "ms") / 1000
+    delay = parse_number(args[0], "ms") / 1000
+    jitter = parse_number(args[1] if len(args) > 1 else "0", "ms") / 1000
     yield Rule("out", "delay", delay_s=delay, jitter_s=jitter)
     share = parse_number(args[2], "%") / 100 if len(args) > 2 else 0.0
     if share > 0:

@@ -23,9 +23,11 @@ REQUEST_TIMEOUT_S = 5.0  # a request without a leader fails after its back-offs
 
 def run_ycsb_shell(machine: Machine, container: SimContainer, lines: Sequence[str]) -> Result:
     """Run `insert KEY FIELD=VALUE`, `read KEY` and `delete KEY`: one line of answer each, in go-ycsb's words."""
-    out, duration_s = "", 0.05
+    out = ""
+    duration_s = 0.05
     for words in (line.split() for line in lines if line.strip()):
-        command, key = words[0], words[1] if len(words) > 1 else ""
+        command = words[0]
+        key = words[1] if len(words) > 1 else ""
         if command not in ("insert", "update", "read", "delete") or not key:
             out += f'Error: unknown command "{command}" for "shell"\n'
             continue
@@ -108,14 +110,18 @@ def _run_shell(machine: Machine, container: SimContainer, argv: Sequence[str]) -
     """Run `sh -c "a; b && c"`: lists and conjunctions of known programs, and nothing more."""
     if len(argv) < 3 or argv[1] != "-c":
         return Result(duration_s=None)
-    out, err, code, duration_s = "", "", 0, 0.0
+    out = ""
+    err = ""
+    code = 0
+    duration_s = 0.0
     for part in argv[2].replace("\n", ";").split(";"):
         for step in part.split("&&"):
             fed, _, reader = step.rpartition("|")
             words = shlex.split(reader)
             if fed and words[1:2] == ["shell"] and words[0].endswith("go-ycsb"):
                 result = _run_piped_ycsb_shell(machine, container, shlex.split(fed))
-                out, duration_s = out + result.out, duration_s + (result.duration_s or 0)
+                out = out + result.out
+                duration_s = duration_s + (result.duration_s or 0)
                 continue
             words = shlex.split(step)
             if not words:
@@ -130,7 +136,9 @@ def _run_shell(machine: Machine, container: SimContainer, argv: Sequence[str]) -
                 result = run_program(machine, container, words)
             except NoSuchProgram as missing:
                 result = Result(127, err=f"sh: {missing}: not found\n")
-            out, err, code = out + result.out, err + result.err, result.code
+            out = out + result.out
+            err = err + result.err
+            code = result.code
             if result.duration_s is None:
                 return Result(code, out, err, None)
             duration_s += result.duration_s
@@ -152,7 +160,8 @@ def _parse_size(text: str) -> int:
 def _run_fallocate(machine: Machine, container: SimContainer, argv: Sequence[str]) -> Result:
     """Run `fallocate -l SIZE FILE`, which uses that much of the store's disk."""
     try:
-        size, path = _parse_size(argv[argv.index("-l") + 1]), argv[-1]
+        size = _parse_size(argv[argv.index("-l") + 1])
+        path = argv[-1]
     except (ValueError, IndexError, KeyError):
         return Result(code=1, err="fallocate: invalid length value specified\n")
     node = machine.find_store(container)

@@ -21,7 +21,8 @@ SERVER_LATENCY_SHARE = 0.35  # share of the client's latency that is spent in th
 @lru_cache(maxsize=256)  # most stores have the same medians for a second
 def _calculate_shares(bounds: tuple[float, ...], median: float, sigma: float) -> tuple[float, ...]:
     """Return the share of a log-normal batch below each bound."""
-    scale, middle = 1 / (sigma * math.sqrt(2)), math.log(max(1e-6, median))
+    scale = 1 / (sigma * math.sqrt(2))
+    middle = math.log(max(1e-6, median))
     return tuple(0.5 * (1 + math.erf((logarithm - middle) * scale)) for logarithm in _LOGARITHMS[bounds])
 
 
@@ -75,7 +76,8 @@ class StoreCounters:
         self.prevotes = self.votes = 0
         self.unreachable.clear()
         self.disk_full_errors = 0.0
-        self.gauges, self.sizes = {}, {}
+        self.gauges = {}
+        self.sizes = {}
 
     def add_operations(
         self, reads: float, writes: float, read_s: float, write_s: float, stall_s: float, commit_s: float, sync_s: float

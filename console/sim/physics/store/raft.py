@@ -153,7 +153,8 @@ class Raft:
                 self._catch_up_peers(region)
             return
         if region.healthy:
-            region.healthy, region.lost_at = False, self.kernel.now
+            region.healthy = False
+            region.lost_at = self.kernel.now
             self.unhealthy.add(region.id)
             self._plan_election(region, self._draw_first_timeout(region))
         elif any(self.can_commit(region, s) for s in region.peers) and region.election is not None:
@@ -224,7 +225,8 @@ class Raft:
             self.leaders[old] -= 1
         self.leaders[store] += 1
         self.stores[store].counters.votes += 1
-        region.leader, region.term = store, region.term + 1
+        region.leader = store
+        region.term = region.term + 1
         leadership = f"[term={region.term}] [raft_id={region.peers[store]}] [region_id={region.id}"
         self.stores[store].write_log("INFO", f'raft.rs:1223] ["became leader at term {region.term}"] {leadership}')
         region.pending = {s for s in region.peers if not self.is_linked(store, s)}
@@ -264,9 +266,13 @@ class Raft:
         self._last_id += len(region.peers) + 1
         peers = {store: self._last_id - n for n, store in enumerate(region.peers, 1)}
         left = Region(self._last_id, region.start, key, peers)
-        region.start, region.version = key, region.version + 1
-        left.version, left.conf_ver, left.pending = region.version, region.conf_ver, set(region.pending)
-        left.size, left.keys = 1, 0
+        region.start = key
+        region.version = region.version + 1
+        left.version = region.version
+        left.conf_ver = region.conf_ver
+        left.pending = set(region.pending)
+        left.size = 1
+        left.keys = 0
         self.add_region(left, region.leader)
         return left
 

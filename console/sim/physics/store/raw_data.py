@@ -62,7 +62,9 @@ class RawData:
     """Serves raw requests. It has no work, and draws no chance, until the first one arrives."""
 
     def __init__(self, kernel: SimKernel, raft: Raft) -> None:
-        self.kernel, self.raft, self.bug = kernel, raft, kernel.spec.bug
+        self.kernel = kernel
+        self.raft = raft
+        self.bug = kernel.spec.bug
         self.committed: dict[bytes, bytes] = {}
         self._outdated: dict[int, dict[bytes, bytes | None]] = defaultdict(dict)  # by store: its own older values
         self._newest: dict[int, tuple[float, bytes, bytes | None]] = {}  # by region: time, key, old value
@@ -110,7 +112,9 @@ class RawData:
     def _propose(self, region: Region, request: RawRequest, reply: Callable[[RawAnswer], None]) -> None:
         """Commit when the leader has a majority. If it is replaced first, the outcome is hidden from the client: the
         next leader applies the entry only if the followers had received it."""
-        store, term, has_reached_followers = region.leader, region.term, region.healthy
+        store = region.leader
+        term = region.term
+        has_reached_followers = region.healthy
 
         def try_commit() -> None:
             if region.id not in self.raft.regions or region.version != request.version:
@@ -128,7 +132,8 @@ class RawData:
 
     def _estimate_commit_delay(self, region: Region) -> float:
         """Return the seconds until the leader's disk and the fastest majority have an entry."""
-        raft, leader = self.raft, region.leader
+        raft = self.raft
+        leader = region.leader
         delays = sorted(
             raft.stores[store].disk.sync_s + (raft.get_wire_delay(leader, store) if store != leader else 0.0)
             for store in region.peers
@@ -206,7 +211,9 @@ def _select_range(
     outdated: Mapping[bytes, bytes | None] | None = None,
 ) -> dict[bytes, bytes]:
     """Return the pairs that a read asks for, in key order. The values of `outdated` hide the committed ones."""
-    start, end, outdated = request.start, request.end, outdated or {}
+    start = request.start
+    end = request.end
+    outdated = outdated or {}
     known = [start] if end == start + b"\0" else {*committed, *outdated}
     keys = sorted(key for key in known if start <= key and (not end or key < end) and region.holds(key))
     return {key: value for key in keys if (value := outdated.get(key, committed.get(key))) is not None}

@@ -12,9 +12,13 @@ from .numbers import STORE_PORT
 from .raft import Peer, Raft
 
 # tests/records/ (8 threads, full speed): READ 50th 474, 90th 1177; UPDATE 50th 1033, 90th 2217; the tail beyond p99.9.
-READ_US, READ_SIGMA = 474.0, 0.72
-UPDATE_US, UPDATE_SIGMA = 1033.0, 0.62
-TAIL_SHARE, TAIL_FACTOR, TAIL_SIGMA = 0.0005, 15.0, 0.6
+READ_US = 474.0
+READ_SIGMA = 0.72
+UPDATE_US = 1033.0
+UPDATE_SIGMA = 0.62
+TAIL_SHARE = 0.0005
+TAIL_FACTOR = 15.0
+TAIL_SIGMA = 0.6
 IDLE_FACTOR = 0.77  # tests/records/go-ycsb/pause: 50th 549 at a low target against 714 at full speed
 MACHINE_OPS = 12_800.0  # the fastest second of tests/records/
 # tests/records/cpu_quota_leader: 0.27 cores at 7,800 ops/s before, 0.099 cores and 2,850 ops/s under a 10 % quota;
@@ -22,7 +26,8 @@ MACHINE_OPS = 12_800.0  # the fastest second of tests/records/
 CPU_PER_OP = 35e-6
 CPU_PER_COPY = 10e-6  # a follower's append [inference]
 CPU_IDLE = 0.02  # an idle store [inference; the stand-in of tests/records/ used 0.005]
-BYTES_IN, BYTES_OUT = 92.0, 47.0
+BYTES_IN = 92.0
+BYTES_OUT = 47.0
 DISK_BYTES_PER_UPDATE = 400.0
 THROTTLING_UTILIZATION = 0.5  # a store that uses more than this share of its quota is throttled in some periods
 STALL_SIGMA = 0.6
@@ -89,7 +94,8 @@ class ServiceModel:
     def _add_disk_and_peers(self, node: Peer, service: StoreService) -> None:
         disk = node.disk
         service.writable = not disk.full and not disk.hung and disk.available > 0
-        others, needed = [], min(self.spec.replicas, len(self.raft.stores)) // 2
+        others = []
+        needed = min(self.spec.replicas, len(self.raft.stores)) // 2
         for peer in self._list_neighbours(node):
             if self.raft.is_linked(node.id, peer.id):
                 way = self.fabric.find_path(node.container, peer.container, STORE_PORT)
@@ -117,7 +123,8 @@ class ServiceModel:
         in a large cluster."""
         stores = self.raft.stores
         if len(self._neighbours) != len(stores) or node.id not in self._neighbours:
-            ring, count = [*stores, *stores], min(MAX_NEIGHBOURS, len(stores) - 1)
+            ring = [*stores, *stores]
+            count = min(MAX_NEIGHBOURS, len(stores) - 1)
             self._neighbours = {store: ring[after : after + count] for after, store in enumerate(stores, 1)}
         return [stores[i] for i in self._neighbours[node.id]]
 

@@ -17,7 +17,8 @@ INSPECT_HZ = 10.0  # docs/facts/tikv.md 2.5: stores inspect each other every 100
 RTT_S = 0.0004
 MIN_COUNTED_S = 0.1  # quicker tests of a link are not counted (docs/facts/tikv.md 2.5)
 CUT_LINK_S = 3.2  # what the tests of a link take that is cut while both stores live
-SCORE_ROUND_S, SCORE_FALL_S = 3.0, 6.0  # a link's slow score doubles each round, and loses a point in that time
+SCORE_ROUND_S = 3.0  # a link's slow score doubles each round
+SCORE_FALL_S = 6.0  # the score loses a point in this time
 MAX_SCORE = 100
 MAX_INSPECTED_STORES = 16  # the matrix of round trips is left out for more stores
 MAX_COUNTED_REGIONS = 2000  # the regions of a store are not counted one by one if there are more
@@ -58,12 +59,16 @@ class LinkScore:
     """The slow score of a link, from 1 to 100: it rises while tests take seconds, and falls for ten minutes."""
 
     def __init__(self) -> None:
-        self._value, self._at, self._is_rising = 1.0, 0.0, False
+        self._value = 1.0
+        self._at = 0.0
+        self._is_rising = False
 
     def set_trouble(self, now: float, is_late: bool) -> None:
         """Note whether the tests take seconds from now on."""
         if is_late is not self._is_rising:
-            self._value, self._at, self._is_rising = float(self.get_value(now)), now, is_late
+            self._value = float(self.get_value(now))
+            self._at = now
+            self._is_rising = is_late
 
     def get_value(self, now: float) -> int:
         """Return the score at `now`."""
@@ -101,10 +106,12 @@ class Inspections:
     def _update_link(self, raft: Raft, now: float, source: int, target: int) -> None:
         key = (source, target)
         if key not in self.count:
-            self.count[key], self.seconds[key] = Meter(now), Meter(now)
+            self.count[key] = Meter(now)
+            self.seconds[key] = Meter(now)
             self.buckets[key] = [Meter(now) for _ in RTT_BOUNDS_S]
             self._scores[key] = LinkScore()
-        is_linked, rtt = raft.is_linked(source, target), CUT_LINK_S
+        is_linked = raft.is_linked(source, target)
+        rtt = CUT_LINK_S
         if is_linked:
             rtt = RTT_S + raft.get_wire_delay(source, target)
         is_cut = not is_linked and raft.is_up(source) and raft.is_up(target)

@@ -28,7 +28,9 @@ HEARTBEAT_THREADS = 5  # threads of the store that pass on a heartbeat
 HEARTBEAT_RETRY_LIMIT_S = 6.0
 GRACEFUL_SHUTDOWN_S = 20.0  # docs/facts/tikv.md 2.2: server.graceful-shutdown-timeout
 EXIT_S = (0.15, 0.4)
-SIGHUP, SIGINT, SIGTERM = 1, 2, 15
+SIGHUP = 1
+SIGINT = 2
+SIGTERM = 15
 
 
 class PlacementDriver(Protocol):
@@ -105,7 +107,8 @@ class StoreNode:
     def start(self) -> None:
         """Start the process, which opens its ports only after it has joined PD."""
         self._generation += 1
-        generation, now = self._generation, self.kernel.now
+        generation = self._generation
+        now = self.kernel.now
         self.joined = self.stopping = self.grpc_paused = False
         self.slow_score.reset()
         self.meters.reset(now)

@@ -250,7 +250,8 @@ class ModelEndpoint:
         self, request: web.BaseRequest, record: RecordedRequest
     ) -> AsyncIterator[dict[str, Any] | None]:
         """Generate the events of a scenario; None where the connection is to be cut."""
-        scenario, body = record.scenario, record.body
+        scenario = record.scenario
+        body = record.body
         yield {"type": "message_start", "message": {**self._build_message(body), "content": []}}
         yield {"type": "ping"}
         if scenario == "refusal":
@@ -302,7 +303,8 @@ class ModelEndpoint:
 
     def _build_tool_call(self, body: dict[str, Any]) -> list[dict[str, Any]] | None:
         """Build the events of one tool call, for each tool in turn; return None if no tool may be called."""
-        tools, choice = body.get("tools"), body.get("tool_choice")
+        tools = body.get("tools")
+        choice = body.get("tool_choice")
         if not isinstance(tools, list) or not tools or (isinstance(choice, dict) and choice.get("type") == "none"):
             return None
         tool = tools[len(body["messages"]) // 2 % len(tools)]

@@ -28,7 +28,8 @@ class DockerApi:
     """Answers requests to the engine."""
 
     def __init__(self, world: World, clock: SimClock, profile: EngineProfile = DEFAULT_PROFILE, host: str = "") -> None:
-        self.world, self._profile = world, profile
+        self.world = world
+        self._profile = profile
         self.clock = clock
         output = OutputApi(world, clock)
         parts = (SystemApi(world, clock), ContainerApi(world, clock, output), output, ExecApi(world, clock),
@@ -74,7 +75,8 @@ class DockerApi:
 
     def _refuse_version(self, api: tuple[int, int]) -> web.Response | None:
         """Refuse a client that is too new or too old for the engine; return None for others."""
-        profile, asked_for = self._profile, f"client version {api[0]}.{api[1]}"
+        profile = self._profile
+        asked_for = f"client version {api[0]}.{api[1]}"
         if api > profile.api:
             return answer_json(
                 {"message": f"{asked_for} is too new. Maximum supported API version is {format_version(profile.api)}"},

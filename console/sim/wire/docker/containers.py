@@ -113,7 +113,8 @@ class ContainerApi(ApiPart):
     def _record_failed_start(self, container: SimContainer, reason: EngineRefusal) -> None:
         """Record that a container could not be started, and answer the clients that wait for its output or its
         removal."""
-        container.exit_code, container.error = 127 if reason.status == 400 else 128, reason.message
+        container.exit_code = 127 if reason.status == 400 else 128
+        container.error = reason.message
         self._output.end_attached(container)
         if container.auto_remove:
             self.world.engine.remove_container(container)

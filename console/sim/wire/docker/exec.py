@@ -35,7 +35,8 @@ class ExecApi(ApiPart):
 
     async def create_exec(self, call: DockerCall) -> web.Response:
         """`/containers/x/exec`."""
-        container, body = self.find_container(call), bodies.decode_object(call.wire_request.body)
+        container = self.find_container(call)
+        body = bodies.decode_object(call.wire_request.body)
         struct = "ExecConfig"
         execution = self.world.execs.create(
             container,
@@ -61,7 +62,8 @@ class ExecApi(ApiPart):
             data = text.encode() if instance.tty else build_frame(stream, text.encode())
             outputs[0].write(data)
 
-        output, ended = RawStream(call.request), asyncio.Event()
+        output = RawStream(call.request)
+        ended = asyncio.Event()
         outputs.append(output)
         await asyncio.sleep(UPGRADE_DELAY_S)
         try:

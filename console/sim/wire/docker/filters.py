@@ -73,7 +73,9 @@ def filter_containers(world: World, filters: Filters, everything: bool) -> list[
 
 
 def _is_match(c: SimContainer, filters: Filters) -> bool:
-    states, networks, ids = filters.get("status"), filters.get("network"), filters.get("id")
+    states = filters.get("status")
+    networks = filters.get("network")
+    ids = filters.get("id")
     exited = filters.get("exited")
     return (
         has_labels(c.labels, filters.get("label", []))
@@ -89,7 +91,8 @@ def _is_match(c: SimContainer, filters: Filters) -> bool:
 
 def is_event_match(event: SimEngineEvent, filters: Filters) -> bool:
     """Return whether an event passes the filters."""
-    kinds, actions = filters.get("type"), filters.get("event")
+    kinds = filters.get("type")
+    actions = filters.get("event")
     if kinds and event.kind not in kinds:
         return False
     head = event.action.split(":", 1)[0]

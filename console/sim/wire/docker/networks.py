@@ -31,7 +31,8 @@ class NetworkApi(ApiPart):
     async def list_networks(self, call: DockerCall) -> web.Response:
         """`/networks`."""
         filters = parse_filters(call.wire_request.get_parameter("filters"))
-        names, ids = filters.get("name"), filters.get("id")
+        names = filters.get("name")
+        ids = filters.get("id")
         fitting = [
             n
             for n in self.world.engine.networks.values()

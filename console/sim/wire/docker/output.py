@@ -48,7 +48,8 @@ class OutputApi(ApiPart):
 
     async def send_logs(self, call: DockerCall) -> web.StreamResponse:
         """`/containers/x/logs`."""
-        container, query = self.find_container(call), parse_log_query(call.wire_request)
+        container = self.find_container(call)
+        query = parse_log_query(call.wire_request)
         response = web.StreamResponse(headers=ENGINE_HEADERS)
         await response.prepare(call.request)
         await stream_logs(self.world, container, query, response)
@@ -81,7 +82,8 @@ class OutputApi(ApiPart):
 
     async def wait_for_exit(self, call: DockerCall) -> web.StreamResponse:
         """`/containers/x/wait`: the headers at once, and the exit code when the container ends."""
-        container, condition = self.find_container(call), call.wire_request.get_parameter("condition")
+        container = self.find_container(call)
+        condition = call.wire_request.get_parameter("condition")
         op = self.world.engine.watch_exit(container)
         if (condition == "next-exit" and op.done) or condition == "removed":
             op = SimOperation()
@@ -97,7 +99,8 @@ class OutputApi(ApiPart):
 
     def _finish_on_exit(self, container: SimContainer, op: SimOperation, removed: bool) -> None:
         """End `op` when the container dies next, or when it is removed."""
-        bus, action = self.world.engine.bus, "destroy" if removed else "die"
+        bus = self.world.engine.bus
+        action = "destroy" if removed else "die"
 
         def check_event(event: Any) -> None:
             if event.actor == container.id and event.action == action:
@@ -109,7 +112,8 @@ class OutputApi(ApiPart):
     async def attach_output(self, call: DockerCall) -> web.StreamResponse:
         """`/containers/x/attach`: the raw output from now on, until the container ends."""
         container = self.find_container(call)
-        stream, ended = RawStream(call.request), asyncio.Event()
+        stream = RawStream(call.request)
+        ended = asyncio.Event()
         seen = 0
 
         def write_line(line: Any) -> None:

@@ -30,7 +30,8 @@ class EngineProfile:
 
     def adapt_version(self, answer: Mapping[str, Any]) -> dict[str, Any]:
         """Return the answer of `GET /version` for this engine."""
-        api, least = format_version(self.api), format_version(self.oldest_api)
+        api = format_version(self.api)
+        least = format_version(self.oldest_api)
         mine = {**answer, "Version": self.engine, "ApiVersion": api, "MinAPIVersion": least}
         if self.podman:
             mine["Components"] = [

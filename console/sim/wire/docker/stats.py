@@ -50,7 +50,8 @@ def build_stats(world: World, c: SimContainer, before: Json | None) -> Json:
             "memory_stats": {},
             **tail,
         }
-    usage, now = world.usages[c.id], world.now
+    usage = world.usages[c.id]
+    now = world.now
     view: Json = {
         "read": format_rfc3339(world.kernel.get_wall_time()),
         "preread": before["read"] if before else ZERO_TIME,
@@ -69,7 +70,8 @@ def build_stats(world: World, c: SimContainer, before: Json | None) -> Json:
 
 
 def _build_cpu(world: World, c: SimContainer) -> Json:
-    meters, now = world.usages[c.id].meters, world.now
+    meters = world.usages[c.id].meters
+    now = world.now
     total = int(meters["cpu"].get_value(now) * 1e9)
     cores = world.spec.host_cores
     return {
@@ -114,8 +116,10 @@ def _build_memory(world: World, c: SimContainer) -> Json:
 
 
 def _build_network(world: World, c: SimContainer) -> Json:
-    meters, now = world.usages[c.id].meters, world.now
-    rx, tx = int(meters["rx"].get_value(now)), int(meters["tx"].get_value(now))
+    meters = world.usages[c.id].meters
+    now = world.now
+    rx = int(meters["rx"].get_value(now))
+    tx = int(meters["tx"].get_value(now))
     return {
         "rx_bytes": rx,
         "rx_packets": rx // 180,

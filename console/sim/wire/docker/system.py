@@ -156,10 +156,8 @@ class SystemApi(ApiPart):
     async def send_events(self, call: DockerCall) -> web.StreamResponse:
         """`/events`."""
         filters = parse_filters(call.wire_request.get_parameter("filters"))
-        since, until = (
-            parse_timestamp_ns(call.wire_request.get_parameter("since")),
-            parse_timestamp_ns(call.wire_request.get_parameter("until")),
-        )
+        since = parse_timestamp_ns(call.wire_request.get_parameter("since"))
+        until = parse_timestamp_ns(call.wire_request.get_parameter("until"))
         response = web.StreamResponse(headers={**ENGINE_HEADERS, "Content-Type": "application/json"})
         await response.prepare(call.request)
         await stream_events(self.world, self.clock, response, since, until, filters, self.serves)

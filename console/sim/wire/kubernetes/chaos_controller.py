@@ -38,7 +38,8 @@ class ChaosController:
     """Injects what is created, recovers what is paused, deleted or over."""
 
     def __init__(self, state: KubeState) -> None:
-        self._state, self._world = state, state.world
+        self._state = state
+        self._world = state.world
         self.recoveries: dict[tuple[str, str], list[Recover]] = {}
         self._queue: list[Callable[[], object]] = []
         self.failure = ""  # why nothing can be recovered; for tests of recoveries that fail
@@ -150,7 +151,8 @@ class ChaosController:
 
     def _select_pods(self, spec: dict[str, Any]) -> list[SimContainer]:
         """Return the pods that a selector names, or that have its labels. A mode takes the first ones."""
-        selector, pods = spec.get("selector") or {}, self._state.objects["pods"]
+        selector = spec.get("selector") or {}
+        pods = self._state.objects["pods"]
         labels = (selector.get("labelSelectors") or {}).items()
         if selector.get("pods"):
             names = selector["pods"].get(NAMESPACE, ())
@@ -203,7 +205,8 @@ class ChaosController:
         return crash.cancel
 
     def _apply_pod_action(self, spec: dict[str, Any], target: SimContainer) -> Recover:
-        state, calls = self._state, self._world.calls
+        state = self._state
+        calls = self._world.calls
         if spec["action"] == "container-kill":
             calls.kill(target)
         elif spec["action"] == "pod-kill":

@@ -7,11 +7,15 @@ from typing import Any
 
 from .chaos_controller import KIND_BY_RESOURCE
 
-CHAOS_GROUP, CHAOS_VERSION = "chaos-mesh.org", "chaos-mesh.org/v1alpha1"
-RIGHTS_GROUP, RIGHTS_VERSION = "rbac.authorization.k8s.io", "rbac.authorization.k8s.io/v1"
+CHAOS_GROUP = "chaos-mesh.org"
+CHAOS_VERSION = "chaos-mesh.org/v1alpha1"
+RIGHTS_GROUP = "rbac.authorization.k8s.io"
+RIGHTS_VERSION = "rbac.authorization.k8s.io/v1"
 RIGHTS_KINDS = {"roles": "Role", "rolebindings": "RoleBinding"}
-_POD_VERBS, _CHAOS_VERBS = ("get", "list", "watch", "delete"), ("get", "list", "watch", "create", "delete", "patch")
-_NAMESPACE_VERBS, _RIGHTS_VERBS = ("get", "list", "patch"), ("get", "list", "create", "patch")
+_POD_VERBS = ("get", "list", "watch", "delete")
+_CHAOS_VERBS = ("get", "list", "watch", "create", "delete", "patch")
+_NAMESPACE_VERBS = ("get", "list", "patch")
+_RIGHTS_VERBS = ("get", "list", "create", "patch")
 
 
 def describe_api(path: str) -> dict[str, Any]:

@@ -41,7 +41,8 @@ class KubeLists:
 
     async def _send_changes(self, resource: str, request: web.BaseRequest, asked: WireRequest) -> web.StreamResponse:
         """Send the changes since a version, then new ones until the time is over."""
-        pipe, since = Pipe(), int(asked.get_parameter("resourceVersion") or "0")
+        pipe = Pipe()
+        since = int(asked.get_parameter("resourceVersion") or "0")
         response = web.StreamResponse(headers={"Content-Type": "application/json"})
         await response.prepare(request)
         if since and self._state.changes and since < self._state.changes[0].version - 1:
@@ -84,7 +85,8 @@ def _build_value(change: Change, asked: WireRequest) -> dict[str, Any]:
 
 def _is_selected(value: dict[str, Any], asked: WireRequest) -> bool:
     """Return whether an object fits the label and field selectors of a request."""
-    labels, metadata = value["metadata"].get("labels") or {}, value["metadata"]
+    labels = value["metadata"].get("labels") or {}
+    metadata = value["metadata"]
     for term in filter(None, asked.get_parameter("labelSelector").split(",")):
         name, equals, wanted = term.replace("==", "=").partition("=")
         if name not in labels or (equals and labels[name] != wanted):
@@ -105,7 +107,8 @@ class KubeRefusal(Exception):
 
     def __init__(self, code: int, reason: str, message: str) -> None:
         super().__init__(message)
-        self.code, self.reason = code, reason
+        self.code = code
+        self.reason = reason
 
 
 def build_status(code: int, reason: str, message: str) -> dict[str, Any]:

@@ -9,7 +9,8 @@ from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.kernel.kernel import format_rfc3339
 from console.sim.physics.world import World
 
-NAMESPACE, NODE_COUNT = "tidb", 3
+NAMESPACE = "tidb"
+NODE_COUNT = 3
 ZONE_BY_NODE = {f"node{n + 1}": f"zone-{'abc'[n]}" for n in range(NODE_COUNT)}
 PORT_BY_COMPONENT = {"pd": 2379, "tikv": 20160}
 MOUNT_PATH = "/var/lib/{}"
@@ -28,7 +29,8 @@ def list_pod_containers(world: World) -> list[SimContainer]:
 
 def build_pod(world: World, container: SimContainer, uid: str, *, is_replaced: bool) -> dict[str, Any]:
     """Build a pod without its version. `is_replaced`: another image runs in its place, which does nothing."""
-    name, component = container.service, get_component(container)
+    name = container.service
+    component = get_component(container)
     labels = {"app.kubernetes.io/component": component, "app.kubernetes.io/instance": world.spec.project}
     if component in PORT_BY_COMPONENT:
         labels |= {"app.kubernetes.io/name": "tidb-cluster", "app.kubernetes.io/managed-by": "tidb-operator"}

@@ -29,7 +29,8 @@ from .state import KubeState
 
 PROXY_TIMEOUT_S = 30.0
 TUNNEL_PROTOCOL = "v4.channel.k8s.io"
-DATA_CHANNEL, ERROR_CHANNEL = b"\0", b"\1"
+DATA_CHANNEL = b"\0"
+ERROR_CHANNEL = b"\1"
 PIECE_SIZE = 64 * 1024
 
 
@@ -86,7 +87,8 @@ class KubeServer:
     """Answers requests to the API server."""
 
     def __init__(self, world: World, clock: SimClock) -> None:
-        self.state, self._clock = KubeState(world), clock
+        self.state = KubeState(world)
+        self._clock = clock
         self.chaos = ChaosController(self.state)
         self.denied: set[str] = set()  # rights that nobody has, as `create networkchaos` or `get pods/log`
         self.has_chaos_mesh = True
@@ -166,7 +168,8 @@ class KubeServer:
     # -- what a person prepares: the label of the namespace, and the console's rights -------------------------------
 
     async def _list_nodes(self, *_: object) -> web.StreamResponse:
-        version, nodes = {"resourceVersion": str(self.state.version)}, build_nodes(self.processor)
+        version = {"resourceVersion": str(self.state.version)}
+        nodes = build_nodes(self.processor)
         return answer_value({"kind": "NodeList", "apiVersion": "v1", "metadata": version, "items": nodes})
 
     async def _list_namespaces(self, *_: object) -> web.StreamResponse:
@@ -225,7 +228,8 @@ class KubeServer:
         return answer_value(build_table([pod], pod["metadata"]["resourceVersion"]) if is_table else pod)
 
     async def _delete_pod(self, _request: object, asked: WireRequest, parts: tuple[str, ...]) -> web.StreamResponse:
-        pod, container = self._find("pods", parts[0]), self.state.find_container(parts[0])
+        pod = self._find("pods", parts[0])
+        container = self.state.find_container(parts[0])
         options = _read_body(asked) if asked.body else {}
         uid = (options.get("preconditions") or {}).get("uid", pod["metadata"]["uid"])
         if uid != pod["metadata"]["uid"]:
@@ -302,8 +306,10 @@ class KubeServer:
         return answer_value(self._find(*parts))
 
     async def _create_chaos(self, _request: object, asked: WireRequest, parts: tuple[str, ...]) -> web.StreamResponse:
-        resource, value = parts[0], _read_body(asked)
-        kind, name = self._get_kind(resource), str((value.get("metadata") or {}).get("name", ""))
+        resource = parts[0]
+        value = _read_body(asked)
+        kind = self._get_kind(resource)
+        name = str((value.get("metadata") or {}).get("name", ""))
         if name in self.state.objects.get(resource, {}):
             raise KubeRefusal(409, "AlreadyExists", f'{resource}.{CHAOS_GROUP} "{name}" already exists')
         if self.chaos.is_down:
@@ -324,7 +330,8 @@ class KubeServer:
         return answer_value(stored, 201)
 
     async def _patch_chaos(self, _request: object, asked: WireRequest, parts: tuple[str, ...]) -> web.StreamResponse:
-        value, change = self._find(*parts), _read_body(asked)
+        value = self._find(*parts)
+        change = _read_body(asked)
         if "spec" in change:
             raise KubeRefusal(
                 403, "Forbidden", 'admission webhook "vauth.kb.io" denied the request: Cannot update chaos spec'
@@ -336,7 +343,8 @@ class KubeServer:
         return answer_value(stored)
 
     async def _patch_wishes(self, _request: object, asked: WireRequest, parts: tuple[str, ...]) -> web.StreamResponse:
-        value, change = self._find(*parts), _read_body(asked)
+        value = self._find(*parts)
+        change = _read_body(asked)
         version = value["metadata"]["resourceVersion"]
         if (change.get("metadata") or {}).get("resourceVersion", version) != version:
             raise KubeRefusal(409, "Conflict", "the object has been modified")

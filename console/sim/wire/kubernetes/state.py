@@ -46,7 +46,8 @@ class KubeState:
     def put(self, resource: str, value: dict[str, Any]) -> dict[str, Any]:
         """Add or replace an object; returns it with its version."""
         self.version += 1
-        name, known = value["metadata"]["name"], self.objects.setdefault(resource, {})
+        name = value["metadata"]["name"]
+        known = self.objects.setdefault(resource, {})
         kind = "MODIFIED" if name in known else "ADDED"
         stored = {**value, "metadata": {**value["metadata"], "resourceVersion": str(self.version)}}
         known[name] = stored

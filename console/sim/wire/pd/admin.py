@@ -101,7 +101,8 @@ def remove_scheduler(world: World, name: str) -> WireAnswer:
 
 def set_slow_store_config(world: World, asked: WireRequest) -> WireAnswer:
     """`POST /scheduler-config/evict-slow-store-scheduler/config`."""
-    changes, settings = parse_body(asked), world.pd.schedule.slow_hold.settings
+    changes = parse_body(asked)
+    settings = world.pd.schedule.slow_hold.settings
     if isinstance(changes, WireAnswer):
         return changes
     if SLOW_STORE_SCHEDULER not in world.pd.schedule.schedulers:
@@ -253,7 +254,9 @@ def remove_store(world: World, store: int, force: bool) -> WireAnswer:
         )
         return answer_pretty(text, 400)
     with world.kernel.change():
-        meta.state, meta.node_state, meta.destroyed = StoreState.OFFLINE, NodeState.REMOVING, force
+        meta.state = StoreState.OFFLINE
+        meta.node_state = NodeState.REMOVING
+        meta.destroyed = force
     return answer_pretty("The store is set as Offline.")
 
 
@@ -270,7 +273,8 @@ def set_store_state(world: World, store: int, asked: WireRequest) -> WireAnswer:
     if meta.state is StoreState.TOMBSTONE:
         return answer_pretty(f"[PD:core:StoreTombstone]the store [{store}] is tombstone", 410)
     with world.kernel.change():
-        meta.state, meta.node_state = StoreState.UP, NodeState.SERVING
+        meta.state = StoreState.UP
+        meta.node_state = NodeState.SERVING
     return answer_pretty("The store's state is updated.")
 
 

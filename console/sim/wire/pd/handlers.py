@@ -114,7 +114,8 @@ def answer_cluster_status(q: PdCall) -> WireAnswer:
 
 def answer_schedulers(q: PdCall) -> WireAnswer:
     """`/schedulers?status=`."""
-    schedule, status = q.world.pd.schedule, q.wire_request.get_parameter("status")
+    schedule = q.world.pd.schedule
+    status = q.wire_request.get_parameter("status")
     names = list(schedule.schedulers)
     if status == "paused":
         names = [n for n in names if schedule.is_paused(n)]
@@ -127,7 +128,8 @@ def answer_schedulers(q: PdCall) -> WireAnswer:
 
 def answer_diagnostic(q: PdCall) -> WireAnswer:
     """`/schedulers/diagnostic/<name>`."""
-    name, schedule = q.path_parts[0], q.world.pd.schedule
+    name = q.path_parts[0]
+    schedule = q.world.pd.schedule
     if name not in schedule.schedulers:
         return answer_pretty(f"[PD:scheduler:ErrSchedulerUndiagnosable]scheduler {name} is undiagnosable", 400)
     status = "paused" if schedule.is_paused(name) else "scheduling" if schedule.operators else "normal"

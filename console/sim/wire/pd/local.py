@@ -47,7 +47,8 @@ def answer_locally(world: World, member: PdMember, asked: WireRequest, path: str
 
 def build_config(world: World, member: PdMember) -> dict[str, Any]:
     """Build `/config`: this member's own section and the cluster's; booleans of the cluster's section are strings."""
-    name, parts = member.name, world.pd.config.parts
+    name = member.name
+    parts = world.pd.config.parts
     cluster = ",".join(f"{n}=http://{n}:2380" for n in world.pd.members)
     return {
         "client-urls": "http://0.0.0.0:2379",

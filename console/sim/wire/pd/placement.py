@@ -32,7 +32,9 @@ def set_rule(q: PdCall) -> WireAnswer:
     rule = parse_body(q.wire_request)
     if isinstance(rule, WireAnswer):
         return rule
-    group, name, count = rule.get("group_id"), rule.get("id"), rule.get("count")
+    group = rule.get("group_id")
+    name = rule.get("id")
+    count = rule.get("count")
     if not isinstance(group, str) or not group:
         return answer_pretty(f"{BAD_RULE_PREFIX}group ID should not be empty", 400)
     if not isinstance(name, str) or not name:
@@ -53,7 +55,9 @@ def set_rule(q: PdCall) -> WireAnswer:
 def _is_satisfied(meta: StoreMeta, constraints: list[dict[str, object]]) -> bool:
     """Return whether a store satisfies every constraint."""
     for constraint in constraints:
-        value, wanted, op = meta.labels.get(str(constraint.get("key"))), constraint.get("values"), constraint.get("op")
+        value = meta.labels.get(str(constraint.get("key")))
+        wanted = constraint.get("values")
+        op = constraint.get("op")
         listed = value is not None and isinstance(wanted, list) and value in wanted
         held = {"in": listed, "notIn": not listed, "exists": value is not None, "notExists": value is None}
         if not held.get(str(op), False):
@@ -70,7 +74,8 @@ def delete_rule(q: PdCall) -> WireAnswer:
 
 def set_labels(q: PdCall) -> WireAnswer:
     """`POST /store/N/label`: other labels remain, unless `force` is set."""
-    meta, given = find_store(q), parse_body(q.wire_request)
+    meta = find_store(q)
+    given = parse_body(q.wire_request)
     if isinstance(meta, WireAnswer):
         return meta
     if isinstance(given, WireAnswer):

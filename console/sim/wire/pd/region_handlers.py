@@ -37,10 +37,8 @@ def answer_region_by_key(q: PdCall) -> WireAnswer:
 
 def answer_key_range(q: PdCall) -> WireAnswer:
     """`/regions/key?key=&end_key=&limit=`."""
-    key, end = (
-        decode_key(q.wire_request.get_parameter("key"), q.wire_request),
-        decode_key(q.wire_request.get_parameter("end_key"), q.wire_request),
-    )
+    key = decode_key(q.wire_request.get_parameter("key"), q.wire_request)
+    end = decode_key(q.wire_request.get_parameter("end_key"), q.wire_request)
     limit = q.wire_request.get_parameter("limit", str(regions.DEFAULT_LIMIT))
     if key is None or end is None:
         return answer_pretty("encoding/hex: invalid byte", 400)

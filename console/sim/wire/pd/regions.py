@@ -25,7 +25,9 @@ NO_REGION: dict[str, Any] = {
 }
 DEFAULT_LIMIT = 16
 MAX_LIMIT = 1024 * 1024
-READ_FLOW_S, WRITE_FLOW_S = 10.0, 60.0  # docs/facts/tikv.md 1.3
+# The periods are from docs/facts/tikv.md 1.3.
+READ_FLOW_S = 10.0
+WRITE_FLOW_S = 60.0
 REGION_MEASURES = ("writeflow", "readflow", "writequery", "readquery", "size", "keys", "cpu", "confver", "version")
 
 

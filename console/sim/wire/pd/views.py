@@ -39,9 +39,11 @@ STATE_NAMES = ("up", "offline", "tombstone", "disconnected", "down")
 
 def format_size(count: int) -> str:
     """Format bytes as PD does: `99.5GiB`, with up to four significant digits."""
-    value, unit = float(count), 0
+    value = float(count)
+    unit = 0
     while value >= 1024 and unit < len(SIZE_UNITS) - 1:
-        value, unit = value / 1024, unit + 1
+        value = value / 1024
+        unit = unit + 1
     return f"{value:.4g}{SIZE_UNITS[unit]}"
 
 
@@ -52,7 +54,8 @@ def count_pending_peers(world: World) -> Counter[int]:
 
 def build_store(world: World, meta: StoreMeta, pending: Counter[int] | None = None) -> dict[str, Any]:
     """Build one element of `/stores`; zero values are left out, as Go's omitempty does."""
-    stores, kernel = world.pd.stores, world.kernel
+    stores = world.pd.stores
+    kernel = world.kernel
     # PD stores zero, which is left out, if it never received a heartbeat
     beat_ns = 0
     if meta.last_heartbeat is not None:
@@ -81,7 +84,8 @@ def build_store(world: World, meta: StoreMeta, pending: Counter[int] | None = No
 
 
 def _build_status(world: World, meta: StoreMeta, beat_ns: int, pending: Counter[int]) -> dict[str, Any]:
-    leaders, regions = max(0, world.pd.stores.leader_counts[meta.id]), world.pd.stores.region_counts[meta.id]
+    leaders = max(0, world.pd.stores.leader_counts[meta.id])
+    regions = world.pd.stores.region_counts[meta.id]
     size = _get_region_size(world)
     status: dict[str, Any] = {
         "capacity": format_size(meta.capacity),
@@ -161,7 +165,8 @@ def build_trend(world: World) -> dict[str, Any]:
 
 def build_region_stats(world: World, counts_only: bool) -> dict[str, Any]:
     """Build `/stats/region`: leaders and peers by store, as PD was last told; stores with none are left out."""
-    regions, size = world.raft.regions, _get_region_size(world)
+    regions = world.raft.regions
+    size = _get_region_size(world)
     keys = next((r.keys for r in regions.values()), 0)
     leaders = {str(s): n for s, n in sorted(world.pd.stores.leader_counts.items()) if n > 0}
     peers = {str(s): n for s, n in sorted(world.pd.stores.region_counts.items()) if n > 0}

@@ -28,7 +28,8 @@ _REQUEST_TYPES = (
 @lru_cache(maxsize=4)
 def render_idle_requests(name: str, bounds: tuple[float, ...]) -> str:
     """Return the empty histograms of a metric with these bounds."""
-    page, zeros = MetricsPage(), (0,) * len(bounds)
+    page = MetricsPage()
+    zeros = (0,) * len(bounds)
     for priority in _REQUEST_PRIORITIES:
         for kind in _REQUEST_TYPES:
             page.add_histogram(name, {"priority": priority, "type": kind}, bounds, zeros, 0, 0)
@@ -56,7 +57,8 @@ def render_tikv_metrics(world: World, node: StoreNode) -> str:
 
 
 def _add_process(world: World, node: StoreNode, page: MetricsPage) -> None:
-    usage, now = world.usages[node.container.id], world.now
+    usage = world.usages[node.container.id]
+    now = world.now
     cpu = usage.meters["cpu"].get_value(now)
     page.add_family(
         "process_cpu_seconds_total", "counter", "Total user and system CPU time spent in seconds.", [({}, cpu)]
@@ -101,7 +103,8 @@ def _add_process(world: World, node: StoreNode, page: MetricsPage) -> None:
 
 
 def _add_raft(world: World, node: StoreNode, page: MetricsPage) -> None:
-    gauges, numbers = node.counters.gauges, node.counters
+    gauges = node.counters.gauges
+    numbers = node.counters
     if gauges:
         page.add_family(
             "tikv_raftstore_region_count",
@@ -166,7 +169,8 @@ def _add_histogram(
 
 
 def _add_requests(node: StoreNode, page: MetricsPage) -> None:
-    n, name = node.counters, "tikv_grpc_msg_duration_seconds"
+    n = node.counters
+    name = "tikv_grpc_msg_duration_seconds"
     _add_histogram(
         page,
         name,
@@ -209,7 +213,8 @@ def _add_network(world: World, node: StoreNode, page: MetricsPage) -> None:
         return
     page.begin_family(name, "histogram", "Bucketed histogram of inspect network duration.")
     for source, target in rows:
-        key, now = (source, target), world.now
+        key = (source, target)
+        now = world.now
         labels = {"source": str(source), "target": str(target)}
         counts = [m.get_value(now) for m in seen.buckets[key]]
         page.add_histogram(

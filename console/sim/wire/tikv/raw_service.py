@@ -111,7 +111,9 @@ class RawService:
     """Serves one store at one port."""
 
     def __init__(self, clock: SimClock, node: StoreNode, door: PortListener) -> None:
-        self._clock, self._node, self._door = clock, node, door
+        self._clock = clock
+        self._node = node
+        self._door = door
         self._server = Server([self])
 
     def __mapping__(self) -> dict[str, Handler]:
@@ -133,7 +135,8 @@ class RawService:
 
     async def _serve(self, request: RawRequest) -> RawAnswer:
         """Half of the network's delay passes before the store sees the request, and half after it has answered."""
-        clock, world = self._clock, self._clock.world
+        clock = self._clock
+        world = self._clock.world
         path = world.fabric.find_path(None, self._node.container, STORE_PORT)
         one_way_s = draw_wire_delay(path, world.kernel.chance("raw wire")) / 2
         await clock.sleep(one_way_s)

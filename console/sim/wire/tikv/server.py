@@ -64,7 +64,8 @@ class StatusPort:
 
     def answer_request(self, question: WireRequest) -> WireAnswer:
         """Return the store's answer to a request that has reached it."""
-        path, method = question.path, question.method
+        path = question.path
+        method = question.method
         if path == "/status":
             return WireAnswer(200, b"", "text/plain; charset=utf-8")
         if path == "/metrics" and self.world.spec.metrics:
