@@ -3,20 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 from msgspec.structs import replace
 
+from console.boundary import caps
+from console.boundary.shapes import read_list
 from console.model.cluster import Cluster, Container, ContainerStats, EngineEvent
 from console.model.component import Role
 from console.model.crash import Crash, LastWords
 from console.model.finite_number import read_finite
 from console.model.observation import Observation, read_network_event
 from console.model.own_load import is_load_run
+from console.model.text import clean_line
 from console.tikv.names import extract_service_name, guess_role
 
 MAX_EVENTS = 200
+MAX_NOTES = 20
+T = TypeVar("T")
 _STATE_AFTER_ACTION = {
     "start": "running",
     "unpause": "running",
@@ -231,3 +236,30 @@ def _calculate_rates(before: ContainerStats | None, now: ContainerStats) -> Cont
         tx_rate=max(0, now.tx_bytes - before.tx_bytes) / seconds,
         written_rate=max(0, now.disk_written - before.disk_written) / seconds,
     )
+
+
+def fold_forgotten(cluster: Cluster, obs: Observation) -> Cluster:
+    """Fold `forgotten`: the name of a server or a source that has left, or of a server that has lost its port."""
+
+    def drop(known: Mapping[str, T]) -> dict[str, T]:
+        return {name: value for name, value in known.items() if name != obs.data}
+
+    members = {
+        name: replace(member, health=drop(member.health), health_since=drop(member.health_since))
+        for name, member in drop(cluster.members).items()
+    }
+    return replace(
+        cluster,
+        containers=drop(cluster.containers),
+        stores=drop(cluster.stores),
+        members=members,
+        sql_servers=drop(cluster.sql_servers),
+        probes=drop(cluster.probes),
+        sources=drop(cluster.sources),
+    )
+
+
+def fold_notes(cluster: Cluster, obs: Observation) -> Cluster:
+    """Fold `notes`: a list of sentences, which replaces the one before."""
+    notes = (clean_line(note, caps.MAX_TEXT_LENGTH) for note in read_list(obs.data)[:MAX_NOTES])
+    return replace(cluster, platform_notes=tuple(notes))

@@ -25,7 +25,9 @@ from console.model.finite_number import read_finite
 from console.model.observation import (
     CHECK,
     CONSOLE,
+    FORGOTTEN_KIND,
     LAB,
+    NOTES_KIND,
     OWN_LOAD,
     PLATFORM_SOURCES,
     YCSB,
@@ -135,6 +137,8 @@ _FOLDERS_OF_PLATFORMS: dict[str, _Folder] = {
     "containers": engine.fold_containers,
     "stats/": engine.fold_stats,
     LAST_WORDS_KIND: engine.fold_last_words,
+    FORGOTTEN_KIND: engine.fold_forgotten,
+    NOTES_KIND: engine.fold_notes,
 }
 _FOLDERS_BY_SOURCE: dict[str, dict[str, _Folder]] = {
     **dict.fromkeys(PLATFORM_SOURCES, _FOLDERS_OF_PLATFORMS),

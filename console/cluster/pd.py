@@ -18,6 +18,7 @@ from console.model.component_health import is_stranger
 from console.model.finite_number import parse_whole
 from console.model.observation import HttpAnswer, Observation, Reach
 from console.tikv.address import AddressBook, find_component_at, name_by_address
+from console.tikv.pd_answers import find_superseded
 
 from .servers import add_answer
 
@@ -160,6 +161,7 @@ def name_stores(cluster: Cluster, rows: Sequence[Mapping[str, Any]]) -> list[str
 
     The name is that of the container reached at the store's address, else the previous name, else the one derived from
     the address. Stores with the same name (two on one host, or similar host names) are named by their whole address.
+    One whose address a successor has taken is named by its id.
     """
     if not rows:
         return []
@@ -170,6 +172,8 @@ def name_stores(cluster: Cluster, rows: Sequence[Mapping[str, Any]]) -> list[str
     names = [
         j or before.get(int(row["id"])) or name_by_address(a) for j, row, a in zip(joined, rows, addresses, strict=True)
     ]
+    superseded = find_superseded(rows)
+    names = [f"store-{row['id']}" if row["id"] in superseded else n for n, row in zip(names, rows, strict=True)]
     shared = {n for n, count in Counter(names).items() if count > 1}
     names = [a if n in shared else n for n, a in zip(names, addresses, strict=True)]
     duplicates = {n for n, count in Counter(names).items() if count > 1}

@@ -15,7 +15,7 @@ from console.cluster import fold
 from console.model.cluster import Cluster
 from console.model.crash import LAST_WORDS_KIND
 from console.model.incident import Finding, Incident
-from console.model.observation import CONSOLE, LAB, PLATFORM_SOURCES, YCSB, Observation, is_urgent
+from console.model.observation import CONSOLE, FORGOTTEN_KIND, LAB, PLATFORM_SOURCES, YCSB, Observation, is_urgent
 from console.tikv.address import get_host, is_ip_address
 from console.tikv.names import find_role
 
@@ -55,7 +55,7 @@ def reduce_to_data_plane(obs: Observation) -> Observation | None:
     """
     if obs.src == LAB:
         return None
-    if obs.src not in PLATFORM_SOURCES or obs.kind == LAST_WORDS_KIND:  # those are the server's own
+    if obs.src not in PLATFORM_SOURCES or obs.kind in (LAST_WORDS_KIND, FORGOTTEN_KIND):  # neither tells of a command
         return obs
     if obs.kind == "event":
         return _reduce_event(obs)
@@ -139,6 +139,8 @@ class Detection:
         if obs.kind in PROBE_KINDS:
             self._answered.add((obs.src, obs.kind))
         self._fold_observation(seen)
+        if obs.kind == FORGOTTEN_KIND and isinstance(obs.data, str):
+            self._ledger.clear_component(obs.data)
         if obs.kind in ("event", LAST_WORDS_KIND):  # a death is judged at once in a cluster of any size
             self._last_full_run_t = -math.inf
         self._has_news = self._has_news or is_urgent(obs)

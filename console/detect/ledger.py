@@ -118,6 +118,11 @@ class Ledger:
         for finding in [f for f in self.active.values() if f.symptom in symptoms and f.component not in but]:
             self._end_finding(finding, self._t)
 
+    def clear_component(self, component: str) -> None:
+        """End now every finding of a component."""
+        for finding in [f for f in self.active.values() if f.component == component]:
+            self._end_finding(finding, self._t)
+
     def find(self, symptom: Symptom, component: str | None, witness: Witness | None = None) -> Finding | None:
         """Return an active finding."""
         return self.active.get(((witness or SYMPTOMS[symptom].witness).vantage, symptom, component))

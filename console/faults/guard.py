@@ -13,6 +13,7 @@ from console.model.cluster import Cluster, is_container_source
 from console.model.component import VOTING_ROLES, Role
 from console.model.component_health import Condition, is_stranger, judge_component
 from console.model.fault import Availability, Fault, Injection, Refusal
+from console.model.standing_trouble import describe_unlisted, list_unlisted
 from console.model.text import pluralize
 from console.observe.container_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, MISSING_PERMISSION, ContainerFacts
 from console.tikv.placement_rules import Placement, VoterLayout, VoterRule
@@ -259,7 +260,7 @@ def _check_majority(s: Situation, targets: Sequence[ContainerFacts], role: Role)
     """
     members = [container.service for container in _list_voters(s, role)]
     taken = {t.service for t in targets if t.role is role}
-    lost = _find_lost_voters(s, role) | taken
+    lost = _find_lost_voters(s, role) | _find_lost_elsewhere(s, role) | taken
     layouts = s.placement.layouts if role is Role.STORE else (VoterLayout((VoterRule(len(members)),)),)
     for layout in layouts:
         votes = layout.count_among(members)
@@ -268,6 +269,8 @@ def _check_majority(s: Situation, targets: Sequence[ContainerFacts], role: Role)
             others = sorted(lost - taken)
             already = f"; {', '.join(others)} {'is' if len(others) == 1 else 'are'} lost already" if others else ""
             what = "any region" if role is Role.STORE else role.name
+            if unlisted := describe_unlisted(s.cluster, role):
+                already += f"; {unlisted}"
             return (
                 f"{', '.join(sorted(taken))}: {what} would lose its majority; at most {spare} of "
                 f"{votes} may be lost{already}"
@@ -284,6 +287,11 @@ def _find_lost_voters(s: Situation, role: Role) -> set[str]:
     """Return the members that cannot vote at present."""
     voters = _list_voters(s, role)
     return {c.service for c in voters if not c.running or c.paused or _is_unhealthy(s.cluster, c)}
+
+
+def _find_lost_elsewhere(s: Situation, role: Role) -> set[str]:
+    """Return the failing voters that only PD shows. A healthy one of them is no spare: its death would show late."""
+    return {name for name in list_unlisted(s.cluster, role) if judge_component(s.cluster, name, role).failing}
 
 
 def _is_unhealthy(cluster: Cluster, container: ContainerFacts) -> bool:

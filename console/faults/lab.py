@@ -22,7 +22,7 @@ from console.observe.container_facts import MISSING_PERMISSION, ContainerFacts
 from console.observe.container_source import SourceOutlet, poll_containers
 from console.settings import Settings
 from console.tikv.address import PD_PORT, AddressBook, find_component_at
-from console.tikv.pd_answers import BadAnswer, reduce_flow, reduce_labels, reduce_stores
+from console.tikv.pd_answers import BadAnswer, find_superseded, reduce_flow, reduce_labels, reduce_stores
 from console.tikv.pd_client import PdClient
 from console.tikv.placement_rules import Placement, parse_placement
 from console.tikv.tls import NO_TLS, TlsAccess, load_tls
@@ -306,7 +306,11 @@ class Lab(ABC):
             return []
         self._store_count = len(rows)
         book = AddressBook(await self.ask_once("containers", self.list_reachable, MEMBERS_CACHE_S))
-        return [{**row, "component": book.resolve_component(str(row["addr"] or ""))} for row in rows]
+        names = {str(store): f"store-{store}" for store in find_superseded(rows)}
+        return [
+            {**row, "component": names.get(str(row["id"])) or book.resolve_component(str(row["addr"] or ""))}
+            for row in rows
+        ]
 
     async def map_member_names(self) -> dict[str, str]:
         """Return PD's name of each member, by component. Empty where no PD member answers."""

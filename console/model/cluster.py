@@ -376,6 +376,7 @@ class Cluster(Struct, frozen=True):
     sources: Mapping[str, SourceHealth] = EMPTY_MAPPING
     observer: Observer = Observer()
     platform: str = DEFAULT_PLATFORM
+    platform_notes: tuple[str, ...] = ()  # such as the servers that are not watched
     consistency: CheckState | None = None  # the check that runs, or the last one
     leader: str | None = None  # PD leader according to the most recent good answer
     member_names: Mapping[str, str] = EMPTY_MAPPING  # PD's name of a member -> component

@@ -19,7 +19,7 @@ from .component import (
     natural_sort_key,
 )
 from .observation import Reach
-from .standing_trouble import is_leaving, is_tombstone
+from .standing_trouble import is_joining, is_leaving, is_tombstone
 from .store_return import SERVING_STATES, StoreSigns, find_missing_sign
 
 _DOWN_STATES = ("exited", "dead", "removed", "paused")
@@ -74,6 +74,8 @@ def judge_store(cluster: Cluster, name: str) -> ComponentHealth:
     store = cluster.stores.get(name) or Store(name)
     if is_tombstone(store.pd):
         return ComponentHealth(name, Role.STORE, Condition.REMOVED, "it has left the cluster")
+    if is_joining(store.pd) and _judge_container(cluster, name) is None:
+        return ComponentHealth(name, Role.STORE, Condition.UNKNOWN, "it is new, and PD has not heard from it yet")
     state = store.pd.state if store.pd is not None else None
     port = _judge_store_port(cluster, store)
     if port is None and name not in cluster.containers:

@@ -27,6 +27,8 @@ class Observation:
 DOCKER = "docker"
 KUBE = "kube"
 PLATFORM = "platform"  # every other platform
+FORGOTTEN_KIND = "forgotten"  # of a platform: nothing that was known of a server holds any more
+NOTES_KIND = "notes"  # of a platform: what the operator should know of its list of servers
 PLATFORM_SOURCES = (DOCKER, KUBE, PLATFORM)
 # HTTP statuses of a request that never left for its component: a proxy on the way forbade it, or was busy or away.
 PROXY_FORBIDS, PROXY_AWAY = 407, 599

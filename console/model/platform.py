@@ -55,6 +55,7 @@ class Traits:
     shows_usage: bool = False  # it reports the CPU, memory and traffic of each component
     commands: Mapping[Action, str] = field(default_factory=dict)
     place: str = ""
+    unlisted_reason: str = ""  # why PD may list a server that the platform does not; empty if that is no limit of its
     wording: Mapping[str, Mapping[str, str]] = field(default_factory=dict)  # `action`, `confirm` by a signature's topic
     describe_nearby: Callable[[], str] = str  # says how to open a cluster of its own that runs here; it may block
 

@@ -11,7 +11,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from .cluster import Cluster, Container, PdStore
-from .component import PLAIN_ROLES, Role, natural_sort_key
+from .component import PLAIN_ROLES, VOTING_ROLES, Role, natural_sort_key
 from .quantity import format_size, parse_size
 from .store_return import SERVING_STATES
 
@@ -19,6 +19,7 @@ from .store_return import SERVING_STATES
 # A small volume works only with a reserve of its own, which PD does not tell.
 RESERVED_SHARE, RESERVED_BYTES, SMALL_VOLUME_BYTES = 0.05, 5 << 30, 10 << 30
 SLOW_SCORE = 100  # the worst; it falls from there as soon as the cause is gone
+FIRST_HEARTBEAT_S = 30.0  # three periods; a new store that takes longer is missed like any other
 RESTARTS_WINDOW_S = 600.0  # a kubelet waits for up to five minutes between two starts
 LEAVING_STATES, TOMBSTONE_STATE = ("Offline", "Removing"), "Tombstone"
 # PD's checks of regions that name a lost replica. The others find replicas that are on their way.
@@ -122,6 +123,13 @@ def is_leaving(store: PdStore | None) -> bool:
     return store is not None and store.state in LEAVING_STATES
 
 
+def is_joining(store: PdStore | None) -> bool:
+    """Return whether a store has just been added. PD calls it Down until its first heartbeat."""
+    if store is None or store.state != "Down" or store.last_heartbeat_ns or store.regions != 0:
+        return False
+    return store.at - store.state_since < FIRST_HEARTBEAT_S
+
+
 def is_tombstone(store: PdStore | None) -> bool:
     """Return whether PD lists the store as a tombstone: it holds no replica any more and never will."""
     return store is not None and store.state == TOMBSTONE_STATE
@@ -139,6 +147,8 @@ def list_notes(cluster: Cluster) -> list[str]:
     dead = [c for c in cluster.containers.values() if c.role is Role.OTHER and _has_died(c) and not _name_server(c)]
     return [
         *leaving,
+        *cluster.platform_notes,
+        *filter(None, (describe_unlisted(cluster, role) for role in VOTING_ROLES)),
         *(f"{name}: the health check of its container fails" for name in unhealthy),
         *(f"{c.service}, in the same project, {_describe_death(c)}" for c in dead),
         *(
@@ -147,3 +157,26 @@ def list_notes(cluster: Cluster) -> list[str]:
             if s.is_former
         ),
     ]
+
+
+def list_unlisted(cluster: Cluster, role: Role) -> set[str]:
+    """Return the stores or members that vote according to PD, and that lie beyond the platform's sight."""
+    if not cluster.traits.unlisted_reason or not cluster.containers:
+        return set()
+    return _list_pd_voters(cluster, role) - cluster.containers.keys()
+
+
+def describe_unlisted(cluster: Cluster, role: Role) -> str:
+    """Return a sentence on the stores or members that PD lists and the platform does not; empty if there are none."""
+    if not (unlisted := list_unlisted(cluster, role)):
+        return ""
+    total = len(_list_pd_voters(cluster, role))
+    counted = f"{total - len(unlisted)} of the {total} {role.plural}"
+    return f"the console has the processes of {counted} that PD lists: {cluster.traits.unlisted_reason}"
+
+
+def _list_pd_voters(cluster: Cluster, role: Role) -> set[str]:
+    if role is Role.PD:
+        return set(cluster.member_names.values())
+    stores = {name: store.pd for name, store in cluster.stores.items() if store.pd is not None}
+    return {name for name, pd in stores.items() if not (pd.engine or is_tombstone(pd) or is_leaving(pd))}

@@ -45,6 +45,13 @@ class ComponentAddresses:
                 self._update_own_url(facts, port, url)
         self.changed.set()
 
+    def forget(self, name: str) -> None:
+        """Drop a server, which is then asked no more."""
+        for urls in (*self._by_role.values(), self.own_urls):
+            urls.pop(name, None)
+        self.containers.pop(name, None)
+        self.changed.set()
+
     def add_url(self, role: Role, name: str, url: str) -> None:
         """Add the health port of a server that no platform lists."""
         self._by_role[role][name] = url

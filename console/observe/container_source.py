@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from console.model.crash import LastWords
-from console.model.observation import PLATFORM, Observation, build_container_event
+from console.model.observation import FORGOTTEN_KIND, NOTES_KIND, PLATFORM, Observation, build_container_event
 
 from .addresses import ComponentAddresses
 from .clock import Clock
@@ -92,6 +92,7 @@ class ListPublisher:
         self.health = HealthReporter(source, outlet.emit, outlet.clock, period_s)
         self.last: Sequence[ContainerFacts] = ()
         self._source, self._outlet = source, outlet
+        self._notes: list[str] = []
 
     def publish(self, containers: Sequence[ContainerFacts]) -> None:
         """Pass on the present containers."""
@@ -102,6 +103,22 @@ class ListPublisher:
             self._outlet.pace.resume_full_pace()
         self.last = containers
         self._emit("containers", [build_row(c) for c in containers])
+
+    def forget(self, name: str) -> None:
+        """Make the session forget all that it knows of a server or of a source."""
+        self._outlet.directory.forget(name)
+        self._emit(FORGOTTEN_KIND, name)
+
+    def remove(self, name: str) -> None:
+        """Forget a server that has left the cluster. Its absence from the next list is then no end of a process."""
+        self.last = [c for c in self.last if c.service != name]
+        self.forget(name)
+
+    def publish_notes(self, notes: list[str]) -> None:
+        """Pass on the platform's notes, if they have changed."""
+        if notes != self._notes:
+            self._notes = notes
+            self._emit(NOTES_KIND, notes)
 
     def _emit(self, kind: str, data: Any) -> None:
         self._outlet.emit(Observation(self._outlet.clock.now(), self._source, kind, data))

@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 
-from console.model.component import PLAIN_ROLES, Role
+from console.model.component import PLAIN_ROLES, SERVER_ROLES, Role
 from console.model.observation import CONSOLE, Observation, is_urgent
 from console.model.own_process import calculate_beat_delay
 from console.model.platform import load_traits
@@ -118,6 +118,7 @@ class Sources:
         self._is_proxied = plan.containers is not None and load_traits(plan.containers.platform).is_proxied
         self.regions = RegionSource(lambda path, count: self.pd.ask_any("GET", path, count_only=count), clock, emit)
         self._region_watchers = 0
+        self._probed: set[str] = set()  # the names of the probes' tasks
         self._last_words: LastWordsSource | None = None
 
     @property
@@ -185,6 +186,7 @@ class Sources:
         while True:
             await self.directory.changed.wait()
             self.directory.changed.clear()
+            await self._stop_forgotten_probes()
             for name in list(self.directory.pd_urls):
                 if f"pd/{name}" not in self._tasks:
                     self._tasks.start(f"pd/{name}", self._build_pd_probe(name).run())
@@ -200,6 +202,13 @@ class Sources:
                     self._tasks.start(f"store/{name}", self._build_probe(Role.STORE, health, name).run())
             await asyncio.sleep(0)
 
+    async def _stop_forgotten_probes(self) -> None:
+        """Stop the probes of the servers that have left the address book."""
+        before = self._probed
+        self._probed = {f"{role}/{name}" for role in SERVER_ROLES for name in self.directory.list_urls(role)}
+        for task in before - self._probed:
+            await self._tasks.stop(task)
+
     async def _start_round(self, health: HealthReporter) -> None:
         if "round" not in self._tasks:
             urls, build = self.directory.status_urls, partial(self._build_probe, Role.STORE, health)
@@ -209,7 +218,13 @@ class Sources:
 
     def _build_probe(self, role: Role, health: HealthReporter, name: str) -> ServerProbe:
         found_at = (self._build_lookup(role, name), self._build_own_lookup(name))
-        return ServerProbe(name, *found_at, self._clock, self._emit, health, self._plan.tls, self._pace, role)
+        emit = partial(self._emit_unless_forgotten, role, name)
+        return ServerProbe(name, *found_at, self._clock, emit, health, self._plan.tls, self._pace, role)
+
+    def _emit_unless_forgotten(self, role: Role, name: str, obs: Observation) -> None:
+        """A late answer would bring a server back that the session has just forgotten."""
+        if name in self.directory.list_urls(role):
+            self._emit(obs)
 
     async def _list_sql_servers(self) -> None:
         """Without a platform, ask PD's etcd for the TiDBs. A cluster without any adds nothing to the record."""
@@ -237,8 +252,9 @@ class Sources:
     def _build_pd_probe(self, name: str) -> PdMemberProbe:
         places = self._build_lookup(Role.PD, name), self._build_own_lookup(name)
         poll_s = self._plan.poll_s
+        emit = partial(self._emit_unless_forgotten, Role.PD, name)
         return PdMemberProbe(
-            name, self.pd, *places, self._clock, self._emit, poll_s, self._leader, self._pace, self._store_list
+            name, self.pd, *places, self._clock, emit, poll_s, self._leader, self._pace, self._store_list
         )
 
     def _build_lookup(self, role: Role, name: str) -> Callable[[], str | None]:

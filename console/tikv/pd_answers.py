@@ -7,12 +7,13 @@ from __future__ import annotations
 
 import base64
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from console.boundary import caps
 from console.boundary.shapes import read_list, read_mapping
 from console.model.finite_number import is_in_counter_range, parse_decimal, parse_whole
+from console.model.standing_trouble import LEAVING_STATES, TOMBSTONE_STATE
 
 SQL_PREFIX = b"/topology/tidb/"
 _SQL_ADDRESS = re.compile(r"(([\w.:\[\]-]{1,200}):\d{1,5})/info", re.ASCII)
@@ -89,6 +90,21 @@ def _read_engine(store: Mapping[str, Any]) -> str | None:
 def _read_labels(store: Mapping[str, Any]) -> list[Mapping[str, Any]]:
     labels = store.get("labels")
     return [x for x in labels if isinstance(x, Mapping)] if isinstance(labels, list) else []
+
+
+def find_superseded(rows: Sequence[Mapping[str, Any]]) -> set[int]:
+    """Return the ids of the stores whose address another has taken, as after the loss of a disk. Of those at one
+    address, the present one is not on its way out, and was heard last."""
+
+    def rank(row: Mapping[str, Any]) -> tuple[bool, int]:
+        stays = row.get("state") not in (*LEAVING_STATES, TOMBSTONE_STATE)
+        return stays, parse_whole(row.get("last_heartbeat")) or 0
+
+    placed = [row for row in rows if isinstance(row.get("addr"), str) and isinstance(row.get("id"), int)]
+    if len({row["addr"] for row in placed}) == len(placed):
+        return set()
+    present = {row["addr"]: row for row in sorted(placed, key=rank)}
+    return {row["id"] for row in placed if rank(row) < rank(present[row["addr"]])}
 
 
 def reduce_members(body: Any) -> dict[str, Any]:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import re
 import time
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import urlsplit
@@ -199,7 +199,7 @@ async def discover_members(client: PdClient, urls: Iterable[str]) -> dict[str, s
     Raises ValueError for URLs of several clusters.
     """
     urls = list(urls)
-    answers = {url: (await client.ask_member(url, url, "GET", f"{PD_API}/members")).body for url in urls}
+    answers = await _ask_for_members(client, urls)
     url_by_cluster = {read_cluster_id(body): url for url, body in reversed(answers.items()) if read_cluster_id(body)}
     if len(url_by_cluster) > 1:
         named = " and ".join(reversed(url_by_cluster.values()))
@@ -230,13 +230,27 @@ async def discover_members(client: PdClient, urls: Iterable[str]) -> dict[str, s
     return found
 
 
+async def _ask_for_members(client: PdClient, urls: Sequence[str]) -> dict[str, Any]:
+    """Return each URL's list of members. The names of a whole session rest on it, so late ones are asked again."""
+    answers = {url: await client.ask_member(url, url, "GET", f"{PD_API}/members") for url in urls}
+    if not any(answer.ok for answer in answers.values()):
+        for url in [url for url in urls if answers[url].error == "ReadTimeout"]:
+            answers[url] = await client.ask_member(url, url, "GET", f"{PD_API}/members")
+    return {url: answer.body for url, answer in answers.items()}
+
+
 async def _identify_member(client: PdClient, url: str, listed: Mapping[str, tuple[str, str]]) -> str | None:
     """Return PD's name of the member at a URL. `listed`: the name and the URL of each member, by its id."""
     own = (await client.ask_member(url, url, "POST", "/v3/maintenance/status", {})).body
     member_id = str(read_mapping(read_mapping(own).get("header")).get("member_id"))
     if member_id in listed:
         return listed[member_id][0]
-    return next((name for name, own_url in listed.values() if own_url == _remove_credentials(url)), None)
+    wanted = _spell_loopback(_remove_credentials(url))
+    return next((name for name, own_url in listed.values() if _spell_loopback(own_url) == wanted), None)
+
+
+def _spell_loopback(url: str) -> str:
+    return url.replace("://localhost:", "://127.0.0.1:")
 
 
 def read_cluster_id(members: Any) -> str:

@@ -55,6 +55,20 @@ def test_a_row_a_store(rows: list[tuple[int, str]], names: dict[str, int]) -> No
     assert map_store_ids(fold_all([observe_stores(1, *rows)])) == names
 
 
+@pytest.mark.parametrize("former", [{"state": "Offline"}, {"state": "Down", "last_heartbeat": int(9e17)}])
+def test_the_process_at_an_address_is_the_store_that_was_built_there_last(former: dict[str, Any]) -> None:
+    stores = observe_stores(1, (9, "10.0.1.5:20160"), (2, "10.0.1.5:20160"))
+    stores.data["body"][1] |= former
+    cluster = fold_all([observe_containers(0, ("tikv1", "store", ["10.0.1.5:20160"])), stores])
+    assert map_store_ids(cluster) == {"tikv1": 9, "store-2": 2}
+
+
+@pytest.mark.parametrize(("t", "condition"), [(20, Condition.UNKNOWN), (40, Condition.LOST)])
+def test_a_new_store_has_time_for_its_first_heartbeat(t: float, condition: Condition) -> None:
+    lists = [observe_stores(at, (7, "db4:20160"), state="Down", last_heartbeat=None, regions=0) for at in (1, t)]
+    assert [health.condition for health in judge_components(fold_all(lists), Role.STORE)] == [condition]
+
+
 def test_stores_by_address_are_joined_with_what_is_reached_there() -> None:
     boxes = [("blob-a", "store", ["172.18.0.4"]), ("blob-b", "store", ["172.18.0.5"])]
     rows = [(1, "172.18.0.4:20160"), (2, "172.18.0.5:20160")]

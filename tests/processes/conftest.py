@@ -85,6 +85,10 @@ class StandIns:
         self.folder = {name: folder / "data" / "lab" / f"{name[:-1]}-{name[-1]}" for name in self.address}
         for made in self.folder.values():
             made.mkdir(parents=True)
+        # PD's name of a member is never the console's: this is a playground's, or that of a `tiup cluster`.
+        self.pd_name = "pd-0" if len(set(hosts)) == 1 else f"pd-{hosts[0]}-{pd}"
+        self.states = dict.fromkeys(STORES, "Up")  # as PD lists them
+        self.advertised: dict[str, str] = {}  # by name, where that is not the address at which a server listens
         self.renew_id()
 
     def reserve_port(self) -> int:
@@ -93,15 +97,42 @@ class StandIns:
 
     def renew_id(self) -> None:
         self.id = str(random.SystemRandom().getrandbits(60))
-        listed = {"id": int(self.id), "pd": self.address["pd0"], "stores": [self.address[name] for name in STORES]}
-        (self.bin / "cluster.json").write_text(json.dumps(listed))
+        self.update_pd()
+
+    def update_pd(self) -> None:
+        """Let PD answer by the present `id`, `states` and `advertised`. Without an id it is still starting."""
+        known = self.address | self.advertised
+        stores = [(known[name], state) for name, state in self.states.items()]
+        listed = {"id": int(self.id or 0), "name": self.pd_name, "pd": known["pd0"], "stores": stores}
+        (self.bin / "draft.json").write_text(json.dumps(listed))
+        (self.bin / "draft.json").replace(self.bin / "cluster.json")
+
+    def add_store(self, name: str, host: str, state: str) -> None:
+        """Make one more store known, without starting it."""
+        self.address[name] = f"{host}:{self.reserve_port()}"
+        self.status[name] = f"{host}:{self.reserve_port()}"
+        self.folder[name] = self.folder["pd0"].with_name(name)
+        self.folder[name].mkdir()
+        self.states[name] = state
+        self.update_pd()
 
     def build_command(self, name: str) -> list[str]:
-        pd, log = self.address["pd0"], f"--log-file={self.folder[name]}/{name[:-1]}.log"
+        known = self.address | self.advertised
         if name == "pd0":
-            return [sys.executable, "-S", f"{self.bin}/pd-server", "--name=pd0", f"--client-urls=http://{pd}", log]
-        flags = (f"--addr={self.address[name]}", f"--status-addr={self.status[name]}", f"--pd-endpoints={pd}", log)
-        return [sys.executable, "-S", f"{self.bin}/tikv-server", *flags]
+            program = "pd-server"
+            flags = [f"--name={self.pd_name}", f"--client-urls=http://{self.address[name]}"]
+            flags.append(f"--advertise-client-urls=http://{known[name]}")
+        else:
+            program = "tikv-server"
+            flags = [f"--addr={self.address[name]}", f"--advertise-addr={known[name]}"]
+            flags += [f"--status-addr={self.status[name]}", f"--pd-endpoints={self.address['pd0']}"]
+        return [
+            sys.executable,
+            "-S",
+            f"{self.bin}/{program}",
+            *flags,
+            f"--log-file={self.folder[name]}/{name[:-1]}.log",
+        ]
 
     def start(self, *names: str) -> None:
         for name in names or self.address:
@@ -152,7 +183,7 @@ def _quick_verification(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @asynccontextmanager
-async def open_console(address: str, *, is_allowed: bool = True) -> AsyncIterator[Session]:
+async def open_console(address: str, *, is_allowed: bool = True, store_count: int = 3) -> AsyncIterator[Session]:
     """Yield a session without a watchdog, once it has seen every store."""
     lab = await load_platform("processes").find_lab(WantedLab(address))
     lab.set_allowed(is_allowed, "a test")
@@ -161,7 +192,7 @@ async def open_console(address: str, *, is_allowed: bool = True) -> AsyncIterato
     await session.start()
     try:
         stores = lambda: session.view().cluster.stores.values()  # noqa: E731
-        assert await session.wait_until(lambda: sum(s.pd is not None for s in stores()) == 3, DEADLINE_S)
+        assert await session.wait_until(lambda: sum(s.pd is not None for s in stores()) == store_count, DEADLINE_S)
         assert await session.wait_until(lambda: bool(session.view().cluster.containers), DEADLINE_S)
         yield session
     finally:

@@ -1,13 +1,16 @@
 """Stand-ins, by the name under which this file is run: `pd-server`, `tikv-server`, `tiup-playground`.
 
 A server takes the real one's options. `GET /links/PORT` tells whether it reaches that port over the connection that it
-keeps, and over a new one. `cluster.json` beside the file says what PD lists.
+keeps, and over a new one. `cluster.json` beside the file says what PD lists. As the real ones do, PD refuses new
+connections once it is asked to stop, and a store runs on without a status port that is taken.
 """
 
+import contextlib
 import http.client
 import json
 import os
 import signal
+import socket
 import subprocess
 import sys
 import threading
@@ -19,6 +22,7 @@ PROGRAM, FOLDER = Path(sys.argv[0]).name, Path(sys.argv[0]).parent
 FLAGS = dict(word.partition("=")[::2] for word in sys.argv[1:])
 PATIENCE_S = 1.0
 kept = {}
+listeners = []
 silent = set()  # the connections that have sent nothing
 
 
@@ -41,17 +45,26 @@ def probe_link(address):
     return answers
 
 
+def describe_store(number, address, state):
+    """A store that is `New` has sent no heartbeat yet, for which PD calls it Down."""
+    heard = {"state_name": "Down"} if state == "New" else {"state_name": state, "last_heartbeat": time.time_ns()}
+    return {"store": {"id": number, "address": address, **heard}, "status": {}}
+
+
+def list_stores(cluster, path):
+    """PD lists its tombstones only if it is asked for them."""
+    stores = [describe_store(n, *store) for n, store in enumerate(cluster["stores"], 1)]
+    return [row for row in stores if (row["store"]["state_name"] == "Tombstone") == path.endswith("?state=2")]
+
+
 def answer(path):
     if path == "/grow":
         return len(b"x" * (256 << 20))
     if path.startswith("/links/"):
         return probe_link(path.removeprefix("/links/"))
     cluster = json.loads((FOLDER / "cluster.json").read_text())
-    member = {"name": "pd0", "member_id": 1, "client_urls": [f"http://{cluster['pd']}"]}
-    stores = [
-        {"store": {"id": n, "address": address, "state_name": "Up", "last_heartbeat": time.time_ns()}, "status": {}}
-        for n, address in enumerate(cluster["stores"], 1)
-    ]
+    member = {"name": cluster["name"], "member_id": 1, "client_urls": [f"http://{cluster['pd']}"]}
+    stores = list_stores(cluster, path)
     return {
         "/members": {"header": {"cluster_id": cluster["id"]}, "members": [member], "leader": member},
         "/leader": member,
@@ -94,18 +107,28 @@ def write_log(line):
 def stop(*_):
     """End in order. PD waits for every connection that has sent nothing."""
     write_log("receive signal 15, stopping server...")
+    for listener in listeners:
+        with contextlib.suppress(OSError):
+            listener.socket.shutdown(socket.SHUT_RDWR)
     while PROGRAM == "pd-server" and silent:
         time.sleep(0.01)
     os._exit(0)
 
 
+def listen(address):
+    host, _, port = address.removeprefix("http://").partition(":")
+    listeners.append(ThreadingHTTPServer((host, int(port)), Handler))
+    threading.Thread(target=listeners[-1].serve_forever).start()
+
+
 def serve():
     write_log("Welcome to the stand-in")
     signal.signal(signal.SIGTERM, stop)
-    for flag in ("--addr", "--status-addr", "--client-urls"):
-        if flag in FLAGS:
-            host, _, port = FLAGS[flag].removeprefix("http://").partition(":")
-            threading.Thread(target=ThreadingHTTPServer((host, int(port)), Handler).serve_forever).start()
+    for flag in FLAGS.keys() & {"--addr", "--client-urls"}:
+        listen(FLAGS[flag])
+    if "--status-addr" in FLAGS:
+        with contextlib.suppress(OSError):
+            listen(FLAGS["--status-addr"])
     threading.Event().wait()
 
 

@@ -15,7 +15,8 @@ from console.cli.main import run
 from console.model.platform import OpenError
 from console.platforms.processes import discovery
 from console.platforms.processes.lab import get_cluster_folder
-from console.platforms.processes.local import LocalLab, find_local_lab
+from console.platforms.processes.local import LocalLab
+from console.platforms.processes.local_choice import find_local_lab
 from console.tikv.tls import NO_TLS
 
 from .conftest import StandIns, inject, is_listening, open_console, refuse, revert, wait_for_name, wait_until
@@ -164,6 +165,7 @@ async def test_several_clusters_are_named(servers: StandIns, tmp_path: Path) -> 
         ("tikv-server --config own.toml --addr=db1:9", "[server\n", ["db1:9"], "127.0.0.1:20180"),
         ("tidb-server -P 7 --config=own.toml", "[status]\nstatus-port = 8", ["127.0.0.1:7"], "127.0.0.1:8"),
         ("tiflash server -- --flash.service_addr=db1:7 --flash.proxy.status-addr=db1:8", "", ["db1:7"], "db1:8"),
+        ("pd-server-v8.5.0 --advertise-client-urls=http://db1:7", "", ["db1:7", "127.0.0.1:2380"], "127.0.0.1:2379"),
         ("cdc server --addr=db1:7", "", ["db1:7"], "db1:7"),
         ("pd-server --client-urls http://db1:7,http://db2:7", "", ["db1:7", "127.0.0.1:2380"], "db1:7"),
     ],

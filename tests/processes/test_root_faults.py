@@ -14,7 +14,7 @@ import pytest
 from console.faults.kind import Order
 from console.faults.platform import load_platform
 from console.platforms.processes import held_fault
-from console.platforms.processes.local import find_local_lab
+from console.platforms.processes.local_choice import find_local_lab
 from console.tikv.tls import NO_TLS
 
 from .conftest import StandIns, inject, is_listening, open_console, refuse, revert, wait_for_name, wait_until

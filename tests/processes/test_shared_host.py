@@ -21,7 +21,8 @@ from console.faults.platform import load_platform
 from console.model.platform import PlatformError
 from console.platforms.processes import process_settings
 from console.platforms.processes.lab import get_cluster_folder
-from console.platforms.processes.local import LocalLab, find_local_lab
+from console.platforms.processes.local import LocalLab
+from console.platforms.processes.local_choice import find_local_lab
 from console.platforms.processes.users import User, find_account, open_as
 from console.tikv.tls import NO_TLS
 
@@ -140,7 +141,7 @@ async def test_a_link_in_place_of_a_log_shows_nothing_of_root(host: SharedHost) 
 
 
 async def test_a_configuration_of_root_is_not_read_for_a_user(host: SharedHost) -> None:
-    command = [word for word in host.build_command("tikv0") if not word.startswith("--addr")]
+    command = [word for word in host.build_command("tikv0") if not word.startswith(("--addr", "--advertise-addr"))]
     with subprocess.Popen([*command, f"--config={host.private}/secret"], user=host.owner.uid, cwd="/") as store:
         try:
             host.wait("tikv0")

@@ -20,7 +20,7 @@ from console.model.component import Role
 from console.model.platform import PlatformError
 from console.observe.container_facts import ContainerFacts
 from console.platforms.processes import control_groups, limits
-from console.platforms.processes.local import find_local_lab
+from console.platforms.processes.local_choice import find_local_lab
 from console.settings import get_state_dir
 from console.tikv.tls import NO_TLS
 

@@ -8,7 +8,8 @@ import shlex
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import psutil
@@ -17,8 +18,14 @@ import yaml
 
 from console.faults.kind import Order
 from console.faults.platform import load_platform
+from console.model.cluster import Cluster
+from console.model.component import Role
+from console.model.component_health import judge_store, list_components
 from console.model.platform import PlatformError
-from console.platforms.processes import platform, tiup
+from console.model.vocabulary import Symptom
+from console.platforms.processes import membership, platform, tiup, units
+from console.platforms.processes.inventory import Inventory
+from console.platforms.processes.topology import find_cluster_folder, read_topology
 from console.settings import Settings
 from console.tikv.tls import TlsError
 
@@ -47,6 +54,31 @@ def write_meta(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, topology: dict, 
     return folder
 
 
+def install_unit(servers: StandIns, name: str) -> dict:
+    """Write the unit of a server, and return its row of `meta.yaml`."""
+    host, _, port = servers.address[name].partition(":")
+    (servers.bin / f"{host}-{name[:-1]}-{port}.service").write_text(f"exec {shlex.join(servers.build_command(name))}")
+    row = {"host": host, "log_dir": str(servers.folder[name])}
+    if name == "pd0":
+        return row | {"client_port": int(port), "name": servers.pd_name}
+    return row | {"port": int(port), "status_port": int(servers.status[name].partition(":")[2])}
+
+
+def control_unit(servers: StandIns, verb: str, name: str) -> None:
+    host, _, port = servers.address[name].partition(":")
+    command = [servers.bin / "systemctl", verb, f"{name[:-1]}-{port}.service"]
+    subprocess.run(command, env={"PATH": os.defpath, "SSH_CONNECTION": f"- - {host}"}, check=True)
+
+
+@contextmanager
+def edit_topology() -> Iterator[dict]:
+    path = find_cluster_folder("lab") / "meta.yaml"
+    meta = yaml.safe_load(path.read_text())
+    yield meta["topology"]
+    path.with_name("draft").write_text(yaml.safe_dump(meta))
+    path.with_name("draft").replace(path)
+
+
 @pytest.fixture
 def hosts(own_network: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[StandIns]:
     if not SSHD_PATH or not Path("/proc").exists():
@@ -56,21 +88,13 @@ def hosts(own_network: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
 
     shutil.copy(Path(__file__).with_name("systemctl"), servers.bin)
 
-    def describe(name: str, field: str) -> dict:
-        host, _, own_port = servers.address[name].partition(":")
-        ports = {field: int(own_port), "status_port": int(servers.status[name].partition(":")[2])}
-        (servers.bin / f"{host}-{name[:-1]}-{own_port}.service").write_text(
-            f"exec {shlex.join(servers.build_command(name))}"
-        )
-        starting = [servers.bin / "systemctl", "start", f"{name[:-1]}-{own_port}.service"]
-        subprocess.run(starting, env={"PATH": os.defpath, "SSH_CONNECTION": f"- - {host}"}, check=True)
-        return {"host": host, "log_dir": str(servers.folder[name]), **ports}
-
     topology = {
         "global": {"ssh_port": port, "systemd_mode": "user"},
-        "pd_servers": [describe("pd0", "client_port")],
-        "tikv_servers": [describe(name, "port") for name in STORES],
+        "pd_servers": [install_unit(servers, "pd0")],
+        "tikv_servers": [install_unit(servers, name) for name in STORES],
     }
+    for name in servers.address:
+        control_unit(servers, "start", name)
     key = write_meta(tmp_path, monkeypatch, topology, getpass.getuser()) / "ssh/id_rsa"
     for path in (key, tmp_path / "host"):
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", path], check=True)
@@ -108,10 +132,102 @@ async def test_a_unit_is_killed_named_and_started_over_one_connection_a_host(hos
         assert (tmp_path / "sshd.log").read_text().count("Accepted publickey") == len(HOST_ADDRESSES)
 
 
+async def test_an_open_console_follows_a_scale_out_and_a_scale_in(hosts: StandIns) -> None:
+    async with open_console("tiup://lab") as session:
+
+        async def wait_for(condition: Callable[[Cluster], object]) -> None:
+            assert await session.wait_until(lambda: bool(condition(session.view().cluster)), DEADLINE_S)
+
+        hosts.add_store("tikv3", HOST_ADDRESSES[0], "New")
+        with edit_topology() as topology:
+            topology["tikv_servers"].append(install_unit(hosts, "tikv3"))
+        await wait_for(lambda cluster: "not started yet: tikv3" in str(cluster.platform_notes))
+        control_unit(hosts, "start", "tikv3")
+        hosts.wait()
+        await wait_for(lambda cluster: "tikv3" in cluster.stores and cluster.stores["tikv3"].pd)
+        hosts.states |= {"tikv3": "Up", "tikv1": "Offline"}
+        hosts.update_pd()
+        await wait_for(lambda cluster: judge_store(cluster, "tikv3").well)
+        symptoms = {finding.symptom for incident in session.view().incidents for finding in incident.findings}
+        assert not symptoms & {Symptom.EXITED, Symptom.DISCONNECTED}
+
+        hosts.states["tikv1"] = "Tombstone"
+        hosts.update_pd()
+        with edit_topology() as topology:
+            topology["tikv_servers"][1]["offline"] = True
+        await wait_for(lambda cluster: "tikv1" not in cluster.containers)
+        await wait_for(lambda cluster: f"platform@{HOST_ADDRESSES[1]}" not in cluster.sources)
+        control_unit(hosts, "stop", "tikv1")
+        with edit_topology() as topology:
+            del topology["tikv_servers"][1]
+        await wait_for(lambda cluster: not cluster.platform_notes)
+        assert list_components(session.view().cluster, Role.STORE) == ["tikv0", "tikv2", "tikv3"]
+        await inject(session, "pause", "tikv2")
+        assert hosts.find("tikv2").status() == psutil.STATUS_STOPPED
+        await revert(session)
+
+
+async def test_a_store_that_pd_has_buried_is_left_out_until_its_address_is_used_again(
+    hosts: StandIns, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(membership, "DEPARTURE_PERIOD_S", 0)
+    lab = tiup.TiupLab(find_cluster_folder("lab"), Settings())
+    control_unit(hosts, "stop", "tikv0")
+    wait_until(lambda: hosts.find("tikv0") is None)
+    for state, expected in (("Down", ["tikv0"]), ("Tombstone", []), ("Down", ["tikv0"])):
+        hosts.states["tikv0"] = state
+        hosts.update_pd()
+        assert [c.service for c in await lab.list_containers() if not c.running] == expected
+    await lab.disconnect()
+
+
+async def test_a_server_is_asked_at_the_address_that_this_machine_reaches(hosts: StandIns) -> None:
+    with edit_topology() as topology:
+        row = topology["tikv_servers"][0]
+        row |= {"manage_host": row["host"], "host": "127.0.0.5", "advertise_addr": "db1.example:7"}
+    lab = tiup.TiupLab(find_cluster_folder("lab"), Settings())
+    store = (await lab.list_containers())[1]
+    await lab.disconnect()
+    assert store.build_url(Role.STORE.health_port, "http") == f"http://{hosts.status['tikv0']}"
+    assert "db1.example:7" in store.addresses
+
+
+@pytest.mark.parametrize(
+    ("in_pd", "names"),
+    [
+        (["pd1", "pd2", "pd3"], ["pd1", "pd2", "pd3"]),
+        (["pd-2", "pd-0", "pd-1"], ["pd2", "pd0", "pd1"]),
+        (["pd-10.0.0.1-2379", "pd0", "east"], ["pd1", "pd0", "pd2"]),
+        (["pd-1", "pd1"], ["pd0", "pd1"]),
+    ],
+)
+def test_no_name_means_another_member_than_it_does_to_pd(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, in_pd: list[str], names: list[str]
+) -> None:
+    rows = [{"host": f"db{number}", "name": name} for number, name in enumerate(in_pd)]
+    deployment = read_topology(write_meta(tmp_path, monkeypatch, {"pd_servers": rows}))
+    assert [(s.instance.id, s.instance.name) for s in deployment.servers.values()] == [
+        (f"pd@db{number}:2379", name) for number, name in enumerate(names)
+    ]
+
+
+async def test_a_damaged_file_and_servers_of_unknown_roles_are_named(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    topology = {"pd_servers": [{"host": "db1"}], "tso_servers": [{"host": "db2"}], "drainer_servers": []}
+    inventory = Inventory(write_meta(tmp_path, monkeypatch, topology))
+    (inventory.folder / "meta.yaml").write_text("topology: [")
+    await inventory.reload_if_changed()
+    unwatched, outdated = inventory.list_notes()
+    assert unwatched.endswith("meta.yaml: tso on db2")
+    assert "may be out of date" in outdated
+    assert [server.name for server in inventory.list_present()] == ["pd0"]
+
+
 @pytest.mark.parametrize("word", ["pause", "stop"])
 async def test_the_timer_of_a_host_ends_a_fault(hosts: StandIns, monkeypatch: pytest.MonkeyPatch, word: str) -> None:
     monkeypatch.setattr(tiup, "TIMER_MARGIN_S", 0)
-    lab, kind = tiup.TiupLab(tiup.find_cluster_folder("lab"), Settings()), load_platform("processes").kinds[word]
+    lab, kind = tiup.TiupLab(find_cluster_folder("lab"), Settings()), load_platform("processes").kinds[word]
     listed = await lab.list_containers()
     undo = await kind.plan(lab, listed[-1], Order(hosts.id[:8], {"grace": 5}, 4, listed))
     await kind.apply(lab, undo)
@@ -124,7 +240,7 @@ async def test_a_stop_that_has_not_ended_keeps_its_timer_and_is_finished_by_the_
     hosts: StandIns, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(platform, "LAST_GRACE_S", 0)
-    lab = tiup.TiupLab(tiup.find_cluster_folder("lab"), Settings())
+    lab = tiup.TiupLab(find_cluster_folder("lab"), Settings())
     kind = load_platform("processes").kinds["stop"]
     listed = await lab.list_containers()
     undo = await kind.plan(lab, listed[-1], Order(hosts.id[:8], {"grace": 5}, 60, listed))
@@ -148,7 +264,8 @@ def test_a_process_that_is_ending_shows_no_limits(
     """The kernel then names the root group as its own, whose limit is that of the whole host."""
     lab = tiup.TiupLab(write_meta(tmp_path, monkeypatch, {"pd_servers": [{"host": "db1"}]}), Settings())
     shown = {"MainPID": "7", "memory.max": "1500", "stat": f"R 1 7 7 0 -1 {flags} 0 0"}
-    assert lab._read_unit(lab.get_instance("pd@db1:2379"), shown).limits.get("Memory") == memory
+    facts = lab.build_facts(lab.get_instance("pd@db1:2379"))
+    assert units.add_unit_state(facts, "pd-2379.service", shown).limits.get("Memory") == memory
 
 
 def test_the_folder_of_a_connection_ends_with_a_killed_console() -> None:
@@ -183,7 +300,7 @@ async def test_an_unknown_host_key_is_refused_with_its_remedy(hosts: StandIns, t
     (tmp_path / "known").write_text("")
     checks = await load_platform("processes").check_setup("tiup://lab", Settings())
     assert {c.ok for c in checks} == {False}
-    key = tiup.find_cluster_folder("lab") / "ssh/id_rsa"
+    key = find_cluster_folder("lab") / "ssh/id_rsa"
     assert f"ssh -p {hosts.ssh_port} -i {key} {getpass.getuser()}@{HOST_ADDRESSES[2]}" in checks[-1].message
 
 
@@ -202,7 +319,7 @@ def test_a_value_that_could_be_a_command_is_refused(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, row: dict, user: str, said: str
 ) -> None:
     with pytest.raises(PlatformError, match=f"meta.yaml: .*{said}"):
-        tiup.read_topology(write_meta(tmp_path, monkeypatch, {"pd_servers": [row]}, user))
+        read_topology(write_meta(tmp_path, monkeypatch, {"pd_servers": [row]}, user))
 
 
 async def test_a_folder_is_never_a_command(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

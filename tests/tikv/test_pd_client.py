@@ -186,3 +186,20 @@ async def test_a_proxy_is_no_member_and_a_silent_url_takes_no_members_name(is_in
             await client.close()
     in_reach = {"pd1": member_url, "pd2": member_url} if is_in_reach else {"pd2": proxy}
     assert found == in_reach | {"127.0.0.1:7": "http://127.0.0.1:7"}
+
+
+async def test_a_late_list_is_asked_for_again_and_a_dead_member_is_known_as_localhost() -> None:
+    asked = []
+
+    async def answer_late_once(method: str, path: str) -> bytes:
+        asked.append(path)
+        if len(asked) == 1:
+            await asyncio.Event().wait()
+        rows = [{"member_id": 7, "name": "pd-a", "client_urls": ["http://127.0.0.1:9"]}, {"member_id": 8, "name": "b"}]
+        return build_http_answer(200, json.dumps({"members": rows, "header": {"member_id": "8"}}).encode())
+
+    async with serve_handler(answer_late_once) as url:
+        client = PdClient(use_fixed_members({}), deadline_s=1.0)
+        found = await discover_members(client, [url, "http://localhost:9"])
+        await client.close()
+    assert found == {"b": url, "pd-a": "http://localhost:9"}

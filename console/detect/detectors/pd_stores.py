@@ -9,7 +9,7 @@ from console.detect.symptoms import Witness
 from console.model.cluster import Cluster, PdStore
 from console.model.component import natural_sort_key
 from console.model.component_health import MAX_BUSY_HEARTBEAT_AGE_S
-from console.model.standing_trouble import is_tombstone
+from console.model.standing_trouble import is_joining, is_tombstone
 from console.model.text import join_words
 from console.model.vocabulary import Symptom
 
@@ -75,7 +75,7 @@ def _judge_heartbeats(name: str, pd: PdStore, is_late: bool, are_all_late: bool,
     is_clock_jump = pd.beat_at is not None and not is_late and pd.at - pd.state_since < LATE_HEARTBEAT_S
     if pd.state not in ("Disconnected", "Down"):
         ledger.clear(Symptom.DISCONNECTED, name, pd.at)
-    elif not is_clock_jump:
+    elif not is_clock_jump and not is_joining(pd):
         ledger.report(Symptom.DISCONNECTED, name, onset, other=pd.state or "", is_extreme=True)
 
 

@@ -64,6 +64,7 @@ async def _find_cluster(address: str) -> tuple[ProcessLab, list[str]]:
         try:
             lab.sees_all_users = True
             listed = await lab.list_anew()
+            await lab.wait_for_cluster_id()
         finally:
             await lab.disconnect()
     except OpenError as error:
@@ -73,7 +74,7 @@ async def _find_cluster(address: str) -> tuple[ProcessLab, list[str]]:
             str(error), ExitCode.UNREACHABLE if isinstance(error, PlatformError) else ExitCode.USAGE
         ) from error
     if not lab.cluster_id:
-        raise Failure("PD does not tell its cluster id, which the consent is for", ExitCode.UNREACHABLE)
+        raise Failure(lab.missing_permission, ExitCode.UNREACHABLE)
     return lab, [_describe_server(lab, facts) for facts in listed]
 
 

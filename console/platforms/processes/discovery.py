@@ -11,6 +11,7 @@ import time
 import tomllib
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -45,20 +46,23 @@ _CLIENT_PLACES = (
     *("advertise-addr", "advertise-client-urls", "server.advertise-addr", "flash.service_addr", "proxy.addr"),
     *("addr", "A", "client-urls", "P", "server.addr", "port"),
 )
+_LISTENING_PLACES = ("addr", "A", "client-urls", "P", "server.addr", "port", "flash.service_addr", "proxy.addr")
 _STATUS_PLACES = (
     *("status-addr", "status", "server.status-addr", "status.status-port", "flash.proxy.status-addr", "api.addr"),
-    *("advertise-client-urls", "client-urls"),
+    "client-urls",
 )
+_ALIAS_PLACES = ("advertise-client-urls", "client-urls", "advertise-status-addr", "server.advertise-status-addr")
 _PEER_PLACES = ("advertise-peer-urls", "peer-urls")
-_PD_PLACES = ("pd-endpoints", "pd", "pd.endpoints", "raft.pd_addr", "proxy.pd-addrs", "path")
+_PD_PLACES = ("pd-endpoints", "pd", "pd.endpoints", "raft.pd_addr", "proxy.pd-addrs", "backend-endpoints")
 _LOG_PLACES = ("log-file", "f", "log.file.filename", "log.log-file.filename", "logger.log")
 _DATA_PLACES = ("data-dir", "s", "storage.data-dir")
 _HOST_PLACES = ("advertise-address", "host")
+_VERSION_PATTERN = re.compile(r"[-_.](?:v?\d[\w.+-]*|nightly|master|debug|release)$")  # as in pd-server-v8.5.0
 
 
 class Instance(Struct, frozen=True):
     """One server of a cluster. `dialled`: the addresses that others connect to, first that of its clients. `status`:
-    the address of its HTTP port. `host`: empty for this machine."""
+    where the console asks its HTTP port; empty if it has none of its own. `host`: empty for this machine."""
 
     name: str
     role: Role
@@ -68,6 +72,13 @@ class Instance(Struct, frozen=True):
     data: str = ""
     host: str = ""
     errors: str = ""  # the file behind its standard error, where a panic of Go goes
+    listening: str = ""  # where the console reaches the port of its clients; empty for the first of `dialled`
+    aliases: tuple[str, ...] = ()  # further addresses by which PD or a certificate may know it
+
+    @property
+    def addresses(self) -> tuple[str, ...]:
+        """All addresses that stand for it."""
+        return tuple(dict.fromkeys(filter(None, (*self.dialled, *self.aliases, self.status))))
 
     @property
     def files(self) -> tuple[str, ...]:
@@ -161,7 +172,8 @@ def _may_be_server(pid: int) -> bool:
 
 
 def find_servers(known: frozenset[ProcessId] = frozenset()) -> list[LocalServer]:
-    """Return the servers that run outside containers, except known ones, in the order of their addresses."""
+    """Return the servers that run outside containers, except known ones, in the order of their addresses. A
+    microservice of PD has the role OTHER, and the name of its service."""
     found = []
     for pid in psutil.pids():
         with contextlib.suppress(psutil.Error, OSError):
@@ -180,9 +192,10 @@ def examine_server(server: LocalServer) -> LocalServer:
         now = _read_if_server(process) if process else None
         if process is None or now is None:
             return server
-        # Its configuration may have been changed or removed since it was read.
-        instance = replace(server.instance, errors=now.instance.errors)
-        now = replace(now, instance=instance, pd=server.pd, started_at=server.started_at)
+        if _find_config(_read_options(now.command)) or now.instance.id != server.instance.id:
+            # Its configuration may have been changed or removed since it was read.
+            now = replace(now, instance=replace(server.instance, errors=now.instance.errors), pd=server.pd)
+        now = replace(now, instance=replace(now.instance, name=server.instance.name), started_at=server.started_at)
         now = replace(now, playground=server.playground, is_child=server.is_child)
         if not now.folder or now.playground:
             return now
@@ -196,13 +209,22 @@ def examine_server(server: LocalServer) -> LocalServer:
 
 def _read_if_server(process: psutil.Process) -> LocalServer | None:
     command = process.cmdline()
-    program = name_program(command)
+    program = _VERSION_PATTERN.sub("", name_program(command))
     role = find_program_role("", [program, *command[1:3]]) if command else Role.OTHER
-    if role not in SERVER_ROLES or program not in role.traits.programs:
+    service = _name_microservice(command) if program in Role.PD.traits.programs else ""
+    if not service and (role not in SERVER_ROLES or program not in role.traits.programs):
         return None
     if _is_in_container(process.pid) or is_setuid(process.pid):
         return None
+    if service:
+        server = _read_server(process, Role.OTHER, command)
+        return replace(server, instance=replace(server.instance, name=service))
     return _read_server(process, role, command)
+
+
+def _name_microservice(command: Sequence[str]) -> str:
+    """Return `tso` for `pd-server services tso`; empty for a member, which `services api` is too."""
+    return next((name for word, name in pairwise(command[:5]) if word == "services" and name != "api"), "")
 
 
 def describe_running() -> str:
@@ -242,28 +264,22 @@ def _read_server(process: psutil.Process, role: Role, command: list[str]) -> Loc
         command = [os.path.join(folder, command[0]), *command[1:]]
     output = outputs.get(2, "")
     errors = "" if output.startswith("/dev/") else output
-    flags = {name.lstrip("-"): value for name, value in read_flags(command).items()}
-    config = flags.get("config") or flags.get("C") or flags.get("config-file")
+    flags = _read_options(command)
+    config = _find_config(flags)
     given = (_read_config(user, os.path.join(folder, config)) if config else {}) | flags
-
-    def read(places: Sequence[str]) -> str:
-        return next((given[place] for place in places if given.get(place)), "")
-
-    host, traits = read(_HOST_PLACES), role.traits
-    client = complete_address(read(_CLIENT_PLACES), host, traits.client_port or traits.port)
-    status = client if role is Role.TICDC else complete_address(read(_STATUS_PLACES), host, traits.port)
-    peers = (complete_address(read(_PEER_PLACES), host, PD_PEER_PORT),) if role is Role.PD else ()
-    log, data = (os.path.join(folder, path) if path else "" for path in (read(_LOG_PLACES), read(_DATA_PLACES)))
-    name = read(("name",)) or os.path.basename(data.removesuffix("/data") or folder)
+    log_place = _read_first(given, _LOG_PLACES)
+    data_place = _read_first(given, _DATA_PLACES)
+    log = os.path.join(folder, log_place) if log_place else errors
+    data = os.path.join(folder, data_place) if data_place else folder
+    name = given.get("name") or os.path.basename(data.removesuffix("/data"))
+    instance = replace(_read_addresses(role, given), name=name, log=log, data=data, errors=errors)
     playground = _find_playground(process, folder)
     return LocalServer(
-        Instance(name, role, (client, *peers), status, log or errors, data or folder, errors=errors),
+        instance,
         identify_process(process),
         format_start(process),
         tuple(command),
-        (client,)
-        if peers
-        else tuple(complete_address(a, "", Role.PD.traits.port) for a in read(_PD_PLACES).split(",")),
+        _list_pd_addresses(instance, given),
         folder,
         environment,
         output,
@@ -275,6 +291,47 @@ def _read_server(process: psutil.Process, role: Role, command: list[str]) -> Loc
         standard_output=outputs.get(1, ""),
         settings=read_settings(process),
     )
+
+
+def _read_options(command: Sequence[str]) -> dict[str, str]:
+    return {name.lstrip("-"): value for name, value in read_flags(command).items()}
+
+
+def _find_config(options: Mapping[str, str]) -> str:
+    return _read_first(options, ("config", "C", "config-file"))
+
+
+def _read_first(given: Mapping[str, str], places: Sequence[str]) -> str:
+    return next((given[place] for place in places if given.get(place)), "")
+
+
+def _read_addresses(role: Role, given: Mapping[str, str]) -> Instance:
+    """Return a server with its addresses alone. Others dial what it advertises; the console asks where it listens."""
+    usual_port = role.traits.client_port or role.traits.port
+    advertised_host = _read_first(given, _HOST_PLACES)
+    own_host = given.get("host", "")
+    client = complete_address(_read_first(given, _CLIENT_PLACES), advertised_host, usual_port)
+    listening = complete_address(_read_first(given, _LISTENING_PLACES), own_host, usual_port)
+    status_host = _read_first(given, ("status-host", "status.status-host")) or own_host
+    status = complete_address(_read_first(given, _STATUS_PLACES), status_host, role.traits.port)
+    if role is Role.TICDC:
+        status = listening
+    peers = [complete_address(_read_first(given, _PEER_PLACES), "", PD_PEER_PORT)] if role is Role.PD else []
+    named = [text for place in _ALIAS_PLACES for text in given.get(place, "").split(",") if text]
+    aliases = dict.fromkeys((listening, *(complete_address(text, "", role.traits.port) for text in named)))
+    return Instance("", role, (client, *peers), status, listening=listening, aliases=tuple(aliases))
+
+
+def _list_pd_addresses(instance: Instance, given: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the addresses by which a server knows its PD; none for a TiDB with a storage of its own."""
+    if instance.role is Role.PD:
+        return tuple(dict.fromkeys((instance.dialled[0], *instance.aliases)))
+    named = _read_first(given, _PD_PLACES)
+    if instance.role is Role.TIDB:
+        named = given.get("path", "").partition("?")[0]
+        if given.get("store", "").lower() != "tikv" or not named:
+            return ()
+    return tuple(complete_address(address, "", Role.PD.traits.port) for address in named.split(","))
 
 
 def _read_outputs(process: psutil.Process) -> dict[int, str]:

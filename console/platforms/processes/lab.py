@@ -30,8 +30,7 @@ from console.model.platform import PlatformError
 from console.observe.container_facts import ALLOW_LABEL, ContainerFacts
 from console.observe.container_source import SourceOutlet
 from console.settings import get_state_dir
-from console.tikv.address import PD_API, split_address
-from console.tikv.pd_client import PdClient, read_cluster_id
+from console.tikv.address import split_address
 
 from .control_groups import NO_LIMIT
 from .discovery import LOOPBACK_HOST, Instance
@@ -57,6 +56,7 @@ class ProcessLab(Lab, ProcessControl):
     platform = "processes"
     option: str
     cluster_id = ""  # empty until PD has told it
+    id_failure = "no PD member runs"  # why PD has not told it, with the remedy
     shells: Mapping[str, Shell]
     needs_root = False  # to signal and start its servers
     sees_all_users = False  # `allow` looks beyond the users of an earlier consent
@@ -131,6 +131,8 @@ class ProcessLab(Lab, ProcessControl):
     @property
     def missing_permission(self) -> str:  # type: ignore[override] # it names this very cluster
         """The reason why nothing may be injected, with the remedy."""
+        if not self.cluster_id:
+            return f"the consent is for a cluster id, which is not known: {self.id_failure}"
         return f"faults are not allowed in this cluster; `chaos-console allow {self.option}` allows them"
 
     @property
@@ -163,6 +165,13 @@ class ProcessLab(Lab, ProcessControl):
         """Return the servers that can be reached, by no earlier search. Raises PlatformError."""
         return await self.list_reachable()
 
+    async def wait_for_cluster_id(self) -> None:
+        """Give a PD that is starting or busy some time to tell the cluster id."""
+
+    def list_notes(self) -> list[str]:
+        """Return what the operator should know of the list of servers, such as those that are not on it."""
+        return []
+
     def list_users(self) -> list[User]:
         """Return the users of the servers on this machine, if any process here could pass for one of them."""
         return []
@@ -180,12 +189,13 @@ class ProcessLab(Lab, ProcessControl):
         return {ALLOW_LABEL: "true"} if self.is_allowed else {}
 
     def describe_start(self) -> str:
-        return "" if self.is_allowed else f"observing only: {self.missing_permission}"
+        consent = [] if self.is_allowed else [f"observing only: {self.missing_permission}"]
+        return "; ".join([*consent, *self.list_notes()])
 
     def build_facts(self, instance: Instance, **state: Any) -> ContainerFacts:
         """Return the facts of a server whose process has this state."""
         host, port = split_address(instance.status)
-        addresses = (*instance.dialled, instance.status)
+        addresses = instance.addresses
         facts = ContainerFacts(
             instance.id,
             instance.name,
@@ -193,7 +203,7 @@ class ProcessLab(Lab, ProcessControl):
             instance.role,
             self.project,
             labels=self.build_labels(),
-            published={instance.role.health_port: (host, port or 0)},
+            published={instance.role.health_port: (host, port)} if port else {},
             addresses=(*addresses, *(a.replace(LOOPBACK_HOST, "localhost") for a in addresses if LOOPBACK_HOST in a)),
             host=instance.host,
         )
@@ -201,7 +211,8 @@ class ProcessLab(Lab, ProcessControl):
 
     async def open_port(self, container: ContainerFacts, port: int) -> tuple[str, int]:
         """A server has one port for its clients, whatever its number."""
-        host, own_port = split_address(self.get_instance(container.id).dialled[0])
+        instance = self.get_instance(container.id)
+        host, own_port = split_address(instance.listening or instance.dialled[0])
         return host, own_port or port
 
     async def read_log_tail(self, container: str, lines: int) -> str:
@@ -232,13 +243,6 @@ def write_whole(path: Path, content: bytes) -> None:
     draft.touch(0o600)
     draft.write_bytes(content)
     draft.replace(path)
-
-
-async def ask_cluster_id(pd: PdClient, member: Instance) -> str:
-    """Return the id of a PD member's cluster; empty if it does not tell one."""
-    answer = await pd.ask_member(member.name, f"{pd.tls.scheme}://{member.status}", "GET", f"{PD_API}/members")
-    cluster_id = read_cluster_id(answer.body)
-    return cluster_id if cluster_id.isascii() and cluster_id.isdecimal() else ""  # it becomes the name of a file
 
 
 def _read_device(user: User, path: str) -> str:

@@ -18,27 +18,24 @@ import msgspec
 import psutil
 from msgspec.structs import replace
 
-from console.boundary.shapes import read_list, read_mapping
 from console.faults.kind import Order, Undo
 from console.model.component import Role, natural_sort_key
 from console.model.crash import LastWords
-from console.model.exit_codes import ExitCode
 from console.model.fault import UNTIL_REVERTED
 from console.model.observation import PLATFORM
 from console.model.own_process import BEAT_S, calculate_beat_delay
-from console.model.platform import LOCAL_SCHEME, OpenError, PlatformError
+from console.model.platform import LOCAL_SCHEME, PlatformError
 from console.model.text import join_words
 from console.observe.container_facts import ContainerFacts
 from console.observe.container_source import ListPublisher, SourceOutlet
 from console.observe.pace import RepeatedQuestion
-from console.observe.supervised_source import supervise
-from console.tikv.address import PD_API
+from console.observe.supervised_source import run_meanwhile, supervise
 from console.tikv.names import extract_service_name
-from console.tikv.pd_client import PdClient, use_fixed_members
 from console.tikv.tls import TlsAccess
 
-from . import discovery, lab, launch
+from . import discovery, lab, launch, membership
 from .discovery import Instance, LocalServer
+from .ports import OwnPorts
 from .process_watch import OomCounter, ProcessWatch, ShutdownLog, read_status
 from .roster import read_roster, remove_secrets, update_roster
 from .shell import DEADLINE_S, Shell
@@ -72,9 +69,12 @@ class LocalLab(lab.ProcessLab):
         self._planned: dict[str, LocalServer] = {}  # as they were right before the fault that is in force
         self._strangers: list[LocalServer] = []  # processes of other users that pass for servers of this cluster
         self._lives: dict[discovery.ProcessId, _ProcessLife] = {}
+        self._ports = OwnPorts()
+        self._unwatched: list[str] = []  # the microservices of PD that run here
+        self._departed: dict[discovery.ProcessId, str] = {}  # the ids of servers that have left, by their last process
 
     def get_instance(self, container: str) -> Instance:
-        return self._get_server(container).instance
+        return self._ports.get_instance(self._get_server(container))
 
     def _get_server(self, container: str) -> LocalServer:
         if container not in self._servers:
@@ -116,21 +116,33 @@ class LocalLab(lab.ProcessLab):
         members = [s for s in running if s.instance.role is Role.PD]
         for server in (s for s in found if s.instance.role is Role.PD):
             is_back = members and server.instance.id in servers
-            if is_back or await lab.ask_cluster_id(self.pd, server.instance) == self.cluster_id:
+            if is_back or (await membership.ask_cluster_id(self.pd, server.instance)).cluster_id == self.cluster_id:
                 members.append(server)
         if members and not running:
             servers = {}  # the cluster was started anew, perhaps with other servers
         addresses = {a for s in (*members, *servers.values()) if s.instance.role is Role.PD for a in s.pd}
+        foreign = {a for s in found if s.instance.role is Role.PD and s not in members for a in s.pd} - addresses
+        services = [s for s in found if s.instance.role is Role.OTHER]
+        found = [s for s in found if s.pd and s not in services]
+        asked = [member.instance for member in members]
+        are_new = any(s.instance.id not in servers for s in found)
+        member_names = await membership.map_member_addresses(self.pd, asked) if are_new else {}
+        addresses |= member_names.keys()
+        reserved = {membership.convert_member_name(name) for name in member_names.values()}
+        reserved |= {_read_own_name(s.instance) for s in found if s in members or addresses & set(s.pd)}
         for server in found:
             before = servers.get(server.instance.id)
             if before is not None and before.owner.uid != server.owner.uid and not self.sees_all_users:
                 strangers.append(server)
                 continue
             is_named = members and server.instance.role is not Role.PD and addresses & set(server.pd)
-            if server in members or is_named or await self._is_listed(server.instance, members):
-                _add_server(servers, await asyncio.to_thread(discovery.examine_server, server))
+            is_foreign = not foreign.isdisjoint(server.pd)
+            if server in members or is_named or (not is_foreign and await self._is_listed(server, asked)):
+                _add_server(servers, await asyncio.to_thread(discovery.examine_server, server), reserved)
+        self._unwatched = sorted({s.instance.name for s in services if addresses & set(s.pd)})
         self._strangers = [s for s in strangers if addresses & set(s.pd)]
-        self._servers = {key: s for key, s in servers.items() if not _has_ended_with_playground(s)}
+        self._servers = {key: s for key, s in servers.items() if s.pd and not _has_ended_with_playground(s)}
+        await asyncio.to_thread(self._ports.update, list(self._servers.values()))
         await asyncio.to_thread(update_roster, self.cluster_id, list(self._servers.values()))
 
     def _merge_roster(self) -> dict[str, LocalServer]:
@@ -138,6 +150,8 @@ class LocalLab(lab.ProcessLab):
         servers = dict(self._servers)
         for stored in read_roster(self.cluster_id):
             own = servers.get(stored.instance.id)
+            if stored.process in self._departed:
+                continue
             if own is None or (own.process != stored.process and not own.process.find_process()):
                 servers[stored.instance.id] = discovery.examine_server(stored)
         return servers
@@ -164,20 +178,33 @@ class LocalLab(lab.ProcessLab):
         users = join_words(sorted({server.owner.name for server in self._strangers}))
         return f"servers of {users} name this cluster and are left out; `chaos-console allow {self.option}` adds them"
 
-    async def _is_listed(self, instance: Instance, members: Sequence[LocalServer]) -> bool:
-        """Return whether PD lists a store, which may call PD by another address than PD calls itself."""
-        if instance.role is not Role.STORE or not members:
-            return False
-        member = members[0].instance
-        answer = await self.pd.ask_member(
-            member.name, f"{self.pd.tls.scheme}://{member.status}", "GET", f"{PD_API}/stores"
-        )
-        stores = (
-            read_mapping(read_mapping(row).get("store")) for row in read_list(read_mapping(answer.body).get("stores"))
-        )
-        return any(
-            discovery.complete_address(str(store.get("address")), "", 0) == instance.dialled[0] for store in stores
-        )
+    def list_notes(self) -> list[str]:
+        notes = []
+        if self._unwatched:
+            notes.append(f"the console does not watch PD's microservices: {', '.join(self._unwatched)}")
+        if portless := [s.instance.name for s in self._servers.values() if self._ports.lacks_status_port(s)]:
+            notes.append(f"judged by process and PD alone, for want of an own status port: {', '.join(portless)}")
+        return notes
+
+    async def _is_listed(self, server: LocalServer, members: Sequence[Instance]) -> bool:
+        """Return whether PD lists a server, which may call PD by another address than PD calls itself."""
+        if server.instance.role is Role.STORE:
+            return server.instance.dialled[0] in await membership.list_store_addresses(self.pd, members)
+        if server.instance.role is Role.TIDB and server.pd:
+            return server.instance.dialled[0] in await membership.list_sql_addresses(self.pd, members)
+        return False
+
+    async def _drop_departed(self) -> None:
+        """Drop the servers that have ended after PD had taken them out of the cluster."""
+        servers = [s for s in self._servers.values() if s.instance.id not in self._planned]
+        ended = [s for s in servers if not s.process.find_process()]
+        members = [s.instance for s in servers if s.instance.role is Role.PD and s not in ended]
+        departed = (await membership.ask_standing(self.pd, members, [s.instance for s in ended])).departed
+        if departed:
+            async with self._searching:
+                self._departed |= {s.process: s.instance.id for s in ended if s.instance.id in departed}
+                self._servers = {key: s for key, s in self._servers.items() if s.process not in self._departed}
+                await asyncio.to_thread(update_roster, self.cluster_id, list(self._servers.values()))
 
     def _read_facts(self) -> list[ContainerFacts]:
         servers = sorted(self._servers.values(), key=lambda s: natural_sort_key(s.instance.name))
@@ -186,7 +213,7 @@ class LocalLab(lab.ProcessLab):
         return [self._read_server_facts(server) for server in servers]
 
     def _read_server_facts(self, server: LocalServer) -> ContainerFacts:
-        facts = self.build_facts(server.instance, started_at=server.started_at, command=server.command)
+        facts = self.build_facts(self._ports.get_instance(server), started_at=server.started_at, command=server.command)
         status = read_status(server.process)
         if server.process not in self._lives:
             self._lives[server.process] = _ProcessLife(ShutdownLog(server, is_running=status is not None))
@@ -215,8 +242,24 @@ class LocalLab(lab.ProcessLab):
 
     async def observe(self, outlet: SourceOutlet) -> None:
         publisher = ListPublisher(PLATFORM, outlet, outlet.pace.get_period(RepeatedQuestion.CONTAINERS))
+        await self._drop_departed()
         with contextlib.closing(ProcessWatch()) as watch:
-            await supervise(PLATFORM, publisher.health, partial(self._follow_processes, watch, publisher, outlet))
+            async with run_meanwhile("departures", self._follow_departures(outlet)):
+                await supervise(PLATFORM, publisher.health, partial(self._follow_processes, watch, publisher, outlet))
+
+    async def _follow_departures(self, outlet: SourceOutlet) -> None:
+        while True:
+            await outlet.clock.sleep(membership.DEPARTURE_PERIOD_S)
+            await self._drop_departed()
+
+    def _forget_changed(self, publisher: ListPublisher, listed: Sequence[ContainerFacts]) -> None:
+        """Make the session forget a server that has left, and one whose status port another has taken."""
+        now = {c.id: c for c in listed}
+        for before in publisher.last:
+            if before.id not in now and before.id in self._departed.values():
+                publisher.remove(before.service)
+            elif before.id in now and before.published and not now[before.id].published:
+                publisher.forget(before.service)
 
     async def _follow_processes(self, watch: ProcessWatch, publisher: ListPublisher, outlet: SourceOutlet) -> None:
         due = 0.0
@@ -229,7 +272,9 @@ class LocalLab(lab.ProcessLab):
             has_changed = listed != publisher.last
             if is_due or has_changed:
                 publisher.health.period_s = outlet.pace.get_period(RepeatedQuestion.STATISTICS)
+                self._forget_changed(publisher, listed)
                 publisher.publish(listed)
+                publisher.publish_notes(self.list_notes())
             await self.log_files.mark_processes(running)
             if is_due:
                 due = outlet.clock.now() + publisher.health.period_s
@@ -405,16 +450,23 @@ class LocalLab(lab.ProcessLab):
             await self.list_containers()
 
 
-def _add_server(servers: dict[str, LocalServer], server: LocalServer) -> None:
-    """A server keeps its name and its playground. A new one takes the name of its folder if that is one."""
-    before, family = servers.get(server.instance.id), server.instance.role.traits.family
+def _read_own_name(instance: Instance) -> str:
+    """Return the name that a server has by PD or by its folder; empty if that is none of the console's kind."""
+    name = membership.convert_member_name(instance.name) or extract_service_name(instance.name)
+    return name if re.fullmatch(rf"{instance.role.traits.family}\d+", name) else ""
+
+
+def _add_server(servers: dict[str, LocalServer], server: LocalServer, reserved: set[str]) -> None:
+    """A server keeps its name and its playground. A new one takes its own name, else one that is not `reserved`."""
+    before = servers.get(server.instance.id)
     if before is not None and before.process.find_process():
         return  # it wants an address that is taken, and will end
-    wanted, taken = extract_service_name(server.instance.name), {s.instance.name for s in servers.values()}
-    names = itertools.chain(
-        [wanted] if re.fullmatch(rf"{family}\d+", wanted) else [], (f"{family}{n}" for n in itertools.count())
-    )
-    name = before.instance.name if before else next(name for name in names if name not in taken)
+    name = _read_own_name(server.instance)
+    taken = {s.instance.name for s in servers.values()}
+    if before is not None:
+        name = before.instance.name
+    elif not name or name in taken:
+        name = membership.find_free_name(server.instance.role, taken | reserved)
     playground = server.playground or (before.playground if before else None)
     servers[server.instance.id] = replace(server, instance=replace(server.instance, name=name), playground=playground)
 
@@ -423,31 +475,3 @@ def _has_ended_with_playground(server: LocalServer) -> bool:
     return server.playground is not None and not (
         server.playground.process.find_process() or server.process.find_process()
     )
-
-
-async def find_local_lab(tag: str, tls: TlsAccess) -> LocalLab:
-    """Return the only cluster of this machine, or that with this tag or cluster id. Raises OpenError."""
-    found, client = await asyncio.to_thread(discovery.find_servers), PdClient(use_fixed_members({}), tls=tls)
-    known = {
-        s.process: (path.stem, s) for path in lab.get_cluster_folder().glob("*.json") for s in read_roster(path.stem)
-    }
-    tags: dict[str, str] = {}  # by cluster id
-    try:
-        for server in found:
-            cluster_id, server = known.get(server.process, ("", server))
-            if not cluster_id and server.instance.role is Role.PD:
-                cluster_id = await lab.ask_cluster_id(client, server.instance)
-            if cluster_id and (server.playground or cluster_id not in tags):
-                tags[cluster_id] = server.playground.tag if server.playground else ""
-    finally:
-        await client.close()
-    chosen = [cluster_id for cluster_id, its_tag in tags.items() if tag in ("", its_tag, cluster_id)]
-    if len(chosen) == 1:
-        return LocalLab(chosen[0], tags[chosen[0]] or (chosen[0] if len(tags) > 1 else "local"), tls)
-    if tags:
-        names = ", ".join(its_tag or cluster_id for cluster_id, its_tag in tags.items())
-        start = "several clusters run here" if chosen else f"no cluster {tag!r} runs here"
-        raise OpenError(f"{start}; --local takes one of: {names}", ExitCode.USAGE)
-    if members := [s.instance.status for s in found if s.instance.role is Role.PD]:
-        raise OpenError(f"PD at {', '.join(members)} does not tell its cluster id; if it uses TLS, set [tls]")
-    raise OpenError("no pd-server runs on this machine; `tiup playground --kv 3 --pd 3 --tag lab` starts a cluster")

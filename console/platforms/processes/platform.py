@@ -24,10 +24,12 @@ from console.settings import Settings
 from .held_fault import HOST_NEEDS, check_need, require_same_process
 from .lab import ProcessLab
 from .limits import LIMIT_KINDS
-from .local import LocalLab, find_local_lab
+from .local import LocalLab
+from .local_choice import find_local_lab
 from .network import NETWORK_KINDS, find_match_obstacle
 from .shell import Shell
-from .tiup import TiupLab, find_cluster_folder
+from .tiup import TiupLab
+from .topology import find_cluster_folder
 
 LAST_GRACE_S = 5
 
@@ -162,7 +164,7 @@ class ProcessPlatform(Platform[ProcessLab]):
     async def check_setup(self, address: str, settings: Settings) -> list[DoctorCheck]:
         lab = await self._choose_lab(address, settings)
         try:
-            hosts = await asyncio.gather(*(_check_host(shell, lab.needs_root) for shell in lab.shells.values()))
+            hosts = await asyncio.gather(*(_check_host(lab.shells[host], lab.needs_root) for host in lab.hosts))
             return [*await _check_cluster(lab), *(check for checks in hosts for check in checks)]
         finally:
             await lab.disconnect()
@@ -174,15 +176,13 @@ async def _check_cluster(lab: ProcessLab) -> list[DoctorCheck]:
     except PlatformError as error:
         return [DoctorCheck("cluster", False, str(error))]
     names = ", ".join(c.service if c.running else f"{c.service} ({c.state_text})" for c in listed)
+    await lab.wait_for_cluster_id()
     if not lab.cluster_id:
-        return [
-            DoctorCheck(
-                "cluster", False, f"PD does not tell the cluster id of {names}", "open PD's port to this machine"
-            )
-        ]
+        return [DoctorCheck("cluster", False, f"the cluster of {names} has no known id: {lab.id_failure}")]
     consent = "faults are allowed" if lab.is_allowed else "the console only observes"
     return [
-        DoctorCheck("cluster", True, f"{lab.cluster_id}: {names}"),
+        DoctorCheck("cluster", True, f"the cluster {lab.cluster_id} has {names}"),
+        *(DoctorCheck("cluster", None, note) for note in lab.list_notes()),
         DoctorCheck("consent", lab.is_allowed or None, consent, f"chaos-console allow {lab.option}"),
     ]
 

@@ -4,190 +4,79 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import itertools
-import os
-import posixpath
-import re
 import time
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
-from datetime import UTC, datetime
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import NamedTuple
 
-from console.boundary import caps
-from console.boundary.shapes import read_list, read_mapping
-from console.boundary.text_file import read_text_file
-from console.boundary.yaml_text import decode_yaml
 from console.faults.kind import Order, Undo
 from console.faults.lab import Machine
-from console.model.component import SERVER_ROLES, Role, natural_sort_key
-from console.model.finite_number import parse_whole
+from console.model.component import Role, natural_sort_key
 from console.model.observation import PLATFORM
 from console.model.platform import TIUP_SCHEME, PlatformError
-from console.model.text import clean_line
 from console.observe.container_facts import ContainerFacts
 from console.observe.container_source import ListPublisher, SourceOutlet
-from console.observe.supervised_source import HealthReporter, supervise
+from console.observe.supervised_source import HealthReporter, Tasks, supervise
 from console.settings import Settings
-from console.tikv.address import join_address
 from console.tikv.tls import TlsAccess, load_tls
 
-from . import lab
-from .discovery import PD_PEER_PORT, Instance
-from .shell import Shell
+from . import lab, membership, units
+from .discovery import Instance
+from .inventory import Inventory
 from .ssh import SshShell
 from .supervisors import UNIT_SCRIPTS
 from .users import User, find_account, get_own_user
 
-POLL_S, ANSWER_DEADLINE_S = 1.0, 5.0
+POLL_S = 1.0
+ANSWER_DEADLINE_S = 5.0  # of a look that is repeated anyway
+PATIENT_DEADLINE_S = 15.0  # of one on which a command depends; ssh itself gives up a silent host sooner
 TIMER_MARGIN_S = 10  # the console or its watchdog reverts first, and verifies
-CLOCK_TICKS_PER_S = 100  # of /proc, on every architecture
-_NAME_PATTERN = re.compile(r"\w[\w.-]{0,252}", re.ASCII)  # of a cluster or a user; never an option
-_HOST_PATTERN = re.compile(r"[\w:][\w.:-]{0,252}", re.ASCII)
-_UNIT_BY_FAMILY = {"ticdc": "cdc"}
-# By unit: the field of the port that names it, and that of its HTTP port. TiFlash is known to PD by a third one.
-_PORT_FIELDS = {
-    "pd": (("client_port", 2379), ("client_port", 2379), ("peer_port", PD_PEER_PORT)),
-    "tikv": (("port", 20160), ("status_port", 20180)),
-    "tidb": (("port", 4000), ("status_port", 10080)),
-    "tiflash": (("tcp_port", 9000), ("flash_proxy_status_port", 20292), ("flash_service_port", 3930)),
-    "cdc": (("port", 8300), ("port", 8300)),
-    "tiproxy": (("port", 6000), ("status_port", 3080)),
-}
-_SHOW_UNITS = f"""echo "clock=$(date +%s.%N)"; echo "page=$(getconf PAGESIZE)"; echo '#'
-for unit in $units; do
-shown=$(TZ=UTC $systemctl show $unit -p LoadState,SubState,MainPID,ExecMainCode,ExecMainStatus,Result \\
-  -p ExecMainStartTimestamp,ExecMainStartTimestampMonotonic)
-printf '%s\\n' "$shown"; pid=${{shown#*MainPID=}}; pid=${{pid%%[!0-9]*}}
-if [ -r "/proc/$pid/stat" ]; then {lab.SHOW_LIMITS}fi
-if read -r stat 2>/dev/null <"/proc/$pid/stat"; then printf 'stat=%s\\n' "${{stat##*) }}"; fi; echo '#'; done"""
-_EXITING_FLAG = 0x4  # of a process in /proc/PID/stat
+_RESUME_UNIT = "$systemctl kill -s CONT $unit"
 
 
-@dataclass(frozen=True, slots=True)
-class Deployment:
-    """The content of `meta.yaml`. `units`: by the id of their server. `has_user_units`: they need no root."""
+class ShownUnit(NamedTuple):
+    """A server as its host has shown it."""
 
-    instances: Mapping[str, Instance]
-    units: Mapping[str, str]
-    shells: Mapping[str, Shell]
-    has_user_units: bool
-    has_tls: bool
-    user: str
-
-
-def find_cluster_folder(name: str) -> Path:
-    """Return the folder of a cluster; an absolute path is the folder itself. Raises PlatformError."""
-    clusters = Path(os.environ.get("TIUP_HOME") or Path.home() / ".tiup", "storage", "cluster", "clusters").absolute()
-    if not (os.path.isabs(name) or _NAME_PATTERN.fullmatch(name)) or not (clusters / name / "meta.yaml").is_file():
-        known = ", ".join(sorted(path.parent.name for path in clusters.glob("*/meta.yaml"))) or "none"
-        raise PlatformError(clean_line(f"TiUP has no cluster {name!r} in {clusters} (there are: {known})", 600))
-    return clusters / name
-
-
-def read_topology(folder: Path) -> Deployment:
-    """Read `meta.yaml`, all of which is outside input. Raises PlatformError."""
-    try:
-        meta = read_mapping(
-            decode_yaml(read_text_file(folder / "meta.yaml", caps.EXPERIMENT_FILE), caps.EXPERIMENT_FILE)[0]
-        )
-        return _parse_topology(meta, folder / "ssh" / "id_rsa")
-    except (OSError, ValueError) as error:
-        raise PlatformError(clean_line(f"{folder / 'meta.yaml'}: {error}", 600)) from error
-
-
-def _parse_topology(meta: Mapping[str, Any], key: Path) -> Deployment:
-    topology = read_mapping(meta.get("topology"))
-    common, instances, units, shells = read_mapping(topology.get("global")), {}, {}, dict[str, Shell]()
-    user = _read_word(meta.get("user") or common.get("user") or "tidb", "user", _NAME_PATTERN)
-    for role in SERVER_ROLES:
-        family = role.traits.family
-        unit = _UNIT_BY_FAMILY.get(family, family)
-        for number, row in enumerate(
-            map(read_mapping, read_list(topology.get(f"{unit}_servers")) if unit in _PORT_FIELDS else ())
-        ):
-            place = f"{unit}_servers[{number}]"
-            address = _read_word(row.get("host"), f"{place}.host", _HOST_PATTERN)
-            host = _read_word(row.get("manage_host") or address, f"{place}.manage_host", _HOST_PATTERN)
-            port, status, *more = (
-                _read_port(row.get(field) or usual, f"{place}.{field}") for field, usual in _PORT_FIELDS[unit]
-            )
-            # A relative folder begins in the user's home, where the shell begins too.
-            deployed = str(
-                row.get("deploy_dir") or posixpath.join(str(common.get("deploy_dir") or "deploy"), f"{unit}-{port}")
-            )
-            log, data = (posixpath.join(".", deployed, str(row.get(f"{n}_dir") or n)) for n in ("log", "data"))
-            dialled = tuple(join_address(address, p) for p in (port, *more))
-            instance = Instance(
-                f"{family}{number}",
-                role,
-                dialled,
-                join_address(address, status),
-                f"{log}/{unit}.log",
-                data,
-                host,
-                errors=f"{log}/{unit}_stderr.log",
-            )
-            if instance.id in instances:
-                raise ValueError(f"{place}: {dialled[0]} is listed twice")
-            instances[instance.id], units[instance.id] = instance, f"{unit}-{port}.service"
-            ssh_port = _read_port(row.get("ssh_port") or common.get("ssh_port") or 22, f"{place}.ssh_port")
-            is_here = common.get("ssh_type") == "none"
-            shells.setdefault(host, Shell(host) if is_here else SshShell(host, ssh_port, user, key))
-    if not any(instance.role is Role.PD for instance in instances.values()):
-        raise ValueError("topology.pd_servers lists no server")
-    return Deployment(
-        instances, units, shells, common.get("systemd_mode") == "user", common.get("enable_tls") is True, user
-    )
-
-
-def _read_word(value: object, place: str, pattern: re.Pattern[str]) -> str:
-    if not isinstance(value, str) or not pattern.fullmatch(value):
-        raise ValueError(f"{place}: {str(value)[:60]!r} is no name")
-    return value
-
-
-def _read_port(value: object, place: str) -> int:
-    if (port := parse_whole(value)) is None or not 0 < port < 1 << 16:
-        raise ValueError(f"{place}: {str(value)[:60]!r} is no port")
-    return port
+    facts: ContainerFacts
+    shown: Mapping[str, str]  # all that was printed of its unit and of the host
 
 
 class TiupLab(lab.ProcessLab):
     """One cluster that TiUP has deployed. Raises PlatformError, TlsError."""
 
     def __init__(self, folder: Path, settings: Settings) -> None:
-        self._topology = topology = read_topology(folder)
-        self._folder = folder
-        tls = self.load_tls(settings)
-        super().__init__(f"tiup/{folder}", f"{TIUP_SCHEME}{folder}", folder.name, tls)
-        self.option, self.shells, self.needs_root = (
-            f"--tiup {folder.name}",
-            topology.shells,
-            not topology.has_user_units,
-        )
+        self.inventory = Inventory(folder)
+        super().__init__(f"tiup/{folder}", f"{TIUP_SCHEME}{folder}", folder.name, self.load_tls(settings))
+        self.option = f"--tiup {folder.name}"
+        self.shells = self.inventory.shells
+        self.needs_root = not self.inventory.deployment.has_user_units
         self._systemctl = "systemctl" if self.needs_root else "systemctl --user"
         self._confirmed: set[tuple[str, str]] = set()  # the processes of PD that have told the cluster id
         self._clock_leads: dict[str, float] = {}
 
     def load_tls(self, settings: Settings) -> TlsAccess:
         """The key of the authority lies beside the client's, and is never read."""
-        if not self._topology.has_tls:
+        if not self.inventory.deployment.has_tls:
             return super().load_tls(settings)
-        folder = self._folder / "tls"
+        folder = self.inventory.folder / "tls"
         return load_tls(f"{folder}/ca.crt", f"{folder}/client.crt", f"{folder}/client.pem", None)
 
     def get_instance(self, container: str) -> Instance:
-        if container not in self._topology.instances:
-            raise PlatformError(f"there is no server {container}", 404)
-        return self._topology.instances[container]
+        return self.inventory.get_instance(container)
+
+    @property
+    def hosts(self) -> tuple[str, ...]:
+        return self.inventory.list_hosts()
+
+    def list_notes(self) -> list[str]:
+        return self.inventory.list_notes()
 
     def find_local_user(self, instance: Instance) -> User | None:
         if isinstance(self.shells[instance.host], SshShell):
             return None
-        return find_account(self._topology.user) or get_own_user()
+        return find_account(self.inventory.deployment.user) or get_own_user()
 
     # -- looking ----------------------------------------------------------------------------------------------------
 
@@ -198,101 +87,91 @@ class TiupLab(lab.ProcessLab):
         return await self._list_hosts(needs_all=False)
 
     async def _list_hosts(self, *, needs_all: bool) -> list[ContainerFacts]:
-        answers = await asyncio.gather(*(self._ask_host(host) for host in self.shells), return_exceptions=True)
-        errors = [answer for answer in answers if isinstance(answer, BaseException)]
-        if errors and (needs_all or len(errors) == len(answers) or not isinstance(errors[0], PlatformError)):
+        await self.inventory.reload_if_changed()
+        hosts = self.hosts
+        answers = await asyncio.gather(
+            *(self.ask_host(host, PATIENT_DEADLINE_S) for host in hosts), return_exceptions=True
+        )
+        listed: list[ContainerFacts] = []
+        failures: dict[str, PlatformError] = {}
+        for host, answer in zip(hosts, answers, strict=True):
+            if isinstance(answer, PlatformError):
+                failures[host] = answer
+            elif isinstance(answer, BaseException):
+                raise answer
+            else:
+                listed += (unit.facts for unit in answer)
+        if listed:
+            await self.inventory.follow_departures(self.pd)
+        errors = [error for host, error in failures.items() if host in self.hosts]
+        if errors and (needs_all or not listed):
             raise errors[0]
-        listed = [c for answer in answers if not isinstance(answer, BaseException) for c, _ in answer]
-        await self._confirm_cluster_id(listed)
-        return sorted(self._apply_consent(listed), key=lambda c: natural_sort_key(c.service))
+        return await self.complete_list(listed)
+
+    async def complete_list(self, listed: Sequence[ContainerFacts]) -> list[ContainerFacts]:
+        """Return those of the servers that are part of the cluster, in order, each with the operator's consent."""
+        await self._confirm_cluster_id(facts for facts in listed if self.inventory.is_present(facts.id))
+        labels = self.build_labels()
+        present = [replace(facts, labels=labels) for facts in listed if self.inventory.is_present(facts.id)]
+        return sorted(present, key=lambda facts: natural_sort_key(facts.service))
 
     async def inspect_container(self, container: str) -> ContainerFacts | None:
-        instance = self._topology.instances.get(container)
-        return (
-            None if instance is None else next(c for c, _ in await self._ask_host(instance.host) if c.id == container)
-        )
+        if container not in self.inventory.deployment.servers:
+            return None
+        answers = await self.ask_host(self.get_instance(container).host, PATIENT_DEADLINE_S)
+        return next((unit.facts for unit in answers if unit.facts.id == container), None)
 
     async def _confirm_cluster_id(self, listed: Iterable[ContainerFacts]) -> None:
         """Once all processes of PD are new ones, it may be another cluster under the same name."""
-        members = {(c.id, c.started_at) for c in listed if c.role is Role.PD and c.state == "running"}
-        if members and not members & self._confirmed:
-            ids = await asyncio.gather(
-                *(lab.ask_cluster_id(self.pd, self.get_instance(member)) for member, _ in members)
-            )
-            self.cluster_id = max(ids)
-        self._confirmed |= members if self.cluster_id else set()
+        running = [c for c in listed if c.role is Role.PD and c.state == "running"]
+        processes = {(c.id, c.started_at) for c in running}
+        if processes and not processes & self._confirmed:
+            asking = [membership.ask_cluster_id(self.pd, self.get_instance(c.id)) for c in running]
+            self._take_cluster_id(await asyncio.gather(*asking))
+        if self.cluster_id:
+            self._confirmed |= processes
 
-    def _apply_consent(self, listed: Iterable[ContainerFacts]) -> list[ContainerFacts]:
-        labels = self.build_labels()
-        return [replace(c, labels=labels) for c in listed]
+    async def wait_for_cluster_id(self) -> None:
+        if self.cluster_id:
+            return
+        members = [self.get_instance(c.id) for c in await self.list_reachable() if c.role is Role.PD and c.running]
+        if members and not self.cluster_id:
+            self._take_cluster_id(await membership.wait_for_cluster_ids(self.pd, members))
 
-    async def _ask_host(self, host: str) -> list[tuple[ContainerFacts, dict[str, str]]]:
-        """Return the servers of a host, each with all that was shown of it."""
-        instances = [i for i in self._topology.instances.values() if i.host == host]
-        script = f"systemctl='{self._systemctl}' units='{' '.join(self._topology.units[i.id] for i in instances)}'\n"
-        blocks = lab.parse_blocks(await self.shells[host].run(script + _SHOW_UNITS, deadline_s=ANSWER_DEADLINE_S))
-        if len(blocks) != len(instances) + 1:
+    def _take_cluster_id(self, answers: Sequence[membership.ClusterIdAnswer]) -> None:
+        best = next((answer for answer in answers if answer.cluster_id), answers[0])
+        self.cluster_id = best.cluster_id
+        self.id_failure = best.failure
+
+    async def ask_host(self, host: str, deadline_s: float) -> list[ShownUnit]:
+        """Return all servers that `meta.yaml` lists on a host. Raises PlatformError."""
+        rows = self.inventory.deployment.servers
+        unit_by_id = {server_id: row.unit for server_id, row in rows.items() if row.instance.host == host}
+        script = f"systemctl='{self._systemctl}' units='{' '.join(unit_by_id.values())}'\n{units.SHOW_UNITS}"
+        blocks = lab.parse_blocks(await self.shells[host].run(script, deadline_s=deadline_s))
+        if len(blocks) != len(unit_by_id) + 1:
             raise PlatformError(f"the answer of {host} about its units is not understood")
+        of_host, *of_units = blocks
         with contextlib.suppress(ValueError):
-            self._clock_leads[host] = float(blocks[0].get("clock", "")) - time.time()
-        return [(self._read_unit(i, shown), blocks[0] | shown) for i, shown in zip(instances, blocks[1:], strict=True)]
-
-    def _read_unit(self, instance: Instance, shown: Mapping[str, str]) -> ContainerFacts:
-        facts = self.build_facts(instance, started_at=_read_start(shown), pid=parse_whole(shown.get("MainPID")) or 0)
-        if facts.pid:
-            is_paused = shown.get("stat", "")[:1] == "T"
-            is_stopping = shown.get("SubState", "").startswith(("stop", "final"))
-            limits = lab.read_limits(shown) if _is_alive(shown) else {}
-            state = "paused" if is_paused else "running"
-            return replace(facts, state=state, paused=is_paused, stopping=is_stopping, limits=limits)
-        status, has_exited = parse_whole(shown.get("ExecMainStatus")) or 0, shown.get("ExecMainCode") == "1"
-        return replace(
-            facts,
-            state="exited",
-            running=False,
-            exit_code=status + 128 if status and not has_exited else status,  # a signal, as a shell tells it
-            oom=shown.get("Result") == "oom-kill",
-            reason=f"has no unit {self._topology.units[instance.id]}" if shown.get("LoadState") == "not-found" else "",
-        )
+            self._clock_leads[host] = float(of_host.get("clock", "")) - time.time()
+        shown_by_id = dict(zip(unit_by_id, of_units, strict=True))
+        await self.inventory.note_units({key: units.read_pid(shown) != 0 for key, shown in shown_by_id.items()})
+        answers = []
+        for server_id, shown in shown_by_id.items():
+            if server_id in self.inventory.deployment.servers:  # the file may have changed meanwhile
+                facts = self.build_facts(self.get_instance(server_id))
+                answers.append(ShownUnit(units.add_unit_state(facts, unit_by_id[server_id], shown), of_host | shown))
+        return answers
 
     async def read_clock_lead(self, host: str) -> float:
         return self._clock_leads.get(host, 0.0)
 
     async def list_machines(self) -> list[Machine]:
         await self.list_containers()
-        return [Machine(host, time.time() + lead_s) for host, lead_s in self._clock_leads.items()]
+        return [Machine(host, time.time() + lead_s) for host, lead_s in self._clock_leads.items() if host in self.hosts]
 
     async def observe(self, outlet: SourceOutlet) -> None:
-        publisher = ListPublisher(PLATFORM, outlet, ANSWER_DEADLINE_S)
-        known = {i.id: self.build_facts(i, state="unobservable") for i in self._topology.instances.values()}
-        waiting = set(self.shells)  # the first list has the first answer, or the silence, of every host
-
-        async def publish(host: str, listed: list[ContainerFacts]) -> None:
-            known.update({c.id: c for c in listed})
-            waiting.discard(host)
-            if not waiting:
-                await self._confirm_cluster_id(known.values())
-                publisher.publish(self._apply_consent(known.values()))
-
-        async def poll(host: str, health: HealthReporter) -> None:
-            while True:
-                try:
-                    answers = await self._ask_host(host)
-                except PlatformError:
-                    await publish(host, [replace(c, state="unobservable") for c in known.values() if c.host == host])
-                    raise
-                health.report_ok()
-                await publish(host, [c for c, _ in answers])
-                await self.log_files.mark_processes(c for c, _ in answers)
-                for container, shown in answers:
-                    if _is_alive(shown):
-                        lab.emit_usage(outlet, container.name, *_read_usage(shown), shown)
-                await outlet.clock.sleep(POLL_S)
-
-        async with asyncio.TaskGroup() as group:
-            for host in self.shells:
-                health = HealthReporter(f"{PLATFORM}@{host}", outlet.emit, outlet.clock, ANSWER_DEADLINE_S)
-                group.create_task(supervise(health.name, health, partial(poll, host, health)))
+        await _HostWatch(self, outlet).run()
 
     # -- acting -----------------------------------------------------------------------------------------------------
 
@@ -327,36 +206,82 @@ class TiupLab(lab.ProcessLab):
         await self._run(container, _RESUME_UNIT)
 
     def _format(self, container: str, script: str) -> str:
-        return f"systemctl='{self._systemctl}' unit={self._topology.units[self.get_instance(container).id]}\n{script}"
+        return f"systemctl='{self._systemctl}' unit={self.inventory.get_server(container).unit}\n{script}"
 
     async def _run(self, container: str, script: str, longer_s: float = 0.0) -> None:
         shell, deadline_s = self.shells[self.get_instance(container).host], 2 * ANSWER_DEADLINE_S + 1.5 * longer_s
         await shell.run(self._format(container, script), as_root=self.needs_root, deadline_s=deadline_s)
 
 
-_RESUME_UNIT = "$systemctl kill -s CONT $unit"
+class _HostWatch:
+    """Polls each host by a task of its own, so that a silent one delays no other, and publishes one list of all."""
+
+    def __init__(self, tiup: TiupLab, outlet: SourceOutlet) -> None:
+        self._lab = tiup
+        self._outlet = outlet
+        self._publisher = ListPublisher(PLATFORM, outlet, ANSWER_DEADLINE_S)
+        self._known: dict[str, ContainerFacts] = {}  # by id, as last shown
+        self._awaited = set(tiup.hosts)  # the first list has the first answer, or the silence, of every host
+        self._polled: set[str] = set()
+        self._tasks = Tasks()
+
+    async def run(self) -> None:
+        """Follow the hosts and their servers until cancelled."""
+        try:
+            while True:
+                await self._update_tasks()
+                await self._outlet.clock.sleep(POLL_S)
+                await self._lab.inventory.reload_if_changed()
+                await self._lab.inventory.follow_departures(self._lab.pd)
+        finally:
+            await self._tasks.close()
+
+    async def _update_tasks(self) -> None:
+        hosts = set(self._lab.hosts)
+        for host in self._polled - hosts:
+            await self._tasks.stop(host)
+            self._awaited.discard(host)
+            self._publisher.forget(_name_source(host))  # the guard would take its silence for stale monitoring
+        for host in hosts - self._polled:
+            health = HealthReporter(_name_source(host), self._outlet.emit, self._outlet.clock, ANSWER_DEADLINE_S)
+            self._tasks.start(host, supervise(health.name, health, partial(self._poll_host, host, health)))
+        self._polled = hosts
+
+    async def _poll_host(self, host: str, health: HealthReporter) -> None:
+        while True:
+            try:
+                answers = await self._lab.ask_host(host, ANSWER_DEADLINE_S)
+            except PlatformError:
+                await self._publish(host, self._list_unobservable(host))
+                raise
+            health.report_ok()
+            await self._publish(host, [unit.facts for unit in answers])
+            present = [unit for unit in answers if self._lab.inventory.is_present(unit.facts.id)]
+            await self._lab.log_files.mark_processes(unit.facts for unit in present)
+            for facts, shown in present:
+                if units.is_alive(shown):
+                    cpu_s = units.read_cpu_seconds(shown)
+                    lab.emit_usage(self._outlet, facts.name, cpu_s, units.read_memory_bytes(shown), shown)
+            await self._outlet.clock.sleep(POLL_S)
+
+    def _list_unobservable(self, host: str) -> list[ContainerFacts]:
+        servers = [server for server in self._lab.inventory.list_present() if server.host == host]
+        last_seen = [self._known.get(server.id) or self._lab.build_facts(server) for server in servers]
+        return [replace(facts, state="unobservable") for facts in last_seen]
+
+    async def _publish(self, host: str, of_host: Iterable[ContainerFacts]) -> None:
+        self._known.update((facts.id, facts) for facts in of_host)
+        self._awaited.discard(host)
+        if self._awaited:
+            return
+        listed = await self._lab.complete_list(list(self._known.values()))
+        for before in self._publisher.last:
+            if not self._lab.inventory.is_present(before.id):
+                self._publisher.remove(before.service)
+        self._known = {key: facts for key, facts in self._known.items() if self._lab.inventory.is_present(key)}
+        self._publisher.publish(listed)
+        self._publisher.publish_notes(self._lab.list_notes())
 
 
-def _read_start(shown: Mapping[str, str]) -> str:
-    """Return the start of a unit's process. systemd tells whole seconds, so its monotonic time tells two apart."""
-    try:
-        started = datetime.strptime(shown.get("ExecMainStartTimestamp", ""), "%a %Y-%m-%d %H:%M:%S UTC").replace(
-            tzinfo=UTC
-        )
-    except ValueError:
-        return ""
-    return started.replace(
-        microsecond=(parse_whole(shown.get("ExecMainStartTimestampMonotonic")) or 0) % 1_000_000
-    ).isoformat()
-
-
-def _is_alive(shown: Mapping[str, str]) -> bool:
-    """Return whether a process was alive after its limits were read. One that ends shows those of its host."""
-    fields = shown.get("stat", "").split()
-    return len(fields) > 6 and not (parse_whole(fields[6]) or 0) & _EXITING_FLAG
-
-
-def _read_usage(shown: Mapping[str, str]) -> tuple[float, int]:
-    """Return the CPU seconds and the bytes of memory in the fields of /proc/PID/stat behind the name (proc(5))."""
-    fields = [parse_whole(word) or 0 for word in itertools.chain(shown["stat"].split(), "0" * 22)]
-    return (fields[11] + fields[12]) / CLOCK_TICKS_PER_S, fields[21] * (parse_whole(shown.get("page")) or 0)
+def _name_source(host: str) -> str:
+    return f"{PLATFORM}@{host}"

@@ -1,0 +1,153 @@
+"""The present servers of a `tiup cluster`: `meta.yaml` as it changes, corrected by what PD and the hosts say."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import time
+from collections.abc import Mapping
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from console.model.component import Role
+from console.model.platform import PlatformError
+from console.model.text import join_words
+from console.tikv.address import get_host
+from console.tikv.pd_client import PdClient
+
+from . import membership
+from .discovery import Instance
+from .ports import find_open, move_to_host
+from .shell import Shell
+from .ssh import SshShell
+from .topology import DeployedServer, read_topology
+
+
+class Inventory:
+    """Follows the servers of one deployment through scale-out and scale-in. Raises PlatformError."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self._file_version = self._read_file_version()
+        self._file_failure = ""  # why a changed `meta.yaml` could not be read
+        self.deployment = read_topology(folder)
+        self.shells: dict[str, Shell] = {}  # by host
+        self._reached: dict[str, str] = {}  # by id, the one of a server's `status_choices` that is open
+        self._ended: set[str] = set()  # the ids of the servers whose unit has no process
+        self._unstarted: set[str] = set()  # TiUP lists a new server in the file before it starts its unit
+        self._departed: set[str] = set()  # PD has taken them out, and the file still lists them
+        self._departures_asked_at = -math.inf
+        self._add_shells()
+
+    def get_server(self, server_id: str) -> DeployedServer:
+        """Return a row of the file, also of a server that has left the cluster. Raises PlatformError."""
+        if server_id not in self.deployment.servers:
+            raise PlatformError(f"there is no server {server_id}", 404)
+        return self.deployment.servers[server_id]
+
+    def get_instance(self, server_id: str) -> Instance:
+        """Return a server with the addresses at which this machine reaches it. Raises PlatformError."""
+        instance = self.get_server(server_id).instance
+        status = self._reached.get(server_id, instance.status)
+        if status == instance.status:
+            return instance
+        return replace(instance, status=status, listening=move_to_host(instance.dialled[0], get_host(status)))
+
+    def is_present(self, server_id: str) -> bool:
+        """Return whether a server is part of the cluster now."""
+        is_absent = server_id in self._departed or server_id in self._unstarted
+        return server_id in self.deployment.servers and not is_absent
+
+    def list_present(self) -> list[Instance]:
+        """Return the servers that are part of the cluster now."""
+        return [self.get_instance(server_id) for server_id in self.deployment.servers if self.is_present(server_id)]
+
+    def list_hosts(self) -> tuple[str, ...]:
+        """Return the hosts to look at. One whose servers have all left may be switched off for good."""
+        rows = self.deployment.servers.items()
+        return tuple(dict.fromkeys(row.instance.host for server_id, row in rows if server_id not in self._departed))
+
+    def list_notes(self) -> list[str]:
+        """Return a sentence for each difference between the file and the servers that are watched."""
+        notes = []
+        if unwatched := self.deployment.unwatched:
+            notes.append(f"the console does not watch these servers of meta.yaml: {'; '.join(unwatched)}")
+        if self._departed:
+            notes.append(f"PD has taken {self._name_all(self._departed)} out, which meta.yaml still lists")
+        if self._unstarted:
+            notes.append(f"new in meta.yaml, and not started yet: {self._name_all(self._unstarted)}")
+        if self._file_failure:
+            notes.append(f"the list of servers may be out of date: {self._file_failure}")
+        return notes
+
+    def _name_all(self, server_ids: set[str]) -> str:
+        return join_words([row.instance.name for key, row in self.deployment.servers.items() if key in server_ids])
+
+    async def reload_if_changed(self) -> None:
+        """Read `meta.yaml` again if it has changed. A file that cannot be read leaves the servers as they were."""
+        version = await asyncio.to_thread(self._read_file_version)
+        if version == self._file_version:
+            return
+        try:
+            deployment = await asyncio.to_thread(read_topology, self.folder)
+        except PlatformError as error:
+            self._file_failure = str(error)
+        else:
+            self._unstarted |= deployment.servers.keys() - self.deployment.servers.keys()
+            self._unstarted &= deployment.servers.keys()
+            self._departed &= deployment.servers.keys()
+            self.deployment = deployment
+            self._file_failure = ""
+            self._add_shells()
+        self._file_version = version
+
+    async def note_units(self, is_running_by_id: Mapping[str, bool]) -> None:
+        """Take note of which units of a host have a process, and find out where those can be reached."""
+        running = {server_id for server_id, is_running in is_running_by_id.items() if is_running}
+        await asyncio.gather(*map(self._find_status_address, running))
+        self._ended = (self._ended | is_running_by_id.keys()) - running
+        self._unstarted -= running
+
+    async def follow_departures(self, pd: PdClient) -> None:
+        """Ask PD, at intervals, whether the servers that are scaled in or do not run are still its own."""
+        rows = self.deployment.servers
+        scaled_in = {server_id for server_id, row in rows.items() if row.is_offline}
+        doubted = (scaled_in | self._ended | self._departed) & rows.keys()
+        if not doubted or time.monotonic() - self._departures_asked_at < membership.DEPARTURE_PERIOD_S:
+            return
+        self._departures_asked_at = time.monotonic()
+        members = [server for server in self.list_present() if server.role is Role.PD and server.id not in doubted]
+        # PD removes its tombstones after a time, so one that was seen stays out until PD lists its address again.
+        standing = await membership.ask_standing(
+            pd, members, [self.get_instance(server_id) for server_id in doubted], scaled_in | self._departed
+        )
+        self._departed = ((self._departed - standing.listed) | standing.departed) & self.deployment.servers.keys()
+
+    async def _find_status_address(self, server_id: str) -> None:
+        """Find out at which of its addresses this machine reaches a server, such as `host` or `manage_host`."""
+        server = self.deployment.servers.get(server_id)
+        if server is None or self._reached.get(server_id) in server.status_choices:
+            return
+        choices = server.status_choices
+        if address := choices[0] if len(choices) == 1 else await find_open(choices):
+            self._reached[server_id] = address
+
+    def _read_file_version(self) -> tuple[int, ...]:
+        try:
+            status = (self.folder / "meta.yaml").stat()
+        except OSError:
+            return ()
+        return status.st_ino, status.st_mtime_ns, status.st_size
+
+    def _add_shells(self) -> None:
+        """Give each new host a shell. That of a host that has left stays: a fault may have to be reverted there."""
+        key = self.folder / "ssh" / "id_rsa"
+        for server in self.deployment.servers.values():
+            host = server.instance.host
+            if host in self.shells:
+                continue
+            if self.deployment.has_ssh:
+                self.shells[host] = SshShell(host, server.ssh_port, self.deployment.user, key)
+            else:
+                self.shells[host] = Shell(host)

@@ -1,0 +1,69 @@
+"""The choice among the clusters that run on this machine, and the reason why there is none."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+
+from console.model.component import Role
+from console.model.exit_codes import ExitCode
+from console.model.platform import OpenError
+from console.model.text import clean_line
+from console.tikv.pd_client import PdClient, use_fixed_members
+from console.tikv.tls import TlsAccess
+
+from .discovery import LocalServer, find_servers
+from .lab import get_cluster_folder
+from .local import LocalLab
+from .membership import ask_cluster_id, wait_for_cluster_ids
+from .roster import read_roster
+
+
+async def find_local_lab(tag: str, tls: TlsAccess) -> LocalLab:
+    """Return the only cluster of this machine, or that with this tag or cluster id. Raises OpenError."""
+    found = await asyncio.to_thread(find_servers)
+    known = {s.process: (path.stem, s) for path in get_cluster_folder().glob("*.json") for s in read_roster(path.stem)}
+    placed = [known[server.process] for server in found if server.process in known]
+    new = [s for s in found if s.instance.role is Role.PD and s.process not in known]
+    client = PdClient(use_fixed_members({}), tls=tls)
+    try:
+        answers = await asyncio.gather(*(ask_cluster_id(client, server.instance) for server in new))
+        placed += [(answer.cluster_id, s) for answer, s in zip(answers, new, strict=True) if answer.cluster_id]
+        silent = [s for answer, s in zip(answers, new, strict=True) if not answer.cluster_id]
+        failures = []
+        if silent and not _choose_clusters(_map_tags(placed), tag):
+            answers = await wait_for_cluster_ids(client, [server.instance for server in silent])
+            placed += [(answer.cluster_id, s) for answer, s in zip(answers, silent, strict=True) if answer.cluster_id]
+            failures = [answer.failure for answer in answers if answer.failure]
+    finally:
+        await client.close()
+    tags = _map_tags(placed)
+    chosen = _choose_clusters(tags, tag)
+    if len(chosen) == 1:
+        untagged = chosen[0] if len(tags) > 1 else "local"
+        return LocalLab(chosen[0], tags[chosen[0]] or untagged, tls)
+    if tags:
+        names = ", ".join(its_tag or cluster_id for cluster_id, its_tag in tags.items())
+        start = "several clusters run here" if chosen else f"no cluster {tag!r} runs here"
+        raise OpenError("; ".join([start, *failures[:1], f"--local takes one of: {names}"]), ExitCode.USAGE)
+    if failures:
+        raise OpenError(f"the cluster id is not known: {failures[0]}")
+    raise OpenError(_describe_absence(found))
+
+
+def _map_tags(placed: Sequence[tuple[str, LocalServer]]) -> dict[str, str]:
+    """Return the tag of each cluster by its id; empty outside a playground."""
+    tags = {cluster_id: "" for cluster_id, _ in placed}
+    return tags | {cluster_id: server.playground.tag for cluster_id, server in placed if server.playground}
+
+
+def _choose_clusters(tags: dict[str, str], wanted: str) -> list[str]:
+    return [cluster_id for cluster_id, tag in tags.items() if wanted in ("", tag, cluster_id)]
+
+
+def _describe_absence(found: Sequence[LocalServer]) -> str:
+    start = "no program with the name pd-server runs on this machine outside containers"
+    if address := next((address for server in found for address in server.pd), ""):
+        remedy = f"`--pd {address}` watches their cluster, and `--tiup NAME` opens one of several hosts"
+        return clean_line(f"{start}, and its other servers name PD at {address}; {remedy}", 600)
+    return f"{start}; `tiup playground --kv 3 --pd 3 --tag lab` starts a cluster"

@@ -1,0 +1,194 @@
+"""What PD says of its cluster, asked at the members' own addresses, and the names that the servers get."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import re
+import time
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from console.boundary.shapes import read_list, read_mapping
+from console.model.component import Role
+from console.model.standing_trouble import TOMBSTONE_STATE
+from console.model.text import clean_line
+from console.tikv.address import PD_API
+from console.tikv.pd_answers import BadAnswer, build_sql_servers_query, reduce_sql_servers
+from console.tikv.pd_client import PdAnswer, PdClient, read_cluster_id
+from console.tikv.tls import SPEAKS_TLS
+
+from .discovery import Instance, complete_address
+
+ID_PATIENCE_S = 10.0  # a playground says "started" some seconds before PD has a leader
+ID_RETRY_S = 0.5
+DEPARTURE_PERIOD_S = 5.0  # between two questions whether a server has left the cluster
+_NUMBERED_MEMBER_PATTERN = re.compile(r"pd[-_]?(\d{1,9})", re.ASCII | re.IGNORECASE)
+
+
+class ClusterIdAnswer(NamedTuple):
+    """A member's answer to the question for its cluster id."""
+
+    cluster_id: str  # empty if it has told none
+    failure: str = ""  # the cause of that, with the remedy
+    may_pass: bool = False  # the cause may be gone in some seconds
+
+
+class Standing(NamedTuple):
+    """PD's word on some servers, by their ids. One that is in neither set is as it was."""
+
+    listed: frozenset[str] = frozenset()  # they belong to the cluster
+    departed: frozenset[str] = frozenset()  # they were taken out of it
+
+
+async def _ask(pd: PdClient, member: Instance, path: str, post: Any = None) -> PdAnswer:
+    url = f"{pd.tls.scheme}://{member.status}"
+    pd.tls.add_names(url, member.addresses)
+    return await pd.ask_member(member.name, url, "GET" if post is None else "POST", path, post)
+
+
+async def ask_cluster_id(pd: PdClient, member: Instance) -> ClusterIdAnswer:
+    """Ask one member for the id of its cluster."""
+    answer = await _ask(pd, member, f"{PD_API}/members")
+    cluster_id = read_cluster_id(answer.body)
+    if cluster_id.isascii() and cluster_id.isdecimal():  # it becomes the name of a file
+        return ClusterIdAnswer(cluster_id)
+    cause, may_pass = _explain_failure(answer)
+    return ClusterIdAnswer("", clean_line(f"PD at {member.status} {cause}", 400), may_pass)
+
+
+def _explain_failure(answer: PdAnswer) -> tuple[str, bool]:
+    """Return the cause of an answer without an id, and whether it may pass by itself."""
+    if answer.status >= 500:
+        return f"answers {answer.status} ({answer.text[:150]}); it may be starting, or have no leader", True
+    if answer.status >= 300:
+        return f"refuses the question with {answer.status} ({answer.text[:150]})", False
+    if answer.status:
+        return "answers without a cluster id; it may be starting", True
+    if answer.error == SPEAKS_TLS or re.search("(?i)tls|ssl|certificate", f"{answer.error} {answer.message}"):
+        return f"does not accept the connection ({answer.message}); see [tls] in the settings", False
+    if "Timeout" in answer.error:
+        return "does not answer in time; it may be starting, frozen or busy, or a firewall closes its port", True
+    return f"cannot be reached ({answer.message or answer.error}); it may be starting, or listen elsewhere", True
+
+
+async def wait_for_cluster_ids(pd: PdClient, members: Sequence[Instance]) -> list[ClusterIdAnswer]:
+    """Return the answer of each member. While none tells an id for a cause that may pass, all are asked again."""
+    deadline = time.monotonic() + ID_PATIENCE_S
+    while True:
+        answers = await asyncio.gather(*(ask_cluster_id(pd, member) for member in members))
+        is_settled = any(a.cluster_id for a in answers) or not any(a.may_pass for a in answers)
+        if is_settled or time.monotonic() > deadline:
+            return answers
+        await asyncio.sleep(ID_RETRY_S)
+
+
+async def _ask_first(pd: PdClient, members: Iterable[Instance], path: str, post: Any = None) -> Any:
+    """Return the first good answer of the members; None if there is none. A frozen member delays no other."""
+    asking = [asyncio.create_task(_ask(pd, member, path, post)) for member in members]
+    try:
+        for next_answer in asyncio.as_completed(asking):
+            if (answer := await next_answer).ok:
+                return answer.body
+        return None
+    finally:
+        for task in asking:
+            task.cancel()
+
+
+async def list_store_addresses(pd: PdClient, members: Iterable[Instance]) -> set[str]:
+    """Return the addresses of PD's stores, without its tombstones; none if no member answers."""
+    stores = _read_stores(await _ask_first(pd, members, f"{PD_API}/stores"))
+    return {_read_store_address(store) for store in stores if store.get("state_name") != TOMBSTONE_STATE}
+
+
+async def _list_tombstone_addresses(pd: PdClient, members: Iterable[Instance]) -> set[str]:
+    stores = _read_stores(await _ask_first(pd, members, f"{PD_API}/stores?state=2"))
+    return {_read_store_address(store) for store in stores if store.get("state_name") == TOMBSTONE_STATE}
+
+
+def _read_stores(body: Any) -> list[Mapping[str, Any]]:
+    return [read_mapping(read_mapping(row).get("store")) for row in read_list(read_mapping(body).get("stores"))]
+
+
+def _read_store_address(store: Mapping[str, Any]) -> str:
+    return complete_address(str(store.get("address")), "", 0)
+
+
+async def map_member_addresses(pd: PdClient, members: Iterable[Instance]) -> dict[str, str]:
+    """Return PD's name of a member by each address that it advertises; none if no member answers."""
+    body = await _ask_first(pd, members, f"{PD_API}/members")
+    rows = map(read_mapping, read_list(read_mapping(body).get("members")))
+    return {
+        complete_address(str(url), "", Role.PD.traits.port): str(row.get("name"))
+        for row in rows
+        for url in read_list(row.get("client_urls"))
+    }
+
+
+async def list_sql_addresses(pd: PdClient, members: Iterable[Instance]) -> set[str]:
+    """Return the addresses of the TiDBs that hold a lease in PD."""
+    body = await _ask_first(pd, members, "/v3/kv/range", build_sql_servers_query())
+    try:
+        return {complete_address(row["addr"], "", 0) for row in reduce_sql_servers(body) if row["alive"]}
+    except (BadAnswer, ValueError):
+        return set()
+
+
+async def ask_standing(
+    pd: PdClient, members: Sequence[Instance], doubted: Sequence[Instance], leaving: Collection[str] = ()
+) -> Standing:
+    """Ask PD whether some servers are still its own.
+
+    Args:
+        members: The members of PD that run.
+        doubted: The servers in question, such as those that have ended.
+        leaving: The ids of stores that are known to be on their way out, so that PD need not have their tombstone.
+    """
+    of_stores, of_members = await asyncio.gather(
+        _ask_stores_standing(pd, members, [s for s in doubted if s.role in (Role.STORE, Role.TIFLASH)], leaving),
+        _ask_members_standing(pd, members, [s for s in doubted if s.role is Role.PD]),
+    )
+    return Standing(of_stores.listed | of_members.listed, of_stores.departed | of_members.departed)
+
+
+async def _ask_stores_standing(
+    pd: PdClient, members: Sequence[Instance], stores: Sequence[Instance], leaving: Collection[str]
+) -> Standing:
+    if not stores:
+        return Standing()
+    buried = await _list_tombstone_addresses(pd, members)
+    suspects = [store for store in stores if store.id in leaving or _is_among(store, buried)]
+    present = await list_store_addresses(pd, members) if suspects else set()
+    # A new store may have the address of a tombstone, so only the list of the present ones decides.
+    return _divide_by_list(suspects, present) if present else Standing()
+
+
+async def _ask_members_standing(pd: PdClient, running: Sequence[Instance], doubted: Sequence[Instance]) -> Standing:
+    if not doubted or not running:
+        return Standing()
+    present = set(await map_member_addresses(pd, running))
+    # A member that is missing has left only if PD's addresses are those that the console knows.
+    is_comparable = all(_is_among(member, present) for member in running)
+    return _divide_by_list(doubted, present) if is_comparable else Standing()
+
+
+def _divide_by_list(servers: Sequence[Instance], addresses: set[str]) -> Standing:
+    listed = frozenset(server.id for server in servers if _is_among(server, addresses))
+    return Standing(listed, frozenset(server.id for server in servers) - listed)
+
+
+def _is_among(server: Instance, addresses: set[str]) -> bool:
+    return any(complete_address(address, "", 0) in addresses for address in server.addresses)
+
+
+def convert_member_name(name: str) -> str:
+    """Return the console's name for the member that PD calls `pd1` or `pd-1`; empty for a name without a number."""
+    numbered = _NUMBERED_MEMBER_PATTERN.fullmatch(name)
+    return f"pd{numbered[1]}" if numbered else ""
+
+
+def find_free_name(role: Role, taken: Collection[str]) -> str:
+    """Return the name with the lowest number that is not taken."""
+    names = (f"{role.traits.family}{number}" for number in itertools.count())
+    return next(name for name in names if name not in taken)

@@ -1,0 +1,113 @@
+"""Where the ports of a server really are: by the sockets of a local process, or by trial from this machine."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import Counter
+from collections.abc import Iterable, Sequence
+
+import psutil
+from msgspec.structs import replace
+
+from console.tikv.address import is_ip_address, join_address, split_address
+
+from .discovery import Instance, LocalServer, ProcessId, complete_address
+
+CONNECT_DEADLINE_S = 1.0
+_ANY_HOSTS = ("0.0.0.0", "::")  # noqa: S104 - names, not binds
+
+
+class OwnPorts:
+    """The ports that local servers hold.
+
+    TiKV runs on without a status port that is taken, so the one in its command may be another program's. A server is
+    therefore asked only at a port that it, or its last process, was seen to hold.
+    """
+
+    def __init__(self) -> None:
+        self._status: dict[str, str] = {}  # by id; empty for a server that has no such port
+        self._listening: dict[str, str] = {}  # by id, the port of its clients
+        self._holders: set[ProcessId] = set()  # the processes that hold their status port
+        self._portless: set[ProcessId] = set()  # those that serve clients without it
+
+    def get_instance(self, server: LocalServer) -> Instance:
+        """Return a server with the addresses at which it was found to listen."""
+        instance = server.instance
+        status = self._status.get(instance.id, instance.status)
+        return replace(instance, status=status, listening=self._listening.get(instance.id, instance.listening))
+
+    def lacks_status_port(self, server: LocalServer) -> bool:
+        """Return whether a server runs, and has no status port at which it could be asked."""
+        return server.process in self._portless and not self.get_instance(server).status
+
+    def update(self, servers: Sequence[LocalServer]) -> None:
+        """Look at the sockets of the servers whose status port is in doubt. It blocks."""
+        doubted = [s for s in servers if s.process not in self._holders or not s.process.find_process()]
+        self._holders = {server.process for server in servers} - {server.process for server in doubted}
+        self._portless = set()
+        claims = Counter(server.instance.status for server in servers)
+        for server in doubted:
+            self._locate(server, is_contested=claims[server.instance.status] > 1)
+        held = {self._status[s.instance.id] for s in servers if s.process in self._holders}
+        for server in doubted:
+            if server.process not in self._holders and self._status[server.instance.id] in held:
+                self._status[server.instance.id] = ""
+
+    def _locate(self, server: LocalServer, *, is_contested: bool) -> None:
+        """`is_contested`: the command of another server names the same status port."""
+        instance = server.instance
+        sockets = _list_listening(server.process)
+        if sockets is None:
+            self._status.setdefault(instance.id, "" if is_contested else instance.status)
+            return
+        if listening := _find_bound(instance.listening or instance.dialled[0], sockets):
+            self._listening[instance.id] = listening
+        if status := _find_bound(instance.status, sockets):
+            self._status[instance.id] = status
+            self._holders.add(server.process)
+            return
+        self._status.setdefault(instance.id, "")  # one that starts again opens the port of its last process soon
+        if listening:
+            self._portless.add(server.process)
+
+
+def _list_listening(identity: ProcessId) -> list[tuple[str, int]] | None:
+    """Return the addresses at which a process listens; None if it has ended, or is another user's."""
+    with contextlib.suppress(psutil.Error, OSError):
+        if process := identity.find_process():
+            sockets = process.net_connections("tcp")
+            return [(s.laddr.ip.removeprefix("::ffff:"), s.laddr.port) for s in sockets if s.status == "LISTEN"]
+    return None
+
+
+def _find_bound(address: str, sockets: Iterable[tuple[str, int]]) -> str:
+    """Return the address at which the port of an address is bound; empty if it is not."""
+    host, port = split_address(address)
+    bound = sorted(ip for ip, own_port in sockets if own_port == port)
+    if not bound:
+        return ""
+    if host in bound or not is_ip_address(host) or any(ip in _ANY_HOSTS for ip in bound):
+        return address
+    return complete_address(bound[0], "", port or 0)
+
+
+async def find_open(addresses: Sequence[str]) -> str:
+    """Return the first of some addresses that accepts a connection from this machine; empty if none does."""
+    answers = await asyncio.gather(*map(_is_open, addresses))
+    return next((address for address, is_open in zip(addresses, answers, strict=True) if is_open), "")
+
+
+async def _is_open(address: str) -> bool:
+    try:
+        async with asyncio.timeout(CONNECT_DEADLINE_S):
+            _, writer = await asyncio.open_connection(*split_address(address))
+    except (OSError, UnicodeError):
+        return False
+    writer.close()
+    return True
+
+
+def move_to_host(address: str, host: str) -> str:
+    """Return the same port at another host."""
+    return join_address(host, split_address(address)[1])

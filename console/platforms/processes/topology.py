@@ -1,0 +1,220 @@
+"""The servers of a `tiup cluster` as its `meta.yaml` lists them, and the names that they keep."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import hashlib
+import os
+import posixpath
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import msgspec
+from msgspec.structs import replace
+
+from console.boundary import caps
+from console.boundary.shapes import read_list, read_mapping
+from console.boundary.text_file import read_file, read_text_file
+from console.boundary.yaml_text import decode_yaml
+from console.model.component import SERVER_ROLES, Role
+from console.model.finite_number import parse_whole
+from console.model.platform import PlatformError
+from console.model.text import clean_line
+from console.tikv.address import join_address, split_address
+
+from .discovery import PD_PEER_PORT, Instance
+from .lab import get_cluster_folder, write_whole
+from .membership import convert_member_name, find_free_name
+
+_NAME_PATTERN = re.compile(r"\w[\w.-]{0,252}", re.ASCII)  # of a cluster or a user; never an option
+_HOST_PATTERN = re.compile(r"[\w:][\w.:-]{0,252}", re.ASCII)
+_UNIT_BY_FAMILY = {"ticdc": "cdc"}
+# By unit: the field of the port that names it, and that of its HTTP port. TiFlash is known to PD by a third one.
+_PORT_FIELDS = {
+    "pd": (("client_port", 2379), ("client_port", 2379), ("peer_port", PD_PEER_PORT)),
+    "tikv": (("port", 20160), ("status_port", 20180)),
+    "tidb": (("port", 4000), ("status_port", 10080)),
+    "tiflash": (("tcp_port", 9000), ("flash_proxy_status_port", 20292), ("flash_service_port", 3930)),
+    "cdc": (("port", 8300), ("port", 8300)),
+    "tiproxy": (("port", 6000), ("status_port", 3080)),
+}
+_ADVERTISED_FIELDS = ("advertise_addr", "advertise_client_addr", "advertise_address")
+_LOCAL_HOST_PATTERN = re.compile(r"127\..*|localhost|::1?|0\.0\.0\.0")  # from elsewhere, these mean another machine
+
+
+@dataclass(frozen=True, slots=True)
+class DeployedServer:
+    """One row of `meta.yaml`."""
+
+    instance: Instance
+    unit: str
+    ssh_port: int
+    status_choices: tuple[str, ...]  # the addresses at which this machine may reach its HTTP port, the likeliest first
+    is_offline: bool  # it was scaled in, and stays in the file until `tiup cluster prune`
+
+
+@dataclass(frozen=True, slots=True)
+class Deployment:
+    """The content of `meta.yaml`."""
+
+    servers: Mapping[str, DeployedServer]  # by their ids
+    unwatched: tuple[str, ...]  # the rows of roles that the console does not know, each in a few words
+    user: str
+    has_user_units: bool  # they need no root
+    has_tls: bool
+    has_ssh: bool
+
+
+def find_cluster_folder(name: str) -> Path:
+    """Return the folder of a cluster; an absolute path is the folder itself. Raises PlatformError."""
+    clusters = Path(os.environ.get("TIUP_HOME") or Path.home() / ".tiup", "storage", "cluster", "clusters").absolute()
+    is_name = os.path.isabs(name) or _NAME_PATTERN.fullmatch(name)
+    if not is_name or not os.path.isfile(clusters / name / "meta.yaml"):
+        known = ", ".join(sorted(path.parent.name for path in clusters.glob("*/meta.yaml"))) or "none"
+        message = f"TiUP has no cluster {name!r} in {clusters} (there are: {known})"
+        if _NAME_PATTERN.fullmatch(name) and (clusters.parents[2] / "data" / name).is_dir():
+            message += f"; it is the tag of a playground, which `--local {name}` opens"
+        elif known == "none":
+            message += "; run the console as the user who deployed it, or set TIUP_HOME"
+        raise PlatformError(clean_line(message, 600))
+    return clusters / name
+
+
+def read_topology(folder: Path) -> Deployment:
+    """Read `meta.yaml`, all of which is outside input. Raises PlatformError."""
+    try:
+        text = read_text_file(folder / "meta.yaml", caps.EXPERIMENT_FILE)
+        return _parse_topology(read_mapping(decode_yaml(text, caps.EXPERIMENT_FILE)[0]), folder)
+    except (OSError, ValueError) as error:
+        raise PlatformError(clean_line(f"{folder / 'meta.yaml'}: {error}", 600)) from error
+
+
+def _parse_topology(meta: Mapping[str, Any], folder: Path) -> Deployment:
+    topology = read_mapping(meta.get("topology"))
+    common = read_mapping(topology.get("global"))
+    user = _read_word(meta.get("user") or common.get("user") or "tidb", "user", _NAME_PATTERN)
+    servers: dict[str, DeployedServer] = {}
+    for role in SERVER_ROLES:
+        unit = _UNIT_BY_FAMILY.get(role.traits.family, role.traits.family)
+        rows = read_list(topology.get(f"{unit}_servers")) if unit in _PORT_FIELDS else []
+        for number, row in enumerate(rows):
+            place = f"{unit}_servers[{number}]"
+            server = _parse_server(role, unit, read_mapping(row), common, place)
+            if server.instance.id in servers:
+                raise ValueError(f"{place}: {server.instance.dialled[0]} is listed twice")
+            servers[server.instance.id] = server
+    if not any(server.instance.role is Role.PD for server in servers.values()):
+        raise ValueError("topology.pd_servers lists no server")
+    names = _choose_names(folder, [server.instance for server in servers.values()])
+    return Deployment(
+        {key: dataclasses.replace(s, instance=replace(s.instance, name=names[key])) for key, s in servers.items()},
+        tuple(_list_unwatched(topology)),
+        user,
+        has_user_units=common.get("systemd_mode") == "user",
+        has_tls=common.get("enable_tls") is True,
+        has_ssh=common.get("ssh_type") != "none",
+    )
+
+
+def _parse_server(
+    role: Role, unit: str, row: Mapping[str, Any], common: Mapping[str, Any], place: str
+) -> DeployedServer:
+    """Return a server under the name that PD has for it, if any."""
+    host = _read_word(row.get("host"), f"{place}.host", _HOST_PATTERN)
+    manage_host = _read_word(row.get("manage_host") or host, f"{place}.manage_host", _HOST_PATTERN)
+    ports = [_read_port(row.get(field) or usual, f"{place}.{field}") for field, usual in _PORT_FIELDS[unit]]
+    port, status_port, *more_ports = ports
+    # A relative folder begins in the user's home, where the shell begins too.
+    usual_folder = posixpath.join(str(common.get("deploy_dir") or "deploy"), f"{unit}-{port}")
+    deployed = posixpath.join(".", str(row.get("deploy_dir") or usual_folder))
+    log = posixpath.join(deployed, str(row.get("log_dir") or "log"))
+    advertised = _read_addresses(row, _ADVERTISED_FIELDS, port, place)
+    advertised_peers = _read_addresses(row, ("advertise_peer_addr",), PD_PEER_PORT, place)
+    advertised_status = _read_addresses(row, ("advertise_status_addr",), status_port, place)
+    own = [join_address(host, number) for number in (port, *more_ports)]
+    status = join_address(host, status_port)
+    instance = Instance(
+        str(row.get("name") or ""),
+        role,
+        tuple(dict.fromkeys((*own, *advertised, *advertised_peers))),
+        status,
+        f"{log}/{unit}.log",
+        posixpath.join(deployed, str(row.get("data_dir") or "data")),
+        manage_host,
+        errors=f"{log}/{unit}_stderr.log",
+        aliases=(status, *advertised_status),
+    )
+    hosts = [host, manage_host]
+    listen_host = _read_word(row.get("listen_host") or common.get("listen_host") or host, place, _HOST_PATTERN)
+    if not _LOCAL_HOST_PATTERN.fullmatch(listen_host) or _LOCAL_HOST_PATTERN.fullmatch(host):
+        hosts.append(listen_host)
+    choices = [join_address(name, status_port) for name in hosts if name not in ("0.0.0.0", "::")]  # noqa: S104
+    choices += advertised if port == status_port else advertised_status
+    return DeployedServer(
+        instance,
+        f"{unit}-{port}.service",
+        _read_port(row.get("ssh_port") or common.get("ssh_port") or 22, f"{place}.ssh_port"),
+        tuple(dict.fromkeys(choices)),
+        is_offline=row.get("offline") is True,
+    )
+
+
+def _read_addresses(row: Mapping[str, Any], fields: Sequence[str], usual_port: int, place: str) -> list[str]:
+    """Return `host:port` of the hosts, addresses or URLs in some fields."""
+    addresses = []
+    for field in fields:
+        for text in filter(None, str(row.get(field) or "").split(",")):
+            host, port = split_address(text.strip())
+            addresses.append(join_address(_read_word(host, f"{place}.{field}", _HOST_PATTERN), port or usual_port))
+    return addresses
+
+
+def _list_unwatched(topology: Mapping[str, Any]) -> Iterator[str]:
+    for key, rows in topology.items():
+        kind = str(key).removesuffix("_servers")
+        hosts = [str(row["host"]) for row in map(read_mapping, read_list(rows)) if row.get("host")]
+        if hosts and kind not in _PORT_FIELDS:
+            yield clean_line(f"{kind} on {', '.join(dict.fromkeys(hosts))}", 200)
+
+
+def _choose_names(folder: Path, instances: Sequence[Instance]) -> dict[str, str]:
+    """Return the names by id. A member that PD numbers has that number. Any other server keeps its name when rows
+    before its own are removed, for which the names are stored."""
+    path = get_cluster_folder() / f"{hashlib.sha256(os.fsencode(folder)).hexdigest()[:16]}.names"
+    try:
+        stored = msgspec.json.decode(read_file(path, caps.OWN_FILE), type=dict[str, str])
+    except (OSError, msgspec.MsgspecError, caps.Excess):
+        stored = {}
+    members = [instance for instance in instances if instance.role is Role.PD]
+    wishes = [
+        *((member, member.name) for member in members),
+        *((member, convert_member_name(member.name)) for member in members),
+        *((instance, stored.get(instance.id, "")) for instance in instances),
+    ]
+    names: dict[str, str] = {}
+    for instance, name in wishes:
+        if re.fullmatch(rf"{instance.role.traits.family}[0-9]{{1,9}}", name) and name not in names.values():
+            names.setdefault(instance.id, name)
+    for instance in instances:
+        if instance.id not in names:
+            names[instance.id] = find_free_name(instance.role, set(names.values()))
+    if names != stored:
+        with contextlib.suppress(OSError):  # a console that cannot write there names by the order of the rows
+            write_whole(path, msgspec.json.encode(names))
+    return names
+
+
+def _read_word(value: object, place: str, pattern: re.Pattern[str]) -> str:
+    if not isinstance(value, str) or not pattern.fullmatch(value):
+        raise ValueError(f"{place}: {str(value)[:60]!r} is no name")
+    return value
+
+
+def _read_port(value: object, place: str) -> int:
+    if (port := parse_whole(value)) is None or not 0 < port < 1 << 16:
+        raise ValueError(f"{place}: {str(value)[:60]!r} is no port")
+    return port

@@ -1,0 +1,97 @@
+"""The state of a host's units of systemd: the script that shows it, and the reading of what it prints."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from datetime import UTC, datetime
+
+from console.model.finite_number import parse_whole
+from console.observe.container_facts import ContainerFacts
+
+from .lab import SHOW_LIMITS, read_limits
+
+# Prints a block on the host, and then one for each of $units.
+SHOW_UNITS = f"""echo "clock=$(date +%s.%N)"; echo "page=$(getconf PAGESIZE)"; echo '#'
+for unit in $units; do
+shown=$(TZ=UTC $systemctl show $unit -p LoadState,SubState,MainPID,ExecMainCode,ExecMainStatus,Result \\
+  -p ExecMainStartTimestamp,ExecMainStartTimestampMonotonic)
+printf '%s\\n' "$shown"; pid=${{shown#*MainPID=}}; pid=${{pid%%[!0-9]*}}
+if [ -r "/proc/$pid/stat" ]; then {SHOW_LIMITS}fi
+if read -r stat 2>/dev/null <"/proc/$pid/stat"; then printf 'stat=%s\\n' "${{stat##*) }}"; fi; echo '#'; done"""
+CLOCK_TICKS_PER_S = 100  # of /proc, on every architecture
+_EXITED_CODE = "1"  # of ExecMainCode: the process has ended by itself, and not by a signal
+_SIGNAL_BASE = 128  # a shell adds it to the number of the signal that has ended a process
+_EXITING_FLAG = 0x4
+# The places of values in /proc/PID/stat, counted from the first behind the program's name (proc(5)).
+_FLAGS_FIELD = 6
+_USER_TICKS_FIELD = 11
+_SYSTEM_TICKS_FIELD = 12
+_RESIDENT_PAGES_FIELD = 21
+
+
+def read_pid(shown: Mapping[str, str]) -> int:
+    """Return the main process of a unit; 0 if it has none."""
+    return parse_whole(shown.get("MainPID")) or 0
+
+
+def add_unit_state(server: ContainerFacts, unit: str, shown: Mapping[str, str]) -> ContainerFacts:
+    """Return the facts of a server with the state of its unit."""
+    facts = replace(server, started_at=_read_start(shown), pid=read_pid(shown))
+    if facts.pid:
+        is_paused = shown.get("stat", "").startswith("T")
+        return replace(
+            facts,
+            state="paused" if is_paused else "running",
+            paused=is_paused,
+            stopping=shown.get("SubState", "").startswith(("stop", "final")),
+            limits=read_limits(shown) if is_alive(shown) else {},
+        )
+    return replace(
+        facts,
+        state="exited",
+        running=False,
+        exit_code=_read_exit_code(shown),
+        oom=shown.get("Result") == "oom-kill",
+        reason=f"has no unit {unit}" if shown.get("LoadState") == "not-found" else "",
+    )
+
+
+def is_alive(shown: Mapping[str, str]) -> bool:
+    """Return whether a process was alive after its limits were read. One that ends shows those of its host."""
+    flags = _read_stat_field(shown, _FLAGS_FIELD)
+    return flags is not None and not flags & _EXITING_FLAG
+
+
+def read_cpu_seconds(shown: Mapping[str, str]) -> float:
+    """Return the CPU time that the process of a unit has used."""
+    ticks = sum(_read_stat_field(shown, field) or 0 for field in (_USER_TICKS_FIELD, _SYSTEM_TICKS_FIELD))
+    return ticks / CLOCK_TICKS_PER_S
+
+
+def read_memory_bytes(shown: Mapping[str, str]) -> int:
+    """Return the resident memory of the process of a unit. `shown` includes the block on its host."""
+    pages = _read_stat_field(shown, _RESIDENT_PAGES_FIELD) or 0
+    return pages * (parse_whole(shown.get("page")) or 0)
+
+
+def _read_stat_field(shown: Mapping[str, str], field: int) -> int | None:
+    fields = shown.get("stat", "").split()
+    return parse_whole(fields[field]) if field < len(fields) else None
+
+
+def _read_exit_code(shown: Mapping[str, str]) -> int:
+    status = parse_whole(shown.get("ExecMainStatus")) or 0
+    is_signal = status != 0 and shown.get("ExecMainCode") != _EXITED_CODE
+    return _SIGNAL_BASE + status if is_signal else status
+
+
+def _read_start(shown: Mapping[str, str]) -> str:
+    """Return the start of a unit's process. systemd tells whole seconds, so its monotonic time tells two apart."""
+    timestamp = shown.get("ExecMainStartTimestamp", "")
+    try:
+        started = datetime.strptime(timestamp, "%a %Y-%m-%d %H:%M:%S UTC").replace(tzinfo=UTC)
+    except ValueError:
+        return ""
+    monotonic_us = parse_whole(shown.get("ExecMainStartTimestampMonotonic")) or 0
+    return started.replace(microsecond=monotonic_us % 1_000_000).isoformat()

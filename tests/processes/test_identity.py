@@ -1,0 +1,148 @@
+"""Test that the local servers are the cluster's own, each once, and each asked at a port that is its own."""
+
+from __future__ import annotations
+
+import asyncio
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import pytest
+
+from console.model.component import Role
+from console.model.component_health import judge_components, judge_store
+from console.model.fault import InjectionRequest
+from console.model.platform import OpenError
+from console.model.standing_trouble import list_notes
+from console.observe.container_facts import ContainerFacts
+from console.platforms.processes import local, membership
+from console.platforms.processes.local_choice import find_local_lab
+from console.tikv.tls import NO_TLS
+
+from .conftest import DEADLINE_S, STORES, StandIns, is_listening, open_console, wait_until
+
+
+async def list_servers(servers: StandIns) -> dict[str, ContainerFacts]:
+    lab = await find_local_lab(servers.id, NO_TLS)
+    listed = await lab.list_containers()
+    await lab.disconnect()
+    return {facts.service: facts for facts in listed}
+
+
+@contextmanager
+def run_idle_program(servers: StandIns, line: str) -> Iterator[None]:
+    program, *options = line.split()
+    (servers.bin.parent / program).write_text("print(flush=True); input()")
+    command = [sys.executable, "-S", program, *options]
+    pipe = subprocess.PIPE
+    with subprocess.Popen(command, cwd=servers.bin.parent, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL) as idle:
+        idle.stdout.readline()
+        yield
+
+
+@pytest.mark.parametrize(
+    ("options", "is_ours"),
+    [("--store=tikv --path={pd}", True), ("--store=unistore --path={pd}", False), ("--store=tikv --path=db9", False)],
+)
+async def test_a_tidb_belongs_to_the_cluster_whose_data_it_serves(
+    servers: StandIns, options: str, is_ours: bool
+) -> None:
+    servers.start("pd0")
+    with run_idle_program(servers, f"tidb-server {options.format(pd=servers.address['pd0'])}"):
+        assert ("tidb0" in await list_servers(servers)) == is_ours
+
+
+async def test_a_microservice_of_pd_is_no_member_and_is_named_as_unwatched(servers: StandIns) -> None:
+    servers.start("pd0")
+    with run_idle_program(servers, f"pd-server services tso --backend-endpoints=http://{servers.address['pd0']}"):
+        lab = await find_local_lab(servers.id, NO_TLS)
+        assert [facts.service for facts in await lab.list_containers()] == ["pd0"]
+        await lab.disconnect()
+    assert lab.list_notes() == ["the console does not watch PD's microservices: tso"]
+
+
+async def test_a_member_has_the_number_that_pd_gives_it(servers: StandIns) -> None:
+    servers.pd_name = "pd-2"
+    servers.update_pd()
+    servers.start("pd0")
+    assert list(await list_servers(servers)) == ["pd2"]
+
+
+async def test_servers_are_asked_where_they_listen_and_joined_by_what_they_advertise(servers: StandIns) -> None:
+    servers.advertised = {name: f"127.0.0.9:{servers.reserve_port()}" for name in servers.address}
+    servers.update_pd()
+    servers.start()
+    async with open_console(f"local://{servers.id}") as session:
+
+        def list_well() -> list[str]:
+            judged = (h for role in (Role.PD, Role.STORE) for h in judge_components(session.view().cluster, role))
+            return [health.name if health.well else "" for health in judged]
+
+        assert await session.wait_until(lambda: list_well() == ["pd0", *STORES], DEADLINE_S), list_well()
+
+
+async def test_a_store_is_not_judged_by_the_status_port_of_another(servers: StandIns) -> None:
+    servers.status["tikv1"] = servers.status["tikv0"]
+    servers.start("pd0", "tikv0", "tikv2")
+    servers.start("tikv1")
+    wait_until(lambda: is_listening(servers.address["tikv1"]))
+    async with open_console(f"local://{servers.id}") as session:
+        servers.find("tikv0").kill()
+        assert await session.wait_until(
+            lambda: session.view().cluster.get_port_probe("tikv0").down_since is not None, DEADLINE_S
+        )
+        cluster = session.view().cluster
+    assert judge_store(cluster, "tikv1").well
+    assert list_notes(cluster)[0].endswith("own status port: tikv1")
+
+
+async def test_a_store_that_has_left_the_cluster_leaves_the_screen(
+    servers: StandIns, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(membership, "DEPARTURE_PERIOD_S", 0.1)
+    monkeypatch.setattr(local, "URGENT_SEARCH_PERIOD_S", 0.1)
+    servers.start()
+    async with open_console(f"local://{servers.id}") as session:
+        servers.states["tikv2"] = "Tombstone"
+        servers.update_pd()
+        servers.find("tikv2").kill()
+        assert await session.wait_until(lambda: "tikv2" not in session.view().cluster.containers, DEADLINE_S)
+        assert not [f for i in session.view().incidents for f in i.findings if f.active and f.component == "tikv2"]
+    assert list(await list_servers(servers)) == ["pd0", "tikv0", "tikv1"]
+
+
+@pytest.mark.parametrize(
+    ("here", "state", "reason"),
+    [
+        (["tikv0"], "Up", "1 of the 4 stores that PD lists: --local sees only this host"),
+        (STORES, "Down", "127.0.0.9:7 is lost already"),
+    ],
+)
+async def test_the_guard_knows_of_the_stores_of_other_hosts(
+    servers: StandIns, here: list[str], state: str, reason: str
+) -> None:
+    servers.advertised["far"] = "127.0.0.9:7"
+    servers.states["far"] = state
+    servers.update_pd()
+    servers.start("pd0", *here)
+    async with open_console(f"local://{servers.id}", store_count=4) as session:
+        refusal = await session.operations.inject(InjectionRequest("pause", "tikv0"))
+    assert refusal.code == "QUORUM"
+    assert reason in refusal.reason
+
+
+async def test_a_pd_that_is_starting_is_waited_for_and_not_blamed_on_tls(
+    servers: StandIns, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster_id = servers.id
+    servers.id = ""
+    servers.update_pd()
+    servers.start("pd0")
+    monkeypatch.setattr(membership, "ID_PATIENCE_S", 0)
+    with pytest.raises(OpenError, match="answers without a cluster id; it may be starting"):
+        await find_local_lab(cluster_id, NO_TLS)
+    monkeypatch.setattr(membership, "ID_PATIENCE_S", DEADLINE_S)
+    servers.id = cluster_id
+    asyncio.get_running_loop().call_later(0.3, servers.update_pd)
+    assert list(await list_servers(servers)) == ["pd0"]
