@@ -80,7 +80,7 @@ def test_every_kind_is_in_the_registry() -> None:
     abstract: type[FaultKind] = FaultKind  # type: ignore[type-abstract] # only its subclasses are used
     ours = {c for c in list_concrete(abstract) if c.__module__.startswith("console.")}
     missing = ours - registered
-    assert not missing, f"{missing}: add a line to _ALL_FAULTS of its platform"
+    assert not missing, f"{missing}: add a line to KINDS in platform.py of its platform"
 
 
 def test_every_kind_has_its_word() -> None:

@@ -13,7 +13,7 @@ from console.model.platform import PlatformError
 from console.storage import StorageError
 from console.storage.leases import read_boot_clock
 
-from .kind import FaultKind, NoEffect, TargetGone, Undo
+from .kind import FaultKind, NoEffect, TargetGone, Undo, read_undo
 from .lab import Lab, read_loop_time
 from .pd.down_time import shorten_down_time
 from .registry import Registry
@@ -31,7 +31,7 @@ class Applier:
         self._lab, self._registry, self._clock = lab, registry, clock
 
     async def apply_all(
-        self, kind: FaultKind[Any], injections: Sequence[Injection], is_halted: Callable[[], bool]
+        self, kind: FaultKind[Any, Any], injections: Sequence[Injection], is_halted: Callable[[], bool]
     ) -> list[str]:
         """Apply all injections at once, or one by one until one fails. Returns the errors, a line each.
 
@@ -46,7 +46,9 @@ class Applier:
                 return [f"{error}; {rest}: left alone" if rest else error]
         return []
 
-    async def _apply(self, kind: FaultKind[Any], injection: Injection, is_halted: Callable[[], bool]) -> str | None:
+    async def _apply(
+        self, kind: FaultKind[Any, Any], injection: Injection, is_halted: Callable[[], bool]
+    ) -> str | None:
         """Return None when the fault is applied and its effect was read back, else the error."""
         try:
             await self._check_same_container(injection)
@@ -60,7 +62,7 @@ class Applier:
                 return f"{injection.kind} on {injection.component} was cancelled"
             call.result()
             injection = await self._advance_state(injection, InjectionEvent.CALL_ANSWERED)
-            effect = await self._wait_for_effect(kind, self._lab.at_host(injection.host), dict(injection.undo))
+            effect = await self._wait_for_effect(kind, self._lab.at_host(injection.host), read_undo(injection))
             event = InjectionEvent.ENDED_ITSELF if kind.spec.momentary else InjectionEvent.EFFECT_FOUND
             await self._advance_state(injection, event, effect)
         except (PlatformError, StorageError, NoEffect, TargetGone, TimeoutError) as error:
@@ -80,14 +82,16 @@ class Applier:
             if not target.is_same_container(facts.id, facts.started_at):
                 raise TargetGone(f"{target.service} was restarted after it was chosen")
 
-    async def _call_engine(self, kind: FaultKind[Any], injection: Injection) -> tuple[Injection, asyncio.Task[None]]:
+    async def _call_engine(
+        self, kind: FaultKind[Any, Any], injection: Injection
+    ) -> tuple[Injection, asyncio.Task[None]]:
         """Apply the fault. Returns the injection with the times of the call, and the call with its result.
 
         The call is a task of its own, because a revert that begins meanwhile waits for it or cancels it.
         """
         injection = replace(injection, called=self._clock())
         self._registry.put(injection)
-        call = asyncio.create_task(_apply_in_time(kind, self._lab.at_host(injection.host), dict(injection.undo)))
+        call = asyncio.create_task(_apply_in_time(kind, self._lab.at_host(injection.host), read_undo(injection)))
         self._registry.calls[injection.id] = call
         await asyncio.wait({call})
         if has_answered(call) and not call.cancelled():
@@ -95,7 +99,7 @@ class Applier:
             self._registry.put(replace(injection, state=self._registry[injection.id].state))
         return injection, call
 
-    async def _wait_for_effect(self, kind: FaultKind[Any], lab: Lab, undo: Undo) -> str:
+    async def _wait_for_effect(self, kind: FaultKind[Any, Any], lab: Lab, undo: Undo) -> str:
         deadline = read_loop_time() + EFFECT_TIMEOUT_S
         while True:
             try:
@@ -120,7 +124,7 @@ def has_answered(call: asyncio.Task[None]) -> bool:
     return not isinstance(error, TimeoutError) and not (isinstance(error, PlatformError) and error.away)
 
 
-async def _apply_in_time(kind: FaultKind[Any], lab: Lab, undo: Undo) -> None:
+async def _apply_in_time(kind: FaultKind[Any, Any], lab: Lab, undo: Undo) -> None:
     async with asyncio.timeout(APPLY_TIMEOUT_S):
         await shorten_down_time(lab, undo)
         await kind.apply(lab, undo)

@@ -23,7 +23,7 @@ from . import guard, revert_procedure
 from .expected_effect import predict_effect, read_use
 from .fault_catalogue import FAULTS
 from .guard import Situation
-from .kind import FaultKind, Order, Undo
+from .kind import FaultKind, Order, SettingsUndo, Undo
 from .lab_control import LabControl
 from .own_load import OWN_LOAD_KINDS, OwnLoadKind, find_own_load
 from .pd.down_time import DOWN_TIME, describe_down_time, plan_down_time
@@ -82,7 +82,7 @@ class InjectionPlanner:
             effect=await self._predict_effect(situation) if refused is None else Effect(),
         )
 
-    def _choose_kind(self, request: InjectionRequest) -> FaultKind[Any] | None:
+    def _choose_kind(self, request: InjectionRequest) -> FaultKind[Any, Any] | None:
         """Return the platform's kind, or that of the console's own load while one runs."""
         is_for_own_load = request.selector.strip() == LOAD_COMPONENT or request.kind not in self._kinds
         if is_for_own_load and request.kind in OWN_LOAD_KINDS and find_own_load(self._lab) is not None:
@@ -131,7 +131,7 @@ class InjectionPlanner:
         except PlatformError as error:
             return Refusal("NOT_HERE", str(error))
 
-    async def _plan_settings(self, situation: Situation) -> Undo:
+    async def _plan_settings(self, situation: Situation) -> SettingsUndo:
         return await plan_down_time(self._lab, situation.targets, situation.params.get(DOWN_TIME, 0), situation.live)
 
     def _refuse_unknown_kind(self, kind: str) -> Refusal:
@@ -147,7 +147,7 @@ class InjectionPlanner:
             self._control.registry.put(closed)
 
     async def _read_situation(
-        self, kind: FaultKind[Any], request: InjectionRequest, cluster: Cluster, now: float
+        self, kind: FaultKind[Any, Any], request: InjectionRequest, cluster: Cluster, now: float
     ) -> Situation:
         control = self._control
         # A preview and the injection after it use the same seed, so the previewed targets are the ones injected.
@@ -211,7 +211,7 @@ class InjectionPlanner:
         return None if region is None else await self._lab.find_region_stores(region)
 
     async def _plan_injection(
-        self, kind: FaultKind[Any], situation: Situation, target: ContainerFacts, settings: Undo
+        self, kind: FaultKind[Any, Any], situation: Situation, target: ContainerFacts, settings: SettingsUndo
     ) -> Injection:
         order = _build_order(self._lab.create_id(), situation)
         undo = await kind.plan(self._lab.at_host(target.host), target, order) | settings

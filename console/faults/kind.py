@@ -7,11 +7,13 @@ from abc import ABC, abstractmethod
 from collections.abc import Coroutine, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from typing import Any, ClassVar, Generic, TypeVar
+from typing import Any, ClassVar, Generic, NotRequired, cast
+
+from typing_extensions import TypedDict, TypeVar
 
 from console.model.cluster import Cluster
 from console.model.component import Role
-from console.model.fault import Availability, Fault
+from console.model.fault import Availability, Fault, Injection
 from console.model.finite_number import parse_whole
 from console.model.platform import PlatformError
 from console.model.store_return import StoreSigns, find_missing_sign
@@ -21,13 +23,57 @@ from console.observe.container_facts import ContainerFacts
 from .lab import Lab
 from .pd.admin import find_leader
 
-Undo = dict[str, Any]
 T = TypeVar("T")
 LabT = TypeVar("LabT", bound=Lab)
 _ROLES_BY_CUT: Mapping[str, tuple[Role, ...]] = {
     FaultWord.ISOLATE_PD: (Role.PD,),
     FaultWord.ISOLATE_CLIENTS: (Role.LOAD, Role.TIDB),
 }
+
+
+class DownTimePlan(TypedDict):
+    """The settings that `stop` shortens so that PD repairs replicas sooner."""
+
+    seconds: int  # the short down time
+    pd: str  # PD's former value
+    stores: dict[str, dict[str, str]]  # the former values, by store and setting
+
+
+class SettingsUndo(TypedDict, total=False):
+    """The cluster's settings that a revert restores, whatever the kind of the fault."""
+
+    down_time: DownTimePlan
+    slow_store_scheduler: dict[str, int]
+
+
+class Undo(SettingsUndo):
+    """What the journal keeps for the revert of any fault. Each family of faults adds its own keys."""
+
+    name: str  # of the target, as its platform calls it
+    service: str  # of the target, as the console calls it
+    role: str
+    host: NotRequired[str]
+
+
+class ContainerUndo(Undo):
+    """What a revert needs to find the very process that the fault has met."""
+
+    container: str  # its id
+    started_at: str
+    was: str  # its state before the fault
+
+
+class TargetPlan(ContainerUndo, closed=True):
+    """The part of a plan that names its target. It is closed, so mypy knows all keys that unpacking it gives."""
+
+
+class MarkedUndo(ContainerUndo):
+    """The plan of a fault that marks what it leaves in the system."""
+
+    id: str  # of the injection
+
+
+UndoT = TypeVar("UndoT", bound=Undo, default=Any)
 
 
 class NotConfirmed(PlatformError):
@@ -67,17 +113,18 @@ class Check:
     final: bool = True
 
 
-class FaultKind(ABC, Generic[LabT]):
+class FaultKind(ABC, Generic[LabT, UndoT]):
     """The base of all fault kinds. Every method is idempotent and may run in another process than the injecting one.
 
     `plan` returns everything that `revert` and `verify` will need, as JSON-able data; it is on disk before `apply`
-    runs.
+    runs. `UndoT` declares its keys. They are a stored format: a key that an older journal lacks is `NotRequired`.
     """
 
     spec: Fault
     interruptible: ClassVar[bool] = False  # applying takes long and may be cancelled between its steps
     slows_store: ClassVar[bool] = False  # PD may find a store slow; see `slow_store_eviction.py`
     outlives_container: ClassVar[bool] = False  # the fault outlives its container, because PD stores it
+    works_everywhere: ClassVar[bool] = False  # it asks no more of a lab than `Lab` declares
     ends_by_itself: ClassVar[bool] = False  # soon after its time is up, even if no console can reach the platform
 
     def __init__(self, spec: Fault | None = None) -> None:
@@ -90,26 +137,26 @@ class FaultKind(ABC, Generic[LabT]):
         return Availability(True)
 
     @abstractmethod
-    async def plan(self, lab: LabT, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: LabT, target: ContainerFacts, order: Order) -> UndoT:
         """Read what the revert will need. Changes nothing."""
 
     @abstractmethod
-    async def apply(self, lab: LabT, undo: Undo) -> None:
+    async def apply(self, lab: LabT, undo: UndoT) -> None:
         """Apply the fault. Raises PlatformError."""
 
     @abstractmethod
-    async def check_effect(self, lab: LabT, undo: Undo) -> str:
+    async def check_effect(self, lab: LabT, undo: UndoT) -> str:
         """Read the effect back and return one sentence about it. Raises NoEffect."""
 
     @abstractmethod
-    async def revert(self, lab: LabT, undo: Undo) -> None:
+    async def revert(self, lab: LabT, undo: UndoT) -> None:
         """Revert the fault; do nothing where it is reverted already. Raises TargetGone, PlatformError."""
 
     @abstractmethod
-    async def verify(self, lab: LabT, undo: Undo) -> list[Check]:
+    async def verify(self, lab: LabT, undo: UndoT) -> list[Check]:
         """Read back whether the fault is really gone. Raises TargetGone."""
 
-    async def find_end(self, lab: LabT, undo: Undo) -> str:
+    async def find_end(self, lab: LabT, undo: UndoT) -> str:
         """Return why a fault that was in force no longer is; empty while it is, or if that cannot be told. It is asked
         every few seconds, so it has to be cheap. Raises PlatformError, TargetGone."""
         return ""
@@ -122,7 +169,7 @@ class FaultKind(ABC, Generic[LabT]):
         """Return what observers of these targets should see. `cluster`: its present state."""
         return self.spec.signature
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: UndoT) -> str:
         """Return one line about how the fault will be reverted."""
         return f"revert of: {self.spec.mechanism} on {undo.get('name', 'the target')}"
 
@@ -136,9 +183,9 @@ def list_cut_off(word: str, target: ContainerFacts, order: Order) -> list[Contai
     return [other for other in order.others if other.role in roles and other.id != target.id]
 
 
-def build_undo(target: ContainerFacts) -> Undo:
+def build_undo(target: ContainerFacts) -> TargetPlan:
     """Return what every container fault records about its target."""
-    undo = {
+    undo: TargetPlan = {
         "container": target.id,
         "name": target.name,
         "service": target.service,
@@ -146,7 +193,14 @@ def build_undo(target: ContainerFacts) -> Undo:
         "started_at": target.started_at,
         "was": target.state,
     }
-    return {**undo, "host": target.host} if target.host else undo
+    if target.host:
+        undo["host"] = target.host
+    return undo
+
+
+def read_undo(injection: Injection) -> Undo:
+    """Return a copy of what the kind of this injection has planned, as the journal has kept it."""
+    return cast("Undo", dict(injection.undo))
 
 
 async def finish_despite_cancel(work: Coroutine[Any, Any, T] | asyncio.Task[T]) -> T:
@@ -165,7 +219,7 @@ async def finish_despite_cancel(work: Coroutine[Any, Any, T] | asyncio.Task[T]) 
     return task.result()
 
 
-async def require_container(lab: Lab, undo: Undo) -> ContainerFacts:
+async def require_container(lab: Lab, undo: ContainerUndo) -> ContainerFacts:
     """Return the target's present state. Raises TargetGone if the container was removed."""
     facts = await lab.inspect_container(str(undo["container"]))
     if facts is None:
@@ -173,7 +227,7 @@ async def require_container(lab: Lab, undo: Undo) -> ContainerFacts:
     return replace(facts, service=str(undo.get("service") or facts.service))
 
 
-async def find_lost_effect(kind: FaultKind[LabT], lab: LabT, undo: Undo) -> str:
+async def find_lost_effect(kind: FaultKind[LabT, UndoT], lab: LabT, undo: UndoT) -> str:
     """Return the end of a fault whose effect can be read back at any time; see `FaultKind.find_end`."""
     try:
         await kind.check_effect(lab, undo)
@@ -182,7 +236,7 @@ async def find_lost_effect(kind: FaultKind[LabT], lab: LabT, undo: Undo) -> str:
     return ""
 
 
-async def find_restart(lab: Lab, undo: Undo) -> str:
+async def find_restart(lab: Lab, undo: ContainerUndo) -> str:
     """Return the end of a fault that a new process of its target does not have; see `FaultKind.find_end`."""
     facts = await require_container(lab, undo)
     return f"{facts.service} was started anew" if facts.running and facts.started_at != undo["started_at"] else ""
@@ -210,7 +264,7 @@ async def _check_with_pd(lab: Lab, facts: ContainerFacts) -> Check:
     return Check(True, f"PD reports {facts.service} as {signs.pd_state}{heard}")
 
 
-async def check_running(lab: Lab, undo: Undo) -> list[Check]:
+async def check_running(lab: Lab, undo: ContainerUndo) -> list[Check]:
     """Check that a container has recovered: it runs, answers on its own port, and PD reports its store as Up."""
     facts = await require_container(lab, undo)
     if not facts.running or facts.paused or facts.state == "restarting":

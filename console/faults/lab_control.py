@@ -57,7 +57,7 @@ class Preflights:
             self._lab.forget(question)
         return answer if answer.ok or not host else replace(answer, reason=f"on {host}: {answer.reason}")
 
-    async def _check_kind(self, kind: FaultKind[Any], host: str) -> Availability:
+    async def _check_kind(self, kind: FaultKind[Any, Any], host: str) -> Availability:
         try:
             async with asyncio.timeout(PREFLIGHT_TIMEOUT_S):
                 return await kind.check_availability(self._lab.at_host(host))

@@ -41,19 +41,29 @@ def find_own_load(lab: Lab) -> ContainerFacts | None:
     )
 
 
-def find_kind(lab: Lab, injection: Injection) -> FaultKind[Any] | None:
+def find_kind(lab: Lab, injection: Injection) -> FaultKind[Any, Any] | None:
     """Return the kind that applies and reverts an injection; None if this console does not know it."""
     if any(is_load_run(target.container_id) for target in injection.targets):
         return OWN_LOAD_KINDS.get(injection.kind)
     return get_platform(lab).kinds.get(injection.kind)
 
 
-class OwnLoadKind(FaultKind[Lab]):
+class OwnLoadUndo(Undo):
+    """The plan of a fault of the console's own load."""
+
+    id: str  # of the injection
+    run: str  # of the load
+    folder: str  # the data folder with the load's files
+    threads: int  # of the second client; 0 if there is none
+    rate: int
+
+
+class OwnLoadKind(FaultKind[Lab, OwnLoadUndo]):
     """A fault that the load's process carries out while a file says so."""
 
     interruptible: ClassVar[bool] = True
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> OwnLoadUndo:
         return {
             "id": order.id,
             "run": target.id,
@@ -65,7 +75,7 @@ class OwnLoadKind(FaultKind[Lab]):
             "rate": math.ceil(order.params.get("rate", 0)),
         }
 
-    async def apply(self, lab: Lab, undo: Undo) -> None:
+    async def apply(self, lab: Lab, undo: OwnLoadUndo) -> None:
         fault = LoadFault(undo["run"], undo["id"], self.spec.kind, undo["threads"], undo["rate"])
         try:
             _open_files(lab, undo).write_fault(fault)
@@ -77,26 +87,26 @@ class OwnLoadKind(FaultKind[Lab]):
                 raise PlatformError(f"the load did not obey within {OBEY_TIMEOUT_S:g} s")
             await asyncio.sleep(POLL_S)
 
-    async def check_effect(self, lab: Lab, undo: Undo) -> str:
+    async def check_effect(self, lab: Lab, undo: OwnLoadUndo) -> str:
         if not _is_in_force(lab, undo):
             raise NoEffect("the load works as usual")
         return "a second client is at work" if undo["threads"] else "the load sends nothing"
 
-    async def find_end(self, lab: Lab, undo: Undo) -> str:
+    async def find_end(self, lab: Lab, undo: OwnLoadUndo) -> str:
         return await find_lost_effect(self, lab, undo)
 
-    async def revert(self, lab: Lab, undo: Undo) -> None:
+    async def revert(self, lab: Lab, undo: OwnLoadUndo) -> None:
         try:
             _open_files(lab, undo).remove_fault(undo["id"])
         except OSError as error:
             raise PlatformError(f"the load cannot be told: {error}") from error
 
-    async def verify(self, lab: Lab, undo: Undo) -> list[Check]:
+    async def verify(self, lab: Lab, undo: OwnLoadUndo) -> list[Check]:
         if _is_in_force(lab, undo):
             return [Check(False, f"the load still carries out {self.spec.kind}", final=False)]
         return [Check(True, "the second client is gone" if undo["threads"] else "the load sends requests again")]
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: OwnLoadUndo) -> str:
         return "the second client is ended" if undo["threads"] else "the load is told to go on"
 
 
@@ -112,11 +122,11 @@ def _name_folder(lab: Lab) -> str:
     return str(lab.folder.absolute())
 
 
-def _open_files(lab: Lab, undo: Undo) -> LoadFiles:
+def _open_files(lab: Lab, undo: OwnLoadUndo) -> LoadFiles:
     return LoadFiles(Path(undo["folder"]), lab.id)
 
 
-def _is_in_force(lab: Lab, undo: Undo) -> bool:
+def _is_in_force(lab: Lab, undo: OwnLoadUndo) -> bool:
     """Raises TargetGone."""
     beacon = _open_files(lab, undo).read_beacon()
     if beacon is None or beacon.state.run != undo["run"]:
@@ -125,7 +135,7 @@ def _is_in_force(lab: Lab, undo: Undo) -> bool:
 
 
 _SECOND_PROCESS = "a second process of the console's load, which uses at most one core"
-OWN_LOAD_KINDS: Mapping[str, FaultKind[Any]] = {
+OWN_LOAD_KINDS: Mapping[str, FaultKind[Any, Any]] = {
     kind.spec.kind: kind
     for kind in (
         SecondClientKind(FAULTS[FaultWord.OVERLOAD].done_by(f"{_SECOND_PROCESS}, with many threads")),

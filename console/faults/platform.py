@@ -90,11 +90,11 @@ def describe_sweep(swept: Iterable[tuple[Orphan, str]]) -> list[tuple[str, bool]
 class Platform(ABC, Generic[LabT]):
     """One platform. `missing`: why each fault of the catalogue that is not in `kinds` cannot be had there."""
 
-    def __init__(self, kinds: Iterable[FaultKind[Any]], reasons: Mapping[str, str] | None = None) -> None:
+    def __init__(self, kinds: Iterable[FaultKind[Any, Any]], reasons: Mapping[str, str] | None = None) -> None:
         """Offer these kinds, in the order of the catalogue. Of two with one word the later counts. `reasons`: why
         others cannot be had."""
         by_word = {kind.spec.kind: kind for kind in kinds}
-        self.kinds: Mapping[str, FaultKind[LabT]] = {word: by_word[word] for word in FAULTS if word in by_word}
+        self.kinds: Mapping[str, FaultKind[LabT, Any]] = {word: by_word[word] for word in FAULTS if word in by_word}
         self.missing = {word: (reasons or {}).get(word, NOT_OFFERED) for word in FAULTS if word not in by_word}
 
     @abstractmethod

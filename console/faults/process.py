@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import shlex
+from abc import abstractmethod
 from collections.abc import Mapping
+from typing import Any, ClassVar, NotRequired
+
+from typing_extensions import TypedDict
 
 from console.model.component import Role
-from console.model.fault import Fault
+from console.model.fault import Availability, Fault
 from console.model.platform import Action, PlatformError, load_traits
 from console.model.vocabulary import FaultWord
 from console.observe.container_facts import ALLOW_LABEL, ContainerFacts
@@ -15,11 +19,11 @@ from console.observe.container_facts import ALLOW_LABEL, ContainerFacts
 from .fault_catalogue import FAULTS
 from .kind import (
     Check,
+    ContainerUndo,
     FaultKind,
     NoEffect,
     Order,
     TargetGone,
-    Undo,
     build_undo,
     check_running,
     find_lost_effect,
@@ -44,20 +48,105 @@ BALANCED_S = 15.0  # PD moves no more leaders if their number has not changed fo
 POLL_S = 0.5
 
 
-class ProcessKind(FaultKind[Lab]):
+class ReturnPlan(TypedDict, total=False):
+    """How a bare process comes back. An engine knows that of its containers, so they have none of these keys."""
+
+    ends_process: bool  # False for a pause
+    server: dict[str, Any]  # a process of this machine, without its secrets
+    until_reverted: list[str]  # its whole command
+
+
+class _SignalKeys(ReturnPlan, total=False):
+    id: str  # of the injection, and of the timer that reverts it on the host
+    seconds: int  # until that timer fires
+
+
+class SignalPlan(_SignalKeys, closed=True):
+    """What a platform adds to the plan of a signal."""
+
+
+class SignalUndo(ContainerUndo, _SignalKeys):
+    """What a platform is told about a process that it has to bring back."""
+
+
+class ProcessUndo(SignalUndo):
+    """The plan of a fault of a process."""
+
+    params: dict[str, float]
+    leaders: NotRequired[int]  # of the store before a rolling restart
+    client_rate: NotRequired[float]  # operations a second before a rolling restart
+
+
+class SignalHooks:
+    """What a platform does around a signal. One whose engine looks after its processes does nothing."""
+
+    async def check_availability(self, lab: Lab) -> Availability:
+        """Return whether the console may send signals in this lab."""
+        return Availability(True)
+
+    async def plan(self, lab: Lab, target: ContainerFacts, order: Order, *, ends_process: bool) -> SignalPlan:
+        """Return what the platform needs for the revert. Raises PlatformError if there could be none."""
+        return {}
+
+    async def prepare_signal(self, lab: Lab, undo: SignalUndo) -> None:
+        """Prepare a pause or an end. Raises PlatformError."""
+
+    async def prepare_revert(self, lab: Lab, undo: SignalUndo, *, ends_process: bool) -> None:
+        """Prepare the return of the process. Raises PlatformError."""
+
+    def prepare_checks(self, lab: Lab, undo: SignalUndo) -> None:
+        """Prepare reading back the revert, which another process may have done."""
+
+    async def clear_up(self, lab: Lab, undo: SignalUndo) -> None:
+        """Remove what `prepare_signal` has set up. Raises PlatformError."""
+
+
+class ProcessKind(FaultKind[Lab, ProcessUndo]):
     """The base of these kinds. It has been reverted when its target runs and answers."""
 
-    def __init__(self, spec: Fault, platform: str) -> None:
+    works_everywhere: ClassVar[bool] = True
+    ends_process: ClassVar[bool] = True
+
+    def __init__(self, spec: Fault, platform: str, hooks: SignalHooks | None = None) -> None:
         super().__init__(spec)
         self._platform = platform
+        self._hooks = hooks or SignalHooks()
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
-        return {**build_undo(target), "params": dict(order.params)}
+    @abstractmethod
+    async def send_signal(self, lab: Lab, undo: ProcessUndo) -> None:
+        """End or freeze the process. Raises PlatformError."""
 
-    async def verify(self, lab: Lab, undo: Undo) -> list[Check]:
+    @abstractmethod
+    async def restore_process(self, lab: Lab, undo: ProcessUndo) -> None:
+        """Let the process run again, unless it does. Raises TargetGone, PlatformError."""
+
+    async def check_recovery(self, lab: Lab, undo: ProcessUndo) -> list[Check]:
+        """Read back that the process runs and answers. Raises TargetGone."""
         return await check_running(lab, undo)
 
-    def _format_command(self, action: Action, undo: Undo) -> str:
+    async def check_availability(self, lab: Lab) -> Availability:
+        return await self._hooks.check_availability(lab)
+
+    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> ProcessUndo:
+        of_platform = await self._hooks.plan(lab, target, order, ends_process=self.ends_process)
+        return {**build_undo(target), "params": dict(order.params), **of_platform}
+
+    async def apply(self, lab: Lab, undo: ProcessUndo) -> None:
+        await self._hooks.prepare_signal(lab, undo)
+        await self.send_signal(lab, undo)
+        if self.spec.momentary:
+            await self._hooks.clear_up(lab, undo)
+
+    async def revert(self, lab: Lab, undo: ProcessUndo) -> None:
+        await self._hooks.prepare_revert(lab, undo, ends_process=self.ends_process)
+        await self.restore_process(lab, undo)
+        await self._hooks.clear_up(lab, undo)
+
+    async def verify(self, lab: Lab, undo: ProcessUndo) -> list[Check]:
+        self._hooks.prepare_checks(lab, undo)
+        return await self.check_recovery(lab, undo)
+
+    def _format_command(self, action: Action, undo: ProcessUndo) -> str:
         command = load_traits(self._platform).commands.get(action, f"{action} {{container}}")
         return command.format(container=shlex.quote(undo["name"]), c=shlex.quote(undo.get("service", "")), place="")
 
@@ -65,77 +154,79 @@ class ProcessKind(FaultKind[Lab]):
 class _ProcessEnd(ProcessKind):
     """The base of kinds that end the process; reverting starts the container."""
 
-    async def check_effect(self, lab: Lab, undo: Undo) -> str:
+    async def check_effect(self, lab: Lab, undo: ProcessUndo) -> str:
         facts = await require_container(lab, undo)
         if facts.running and facts.started_at == undo["started_at"]:
             raise NoEffect(f"{facts.service} is still {facts.state_text}")
         return f"{facts.service} is {facts.state_text}"
 
-    async def find_end(self, lab: Lab, undo: Undo) -> str:
+    async def find_end(self, lab: Lab, undo: ProcessUndo) -> str:
         return await find_restart(lab, undo)
 
-    async def revert(self, lab: Lab, undo: Undo) -> None:
+    async def restore_process(self, lab: Lab, undo: ProcessUndo) -> None:
         facts = await require_container(lab, undo)
         if facts.paused and facts.started_at != undo["started_at"]:
             return  # started and frozen again by somebody else, so this console does not resume it
         if not facts.running:
             await lab.find_control(facts.id).start(facts.id)
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: ProcessUndo) -> str:
         return self._format_command(Action.START, undo)
 
 
 class Kill(_ProcessEnd):
     """A SIGKILL, as sudden as a crash."""
 
-    async def apply(self, lab: Lab, undo: Undo) -> None:
+    async def send_signal(self, lab: Lab, undo: ProcessUndo) -> None:
         await lab.find_control(undo["container"]).kill(undo["container"])
 
 
 class Stop(_ProcessEnd):
     """A SIGTERM with a grace period: an orderly but unannounced stop."""
 
-    async def apply(self, lab: Lab, undo: Undo) -> None:
+    async def send_signal(self, lab: Lab, undo: ProcessUndo) -> None:
         await lab.find_control(undo["container"]).stop(undo["container"], int(undo["params"]["grace"]))
 
 
 class Restart(ProcessKind):
     """A stop and a start in one call, like a deployment or a crash under a restart policy."""
 
-    async def apply(self, lab: Lab, undo: Undo) -> None:
+    async def send_signal(self, lab: Lab, undo: ProcessUndo) -> None:
         await lab.find_control(undo["container"]).restart(undo["container"], int(undo["params"]["grace"]))
 
-    async def check_effect(self, lab: Lab, undo: Undo) -> str:
+    async def check_effect(self, lab: Lab, undo: ProcessUndo) -> str:
         facts = await require_container(lab, undo)
         if facts.started_at == undo["started_at"]:
             raise NoEffect(f"{facts.service} still has the start time {facts.started_at[:19]}Z")
         return f"{facts.service} has a new start time, {facts.started_at[:19]}Z"
 
-    async def revert(self, lab: Lab, undo: Undo) -> None:
+    async def restore_process(self, lab: Lab, undo: ProcessUndo) -> None:
         facts = await require_container(lab, undo)
         if not facts.running:  # the restart was interrupted between stop and start
             await lab.find_control(facts.id).start(facts.id)
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: ProcessUndo) -> str:
         return f"nothing to revert; {undo['name']} is started if the restart is interrupted"
 
 
 class Pause(ProcessKind):
     """A freeze of all threads: sockets stay open and nobody answers, which is worse for waiting clients than a kill."""
 
-    async def apply(self, lab: Lab, undo: Undo) -> None:
+    ends_process = False
+
+    async def send_signal(self, lab: Lab, undo: ProcessUndo) -> None:
         await lab.find_control(undo["container"]).pause(undo["container"])
 
-    async def check_effect(self, lab: Lab, undo: Undo) -> str:
+    async def check_effect(self, lab: Lab, undo: ProcessUndo) -> str:
         facts = await require_container(lab, undo)
         if not facts.paused:
             raise NoEffect(f"{facts.service} is {facts.state_text}")
         return f"{facts.service} is paused"
 
-    async def find_end(self, lab: Lab, undo: Undo) -> str:
+    async def find_end(self, lab: Lab, undo: ProcessUndo) -> str:
         return await find_lost_effect(self, lab, undo)
 
-    async def revert(self, lab: Lab, undo: Undo) -> None:
+    async def restore_process(self, lab: Lab, undo: ProcessUndo) -> None:
         facts = await self._require_same_process(lab, undo)
         if facts.paused:
             try:
@@ -144,11 +235,11 @@ class Pause(ProcessKind):
                 if (await require_container(lab, undo)).paused:  # else somebody was faster
                     raise
 
-    async def verify(self, lab: Lab, undo: Undo) -> list[Check]:
+    async def check_recovery(self, lab: Lab, undo: ProcessUndo) -> list[Check]:
         await self._require_same_process(lab, undo)
         return await check_running(lab, undo)
 
-    async def _require_same_process(self, lab: Lab, undo: Undo) -> ContainerFacts:
+    async def _require_same_process(self, lab: Lab, undo: ProcessUndo) -> ContainerFacts:
         """Return the target if its frozen process still exists. Raises TargetGone if it has exited or was restarted."""
         facts = await require_container(lab, undo)
         if facts.started_at != undo["started_at"] and not facts.paused:
@@ -159,7 +250,7 @@ class Pause(ProcessKind):
             )
         return facts
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: ProcessUndo) -> str:
         return self._format_command(Action.UNPAUSE, undo)
 
 
@@ -168,13 +259,13 @@ class CrashLoop(Kill):
 
     interruptible = True
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> ProcessUndo:
         times, every = int(order.params["times"]), order.params["every"]
         if times * every > order.duration_s:
             raise PlatformError(f"{times} deaths every {every:g} s do not fit into {order.duration_s:g} s")
         return await super().plan(lab, target, order)
 
-    async def apply(self, lab: Lab, undo: Undo) -> None:
+    async def send_signal(self, lab: Lab, undo: ProcessUndo) -> None:
         times, every = int(undo["params"]["times"]), float(undo["params"]["every"])
         for number in range(times):
             began = read_loop_time()
@@ -190,12 +281,12 @@ class RollingRestart(Restart):
     """A restart of one target after the other, each only when the one before has recovered, as a careful operator
     does."""
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> ProcessUndo:
         row = await lab.find_store(target.service) or {}
         rate = calculate_usual_rate(await read_summaries(lab))
         return {**await super().plan(lab, target, order), "leaders": row.get("leaders") or 0, "client_rate": rate}
 
-    async def check_effect(self, lab: Lab, undo: Undo) -> str:
+    async def check_effect(self, lab: Lab, undo: ProcessUndo) -> str:
         effect = await super().check_effect(lab, undo)
         recovery, deadline = _Recovery(lab, undo), read_loop_time() + RECOVERY_TIMEOUT_S
         note = ""
@@ -221,7 +312,7 @@ async def _restart_client(lab: Lab) -> bool:
 class _Recovery:
     """The recovery of one restarted target: first the store itself, then its leaders, then the clients."""
 
-    def __init__(self, lab: Lab, undo: Undo) -> None:
+    def __init__(self, lab: Lab, undo: ProcessUndo) -> None:
         self._lab, self._undo = lab, undo
         self._leaders, self._leaders_since = -1, 0.0
         self._clients_since: float | None = None  # on the client's own clock

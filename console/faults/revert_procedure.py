@@ -17,7 +17,7 @@ from console.storage import StorageError
 from console.storage.journal import Journal, Overtaken
 from console.storage.leases import read_boot_clock, read_boot_id
 
-from .kind import Check, FaultKind, NotConfirmed, TargetGone, Undo
+from .kind import Check, FaultKind, NotConfirmed, TargetGone, Undo, read_undo
 from .lab import Lab, read_loop_time
 from .own_load import find_kind
 from .pd.down_time import DOWN_TIME, restore_down_time, verify_down_time
@@ -118,7 +118,7 @@ async def is_still_reverted(lab: Lab, journal: Journal, injection: Injection, pa
     if kind is None or get_landing_seconds(injection) <= 0:
         return (await revert_one(lab, journal, injection, pace=pace)).outcome is Outcome.COMPLETE
     try:
-        return all(c.ok for c in await _read_checks(kind.verify(lab, dict(injection.undo)), pace or RevertPace()))
+        return all(c.ok for c in await _read_checks(kind.verify(lab, read_undo(injection)), pace or RevertPace()))
     except TargetGone:
         return True
 
@@ -131,7 +131,7 @@ async def find_early_end(lab: Lab, injection: Injection) -> str:
         return ""
     try:
         async with asyncio.timeout(END_TIMEOUT_S):
-            why = await kind.find_end(lab.at_host(injection.host), dict(injection.undo))
+            why = await kind.find_end(lab.at_host(injection.host), read_undo(injection))
     except TargetGone as gone:
         why = str(gone)
     except (PlatformError, TimeoutError):
@@ -193,7 +193,7 @@ class _ResultRecorder:
 
 async def _undo_and_verify(
     recorder: _ResultRecorder,
-    kind: FaultKind[Any],
+    kind: FaultKind[Any, Any],
     reason: str,
     on_undone: Callable[[Injection], None] | None,
     pace: RevertPace,
@@ -206,7 +206,7 @@ async def _undo_and_verify(
         if on_undone is not None:
             on_undone(recorder.injection)
         raise
-    lab, undo = recorder.lab, dict(injection.undo)
+    lab, undo = recorder.lab, read_undo(injection)
     try:
         error = await _try_undo(lab, kind, undo, pace)
         if error is not None and error.away:
@@ -254,7 +254,7 @@ async def close_removed(
     ]
 
 
-async def _try_undo(lab: Lab, kind: FaultKind[Any], undo: Undo, pace: RevertPace) -> PlatformError | None:
+async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: RevertPace) -> PlatformError | None:
     """Return None if the fault was reverted, else the last error. An engine that answers with an error gets a few
     attempts; one that does not answer is retried until the deadline."""
     last: PlatformError = PlatformError("no attempt was made")
@@ -282,7 +282,7 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any], undo: Undo, pace: RevertPace
     return last
 
 
-async def _verify_until_stable(lab: Lab, kind: FaultKind[Any], undo: Undo, pace: RevertPace) -> list[Check]:
+async def _verify_until_stable(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: RevertPace) -> list[Check]:
     """Read back until every check has passed for `stable_s` or the deadline is over; return the last checks."""
     deadline = read_loop_time() + pace.verify_s
     well_since: float | None = None

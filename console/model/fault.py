@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum, StrEnum
-from typing import Any
+from typing import Any, Final
 
 from .cluster import EMPTY_MAPPING
 from .component import PLAIN_ROLES, Role
 from .vocabulary import SAME_AS, FaultWord
 
 # Every word that a diagnosis may use for a fault (docs/flight-record.md).
-UNTIL_REVERTED = "until_reverted"  # the key of `undo` that may hold a secret; the journal drops it after the revert
+# This key of `undo` may hold a secret, so the journal drops it after the revert.
+UNTIL_REVERTED: Final = "until_reverted"
 DIAGNOSIS_WORDS: tuple[FaultWord, ...] = tuple(w for w in FaultWord if w not in SAME_AS)
 
 

@@ -115,7 +115,7 @@ async def test_a_helper_that_is_made_when_nobody_waits_for_it_any_more(
     lab = await DockerLab.create(engine, bed.project)
     door.hold("create?name=chaos-console-once")
     with pytest.raises(EngineError, match="did not answer"):
-        await helper.run_once(lab, {"id": "late"}, ("probe",), helper.HelperSpec(join="", command=()))
+        await helper.run_once(lab, "late", ("probe",), helper.HelperSpec(join="", command=()))
     door.let_go()
     (late,) = await bed.wait_until(bed.list_helpers, "the helper")
     assert [o.name for o, _ in await orphans.sweep_helpers(lab, ())] == [late]

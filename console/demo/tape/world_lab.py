@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
-from console.faults.kind import Check, FaultKind, Order, Undo, build_undo, check_running
+from console.faults.kind import Check, FaultKind, MarkedUndo, Order, build_undo, check_running
 from console.faults.lab import ASK_TIMEOUT_S, Lab
 from console.faults.platform import Platform, load_platform
 from console.model.component import natural_sort_key
@@ -137,7 +137,13 @@ class _WorldClient(PdClient):
         return outcome["status"], outcome["body"]
 
 
-class _StagedKind(FaultKind[WorldLab]):
+class _StagedUndo(MarkedUndo):
+    """The plan of an act."""
+
+    params: dict[str, float]
+
+
+class _StagedKind(FaultKind[WorldLab, _StagedUndo]):
     """A fault that changes the world directly, at the full strength of its act."""
 
     def __init__(self, spec: Fault) -> None:
@@ -147,10 +153,10 @@ class _StagedKind(FaultKind[WorldLab]):
         is_staged = self.spec.kind in ACT_BY_NAME
         return Availability(True) if is_staged else Availability(False, "it cannot be staged without an engine")
 
-    async def plan(self, lab: WorldLab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: WorldLab, target: ContainerFacts, order: Order) -> _StagedUndo:
         return {**build_undo(target), "id": order.id, "params": dict(order.params)}
 
-    async def apply(self, lab: WorldLab, undo: Undo) -> None:
+    async def apply(self, lab: WorldLab, undo: _StagedUndo) -> None:
         world, word = lab.advance_world(), self.spec.kind
         act = throttle_disk(undo["params"]["kilobytes"]) if word == FaultWord.DISK_SLOW else ACT_BY_NAME[word]
         try:
@@ -158,21 +164,21 @@ class _StagedKind(FaultKind[WorldLab]):
         except Unstageable as error:
             raise PlatformError(str(error)) from error
 
-    async def check_effect(self, lab: WorldLab, undo: Undo) -> str:
+    async def check_effect(self, lab: WorldLab, undo: _StagedUndo) -> str:
         return f"{self.spec.kind} is staged on {undo['service']}"
 
-    async def revert(self, lab: WorldLab, undo: Undo) -> None:
+    async def revert(self, lab: WorldLab, undo: _StagedUndo) -> None:
         lab.advance_world()
         if revert := lab.reverts.pop(undo["id"], None):
             revert()
 
-    async def verify(self, lab: WorldLab, undo: Undo) -> list[Check]:
+    async def verify(self, lab: WorldLab, undo: _StagedUndo) -> list[Check]:
         return await check_running(lab, undo)
 
 
-def _choose_kind(kind: FaultKind[Any]) -> FaultKind[Any]:
+def _choose_kind(kind: FaultKind[Any, Any]) -> FaultKind[Any, Any]:
     """Return a kind of Docker itself if it works on every platform, else its act."""
-    return kind if type(kind).__module__.startswith("console.faults.") else _StagedKind(kind.spec)
+    return kind if kind.works_everywhere else _StagedKind(kind.spec)
 
 
 class _WorldPlatform(Platform[WorldLab]):

@@ -2,10 +2,21 @@
 
 from __future__ import annotations
 
-from typing import ClassVar
+from typing import Any, ClassVar
+
+from typing_extensions import TypedDict
 
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Check, FaultKind, NoEffect, Order, Undo, build_undo, find_lost_effect
+from console.faults.kind import (
+    Check,
+    ContainerUndo,
+    FaultKind,
+    NoEffect,
+    Order,
+    UndoT,
+    build_undo,
+    find_lost_effect,
+)
 from console.faults.lab import Lab
 from console.model.component import Role
 from console.model.fault import Availability
@@ -26,10 +37,39 @@ SCHEDULE_LIMITS = (
 )
 
 
-class _ControlPlaneFault(FaultKind[Lab]):
+# These are names of PD members. `from` is a keyword, so a class cannot declare it.
+_Members = TypedDict("_Members", {"from": str, "to": str})
+
+
+class TransferUndo(ContainerUndo, _Members):
+    """The plan of a transfer of PD's leadership."""
+
+
+class StoreUndo(ContainerUndo):
+    """The plan of a fault that PD keeps for one store."""
+
+    store: int  # PD's id of it
+
+
+class ScheduleUndo(ContainerUndo):
+    """The plan of a stop of all scheduling."""
+
+    limits: dict[str, int]  # the former values
+    seconds: int  # after which PD drops the temporary values
+
+
+class StoreLimitUndo(StoreUndo):
+    """The plan of a limit on the moves of replicas."""
+
+    before: dict[str, float]  # the former rates, by PD's type of limit
+    rate: float
+
+
+class _ControlPlaneFault(FaultKind[Lab, UndoT]):
     """The base of kinds that need a PD member which this console can reach."""
 
     outlives_container: ClassVar[bool] = True
+    works_everywhere: ClassVar[bool] = True
 
     async def check_availability(self, lab: Lab) -> Availability:
         reachable = [c for c in await lab.list_reachable() if c.role is Role.PD and c.build_url(PD_PORT)]
@@ -38,12 +78,12 @@ class _ControlPlaneFault(FaultKind[Lab]):
         return Availability(False, "no PD member publishes its port 2379 where this console can reach it")
 
 
-class LeaderTransfer(_ControlPlaneFault):
+class LeaderTransfer(_ControlPlaneFault[TransferUndo]):
     """A fault that moves PD's leadership to another member; the revert moves it back."""
 
     spec = FAULTS[FaultWord.LEADER_TRANSFER].done_by("POST /leader/transfer/{member}")
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> TransferUndo:
         leader, names = await pd_admin.find_leader(lab), await lab.map_member_names()
         if leader != names.get(target.service, target.service):
             raise PlatformError(f"{target.service} does not lead PD, {leader} does; use the selector pd-leader")
@@ -53,10 +93,10 @@ class LeaderTransfer(_ControlPlaneFault):
             raise PlatformError("there is no other PD member to lead")
         return {**build_undo(target), "from": leader, "to": others[0]}
 
-    async def apply(self, lab: Lab, undo: Undo) -> None:
+    async def apply(self, lab: Lab, undo: TransferUndo) -> None:
         await pd_admin.ask(lab, "POST", f"/leader/transfer/{undo['to']}", {})
 
-    async def check_effect(self, lab: Lab, undo: Undo) -> str:
+    async def check_effect(self, lab: Lab, undo: TransferUndo) -> str:
         try:
             leader = await pd_admin.find_leader(lab)
         except PlatformError as error:
@@ -65,88 +105,88 @@ class LeaderTransfer(_ControlPlaneFault):
             raise NoEffect(f"{leader} still leads PD")
         return f"{leader} leads PD"
 
-    async def revert(self, lab: Lab, undo: Undo) -> None:
+    async def revert(self, lab: Lab, undo: TransferUndo) -> None:
         if await pd_admin.find_leader(lab) != undo["from"]:
             await pd_admin.ask(lab, "POST", f"/leader/transfer/{undo['from']}", {})
 
-    async def verify(self, lab: Lab, undo: Undo) -> list[Check]:
+    async def verify(self, lab: Lab, undo: TransferUndo) -> list[Check]:
         try:
             leader = await pd_admin.find_leader(lab)
         except PlatformError as error:
             return [Check(False, str(error), final=False)]
         return [Check(leader == undo["from"], f"{leader} leads PD", final=leader == undo["from"])]
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: TransferUndo) -> str:
         return f"POST /leader/transfer/{undo['from']}"
 
 
-class Eviction(_ControlPlaneFault):
+class Eviction(_ControlPlaneFault[StoreUndo]):
     """A fault that moves all region leaders away from one store."""
 
     spec = FAULTS[FaultWord.EVICTION].done_by(f"POST /schedulers {_EVICT_SCHEDULER}")
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> StoreUndo:
         number = await lab.find_store_id(target.service)
         if number in await list_evicted_stores(lab):
             raise PlatformError(f"the leaders of {target.service} are being evicted already, not by this console")
         return {**build_undo(target), "store": number}
 
-    async def apply(self, lab: Lab, undo: Undo) -> None:
+    async def apply(self, lab: Lab, undo: StoreUndo) -> None:
         await pd_admin.ask(lab, "POST", "/schedulers", {"name": _EVICT_SCHEDULER, "store_id": undo["store"]})
 
-    async def check_effect(self, lab: Lab, undo: Undo) -> str:
+    async def check_effect(self, lab: Lab, undo: StoreUndo) -> str:
         if undo["store"] not in await list_evicted_stores(lab):
             raise NoEffect("PD lists no eviction of this store")
         return f"PD evicts the leaders of store {undo['store']} ({undo['service']})"
 
-    async def find_end(self, lab: Lab, undo: Undo) -> str:
+    async def find_end(self, lab: Lab, undo: StoreUndo) -> str:
         return await find_lost_effect(self, lab, undo)
 
-    async def revert(self, lab: Lab, undo: Undo) -> None:
+    async def revert(self, lab: Lab, undo: StoreUndo) -> None:
         if undo["store"] in await list_evicted_stores(lab):
             await _remove_scheduler(lab, f"{_EVICT_SCHEDULER}-{undo['store']}")
 
-    async def verify(self, lab: Lab, undo: Undo) -> list[Check]:
+    async def verify(self, lab: Lab, undo: StoreUndo) -> list[Check]:
         removed = undo["store"] not in await list_evicted_stores(lab)
         state = "is no longer evicted" if removed else "is still being evicted"
         return [Check(removed, f"store {undo['store']} ({undo['service']}) {state}", final=removed)]
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: StoreUndo) -> str:
         return f"DELETE /schedulers/{_EVICT_SCHEDULER}-{undo['store']}"
 
 
-class Shuffle(_ControlPlaneFault):
+class Shuffle(_ControlPlaneFault[ContainerUndo]):
     """A fault that adds one of PD's schedulers for tests, which move or merge regions at random."""
 
     def __init__(self, word: FaultWord) -> None:
         self._scheduler = SHUFFLE_SCHEDULERS[word][0]
         super().__init__(FAULTS[word].done_by(f"POST /schedulers {self._scheduler}"))
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> ContainerUndo:
         if self._scheduler in await list_schedulers(lab):
             raise PlatformError(f"PD runs {self._scheduler} already")
         return build_undo(target)
 
-    async def apply(self, lab: Lab, undo: Undo) -> None:
+    async def apply(self, lab: Lab, undo: ContainerUndo) -> None:
         await pd_admin.ask(lab, "POST", "/schedulers", {"name": self._scheduler})
 
-    async def check_effect(self, lab: Lab, undo: Undo) -> str:
+    async def check_effect(self, lab: Lab, undo: ContainerUndo) -> str:
         if self._scheduler not in await list_schedulers(lab):
             raise NoEffect(f"PD does not list {self._scheduler}")
         return f"PD runs {self._scheduler}"
 
-    async def find_end(self, lab: Lab, undo: Undo) -> str:
+    async def find_end(self, lab: Lab, undo: ContainerUndo) -> str:
         return await find_lost_effect(self, lab, undo)
 
-    async def revert(self, lab: Lab, undo: Undo) -> None:
+    async def revert(self, lab: Lab, undo: ContainerUndo) -> None:
         if self._scheduler in await list_schedulers(lab):
             await _remove_scheduler(lab, self._scheduler)
 
-    async def verify(self, lab: Lab, undo: Undo) -> list[Check]:
+    async def verify(self, lab: Lab, undo: ContainerUndo) -> list[Check]:
         removed = self._scheduler not in await list_schedulers(lab)
         return [Check(removed, f"PD {'no longer' if removed else 'still'} runs {self._scheduler}", final=removed)]
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: ContainerUndo) -> str:
         lasting = "; merged regions stay merged" if self.spec.kind == FaultWord.RANDOM_MERGE else ""
         return f"DELETE /schedulers/{self._scheduler}{lasting}"
 
@@ -180,30 +220,30 @@ async def list_evicted_stores(lab: Lab) -> set[int]:
     return {int(k) for k in ranges} if isinstance(ranges, dict) else set()
 
 
-class SchedulingStopped(_ControlPlaneFault):
+class SchedulingStopped(_ControlPlaneFault[ScheduleUndo]):
     """A fault that stops all scheduling by PD; PD drops the setting by itself when its time is up."""
 
     ends_by_itself: ClassVar[bool] = True
     spec = FAULTS[FaultWord.SCHEDULING_STOPPED].done_by("POST /config?ttlSecond=... with every schedule limit 0")
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> ScheduleUndo:
         before = await pd_admin.ask(lab, "GET", "/config/schedule")
         limits = {k: before[k] for k in SCHEDULE_LIMITS if isinstance(before, dict) and k in before}
         return {**build_undo(target), "limits": limits, "seconds": int(order.duration_s) + 10}
 
-    async def apply(self, lab: Lab, undo: Undo) -> None:
+    async def apply(self, lab: Lab, undo: ScheduleUndo) -> None:
         zero = {f"schedule.{k}": 0 for k in undo["limits"]}
         await pd_admin.ask(lab, "POST", f"/config?ttlSecond={undo['seconds']}", zero)
 
-    async def check_effect(self, lab: Lab, undo: Undo) -> str:
+    async def check_effect(self, lab: Lab, undo: ScheduleUndo) -> str:
         # PD's stored configuration never shows a temporary value, so all that can be checked is that PD accepted it.
         await pd_admin.ask(lab, "GET", "/config/schedule")
         return f"PD accepted {len(undo['limits'])} limits of 0 for {undo['seconds']} s"
 
-    async def revert(self, lab: Lab, undo: Undo) -> None:
+    async def revert(self, lab: Lab, undo: ScheduleUndo) -> None:
         await pd_admin.ask(lab, "POST", "/config?ttlSecond=0", {f"schedule.{k}": v for k, v in undo["limits"].items()})
 
-    async def verify(self, lab: Lab, undo: Undo) -> list[Check]:
+    async def verify(self, lab: Lab, undo: ScheduleUndo) -> list[Check]:
         schedule = await pd_admin.ask(lab, "GET", "/config/schedule")
         wrong = [k for k, v in undo["limits"].items() if not isinstance(schedule, dict) or schedule.get(k) != v]
         sentence = (
@@ -211,16 +251,16 @@ class SchedulingStopped(_ControlPlaneFault):
         )
         return [Check(not wrong, sentence, final=not wrong)]
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: ScheduleUndo) -> str:
         return f"POST /config?ttlSecond=0 removes {len(undo['limits'])} temporary limits"
 
 
-class StoreLimit(_ControlPlaneFault):
+class StoreLimit(_ControlPlaneFault[StoreLimitUndo]):
     """A fault that limits the rate at which replicas move to and from a store to almost nothing."""
 
     spec = FAULTS[FaultWord.STORE_LIMIT].done_by("POST /store/{id}/limit")
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> StoreLimitUndo:
         number = await lab.find_store_id(target.service)
         limits = await pd_admin.ask(lab, "GET", "/stores/limit")
         before = limits.get(str(number)) if isinstance(limits, dict) else None
@@ -228,42 +268,42 @@ class StoreLimit(_ControlPlaneFault):
             raise PlatformError(f"PD gives no limits for store {number}, so they could not be restored")
         return {**build_undo(target), "store": number, "before": before, "rate": order.params["rate"]}
 
-    async def apply(self, lab: Lab, undo: Undo) -> None:
+    async def apply(self, lab: Lab, undo: StoreLimitUndo) -> None:
         for kind in undo["before"]:
             await pd_admin.ask(lab, "POST", f"/store/{undo['store']}/limit", {"type": kind, "rate": undo["rate"]})
 
-    async def _read_limits(self, lab: Lab, undo: Undo) -> dict[str, float]:
+    async def _read_limits(self, lab: Lab, undo: StoreLimitUndo) -> dict[str, float]:
         limits = await pd_admin.ask(lab, "GET", "/stores/limit")
         limit = limits.get(str(undo["store"])) if isinstance(limits, dict) else None
         return limit if isinstance(limit, dict) else {}
 
-    async def check_effect(self, lab: Lab, undo: Undo) -> str:
+    async def check_effect(self, lab: Lab, undo: StoreLimitUndo) -> str:
         limits = await self._read_limits(lab, undo)
         if any(abs(limits.get(k, -1) - undo["rate"]) > 1e-6 for k in undo["before"]):
             raise NoEffect(f"PD's limits for store {undo['store']} are {limits}")
         return f"store {undo['store']} may move {undo['rate']:g} peers a minute"
 
-    async def find_end(self, lab: Lab, undo: Undo) -> str:
+    async def find_end(self, lab: Lab, undo: StoreLimitUndo) -> str:
         return await find_lost_effect(self, lab, undo)
 
-    async def revert(self, lab: Lab, undo: Undo) -> None:
+    async def revert(self, lab: Lab, undo: StoreLimitUndo) -> None:
         for kind in self._list_changed_limits(await self._read_limits(lab, undo), undo):
             order = {"type": kind, "rate": undo["before"][kind]}
             await pd_admin.ask(lab, "POST", f"/store/{undo['store']}/limit", order)
 
-    def _list_changed_limits(self, limits: dict[str, float], undo: Undo) -> list[str]:
+    def _list_changed_limits(self, limits: dict[str, float], undo: StoreLimitUndo) -> list[str]:
         return [k for k, v in undo["before"].items() if abs(limits.get(k, -1) - v) > 1e-6]
 
-    async def verify(self, lab: Lab, undo: Undo) -> list[Check]:
+    async def verify(self, lab: Lab, undo: StoreLimitUndo) -> list[Check]:
         wrong = self._list_changed_limits(await self._read_limits(lab, undo), undo)
         state = "limits are not as before" if wrong else "limits are as before"
         return [Check(not wrong, f"store {undo['store']}: {state}", final=not wrong)]
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: StoreLimitUndo) -> str:
         return f"POST /store/{undo['store']}/limit with {undo['before']}"
 
 
-CONTROL_PLANE_KINDS: tuple[FaultKind[Lab], ...] = (
+CONTROL_PLANE_KINDS: tuple[FaultKind[Lab, Any], ...] = (
     LeaderTransfer(),
     Eviction(),
     SchedulingStopped(),

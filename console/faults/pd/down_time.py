@@ -9,10 +9,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, Final
 
 from console.boundary.shapes import read_mapping
-from console.faults.kind import Check, Undo
+from console.faults.kind import Check, SettingsUndo
 from console.faults.lab import Lab
 from console.model.component import Role
 from console.model.fault import Injection
@@ -23,7 +23,7 @@ from console.observe.container_facts import ContainerFacts
 
 from . import admin as pd_admin
 
-DOWN_TIME = "down_time"  # the parameter, and the key of the former values in the plan of the revert
+DOWN_TIME: Final = "down_time"  # the parameter, and the key of the former values in the plan of the revert
 MIN_DOWN_S = 40  # half of it has to be two of TiKV's election timeouts
 PD_SETTING = "max-store-down-time"
 _SHARE_BY_STORE_SETTING = {"max-peer-down-duration": 1.0, "peer-stale-state-check-interval": 0.5}
@@ -31,7 +31,7 @@ _SHARE_BY_STORE_SETTING = {"max-peer-down-duration": 1.0, "peer-stale-state-chec
 
 async def plan_down_time(
     lab: Lab, targets: Sequence[ContainerFacts], seconds: float, live: Sequence[Injection]
-) -> Undo:
+) -> SettingsUndo:
     """Return the present values for the plan of the revert; nothing for 0 seconds. Raises PlatformError."""
     if not seconds:
         return {}
@@ -53,27 +53,27 @@ async def plan_down_time(
     return {DOWN_TIME: {"seconds": int(seconds), "pd": await _read_pd(lab), "stores": stores}}
 
 
-def describe_down_time(undo: Undo) -> list[str]:
+def describe_down_time(undo: SettingsUndo) -> list[str]:
     """Return what the revert does about the settings, for the preview."""
     if not (plan := undo.get(DOWN_TIME)):
         return []
     return [f"PD's {PD_SETTING} is {plan['pd']} again, and the other stores' max-peer-down-duration as before"]
 
 
-async def shorten_down_time(lab: Lab, undo: Undo) -> None:
+async def shorten_down_time(lab: Lab, undo: SettingsUndo) -> None:
     """Set the short values, if the plan has any. Raises PlatformError."""
     if plan := undo.get(DOWN_TIME):
         short = {name: f"{int(share * plan['seconds'])}s" for name, share in _SHARE_BY_STORE_SETTING.items()}
         await _write_all(lab, f"{plan['seconds']}s", dict.fromkeys(plan["stores"], short))
 
 
-async def restore_down_time(lab: Lab, undo: Undo) -> None:
+async def restore_down_time(lab: Lab, undo: SettingsUndo) -> None:
     """Set the former values, if the plan has any. Raises PlatformError."""
     if plan := undo.get(DOWN_TIME):
         await _write_all(lab, plan["pd"], plan["stores"])
 
 
-async def verify_down_time(lab: Lab, undo: Undo) -> list[Check]:
+async def verify_down_time(lab: Lab, undo: SettingsUndo) -> list[Check]:
     """Read back that the former values hold. Raises PlatformError."""
     if not (plan := undo.get(DOWN_TIME)):
         return []

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, ClassVar
 
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Check, FaultKind, NoEffect, Order, Undo, build_undo, find_lost_effect
+from console.faults.kind import Check, FaultKind, MarkedUndo, NoEffect, Order, UndoT, build_undo, find_lost_effect
 from console.faults.lab import Lab
 from console.model.component import Role
 from console.model.fault import Availability
@@ -20,14 +20,30 @@ from console.tikv.address import PD_PORT
 from console.tikv.pd_answers import reduce_rules
 
 from . import admin as pd_admin
+from .control import StoreUndo
 
 RULE_GROUP = "chaos-console"  # the rule group of this console; no other rules are in it
 
 
-class _PlacementFault(FaultKind[Lab]):
+class RuleUndo(MarkedUndo):
+    """The plan of a placement rule, which has the id of its injection."""
+
+    replicas: int  # that all rules ask for together
+    stores: int
+
+
+class LabelUndo(StoreUndo):
+    """The plan of a label that is taken away."""
+
+    label: str
+    value: str
+
+
+class _PlacementFault(FaultKind[Lab, UndoT]):
     """The base of kinds that need a reachable PD with placement rules enabled, which is PD's default."""
 
     outlives_container: ClassVar[bool] = True
+    works_everywhere: ClassVar[bool] = True
 
     async def check_availability(self, lab: Lab) -> Availability:
         if not any(c.role is Role.PD and c.build_url(PD_PORT) for c in await lab.list_reachable()):
@@ -41,14 +57,14 @@ class _PlacementFault(FaultKind[Lab]):
         return Availability(True)
 
 
-class PlacementConflict(_PlacementFault):
+class PlacementConflict(_PlacementFault[RuleUndo]):
     """A placement rule that asks for one replica more than there are stores."""
 
     spec = FAULTS[FaultWord.PLACEMENT_CONFLICT].done_by(
         f"POST /config/rule in a rule group of its own ({RULE_GROUP}): one replica more than there are stores"
     )
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> RuleUndo:
         replicas = int(reduce_rules(await list_rules(lab))["replicas"])
         stores = await _count_candidate_stores(lab)
         if stores > replicas:
@@ -57,42 +73,42 @@ class PlacementConflict(_PlacementFault):
             )
         return {**build_undo(target), "id": order.id, "replicas": replicas + 1, "stores": stores}
 
-    async def apply(self, lab: Lab, undo: Undo) -> None:
+    async def apply(self, lab: Lab, undo: RuleUndo) -> None:
         rule = {"group_id": RULE_GROUP, "id": undo["id"], "start_key": "", "end_key": "", "role": "voter", "count": 1}
         await pd_admin.ask(lab, "POST", "/config/rule", rule)
 
-    async def check_effect(self, lab: Lab, undo: Undo) -> str:
+    async def check_effect(self, lab: Lab, undo: RuleUndo) -> str:
         if not await self._has_rule(lab, undo):
             raise NoEffect("PD does not list the rule")
         return f"PD is asked for {undo['replicas']} replicas of every region and has {undo['stores']} stores"
 
-    async def find_end(self, lab: Lab, undo: Undo) -> str:
+    async def find_end(self, lab: Lab, undo: RuleUndo) -> str:
         return await find_lost_effect(self, lab, undo)
 
-    async def revert(self, lab: Lab, undo: Undo) -> None:
+    async def revert(self, lab: Lab, undo: RuleUndo) -> None:
         if await self._has_rule(lab, undo):
             await pd_admin.ask(lab, "DELETE", f"/config/rule/{RULE_GROUP}/{undo['id']}")
 
-    async def verify(self, lab: Lab, undo: Undo) -> list[Check]:
+    async def verify(self, lab: Lab, undo: RuleUndo) -> list[Check]:
         there = await self._has_rule(lab, undo)
         sentence = "PD still lists the rule" if there else "PD's placement rules are as before"
         return [Check(not there, sentence, final=not there)]
 
-    async def _has_rule(self, lab: Lab, undo: Undo) -> bool:
+    async def _has_rule(self, lab: Lab, undo: RuleUndo) -> bool:
         return any(rule.get("id") == undo["id"] for rule in await list_rules(lab, RULE_GROUP))
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: RuleUndo) -> str:
         return f"DELETE /config/rule/{RULE_GROUP}/{undo['id']}"
 
 
-class MissingLabel(_PlacementFault):
+class MissingLabel(_PlacementFault[LabelUndo]):
     """A fault that removes a store's location label, so that PD cannot tell where the store is."""
 
     spec = FAULTS[FaultWord.MISSING_LABEL].done_by(
         "DELETE /store/{id}/label: the first location label the store has, else its first label"
     )
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> LabelUndo:
         labels = (await lab.read_store_labels()).get(target.service) or {}
         key = next((name for name in (*await lab.read_location_labels(), *sorted(labels)) if name in labels), None)
         if key is None:
@@ -110,34 +126,34 @@ class MissingLabel(_PlacementFault):
             "value": labels[key],
         }
 
-    async def apply(self, lab: Lab, undo: Undo) -> None:
+    async def apply(self, lab: Lab, undo: LabelUndo) -> None:
         await pd_admin.ask(lab, "DELETE", f"/store/{undo['store']}/label", undo["label"])
 
-    async def check_effect(self, lab: Lab, undo: Undo) -> str:
+    async def check_effect(self, lab: Lab, undo: LabelUndo) -> str:
         if await self._read_label(lab, undo) is not None:
             raise NoEffect(f"PD still has the label {undo['label']} of {undo['service']}")
         return f"PD does not know the {undo['label']} of store {undo['store']} ({undo['service']})"
 
-    async def find_end(self, lab: Lab, undo: Undo) -> str:
+    async def find_end(self, lab: Lab, undo: LabelUndo) -> str:
         return await find_lost_effect(self, lab, undo)
 
-    async def revert(self, lab: Lab, undo: Undo) -> None:
+    async def revert(self, lab: Lab, undo: LabelUndo) -> None:
         if await self._read_label(lab, undo) != undo["value"]:
             await pd_admin.ask(lab, "POST", f"/store/{undo['store']}/label", {undo["label"]: undo["value"]})
 
-    async def verify(self, lab: Lab, undo: Undo) -> list[Check]:
+    async def verify(self, lab: Lab, undo: LabelUndo) -> list[Check]:
         back = await self._read_label(lab, undo) == undo["value"]
         state = f"{undo['label']}={undo['value']} again" if back else f"the label {undo['label']} is not as before"
         return [Check(back, f"store {undo['store']} ({undo['service']}): {state}", final=back)]
 
-    async def _read_label(self, lab: Lab, undo: Undo) -> str | None:
+    async def _read_label(self, lab: Lab, undo: LabelUndo) -> str | None:
         answer = await pd_admin.ask(lab, "GET", f"/store/{undo['store']}")
         store = answer.get("store") if isinstance(answer, dict) else None
         labels = store.get("labels") if isinstance(store, dict) else None
         found = [label for label in labels or () if isinstance(label, dict) and label.get("key") == undo["label"]]
         return str(found[0].get("value")) if found else None
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: LabelUndo) -> str:
         return f"POST /store/{undo['store']}/label with {undo['label']}={undo['value']}"
 
 
@@ -158,4 +174,4 @@ async def _count_candidate_stores(lab: Lab) -> int:
     return sum(row["state"] in ("Up", "Disconnected", "Down") and not row["engine"] for row in await lab.list_stores())
 
 
-PLACEMENT_KINDS: tuple[FaultKind[Lab], ...] = (PlacementConflict(), MissingLabel())
+PLACEMENT_KINDS: tuple[FaultKind[Lab, Any], ...] = (PlacementConflict(), MissingLabel())

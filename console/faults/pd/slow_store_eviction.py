@@ -13,9 +13,9 @@ import asyncio
 import json
 import time
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, Final
 
-from console.faults.kind import Check, Undo, finish_despite_cancel
+from console.faults.kind import Check, SettingsUndo, Undo, finish_despite_cancel
 from console.faults.lab import Lab, read_loop_time
 from console.model.component import Role
 from console.model.finite_number import parse_whole
@@ -27,7 +27,7 @@ from . import admin as pd_admin
 
 SCHEDULER = "evict-slow-store-scheduler"
 CONFIG_PATH = f"/scheduler-config/{SCHEDULER}"
-UNDO_KEY = "slow_store_scheduler"
+UNDO_KEY: Final = "slow_store_scheduler"
 DEFAULT_RECOVERY_S = 1800
 DEFAULT_SETTINGS = {"recovery-duration": DEFAULT_RECOVERY_S, "batch": 3, "enable-network-slow-store": False}
 SCORE_TIMEOUT_S = 18.0  # the score falls after a whole round of 3 s, and PD learns it with the next heartbeat
@@ -35,7 +35,7 @@ POLL_S = 0.5
 WARNING = "PD may keep all leaders away from a slow store for 30 minutes or more; the revert ends that if it can"
 
 
-async def plan_release(lab: Lab) -> Undo:
+async def plan_release(lab: Lab) -> SettingsUndo:
     """Return the scheduler's settings for the journal. Empty if it does not run, or already holds a store: such an
     eviction is not the fault's."""
     try:

@@ -41,7 +41,7 @@ _PROCESS_MECHANISMS = {
 MISSING_KINDS: Mapping[str, str] = {
     FaultWord.CLOCK_SKEW: "all containers share the clock of their host; on Kubernetes, Chaos Mesh can do it"
 }
-KINDS: tuple[FaultKind[Any], ...] = (
+KINDS: tuple[FaultKind[Any, Any], ...] = (
     *build_process_kinds(DockerLab.platform, _PROCESS_MECHANISMS),
     Partition(),
     *SHAPING_KINDS,

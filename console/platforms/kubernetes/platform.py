@@ -8,11 +8,11 @@ from typing import Any
 
 from console.boundary.shapes import read_mapping
 from console.faults.cluster_choice import build_choice_error, list_clusters
-from console.faults.kind import FaultKind, Order, Undo
+from console.faults.kind import FaultKind, Order
 from console.faults.lab import Lab
 from console.faults.own_load import NEEDS_OWN_LOAD
-from console.faults.pd.control import CONTROL_PLANE_KINDS, Eviction
-from console.faults.pd.placement import PLACEMENT_KINDS, MissingLabel
+from console.faults.pd.control import CONTROL_PLANE_KINDS, Eviction, StoreUndo
+from console.faults.pd.placement import PLACEMENT_KINDS, LabelUndo, MissingLabel
 from console.faults.platform import DoctorCheck, Orphan, Platform, Sweep, WantedLab
 from console.model.component import VOTING_ROLES, Role
 from console.model.exit_codes import ExitCode
@@ -36,7 +36,7 @@ from .namespace import KubePods, parse_kube_address
 class PodEviction(Eviction):
     """An eviction, unless the operator would remove its scheduler."""
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> StoreUndo:
         if target.labels.get(OPERATOR_2_LABEL):
             raise PlatformError("TiDB Operator v2 removes every eviction that is not its own")
         return await super().plan(lab, target, order)
@@ -45,7 +45,7 @@ class PodEviction(Eviction):
 class PodMissingLabel(MissingLabel):
     """A missing label, unless the operator would set it again."""
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> LabelUndo:
         undo = await super().plan(lab, target, order)
         if target.labels.get(OPERATOR_2_LABEL) and undo["label"] in await lab.read_location_labels():
             raise PlatformError(f"TiDB Operator v2 sets the label {undo['label']} again from the node")
@@ -72,7 +72,7 @@ MISSING_KINDS: Mapping[str, str] = {
 
 
 SIMULATED_API = "-simulated"  # in the version that `chaos-console sim --kube` reports
-_ALL_KINDS: tuple[FaultKind[Any], ...] = (
+KINDS: tuple[FaultKind[Any, Any], ...] = (
     PodEnd(), *CHAOS_KINDS, PodClockSkew(), *CONTROL_PLANE_KINDS, *PLACEMENT_KINDS, PodEviction(), PodMissingLabel(),
 )  # fmt: skip
 
@@ -81,7 +81,7 @@ class KubePlatform(Platform[KubeLab]):
     """A TiKV cluster in a namespace, made by TiDB Operator or by hand."""
 
     def __init__(self) -> None:
-        super().__init__(_ALL_KINDS, MISSING_KINDS)
+        super().__init__(KINDS, MISSING_KINDS)
 
     def owns(self, address: str) -> bool:
         return address.startswith(KUBE_SCHEME)

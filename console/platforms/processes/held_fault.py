@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import asyncio
 from abc import abstractmethod
-from typing import ClassVar, NamedTuple
+from typing import ClassVar, NamedTuple, TypeVar
 
 from console.faults.kind import (
     Check,
+    ContainerUndo,
     FaultKind,
+    MarkedUndo,
     NoEffect,
     Order,
     TargetGone,
-    Undo,
     build_undo,
     check_running,
     find_restart,
@@ -67,6 +68,21 @@ DISSOLVE_GROUP = """dissolve() {
 """
 
 
+class HostUndo(MarkedUndo):
+    """The plan of a fault that scripts apply on hosts."""
+
+    seconds: int  # until the timer of each host reverts the fault
+    hosts: list[str]
+    pid: int
+
+
+class TimerPlan(HostUndo, closed=True):
+    """The part of a plan that all these faults have."""
+
+
+HostUndoT = TypeVar("HostUndoT", bound=HostUndo)
+
+
 async def check_need(shell: Shell, need: str) -> Availability:
     """Return whether a host has one of `HOST_NEEDS`. Raises PlatformError if it does not answer."""
     wanted = HOST_NEEDS[need]
@@ -85,7 +101,7 @@ async def check_need(shell: Shell, need: str) -> Availability:
     return Availability(True)
 
 
-class HostFault(FaultKind[ProcessLab]):
+class HostFault(FaultKind[ProcessLab, HostUndoT]):
     """Subclasses say by scripts how their fault is shown and undone on each of `undo["hosts"]`."""
 
     ends_by_itself: ClassVar[bool] = True
@@ -97,28 +113,28 @@ class HostFault(FaultKind[ProcessLab]):
                 return availability
         return Availability(True)
 
-    def plan_timer(self, target: ContainerFacts, order: Order) -> Undo:
+    def plan_timer(self, target: ContainerFacts, order: Order) -> TimerPlan:
         """Return the part of a plan that all these faults have."""
         seconds = int(order.duration_s) + TIMER_MARGIN_S
         return {**build_undo(target), "id": order.id, "seconds": seconds, "hosts": [target.host], "pid": target.pid}
 
     @abstractmethod
-    async def apply_on(self, shell: Shell, undo: Undo) -> None:
+    async def apply_on(self, shell: Shell, undo: HostUndoT) -> None:
         """Apply the part of one host."""
 
     @abstractmethod
-    def build_undoing(self, undo: Undo) -> str:
+    def build_undoing(self, undo: HostUndoT) -> str:
         """Return the script that removes the fault from a host, if it is there."""
 
     @abstractmethod
-    def build_showing(self, undo: Undo) -> str:
+    def build_showing(self, undo: HostUndoT) -> str:
         """Return the script that prints something while a host has the fault."""
 
-    def build_helper(self, undo: Undo) -> str:
+    def build_helper(self, undo: HostUndoT) -> str:
         """Return a command that has to run on the host for as long as the fault."""
         return ""
 
-    async def apply(self, lab: ProcessLab, undo: Undo) -> None:
+    async def apply(self, lab: ProcessLab, undo: HostUndoT) -> None:
         await require_same_process(lab, undo)
         shells, undoing = [lab.get_shell(host) for host in undo["hosts"]], self.build_undoing(undo)
         for shell in shells:
@@ -126,28 +142,28 @@ class HostFault(FaultKind[ProcessLab]):
         for shell in shells:
             await self.apply_on(shell, undo)
 
-    async def _list_holding(self, lab: ProcessLab, undo: Undo) -> list[Shell]:
+    async def _list_holding(self, lab: ProcessLab, undo: HostUndoT) -> list[Shell]:
         shells = [lab.get_shell(host) for host in undo["hosts"]]
         shown = await asyncio.gather(*(shell.run(self.build_showing(undo), as_root=True) for shell in shells))
         return [shell for shell, text in zip(shells, shown, strict=True) if text.strip()]
 
-    async def check_effect(self, lab: ProcessLab, undo: Undo) -> str:
+    async def check_effect(self, lab: ProcessLab, undo: HostUndoT) -> str:
         holding = await self._list_holding(lab, undo)
         if len(holding) < len(undo["hosts"]):
             raise NoEffect("the host does not show it")
         return f"{self.spec.title.lower()} is in effect on {', '.join(shell.title for shell in holding)}"
 
-    async def find_end(self, lab: ProcessLab, undo: Undo) -> str:
+    async def find_end(self, lab: ProcessLab, undo: HostUndoT) -> str:
         return await find_restart(lab, undo)
 
-    async def revert(self, lab: ProcessLab, undo: Undo) -> None:
+    async def revert(self, lab: ProcessLab, undo: HostUndoT) -> None:
         shells, undoing = map(lab.get_shell, undo["hosts"]), self.build_undoing(undo)
         reverts = (shell.cancel_timer(undo["id"], as_root=True, undo=undoing) for shell in shells)
         for result in await asyncio.gather(*reverts, return_exceptions=True):  # a silent host keeps no other waiting
             if result is not None:
                 raise result
 
-    async def verify(self, lab: ProcessLab, undo: Undo) -> list[Check]:
+    async def verify(self, lab: ProcessLab, undo: HostUndoT) -> list[Check]:
         if holding := await self._list_holding(lab, undo):
             return [Check(False, f"it is still there on {holding[0].title}", final=False)]
         if not (facts := await require_container(lab, undo)).running:
@@ -155,7 +171,7 @@ class HostFault(FaultKind[ProcessLab]):
         return [Check(True, "nothing of it is left on the host"), *await check_running(lab, undo)]
 
 
-async def require_same_process(lab: ProcessLab, undo: Undo) -> None:
+async def require_same_process(lab: ProcessLab, undo: ContainerUndo) -> None:
     """Raise PlatformError unless the process that was chosen still runs."""
     facts = await lab.inspect_container(undo["container"])
     if facts is None or not facts.running or facts.started_at != undo["started_at"]:

@@ -21,8 +21,9 @@ from typing import Any, Self
 from console.boundary import caps
 from console.boundary.shapes import read_mapping
 from console.boundary.text_file import read_file
-from console.faults.kind import Order, Undo
+from console.faults.kind import Order
 from console.faults.lab import Lab, ProcessControl
+from console.faults.process import ReturnPlan, SignalPlan, SignalUndo
 from console.model.crash import LastWords
 from console.model.finite_number import parse_whole
 from console.model.observation import PLATFORM, Observation
@@ -110,16 +111,16 @@ class ProcessLab(Lab, ProcessControl):
         """Return a server by its id. Raises PlatformError."""
 
     @abstractmethod
-    async def plan_signal(self, target: ContainerFacts, order: Order, *, ends_process: bool) -> Undo:
+    async def plan_signal(self, target: ContainerFacts, order: Order, *, ends_process: bool) -> SignalPlan:
         """Return what the revert of a pause or an end needs. Raises PlatformError if it could not be reverted."""
 
-    async def begin_signal(self, undo: Undo) -> None:
+    async def begin_signal(self, undo: SignalUndo) -> None:
         """Prepare a pause or an end."""
 
-    async def end_signal(self, undo: Undo) -> None:
+    async def end_signal(self, undo: SignalUndo) -> None:
         """Clear up after the revert of a pause or an end."""
 
-    def recall_server(self, undo: Undo, *, will_start: bool = False) -> None:
+    def recall_server(self, undo: ReturnPlan, *, will_start: bool = False) -> None:
         """Learn of the target of a revert from the journal."""
 
     def get_shell(self, host: str) -> Shell:

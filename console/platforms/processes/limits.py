@@ -5,17 +5,18 @@ from __future__ import annotations
 import re
 import shlex
 from shlex import quote
-from typing import ClassVar
+from typing import ClassVar, NotRequired, cast
 
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Order, Undo, require_container
+from console.faults.kind import Order, require_container
+from console.faults.process import ReturnPlan, SignalUndo
 from console.model.finite_number import parse_whole
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.container_facts import ContainerFacts
 
 from .control_groups import MOUNT, NAME_PREFIX, check_group, find_unit
-from .held_fault import DISSOLVE_GROUP, HostFault
+from .held_fault import DISSOLVE_GROUP, HostFault, HostUndo
 from .lab import DEVICE_PATTERN, ProcessLab, parse_blocks
 from .shell import Shell
 
@@ -46,13 +47,26 @@ disk={device}; block=/sys/dev/block/$disk
 [ ! -e "$group/$file" ] || say before "$(grep {chosen} "$group/$file")"; echo '#'"""
 
 
-class Limit(HostFault):
+class LimitUndo(HostUndo, ReturnPlan):
+    """The plan of a limit. One of memory may end the process, and so also says how that comes back."""
+
+    home: str  # the control group that the process was in
+    group: str  # the control group that gets the limit
+    file: str  # of that group
+    limit: str  # the text for that file
+    before: str  # its former text
+    unit: NotRequired[str]  # the service, if systemd sets the limit
+    property: NotRequired[str]  # of that service
+    setting: NotRequired[str]  # of that property
+
+
+class Limit(HostFault[LimitUndo]):
     """A process that is alone in its control group gets the limit there. Another is moved to a group of its own. Where
     the controller is not enabled for a service, systemd enables it and sets the limit."""
 
     slows_store: ClassVar[bool] = True
 
-    async def plan(self, lab: ProcessLab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: ProcessLab, target: ContainerFacts, order: Order) -> LimitUndo:
         word = FaultWord(self.spec.kind)
         (_, old_file), (controller, new_file) = _LIMIT_FILES[word]
         shown = await _read_group(lab, target, word)
@@ -70,21 +84,22 @@ class Limit(HostFault):
         if not _LIMIT_PATTERN.fullmatch(shown.get("before", "")):
             raise PlatformError(f"the present limit of {target.service} is not understood")
         limit, none = _format_limit(word, order, shown, is_new=is_new, is_alone=is_alone)
-        plan = {
+        plan: LimitUndo = {
             **self.plan_timer(target, order),
             "home": home,
+            "group": home,
             "file": new_file if is_new else old_file,
             "limit": limit,
             "before": shown.get("before") or none,
         }
         if word is FaultWord.MEMORY:  # the limit may end the process
-            plan |= await lab.plan_signal(target, order, ends_process=True)
+            plan = {**plan, **await lab.plan_signal(target, order, ends_process=True)}
         if is_alone:
-            return {**plan, "group": home}
+            return plan
         if not is_new:
             return {**plan, "group": f"{home}/{NAME_PREFIX}{order.id}"}
-        if unit := _plan_unit_limit(word, order, shown):
-            return {**plan, **unit}
+        if by_unit := _plan_unit_limit(plan, word, order, shown):
+            return by_unit
         if "giver" in shown:
             return {**plan, "group": f"{check_group(shown['giver'])}/{NAME_PREFIX}{order.id}"}
         if "known" not in shown:
@@ -94,7 +109,7 @@ class Limit(HostFault):
             f"`echo +{controller} >{MOUNT}/cgroup.subtree_control` enables it"
         )
 
-    async def apply_on(self, shell: Shell, undo: Undo) -> None:
+    async def apply_on(self, shell: Shell, undo: LimitUndo) -> None:
         group = quote(undo["group"])
         script = f"printf '%s\\n' {quote(undo['limit'])} >{_quote_file(undo)}"
         if "unit" in undo:
@@ -103,7 +118,7 @@ class Limit(HostFault):
             script = f"mkdir {group}\n{script}\necho {undo['pid']:d} >{group}/cgroup.procs"
         await shell.run(script, as_root=True)
 
-    def build_undoing(self, undo: Undo) -> str:
+    def build_undoing(self, undo: LimitUndo) -> str:
         if "unit" in undo:
             # systemd keeps even an empty setting as a file until the next boot.
             kept = quote(f"/run/systemd/system.control/{undo['unit']}.d")
@@ -114,22 +129,23 @@ class Limit(HostFault):
         home = f'home={quote(undo["home"])}; while [ ! -d "$home" ]; do home=${{home%/*}}; done'  # it may have ended
         return f'{DISSOLVE_GROUP}{home}\ndissolve {quote(undo["group"])} "$home"'
 
-    def build_showing(self, undo: Undo) -> str:
+    def build_showing(self, undo: LimitUndo) -> str:
         return f"grep -sw -- {quote(undo['limit'].rpartition('=')[2])} {_quote_file(undo)} || :"
 
-    async def check_effect(self, lab: ProcessLab, undo: Undo) -> str:
+    async def check_effect(self, lab: ProcessLab, undo: LimitUndo) -> str:
         if self.spec.kind == FaultWord.MEMORY and not (await require_container(lab, undo)).running:
             return f"{undo['service']} has died at the limit"
         return await super().check_effect(lab, undo)
 
-    async def revert(self, lab: ProcessLab, undo: Undo) -> None:
+    async def revert(self, lab: ProcessLab, undo: LimitUndo) -> None:
         await super().revert(lab, undo)
         if self.spec.kind == FaultWord.MEMORY and not (await require_container(lab, undo)).running:
             lab.recall_server(undo, will_start=True)
             await lab.start(undo["container"])
-            await lab.end_signal({**undo, "ends_process": True})
+            undo["ends_process"] = True
+            await lab.end_signal(cast("SignalUndo", undo))  # It has every key; only more of them are required.
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: LimitUndo) -> str:
         how = f"{undo['file']} is set back" if undo["group"] == undo["home"] else "it returns to its control group"
         return f"{how}; a timer on the host does that after {undo['seconds']} s in any case"
 
@@ -149,7 +165,7 @@ async def _read_group(lab: ProcessLab, target: ContainerFacts, word: FaultWord) 
     return next(iter(parse_blocks(await lab.get_shell(target.host).run(script))), {})
 
 
-def _plan_unit_limit(word: FaultWord, order: Order, shown: dict[str, str]) -> Undo | None:
+def _plan_unit_limit(plan: LimitUndo, word: FaultWord, order: Order, shown: dict[str, str]) -> LimitUndo | None:
     """Return the plan for a service of the system that has only this process and no such limit; None for any other."""
     unit = find_unit(shown["group"])
     if unit is None or unit.manager_uid is not None or "systemd" not in shown or "known" not in shown:
@@ -164,15 +180,21 @@ def _plan_unit_limit(word: FaultWord, order: Order, shown: dict[str, str]) -> Un
         rate = int(order.params["kilobytes"] * 1024)
         setting = f"/dev/block/{shown['disk']} {rate}"
         limit = f"{shown['disk']} wbps={rate}"
-    place = {"unit": unit.name, "group": shown["group"]}
-    return {**place, "property": _UNIT_PROPERTIES[word], "setting": setting, "limit": limit}
+    return {
+        **plan,
+        "unit": unit.name,
+        "group": shown["group"],
+        "property": _UNIT_PROPERTIES[word],
+        "setting": setting,
+        "limit": limit,
+    }
 
 
-def _format_property(undo: Undo, setting: str) -> str:
+def _format_property(undo: LimitUndo, setting: str) -> str:
     return shlex.join(("systemctl", "set-property", "--runtime", undo["unit"], f"{undo['property']}={setting}"))
 
 
-def _quote_file(undo: Undo) -> str:
+def _quote_file(undo: LimitUndo) -> str:
     return quote(f"{undo['group']}/{undo['file']}")
 
 

@@ -18,7 +18,8 @@ import msgspec
 import psutil
 from msgspec.structs import replace
 
-from console.faults.kind import Order, Undo
+from console.faults.kind import Order
+from console.faults.process import ReturnPlan, SignalPlan, SignalUndo
 from console.model.component import Role, natural_sort_key
 from console.model.crash import LastWords
 from console.model.fault import UNTIL_REVERTED
@@ -316,7 +317,7 @@ class LocalLab(lab.ProcessLab):
 
     # -- acting -----------------------------------------------------------------------------------------------------
 
-    async def plan_signal(self, target: ContainerFacts, order: Order, *, ends_process: bool) -> Undo:
+    async def plan_signal(self, target: ContainerFacts, order: Order, *, ends_process: bool) -> SignalPlan:
         server = await asyncio.to_thread(discovery.examine_server, self._get_server(target.id))
         if not server.owner.is_reachable or not server.folder:
             raise PlatformError(f"{target.service} belongs to another user; run the console as that user")
@@ -336,7 +337,7 @@ class LocalLab(lab.ProcessLab):
                     f"the playground ends with {target.service}, its last own {target.role.traits.title}, "
                     "and deletes its data unless it has a tag; use pause"
                 )
-        plan = {"server": msgspec.to_builtins(remove_secrets(server))}
+        plan: SignalPlan = {"server": msgspec.to_builtins(remove_secrets(server))}
         return {**plan, UNTIL_REVERTED: list(server.command)} if ends_process else plan
 
     async def _check_return(self, server: LocalServer) -> None:
@@ -350,13 +351,13 @@ class LocalLab(lab.ProcessLab):
         except PlatformError as error:
             raise PlatformError(f"only root controls it through {server.supervisor.program} ({error})") from error
 
-    async def begin_signal(self, undo: Undo) -> None:
+    async def begin_signal(self, undo: SignalUndo) -> None:
         self.recall_server(undo, will_start=True)
 
-    async def end_signal(self, undo: Undo) -> None:
+    async def end_signal(self, undo: SignalUndo) -> None:
         self._planned.pop(undo["container"], None)
 
-    def recall_server(self, undo: Undo, *, will_start: bool = False) -> None:
+    def recall_server(self, undo: ReturnPlan, *, will_start: bool = False) -> None:
         if "server" not in undo:  # a memory limit of an earlier version
             return
         server = msgspec.convert(undo["server"], LocalServer)

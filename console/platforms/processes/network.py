@@ -11,17 +11,17 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from importlib import resources
 from shlex import quote
-from typing import Any
+from typing import NotRequired, TypedDict
 
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Order, Undo, list_cut_off
+from console.faults.kind import Order, list_cut_off
 from console.model.platform import PLATFORM_PACKAGE, PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.container_facts import ContainerFacts
 from console.tikv.address import split_address
 
 from .control_groups import MOUNT, NAME_PREFIX, check_group
-from .held_fault import DISSOLVE_GROUP, HostFault
+from .held_fault import DISSOLVE_GROUP, HostFault, HostUndo
 from .lab import ProcessLab
 from .shell import Shell
 
@@ -63,15 +63,31 @@ class Sockets:
     outgoing: frozenset[tuple[Endpoint, Endpoint]]
 
 
-class NetworkFault(HostFault):
+class Sender(TypedDict):
+    """A process whose connections are matched."""
+
+    host: str
+    pid: int
+    dials: list[str]  # the addresses of its peers
+    has_groups: bool  # its host can match a control group
+
+
+class NetworkUndo(HostUndo):
+    """The plan of a network fault."""
+
+    senders: list[Sender]
+    params: dict[str, float]
+    new_tables: NotRequired[list[str]]  # the families whose table `mangle` a delay makes
+
+
+class NetworkFault(HostFault[NetworkUndo]):
     """A cut between servers, or a fault of all packets of one: partition, flapping, loss, latency."""
 
     def __init__(self, word: FaultWord, mechanism: str, about: str = "") -> None:
         super().__init__(FAULTS[word].done_by(mechanism, about=about))
         self.needs = ("root", "nftables", *(("queue",) if word is FaultWord.LATENCY else ()))
 
-    async def plan(self, lab: ProcessLab, target: ContainerFacts, order: Order) -> Undo:
-        """`senders`: the processes whose connections are matched, each with the addresses that it dials."""
+    async def plan(self, lab: ProcessLab, target: ContainerFacts, order: Order) -> NetworkUndo:
         word, direction, is_cut = self.spec.kind, order.params.get("direction"), self.spec.kind in _CUT_FAULTS
         others = list_cut_off(word, target, order) if is_cut else order.others
         if not others:
@@ -79,7 +95,7 @@ class NetworkFault(HostFault):
         pairs = [] if word == FaultWord.ONE_WAY and direction == 0 else [(target, others)]
         if is_cut and (word != FaultWord.ONE_WAY or direction == 0):
             pairs += [(other, [target]) for other in others if other.role is target.role and other.running]
-        senders = [
+        senders: list[Sender] = [
             {
                 "host": sender.host,
                 "pid": sender.pid,
@@ -89,12 +105,17 @@ class NetworkFault(HostFault):
             for sender, peers in pairs
         ]
         hosts = sorted({str(sender["host"]) for sender in senders})
-        plan = {**self.plan_timer(target, order), "hosts": hosts, "senders": senders, "params": dict(order.params)}
+        plan: NetworkUndo = {
+            **self.plan_timer(target, order),
+            "hosts": hosts,
+            "senders": senders,
+            "params": dict(order.params),
+        }
         if word == FaultWord.LATENCY:
             plan["new_tables"] = (await lab.get_shell(target.host).run(_LIST_NEW_TABLES, as_root=True)).split()
         return plan
 
-    async def apply_on(self, shell: Shell, undo: Undo) -> None:
+    async def apply_on(self, shell: Shell, undo: NetworkUndo) -> None:
         sent, received = list[str](), list[str]()
         for sender in (sender for sender in undo["senders"] if sender["host"] == shell.host):
             dialled, sockets = await _resolve(shell, sender["dials"]), await _read_sockets(shell, sender)
@@ -108,12 +129,12 @@ class NetworkFault(HostFault):
         queueing = "".join(f"{command}\n" for command in self._list_queue_rules(undo, "-I"))
         await shell.run(f"{queueing}printf %s {quote(table)} | nft -f -", as_root=True)
 
-    def _choose_action(self, undo: Undo) -> str:
+    def _choose_action(self, undo: NetworkUndo) -> str:
         if self.spec.kind == FaultWord.LOSS:
             return f"numgen random mod 1000 < {round(10 * undo['params']['percent'])} drop"
         return f"meta mark set {MARK_BASE + _choose_queue(undo)}" if self.spec.kind == FaultWord.LATENCY else "drop"
 
-    def _list_phases(self, undo: Undo) -> list[tuple[int, bool]]:
+    def _list_phases(self, undo: NetworkUndo) -> list[tuple[int, bool]]:
         """Return the second at which each phase ends, and whether the fault is in force until then."""
         if self.spec.kind != FaultWord.FLAPPING:
             return [(undo["seconds"], True)]
@@ -121,7 +142,7 @@ class NetworkFault(HostFault):
         starts = range(0, undo["seconds"], on_s + off_s)
         return [(min(start + s, undo["seconds"]), s == on_s) for start in starts for s in (on_s, on_s + off_s)]
 
-    def _list_queue_rules(self, undo: Undo, verb: str) -> list[str]:
+    def _list_queue_rules(self, undo: NetworkUndo, verb: str) -> list[str]:
         """Without a reader of the queue, or without the mark, packets pass."""
         if self.spec.kind != FaultWord.LATENCY:
             return []
@@ -129,27 +150,27 @@ class NetworkFault(HostFault):
         rule = f"POSTROUTING -m mark --mark {MARK_BASE + queue} -j NFQUEUE --queue-num {queue} --queue-bypass"
         return [f"{tool} -w -t mangle {verb} {rule}" for tool in tools]
 
-    def build_helper(self, undo: Undo) -> str:
+    def build_helper(self, undo: NetworkUndo) -> str:
         if self.spec.kind != FaultWord.LATENCY:
             return ""
         program, given = (resources.files(PLATFORM_PACKAGE) / _DELAYER_PATH).read_text(), undo["params"]
         return f"python3 -I -c {quote(program)} {_choose_queue(undo)} {given['delay']:g} {given['jitter']:g} 0"
 
-    def build_undoing(self, undo: Undo) -> str:
+    def build_undoing(self, undo: NetworkUndo) -> str:
         table = f"table inet {quote(TABLE_PREFIX + undo['id'])}"
         rules = zip(self._list_queue_rules(undo, "-C"), self._list_queue_rules(undo, "-D"), strict=True)
         unqueueing = "".join(f"if {check} 2>/dev/null; then {delete}; fi\n" for check, delete in rules)
         clearing = "".join(_REMOVE_EMPTY_TABLE.format(family=quote(f)) for f in undo.get("new_tables", ()))
         return f"nft add {table} ';' delete {table}\n{unqueueing}{clearing}{_LEAVE_GROUPS}"
 
-    def build_showing(self, undo: Undo) -> str:
+    def build_showing(self, undo: NetworkUndo) -> str:
         return f'tables=$(nft list tables); echo "$tables" | grep {quote(TABLE_PREFIX + undo["id"])} || :'
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: NetworkUndo) -> str:
         return f"removing this fault's table of nftables; the kernel ends it after {undo['seconds']} s in any case"
 
 
-def _choose_queue(undo: Undo) -> int:
+def _choose_queue(undo: NetworkUndo) -> int:
     return int(undo["id"], 16) % (1 << 16)
 
 
@@ -184,7 +205,7 @@ async def _resolve(shell: Shell, addresses: Sequence[str]) -> set[Endpoint]:
     return endpoints
 
 
-async def _read_sockets(shell: Shell, sender: dict[str, Any]) -> Sockets:
+async def _read_sockets(shell: Shell, sender: Sender) -> Sockets:
     """Move a process into a group of its own first, so that no connection is in neither list."""
     first = _ENTER_GROUP if sender["has_groups"] else "stat -c %u /proc/$pid; echo\n"
     output = await shell.run(f'pid={sender["pid"]:d}\n{first}ss -tanp | grep -F ",pid=$pid,fd="', as_root=True)

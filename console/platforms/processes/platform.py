@@ -8,12 +8,13 @@ from typing import Any
 
 from console.faults import process
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Check, FaultKind, Order, Undo
+from console.faults.kind import FaultKind, Order
 from console.faults.lab import Lab, build_tls
 from console.faults.own_load import NEEDS_OWN_LOAD
 from console.faults.pd.control import CONTROL_PLANE_KINDS
 from console.faults.pd.placement import PLACEMENT_KINDS
 from console.faults.platform import DoctorCheck, Platform, WantedLab
+from console.faults.process import SignalPlan, SignalUndo
 from console.model.exit_codes import ExitCode
 from console.model.fault import Availability
 from console.model.platform import LOCAL_SCHEME, TIUP_SCHEME, OpenError, PlatformError
@@ -34,37 +35,33 @@ from .topology import find_cluster_folder
 LAST_GRACE_S = 5
 
 
-class _Signal(process.ProcessKind):
+class _ProcessHooks(process.SignalHooks):
     """The part that a fault of a process has here: its lab journals how it starts again, or sets the host's timer."""
 
     async def check_availability(self, lab: Lab) -> Availability:
         lab = _as_process_lab(lab)
         return await check_need(lab.get_shell(lab.here), "root") if lab.needs_root else Availability(True)
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> Undo:
-        own = await _as_process_lab(lab).plan_signal(target, order, ends_process=not isinstance(self, process.Pause))
-        return {**await super().plan(lab, target, order), **own}
+    async def plan(self, lab: Lab, target: ContainerFacts, order: Order, *, ends_process: bool) -> SignalPlan:
+        return await _as_process_lab(lab).plan_signal(target, order, ends_process=ends_process)
 
-    async def apply(self, lab: Lab, undo: Undo) -> None:
+    async def prepare_signal(self, lab: Lab, undo: SignalUndo) -> None:
         await require_same_process(_as_process_lab(lab), undo)
         await _as_process_lab(lab).begin_signal(undo)
-        await super().apply(lab, undo)  # type: ignore[safe-super] # the second base of each kind has it
-        if self.spec.momentary:
-            await _as_process_lab(lab).end_signal(undo)
 
-    async def revert(self, lab: Lab, undo: Undo) -> None:
+    async def prepare_revert(self, lab: Lab, undo: SignalUndo, *, ends_process: bool) -> None:
         _as_process_lab(lab).recall_server(undo, will_start=True)
-        if not isinstance(self, process.Pause):
+        if ends_process:
             await _finish_stop(_as_process_lab(lab), undo)
-        await super().revert(lab, undo)  # type: ignore[safe-super]
+
+    def prepare_checks(self, lab: Lab, undo: SignalUndo) -> None:
+        _as_process_lab(lab).recall_server(undo)
+
+    async def clear_up(self, lab: Lab, undo: SignalUndo) -> None:
         await _as_process_lab(lab).end_signal(undo)
 
-    async def verify(self, lab: Lab, undo: Undo) -> list[Check]:
-        _as_process_lab(lab).recall_server(undo)
-        return await super().verify(lab, undo)
 
-
-async def _finish_stop(lab: ProcessLab, undo: Undo) -> None:
+async def _finish_stop(lab: ProcessLab, undo: SignalUndo) -> None:
     """End a process that is still shutting down: it would end after the revert, and nobody would start it."""
     facts = await lab.inspect_container(undo["container"])
     if facts is not None and facts.stopping and facts.started_at == undo["started_at"]:
@@ -78,11 +75,8 @@ def _as_process_lab(lab: Lab) -> ProcessLab:
 
 def _build_signal_kind(
     word: FaultWord, base: type[process.ProcessKind], mechanism: str, **texts: str
-) -> FaultKind[Lab]:
-    kind: FaultKind[Lab] = type(base.__name__, (_Signal, base), {})(
-        FAULTS[word].done_by(mechanism, **texts), ProcessLab.platform
-    )
-    return kind
+) -> process.ProcessKind:
+    return base(FAULTS[word].done_by(mechanism, **texts), ProcessLab.platform, _ProcessHooks())
 
 
 _STOP_MECHANISM = "SIGTERM, then SIGKILL after the grace"
@@ -121,7 +115,7 @@ MISSING_KINDS: Mapping[str, str] = {
     FaultWord.CPU_STRESS: "the cores are the whole host's; the nearest fault is cpu",
     FaultWord.DUPLICATE_STORE: "it needs a container of the console's own",
 }
-_ALL_KINDS: tuple[FaultKind[Any], ...] = (
+KINDS: tuple[FaultKind[Any, Any], ...] = (
     *_SIGNAL_KINDS,
     *NETWORK_KINDS,
     *LIMIT_KINDS,
@@ -134,7 +128,7 @@ class ProcessPlatform(Platform[ProcessLab]):
     """The processes of this machine, and the clusters of TiUP."""
 
     def __init__(self) -> None:
-        super().__init__(_ALL_KINDS, MISSING_KINDS)
+        super().__init__(KINDS, MISSING_KINDS)
 
     def owns(self, address: str) -> bool:
         return address.startswith((LOCAL_SCHEME, TIUP_SCHEME))

@@ -11,8 +11,9 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from console.faults.kind import Order, Undo
+from console.faults.kind import Order
 from console.faults.lab import Machine
+from console.faults.process import SignalPlan, SignalUndo
 from console.model.component import Role, natural_sort_key
 from console.model.observation import PLATFORM
 from console.model.platform import TIUP_SCHEME, PlatformError
@@ -175,14 +176,14 @@ class TiupLab(lab.ProcessLab):
 
     # -- acting -----------------------------------------------------------------------------------------------------
 
-    async def plan_signal(self, target: ContainerFacts, order: Order, *, ends_process: bool) -> Undo:
+    async def plan_signal(self, target: ContainerFacts, order: Order, *, ends_process: bool) -> SignalPlan:
         return {"id": order.id, "seconds": int(order.duration_s) + TIMER_MARGIN_S, "ends_process": ends_process}
 
-    async def begin_signal(self, undo: Undo) -> None:
+    async def begin_signal(self, undo: SignalUndo) -> None:
         script = self._format(undo["container"], UNIT_SCRIPTS.start if undo["ends_process"] else _RESUME_UNIT)
         await self.get_shell(undo["host"]).arm_timer(undo["id"], undo["seconds"], script, as_root=self.needs_root)
 
-    async def end_signal(self, undo: Undo) -> None:
+    async def end_signal(self, undo: SignalUndo) -> None:
         """The timer stays until the unit runs."""
         if undo["ends_process"]:
             facts = await self.inspect_container(undo["container"])

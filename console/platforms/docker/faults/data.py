@@ -7,11 +7,11 @@ record of this console; no other data is touched.
 from __future__ import annotations
 
 import asyncio
-from typing import ClassVar
+from typing import Any, ClassVar
 
 from console.faults.canary_access import LabCanaryAccess
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Check, FaultKind, NoEffect, Order, Undo, build_undo
+from console.faults.kind import Check, FaultKind, MarkedUndo, NoEffect, Order, build_undo
 from console.faults.pd import admin as pd_admin
 from console.model.vocabulary import FaultWord
 from console.observe.container_facts import HELPER_LABEL, ContainerFacts
@@ -29,7 +29,14 @@ REFUSAL_TIMEOUT_S, REFUSAL_POLL_S = 40.0, 0.25  # a store creates its folders an
 COUNTED_STATES = ("Up", "Disconnected", "Down", "Offline")  # states of a store that PD has not given up
 
 
-class DuplicateStore(FaultKind[DockerLab]):
+class TwinUndo(second_container.SecondContainerUndo):
+    """The plan of a second store."""
+
+    store: int  # PD's id of the first store
+    address: str  # that both announce
+
+
+class DuplicateStore(FaultKind[DockerLab, TwinUndo]):
     """A second store that announces the address of the first one; PD must refuse it."""
 
     outlives_container: ClassVar[bool] = True
@@ -37,7 +44,7 @@ class DuplicateStore(FaultKind[DockerLab]):
         "a second container of the store's image and command, with an empty folder, at the same address"
     )
 
-    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> TwinUndo:
         row = await lab.find_store(target.service)
         if row is None or row["state"] != "Up":
             raise EngineError(f"PD does not report {target.service} as Up: it might accept a second store in its place")
@@ -45,17 +52,17 @@ class DuplicateStore(FaultKind[DockerLab]):
         address = next(str(row["addr"]) for row in await lab.list_stores() if row["id"] == number)
         return {**await second_container.plan_container(lab, target, order), "store": number, "address": address}
 
-    async def apply(self, lab: DockerLab, undo: Undo) -> None:
+    async def apply(self, lab: DockerLab, undo: TwinUndo) -> None:
         await second_container.start_container(lab, undo, TWIN_ROLE, STORE_MEMORY_BYTES)
         for _ in range(round(REFUSAL_TIMEOUT_S / REFUSAL_POLL_S)):
             if not await self._is_running(lab, undo):
                 break
             await asyncio.sleep(REFUSAL_POLL_S)
 
-    async def _is_running(self, lab: DockerLab, undo: Undo) -> bool:
+    async def _is_running(self, lab: DockerLab, undo: TwinUndo) -> bool:
         return bool((await second_container.read_state(lab, undo, TWIN_ROLE)).get("Running"))
 
-    async def check_effect(self, lab: DockerLab, undo: Undo) -> str:
+    async def check_effect(self, lab: DockerLab, undo: TwinUndo) -> str:
         if await self._list_accepted_twins(lab, undo):
             raise NoEffect(f"PD accepted a second store at {undo['address']}")
         if await self._is_running(lab, undo):
@@ -66,27 +73,27 @@ class DuplicateStore(FaultKind[DockerLab]):
             raise NoEffect(f"the second store ended before PD refused it: {last[:160]}")
         return f"PD refuses a second store at {undo['address']}: {PD_REFUSAL}"
 
-    async def _list_accepted_twins(self, lab: DockerLab, undo: Undo) -> list[int]:
+    async def _list_accepted_twins(self, lab: DockerLab, undo: TwinUndo) -> list[int]:
         rows = [r for r in await lab.list_stores() if r["addr"] == undo["address"] and r["state"] in COUNTED_STATES]
         return [int(r["id"]) for r in rows if r["id"] != undo["store"]]
 
-    async def revert(self, lab: DockerLab, undo: Undo) -> None:
+    async def revert(self, lab: DockerLab, undo: TwinUndo) -> None:
         await lab.engine.remove(build_helper_name(undo["id"], TWIN_ROLE))
         for number in await self._list_accepted_twins(lab, undo):
             await pd_admin.ask(lab, "DELETE", f"/store/{number}?force")
 
-    async def verify(self, lab: DockerLab, undo: Undo) -> list[Check]:
+    async def verify(self, lab: DockerLab, undo: TwinUndo) -> list[Check]:
         listed = await lab.engine.list_containers({HELPER_LABEL: undo["id"]})
         gone = "the second store is still there" if listed else "the second store is gone"
         more = await self._list_accepted_twins(lab, undo)
         known = f"PD also lists store {more[0]} at {undo['address']}" if more else "PD knows one store there"
         return [Check(not listed, gone, final=not listed), Check(not more, known, final=not more)]
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: TwinUndo) -> str:
         return f"docker rm -f {build_helper_name(undo['id'], TWIN_ROLE)}"
 
 
-class CorruptRecord(FaultKind[DockerLab]):
+class CorruptRecord(FaultKind[DockerLab, MarkedUndo]):
     """A fault that damages one of eight canary records."""
 
     outlives_container: ClassVar[bool] = True
@@ -94,12 +101,12 @@ class CorruptRecord(FaultKind[DockerLab]):
         "eight canary records through `go-ycsb shell`, one of them overwritten without updating its checksum"
     )
 
-    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> MarkedUndo:
         if await LabCanaryAccess(lab).find_load_client() is None:
             raise EngineError("no load generator runs, and records can only be written through its client")
         return {**build_undo(target), "id": order.id}
 
-    async def apply(self, lab: DockerLab, undo: Undo) -> None:
+    async def apply(self, lab: DockerLab, undo: MarkedUndo) -> None:
         canary, access = Canary(undo["id"]), LabCanaryAccess(lab)
         error = await canary.write(access)
         if not error:
@@ -107,13 +114,13 @@ class CorruptRecord(FaultKind[DockerLab]):
         if error:
             raise EngineError(error)
 
-    async def check_effect(self, lab: DockerLab, undo: Undo) -> str:
+    async def check_effect(self, lab: DockerLab, undo: MarkedUndo) -> str:
         intact, message = await Canary(undo["id"]).read(LabCanaryAccess(lab))
         if intact is not False:
             raise NoEffect(message)
         return f"found by its checksum: {message}"
 
-    async def revert(self, lab: DockerLab, undo: Undo) -> None:
+    async def revert(self, lab: DockerLab, undo: MarkedUndo) -> None:
         """Write the records anew before removing them, so that what is read back answers the write and not a delete."""
         canary, access = Canary(undo["id"]), LabCanaryAccess(lab)
         if await self._count_records(lab, undo) == 0:
@@ -123,19 +130,19 @@ class CorruptRecord(FaultKind[DockerLab]):
             raise EngineError(error)
         await canary.remove(access)
 
-    async def verify(self, lab: DockerLab, undo: Undo) -> list[Check]:
+    async def verify(self, lab: DockerLab, undo: MarkedUndo) -> list[Check]:
         left = await self._count_records(lab, undo)
         sentence = f"{left} canary records are left" if left else "the canary records were whole again, and are removed"
         return [Check(not left, sentence, final=not left)]
 
-    async def _count_records(self, lab: DockerLab, undo: Undo) -> int:
+    async def _count_records(self, lab: DockerLab, undo: MarkedUndo) -> int:
         try:
             return await Canary(undo["id"]).count_records(LabCanaryAccess(lab))
         except CanaryError as error:
             raise EngineError(str(error)) from error
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: MarkedUndo) -> str:
         return f"write the canary records {Canary(undo['id']).prefix}* anew, read them back, remove them"
 
 
-DATA_KINDS: tuple[FaultKind[DockerLab], ...] = (DuplicateStore(), CorruptRecord())
+DATA_KINDS: tuple[FaultKind[DockerLab, Any], ...] = (DuplicateStore(), CorruptRecord())

@@ -8,11 +8,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from console.faults.kind import Check, NoEffect, Undo, check_running
+from console.faults.kind import Check, NoEffect, check_running
 from console.platforms.docker.engine import EngineError
 
 from ..lab import DockerLab
 from . import helper
+from .helper import HelperUndo
 
 _log = logging.getLogger(__name__)
 
@@ -35,7 +36,7 @@ class HeldFault:
     find_traces: Callable[[str], list[str]] = _list_lines
 
 
-async def check_effect(lab: DockerLab, undo: Undo, held: HeldFault, absent: str) -> list[str]:
+async def check_effect(lab: DockerLab, undo: HelperUndo, held: HeldFault, absent: str) -> list[str]:
     """Return the traces of the fault. Raises NoEffect with the message `absent` if there are none."""
     traces = held.find_traces(await _run_command(lab, undo, held, held.show))
     if not traces:
@@ -43,7 +44,7 @@ async def check_effect(lab: DockerLab, undo: Undo, held: HeldFault, absent: str)
     return traces
 
 
-async def revert(lab: DockerLab, undo: Undo, held: HeldFault) -> None:
+async def revert(lab: DockerLab, undo: HelperUndo, held: HeldFault) -> None:
     """Revert the fault, read back that it is gone, and only then remove its helper. Raises EngineError."""
     name = helper.build_helper_name(undo["id"])
     if not undo.get("seen_clean") and not await _has_ended_itself(lab, name):
@@ -54,7 +55,7 @@ async def revert(lab: DockerLab, undo: Undo, held: HeldFault) -> None:
     await lab.engine.remove(name)
 
 
-async def verify(lab: DockerLab, undo: Undo, held: HeldFault, clean: str) -> list[Check]:
+async def verify(lab: DockerLab, undo: HelperUndo, held: HeldFault, clean: str) -> list[Check]:
     """Check that neither the fault nor its helper is left, and that the target is well. `clean`: the message if nothing
     is left.
 
@@ -63,18 +64,18 @@ async def verify(lab: DockerLab, undo: Undo, held: HeldFault, clean: str) -> lis
     if await _read_state(lab, helper.build_helper_name(undo["id"])):
         return [Check(False, "its helper is still there", final=False)]
     if not undo.get("seen_clean"):
-        if traces := held.find_traces(await helper.run_once(lab, undo, held.show, held.spec)):
+        if traces := held.find_traces(await helper.run_once(lab, undo["id"], held.show, held.spec)):
             return [Check(False, f"still there: {traces[0][:120]}", final=False)]
         undo["seen_clean"] = True
     return [Check(True, clean), *await check_running(lab, undo)]
 
 
-async def _run_command(lab: DockerLab, undo: Undo, held: HeldFault, command: tuple[str, ...]) -> str:
+async def _run_command(lab: DockerLab, undo: HelperUndo, held: HeldFault, command: tuple[str, ...]) -> str:
     """Run a `chx` command in the helper that holds the fault, or in a new one if that helper was killed."""
     name = helper.build_helper_name(undo["id"])
     if not (await _read_state(lab, name)).get("Running"):
         _log.info("%s does not run; a new helper runs chx %s", name, command[0])
-        return await helper.run_once(lab, undo, command, held.spec)
+        return await helper.run_once(lab, undo["id"], command, held.spec)
     code, output = await lab.engine.execute(name, ["chx", *command])
     if code:
         raise EngineError(f"{name}: {output.strip()[-200:] or f'chx {command[0]} ended with code {code}'}")

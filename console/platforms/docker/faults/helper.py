@@ -10,10 +10,10 @@ import asyncio
 import logging
 import time
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NotRequired
 
 from console.faults import helper_owner
-from console.faults.kind import Undo, finish_despite_cancel
+from console.faults.kind import ContainerUndo, MarkedUndo, finish_despite_cancel
 from console.model.fault import Availability
 from console.observe.container_facts import HELPER_LABEL, ContainerFacts
 from console.platforms.docker.engine import EngineError
@@ -29,6 +29,13 @@ ONE_SHOT_TIMEOUT_S = 8.0
 REMOVAL_GRACE_S = 20.0  # after the helper's end, the time its maker has to remove it before it counts as abandoned
 _MEMORY_BYTES = 96 << 20
 _log = logging.getLogger(__name__)
+
+
+class HelperUndo(MarkedUndo):
+    """The plan of a fault that a helper container holds."""
+
+    seconds: int  # after which the helper reverts the fault by itself
+    seen_clean: NotRequired[bool]  # set during a revert, and never stored
 
 
 def build_helper_name(injection: str, role: str = "hold") -> str:
@@ -82,7 +89,7 @@ def _build_container_config(spec: HelperSpec, labels: dict[str, str]) -> dict[st
     return {"HostConfig": host, "Labels": labels, "StopSignal": "SIGTERM"}
 
 
-async def start_helper(lab: DockerLab, undo: Undo, spec: HelperSpec) -> None:
+async def start_helper(lab: DockerLab, undo: HelperUndo, spec: HelperSpec) -> None:
     """Start the helper and wait until it has applied its fault. Raises EngineError with the last line of its log."""
     engine, name = lab.engine, build_helper_name(undo["id"])
     labels = build_labels(lab, undo["id"], float(undo["seconds"]))
@@ -100,11 +107,11 @@ async def start_helper(lab: DockerLab, undo: Undo, spec: HelperSpec) -> None:
     raise EngineError(f"the helper did not apply the fault within {READY_TIMEOUT_S:g} s")
 
 
-async def run_once(lab: DockerLab, undo: Undo, command: tuple[str, ...], spec: HelperSpec | None = None) -> str:
-    """Run one `chx` command in a short-lived helper and return its output."""
-    engine, name = lab.engine, build_helper_name(undo["id"], f"once-{time.monotonic_ns() % 10**9}")
-    spec = spec or HelperSpec(join=str(undo.get("container", "")), command=command, **_build_mounts(undo))
-    labels = build_labels(lab, undo["id"], ONE_SHOT_TIMEOUT_S, held=False)
+async def run_once(lab: DockerLab, injection: str, command: tuple[str, ...], spec: HelperSpec) -> str:
+    """Run one `chx` command in a short-lived helper and return its output. `injection`: the id that marks it."""
+    engine = lab.engine
+    name = build_helper_name(injection, f"once-{time.monotonic_ns() % 10**9}")
+    labels = build_labels(lab, injection, ONE_SHOT_TIMEOUT_S, held=False)
     creating = asyncio.create_task(
         engine.create(name, HELPER_IMAGE, list(command), _build_container_config(spec, labels))
     )
@@ -141,11 +148,7 @@ async def _remove_container(lab: DockerLab, name: str, creating: asyncio.Task[st
         await asyncio.sleep(0.2)
 
 
-def _build_mounts(undo: Undo) -> dict[str, Any]:
-    return {"volumes_from": str(undo["volumes_from"])} if undo.get("volumes_from") else {}
-
-
-async def is_process_alive(lab: DockerLab, undo: Undo) -> bool:
+async def is_process_alive(lab: DockerLab, undo: ContainerUndo) -> bool:
     """Return whether the target's process still runs: its namespace and control group end with it, and with them all
     rules and limits."""
     facts = await lab.inspect_container(str(undo["container"]))
@@ -183,8 +186,8 @@ async def read_kernel_abilities(lab: DockerLab) -> dict[str, str] | Availability
 
 
 async def _probe_kernel(lab: DockerLab) -> dict[str, str]:
-    undo: Undo = {"id": f"probe{time.monotonic_ns() % 10**6}"}
-    output = await run_once(lab, undo, ("probe",), HelperSpec(join="", command=("probe",)))
+    mark = f"probe{time.monotonic_ns() % 10**6}"
+    output = await run_once(lab, mark, ("probe",), HelperSpec(join="", command=("probe",)))
     kernel_abilities = {}
     for line in output.splitlines():
         name, _, rest = line.partition(" ")

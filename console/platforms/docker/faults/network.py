@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, TypedDict
 
 from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import (
     Check,
+    ContainerUndo,
     FaultKind,
     NoEffect,
     Order,
-    Undo,
     build_undo,
     check_running,
     find_lost_effect,
@@ -25,12 +25,28 @@ from console.platforms.docker.engine import EngineError
 from ..lab import DockerLab
 
 
-class Partition(FaultKind[DockerLab]):
+class Endpoint(TypedDict):
+    """What identifies a container on one network."""
+
+    aliases: list[str]
+    links: list[str]
+    ipv4: str | None  # None if the engine may choose
+    ipv6: str | None
+    driver_opt: dict[str, str] | None
+
+
+class PartitionUndo(ContainerUndo):
+    """The plan of a partition."""
+
+    networks: dict[str, Endpoint]  # by the name of the network
+
+
+class Partition(FaultKind[DockerLab, PartitionUndo]):
     """A fault that disconnects the container from all its networks; the revert restores its names and addresses."""
 
     spec = FAULTS[FaultWord.PARTITION].done_by("docker network disconnect, from every network it is on")
 
-    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> PartitionUndo:
         # Podman does not say which addresses were fixed, and gives a new one to who comes back without.
         keeps_address = await lab.engine.is_podman()
         return {
@@ -38,21 +54,21 @@ class Partition(FaultKind[DockerLab]):
             "networks": {name: _read_endpoint(target, n, keeps_address) for name, n in target.networks.items()},
         }
 
-    async def apply(self, lab: DockerLab, undo: Undo) -> None:
+    async def apply(self, lab: DockerLab, undo: PartitionUndo) -> None:
         for network in undo["networks"]:
             await lab.engine.disconnect(network, undo["container"])
 
-    async def check_effect(self, lab: DockerLab, undo: Undo) -> str:
+    async def check_effect(self, lab: DockerLab, undo: PartitionUndo) -> str:
         facts = await require_container(lab, undo)
         still = sorted(set(facts.networks) & set(undo["networks"]))
         if still:
             raise NoEffect(f"{facts.service} is still on {', '.join(still)}")
         return f"{facts.service} is on no network"
 
-    async def find_end(self, lab: DockerLab, undo: Undo) -> str:
+    async def find_end(self, lab: DockerLab, undo: PartitionUndo) -> str:
         return await find_lost_effect(self, lab, undo)
 
-    async def revert(self, lab: DockerLab, undo: Undo) -> None:
+    async def revert(self, lab: DockerLab, undo: PartitionUndo) -> None:
         facts = await require_container(lab, undo)
         failed: EngineError | None = None
         for name, endpoint in undo["networks"].items():
@@ -69,7 +85,7 @@ class Partition(FaultKind[DockerLab]):
         if failed is not None:
             raise failed
 
-    async def verify(self, lab: DockerLab, undo: Undo) -> list[Check]:
+    async def verify(self, lab: DockerLab, undo: PartitionUndo) -> list[Check]:
         facts = await require_container(lab, undo)
         checks = []
         for name, endpoint in undo["networks"].items():
@@ -81,7 +97,7 @@ class Partition(FaultKind[DockerLab]):
             return [*checks, Check(True, f"{facts.service} is {facts.state_text}, not by this console")]
         return [*checks, *await check_running(lab, undo)]
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: PartitionUndo) -> str:
         lines = []
         for name, endpoint in undo["networks"].items():
             options = [word for alias in endpoint["aliases"] for word in ("--alias", alias)]
@@ -91,7 +107,7 @@ class Partition(FaultKind[DockerLab]):
         return "; ".join(lines)
 
 
-def _read_endpoint(target: ContainerFacts, endpoint: Mapping[str, Any], keeps_address: bool) -> dict[str, Any]:
+def _read_endpoint(target: ContainerFacts, endpoint: Mapping[str, Any], keeps_address: bool) -> Endpoint:
     """Return what identifies the container on a network, without the short id that the engine adds to the aliases.
     `keeps_address`: its present address counts as fixed."""
     aliases = [a for a in endpoint.get("Aliases") or () if a and not target.id.startswith(a)]
@@ -105,7 +121,7 @@ def _read_endpoint(target: ContainerFacts, endpoint: Mapping[str, Any], keeps_ad
     }
 
 
-def _build_connect_arguments(endpoint: Mapping[str, Any]) -> dict[str, Any]:
+def _build_connect_arguments(endpoint: Endpoint) -> dict[str, Any]:
     given = {
         "aliases": endpoint["aliases"],
         "ipv4_address": endpoint["ipv4"],
@@ -116,7 +132,7 @@ def _build_connect_arguments(endpoint: Mapping[str, Any]) -> dict[str, Any]:
     return {k: v for k, v in given.items() if v}
 
 
-def _list_missing(present: Mapping[str, Any], endpoint: Mapping[str, Any]) -> list[str]:
+def _list_missing(present: Mapping[str, Any], endpoint: Endpoint) -> list[str]:
     have = set(present.get("Aliases") or ())
     lacking = [f"alias {a}" for a in endpoint["aliases"] if a not in have]
     address = (present.get("IPAMConfig") or {}).get("IPv4Address") or present.get("IPAddress")

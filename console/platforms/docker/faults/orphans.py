@@ -22,11 +22,10 @@ from ..lab import DockerLab
 from . import helper
 
 HELPER_GRACE_S = 20.0  # a new helper may belong to a console that is about to write its journal
-MAX_PARALLEL_SCANS, LARGE_LAB_CONTAINERS, MAX_PARALLEL_SCANS_LARGE_LAB = (
-    8,
-    16,
-    2,
-)  # parallel scan helpers; fewer in a large lab, so that they put no load on it
+MAX_PARALLEL_SCANS = 8
+LARGE_LAB_CONTAINERS = 16
+MAX_PARALLEL_SCANS_LARGE_LAB = 2  # fewer, so that the scan helpers put no load on a large lab
+SCAN_MARK = "scan"  # stands for the id of an injection on the helpers of a scan
 T = TypeVar("T")
 
 
@@ -122,7 +121,6 @@ async def _find_owned_elsewhere(lab: DockerLab) -> tuple[set[str], set[str]]:
 
 
 async def _sweep_container(lab: DockerLab, container: ContainerFacts, live: Collection[str]) -> Sweep:
-    undo: dict[str, Any] = {"id": "scan", "container": container.id}
     marks = [o for o in await _find_marks(lab, container) if o.injection not in live]
     orphans = [o for o in marks if not o.unchecked_reason]
     if not orphans:
@@ -132,17 +130,16 @@ async def _sweep_container(lab: DockerLab, container: ContainerFacts, live: Coll
     except EngineError as why:
         return [(o, str(why)) for o in orphans]
     done: Sweep = []
-    for injection in sorted({o.injection or "scan" for o in orphans}):
-        error = await _try_removal(helper.run_once(lab, undo, ("undo", injection), spec))
-        done += [(o, error) for o in orphans if (o.injection or "scan") == injection]
+    for injection in sorted({o.injection or SCAN_MARK for o in orphans}):
+        error = await _try_removal(helper.run_once(lab, SCAN_MARK, ("undo", injection), spec))
+        done += [(o, error) for o in orphans if (o.injection or SCAN_MARK) == injection]
     return done
 
 
 async def _find_marks(lab: DockerLab, container: ContainerFacts) -> list[Orphan]:
     """Return everything with this console's mark in a container's namespaces and on its volume."""
-    undo: dict[str, Any] = {"id": "scan", "container": container.id}
     try:
-        output = await helper.run_once(lab, undo, ("marks",), await _build_scan_spec(lab, container))
+        output = await helper.run_once(lab, SCAN_MARK, ("marks",), await _build_scan_spec(lab, container))
     except EngineError as error:
         with contextlib.suppress(EngineError):
             now = await lab.inspect_container(container.id)

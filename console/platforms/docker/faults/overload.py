@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import ClassVar
 
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Check, FaultKind, NoEffect, Order, Undo, find_lost_effect
+from console.faults.kind import Check, FaultKind, NoEffect, Order, find_lost_effect
 from console.model.vocabulary import FaultWord
 from console.observe.container_facts import HELPER_LABEL, ContainerFacts
 from console.platforms.docker.engine import EngineError
@@ -15,11 +15,12 @@ from console.platforms.docker.engine import EngineError
 from ..lab import DockerLab
 from . import second_container
 from .helper import build_helper_name
+from .second_container import SecondContainerUndo
 
 CLIENT_MEMORY_BYTES = 512 << 20
 
 
-class _SecondClient(FaultKind[DockerLab]):
+class _SecondClient(FaultKind[DockerLab, SecondContainerUndo]):
     """The base of kinds that start a copy of the load generator with other properties; the revert removes it."""
 
     slows_store: ClassVar[bool] = True
@@ -28,32 +29,32 @@ class _SecondClient(FaultKind[DockerLab]):
         """Return the go-ycsb properties that differ; the last one given wins."""
         raise NotImplementedError
 
-    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> SecondContainerUndo:
         undo = await second_container.plan_container(lab, target, order)
         command = add_properties(undo["entrypoint"], undo["command"], self.build_properties(order))
         return {**undo, "command": command}
 
-    async def apply(self, lab: DockerLab, undo: Undo) -> None:
+    async def apply(self, lab: DockerLab, undo: SecondContainerUndo) -> None:
         await second_container.start_container(lab, undo, "load", CLIENT_MEMORY_BYTES)
 
-    async def check_effect(self, lab: DockerLab, undo: Undo) -> str:
+    async def check_effect(self, lab: DockerLab, undo: SecondContainerUndo) -> str:
         state = await second_container.read_state(lab, undo, "load")
         if not state.get("Running"):
             raise NoEffect(f"the second client ended with code {state.get('ExitCode')}")
         return "a second client is at work"
 
-    async def find_end(self, lab: DockerLab, undo: Undo) -> str:
+    async def find_end(self, lab: DockerLab, undo: SecondContainerUndo) -> str:
         return await find_lost_effect(self, lab, undo)
 
-    async def revert(self, lab: DockerLab, undo: Undo) -> None:
+    async def revert(self, lab: DockerLab, undo: SecondContainerUndo) -> None:
         await lab.engine.remove(build_helper_name(undo["id"], "load"))
 
-    async def verify(self, lab: DockerLab, undo: Undo) -> list[Check]:
+    async def verify(self, lab: DockerLab, undo: SecondContainerUndo) -> list[Check]:
         listed = await lab.engine.list_containers({HELPER_LABEL: undo["id"]})
         sentence = "the second client is still there" if listed else "the second client is gone"
         return [Check(not listed, sentence, final=not listed)]
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: SecondContainerUndo) -> str:
         return f"docker rm -f {build_helper_name(undo['id'], 'load')}"
 
 
@@ -96,4 +97,4 @@ class HotKeys(_SecondClient):
         return [f"threadcount={int(order.params['threads'])}", "target=0", *hot]
 
 
-WORKLOAD_KINDS: tuple[FaultKind[DockerLab], ...] = (Overload(), HotKeys())
+WORKLOAD_KINDS: tuple[FaultKind[DockerLab, SecondContainerUndo], ...] = (Overload(), HotKeys())

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import ClassVar
+from typing import Any, ClassVar, NotRequired, TypeVar
 
 from console.faults.fault_catalogue import FAULTS, MIN_FREE_MB
 from console.faults.kind import (
     Check,
+    ContainerUndo,
     FaultKind,
     NoEffect,
     Order,
     TargetGone,
-    Undo,
+    UndoT,
     build_undo,
     check_running,
     find_lost_effect,
@@ -27,13 +28,60 @@ from console.platforms.docker.engine import EngineError
 from ..lab import DockerLab
 from . import held_fault, helper
 from .held_fault import HeldFault
+from .helper import HelperUndo
 
 NANO_CPUS_PER_CORE = 1_000_000_000
 CPU_PERIOD_US = 100_000  # the kernel's default; this console never changes it, so it is never reverted
 BYTES_PER_MIB = 1 << 20
 
 
-class _LimitFault(FaultKind[DockerLab]):
+HelperUndoT = TypeVar("HelperUndoT", bound=HelperUndo)
+
+
+class LimitUndo(ContainerUndo):
+    """The plan of a change of a container's limits."""
+
+    before: dict[str, int]  # by the engine's name of the limit
+
+
+class CpuUndo(LimitUndo):
+    """The plan of a CPU quota."""
+
+    wanted: dict[str, int]
+
+
+class MemoryUndo(LimitUndo):
+    """The plan of a memory limit."""
+
+    wanted: int  # bytes
+
+
+class StressUndo(HelperUndo):
+    """The plan of busy loops. It has either `group` or `members`."""
+
+    words: list[str]  # the arguments of `chx hold`
+    group: NotRequired[str]  # the control group below which the helper runs
+    members: NotRequired[str]  # the file by which a loop joins the control group
+
+
+class FillUndo(HelperUndo):
+    """The plan of a file that fills a volume."""
+
+    volume: str
+    megabytes: int
+
+
+class ThrottleUndo(HelperUndo):
+    """The plan of a limit on writes."""
+
+    volume: str
+    rate: int  # bytes a second
+    file: str  # of the control group, which takes the limit
+    device: str  # the text before the rate in that file
+    none: str  # the rate that means "no limit"
+
+
+class _LimitFault(FaultKind[DockerLab, UndoT]):
     """The base of kinds that change the limits of a running container."""
 
     async def check_availability(self, lab: DockerLab) -> Availability:
@@ -43,13 +91,13 @@ class _LimitFault(FaultKind[DockerLab]):
         return Availability(True)
 
 
-class CpuQuota(_LimitFault):
+class CpuQuota(_LimitFault[CpuUndo]):
     """A fault that limits the container to a fraction of one core."""
 
     slows_store: ClassVar[bool] = True
     spec = FAULTS[FaultWord.CPU].done_by("docker update: CPU quota of the container")
 
-    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> CpuUndo:
         share = order.params["percent"] / 100
         if target.limits.get("NanoCpus"):  # the engine accepts only one of the two limits, the one that was set first
             wanted, before = {"NanoCpus": int(share * NANO_CPUS_PER_CORE)}, {"NanoCpus": target.limits["NanoCpus"]}
@@ -58,26 +106,26 @@ class CpuQuota(_LimitFault):
             wanted, before = {"CpuQuota": int(share * period)}, {"CpuQuota": target.limits.get("CpuQuota") or -1}
         return {**build_undo(target), "wanted": wanted, "before": before}
 
-    async def apply(self, lab: DockerLab, undo: Undo) -> None:
+    async def apply(self, lab: DockerLab, undo: CpuUndo) -> None:
         await lab.engine.update(undo["container"], undo["wanted"])
 
-    async def check_effect(self, lab: DockerLab, undo: Undo) -> str:
+    async def check_effect(self, lab: DockerLab, undo: CpuUndo) -> str:
         facts = await require_container(lab, undo)
         for name, value in undo["wanted"].items():
             if facts.limits.get(name) != value:
                 raise NoEffect(f"{name} is {facts.limits.get(name)}")
         return f"{facts.service} may use {_format_cpu_limit(undo['wanted'], facts)}"
 
-    async def find_end(self, lab: DockerLab, undo: Undo) -> str:
+    async def find_end(self, lab: DockerLab, undo: CpuUndo) -> str:
         return await find_lost_effect(self, lab, undo)
 
-    async def revert(self, lab: DockerLab, undo: Undo) -> None:
+    async def revert(self, lab: DockerLab, undo: CpuUndo) -> None:
         if _find_changed_limit(
             await require_container(lab, undo), undo
         ):  # an update writes -1 where the engine had no value
             await lab.engine.update(undo["container"], undo["before"])
 
-    async def verify(self, lab: DockerLab, undo: Undo) -> list[Check]:
+    async def verify(self, lab: DockerLab, undo: CpuUndo) -> list[Check]:
         facts = await require_container(lab, undo)
         if wrong := _find_changed_limit(facts, undo):
             return [Check(False, f"{facts.service}: {wrong}", final=False)]
@@ -86,12 +134,12 @@ class CpuQuota(_LimitFault):
         ]
         return checks if not facts.running else [*checks, *await check_running(lab, undo)]
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: CpuUndo) -> str:
         quota = undo["before"].get("CpuQuota")
         return f"docker update back to {'no CPU quota' if quota is not None and quota <= 0 else undo['before']}"
 
 
-def _find_changed_limit(target: ContainerFacts, undo: Undo) -> str:
+def _find_changed_limit(target: ContainerFacts, undo: LimitUndo) -> str:
     """Return the first limit that differs from its former value, or an empty string. CPU quotas of 0 and -1 both mean
     no limit."""
     for name, value in undo["before"].items():
@@ -108,12 +156,12 @@ def _format_cpu_limit(limits: dict[str, int], target: ContainerFacts) -> str:
     return "all cores" if quota <= 0 else f"{quota / (target.limits.get('CpuPeriod') or CPU_PERIOD_US):g} of a core"
 
 
-class MemoryLimit(_LimitFault):
+class MemoryLimit(_LimitFault[MemoryUndo]):
     """A memory limit below what the process needs: the kernel may kill the process, and the revert then starts it."""
 
     spec = FAULTS[FaultWord.MEMORY].done_by("docker update: memory limit of the container")
 
-    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> MemoryUndo:
         before = target.limits.get("Memory", 0)
         if before <= 0:
             raise EngineError(f"{target.service} has no memory limit, and an engine cannot remove a limit that was set")
@@ -123,19 +171,19 @@ class MemoryLimit(_LimitFault):
         swap = target.limits.get("MemorySwap", 0) or before
         return {**build_undo(target), "wanted": wanted, "before": {"Memory": before, "MemorySwap": swap}}
 
-    async def apply(self, lab: DockerLab, undo: Undo) -> None:
+    async def apply(self, lab: DockerLab, undo: MemoryUndo) -> None:
         await lab.engine.update(undo["container"], {"Memory": undo["wanted"], "MemorySwap": undo["wanted"]})
 
-    async def check_effect(self, lab: DockerLab, undo: Undo) -> str:
+    async def check_effect(self, lab: DockerLab, undo: MemoryUndo) -> str:
         facts = await require_container(lab, undo)
         if facts.limits.get("Memory") != undo["wanted"]:
             raise NoEffect(f"the memory limit is {facts.limits.get('Memory', 0) // BYTES_PER_MIB} MB")
         return f"{facts.service} is limited to {undo['wanted'] // BYTES_PER_MIB} MB"
 
-    async def find_end(self, lab: DockerLab, undo: Undo) -> str:
+    async def find_end(self, lab: DockerLab, undo: MemoryUndo) -> str:
         return await find_lost_effect(self, lab, undo)
 
-    async def revert(self, lab: DockerLab, undo: Undo) -> None:
+    async def revert(self, lab: DockerLab, undo: MemoryUndo) -> None:
         facts = await require_container(lab, undo)
         if _find_changed_limit(facts, undo):
             # The engine refuses a memory limit above the memory-and-swap limit, so both are raised in one call.
@@ -143,18 +191,18 @@ class MemoryLimit(_LimitFault):
         if not facts.running:
             await lab.engine.start(facts.id)
 
-    async def verify(self, lab: DockerLab, undo: Undo) -> list[Check]:
+    async def verify(self, lab: DockerLab, undo: MemoryUndo) -> list[Check]:
         facts = await require_container(lab, undo)
         if wrong := _find_changed_limit(facts, undo):
             return [Check(False, f"{facts.service}: {wrong}", final=False)]
         sentence = f"{facts.service} has its memory limit as before: {undo['before']['Memory'] // BYTES_PER_MIB} MB"
         return [Check(True, sentence), *await check_running(lab, undo)]
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: MemoryUndo) -> str:
         return f"docker update back to {undo['before']['Memory'] // BYTES_PER_MIB} MB, and a start where it was killed"
 
 
-class _HelperFault(FaultKind[DockerLab]):
+class _HelperFault(FaultKind[DockerLab, HelperUndoT]):
     """The base of kinds whose effect ends with their helper container."""
 
     ends_by_itself: ClassVar[bool] = True
@@ -162,17 +210,25 @@ class _HelperFault(FaultKind[DockerLab]):
     async def check_availability(self, lab: DockerLab) -> Availability:
         return await helper.check_kernel_support(lab)
 
-    def build_helper_spec(self, undo: Undo) -> helper.HelperSpec:
+    def build_helper_spec(self, undo: HelperUndoT) -> helper.HelperSpec:
         """Return how the helper runs."""
         raise NotImplementedError
 
-    async def apply(self, lab: DockerLab, undo: Undo) -> None:
+    async def apply(self, lab: DockerLab, undo: HelperUndoT) -> None:
         await helper.start_helper(lab, undo, self.build_helper_spec(undo))
 
-    async def _check_helper_removed(self, lab: DockerLab, undo: Undo) -> list[Check]:
+    async def _check_helper_removed(self, lab: DockerLab, undo: HelperUndoT) -> list[Check]:
         listed = await lab.engine.list_containers({HELPER_LABEL: undo["id"]})
         sentence = "a helper is still there" if listed else "no helper of this injection is left"
         return [Check(not listed, sentence, final=not listed)]
+
+
+class _HelperPlan(HelperUndo, closed=True):
+    """The part of a plan that all faults of a helper have."""
+
+
+def _plan_helper(target: ContainerFacts, order: Order) -> _HelperPlan:
+    return {**build_undo(target), "id": order.id, "seconds": int(order.duration_s + helper.EXTRA_LIFETIME_S)}
 
 
 async def _find_control_group(lab: DockerLab, target: ContainerFacts) -> str:
@@ -201,7 +257,7 @@ async def _check_control_groups(lab: DockerLab) -> Availability:
     return availability
 
 
-class CpuStress(_HelperFault):
+class CpuStress(_HelperFault[StressUndo]):
     """Busy loops of a helper that share the container's CPU limit.
 
     With control groups of version 1 and the driver `cgroupfs`, the helper runs below the target's group. Elsewhere a
@@ -214,22 +270,22 @@ class CpuStress(_HelperFault):
     async def check_availability(self, lab: DockerLab) -> Availability:
         return await _check_control_groups(lab)
 
-    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> StressUndo:
         info, group = await lab.engine.read_info(), await _find_control_group(lab, target)
-        undo = {**build_undo(target), "id": order.id, "seconds": int(order.duration_s + helper.EXTRA_LIFETIME_S)}
+        undo = _plan_helper(target, order)
         words, is_version_2 = ["burn", f"{int(order.params['workers'])}"], str(info.get("CgroupVersion")) == "2"
         if not is_version_2 and info.get("CgroupDriver") == "cgroupfs":
             return {**undo, "words": words, "group": group}
         members = f"/cgroup{'' if is_version_2 else '/cpu'}{group}/cgroup.procs"
         return {**undo, "words": [*words, members], "members": members}
 
-    def build_helper_spec(self, undo: Undo) -> helper.HelperSpec:
+    def build_helper_spec(self, undo: StressUndo) -> helper.HelperSpec:
         command = ("hold", undo["id"], str(undo["seconds"]), *undo["words"])
         if "members" in undo:
             return replace(_CGROUP_HELPER, command=command)
         return helper.HelperSpec(join="", command=command, cgroup_parent=undo["group"])
 
-    async def check_effect(self, lab: DockerLab, undo: Undo) -> str:
+    async def check_effect(self, lab: DockerLab, undo: StressUndo) -> str:
         if not await lab.engine.list_containers({HELPER_LABEL: undo["id"]}):
             raise NoEffect("no helper is running")
         if "members" in undo:
@@ -239,59 +295,58 @@ class CpuStress(_HelperFault):
                 raise NoEffect(f"no loop has joined the control group; if the helper is old, {helper.BUILD_IMAGE_HINT}")
         return f"{undo['words'][1]} busy loops in the control group of {undo['service']}"
 
-    async def find_end(self, lab: DockerLab, undo: Undo) -> str:
+    async def find_end(self, lab: DockerLab, undo: StressUndo) -> str:
         return await find_restart(lab, undo)
 
-    async def revert(self, lab: DockerLab, undo: Undo) -> None:
+    async def revert(self, lab: DockerLab, undo: StressUndo) -> None:
         await lab.engine.remove(helper.build_helper_name(undo["id"]))
 
-    async def verify(self, lab: DockerLab, undo: Undo) -> list[Check]:
+    async def verify(self, lab: DockerLab, undo: StressUndo) -> list[Check]:
         checks = await self._check_helper_removed(lab, undo)
         return checks if not all(c.ok for c in checks) else [*checks, *await check_running(lab, undo)]
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: StressUndo) -> str:
         return f"removing {helper.build_helper_name(undo['id'])}"
 
 
-class DiskFill(_HelperFault):
+class DiskFill(_HelperFault[FillUndo]):
     """A fault that fills the target's volume with one file."""
 
     spec = FAULTS[FaultWord.DISK_FULL].done_by(
         "one file on the target's data volume, written by a helper that mounts it"
     )
 
-    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> FillUndo:
         volume = await _require_data_volume(lab, target)
         size = int(order.params["megabytes"])
-        undo: Undo = {**build_undo(target), "id": order.id, "volume": volume, "megabytes": size}
-        undo["seconds"] = int(order.duration_s + helper.EXTRA_LIFETIME_S)
+        undo: FillUndo = {**_plan_helper(target, order), "volume": volume, "megabytes": size}
         if order.id != "preview":
             free = await _read_free_mb(lab, undo)
             if free - size < MIN_FREE_MB:
                 raise EngineError(f"{size} MB would leave {free - size} MB free; at least {MIN_FREE_MB} MB must stay")
         return undo
 
-    def build_helper_spec(self, undo: Undo) -> helper.HelperSpec:
+    def build_helper_spec(self, undo: FillUndo) -> helper.HelperSpec:
         file = f"/fill/.chaos-console-fill-{undo['id']}"
         command = ("hold", undo["id"], str(undo["seconds"]), "fill", file, str(undo["megabytes"]))
         return helper.HelperSpec(join="", command=command, capabilities=(), binds=(f"{undo['volume']}:/fill",))
 
-    def _hold(self, undo: Undo) -> HeldFault:
+    def _hold(self, undo: FillUndo) -> HeldFault:
         spec = helper.HelperSpec(join="", command=(), capabilities=(), binds=(f"{undo['volume']}:/fill",))
         return HeldFault(("show", undo["id"]), ("undo", undo["id"]), spec, _list_files)
 
-    async def check_effect(self, lab: DockerLab, undo: Undo) -> str:
+    async def check_effect(self, lab: DockerLab, undo: FillUndo) -> str:
         await held_fault.check_effect(lab, undo, self._hold(undo), "the file is not there")
         return f"{undo['megabytes']} MB on the volume of {undo['service']}"
 
-    async def revert(self, lab: DockerLab, undo: Undo) -> None:
+    async def revert(self, lab: DockerLab, undo: FillUndo) -> None:
         await held_fault.revert(lab, undo, self._hold(undo))
 
-    async def verify(self, lab: DockerLab, undo: Undo) -> list[Check]:
+    async def verify(self, lab: DockerLab, undo: FillUndo) -> list[Check]:
         clean = f"our file is gone from the volume of {undo['service']}"
         return await held_fault.verify(lab, undo, self._hold(undo), clean)
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: FillUndo) -> str:
         return f"rm .chaos-console-fill-{undo['id']} on volume {undo['volume']}"
 
 
@@ -309,16 +364,16 @@ async def _require_data_volume(lab: DockerLab, target: ContainerFacts) -> str:
     return volume
 
 
-async def _read_free_mb(lab: DockerLab, undo: Undo) -> int:
+async def _read_free_mb(lab: DockerLab, undo: FillUndo) -> int:
     spec = helper.HelperSpec(join="", command=(), capabilities=(), binds=(f"{undo['volume']}:/fill:ro",))
-    output = await helper.run_once(lab, undo, ("free", "/fill"), spec)
+    output = await helper.run_once(lab, undo["id"], ("free", "/fill"), spec)
     try:
         return int(output.strip().splitlines()[-1])
     except (ValueError, IndexError) as error:
         raise EngineError(f"the free space of the volume could not be read: {output.strip()[:80]}") from error
 
 
-class DiskThrottle(_HelperFault):
+class DiskThrottle(_HelperFault[ThrottleUndo]):
     """A limit on the target's write rate to its data device, set in its control group."""
 
     slows_store: ClassVar[bool] = True
@@ -330,38 +385,39 @@ class DiskThrottle(_HelperFault):
         availability = await _check_control_groups(lab)
         if not availability.ok:
             return availability
-        output = await helper.run_once(lab, {"id": "probeio"}, ("cgroup",), _CGROUP_HELPER)
+        output = await helper.run_once(lab, "probeio", ("cgroup",), _CGROUP_HELPER)
         if "io ok" not in output:
             return Availability(False, f"the engine's kernel has no block I/O throttle: {output.strip()[:100]}")
         return availability
 
-    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> ThrottleUndo:
         volume = await _require_data_volume(lab, target)
-        undo: Undo = {
-            **build_undo(target),
-            "id": order.id,
-            "volume": volume,
-            "rate": int(order.params["kilobytes"] * 1024),
-        }
-        undo["seconds"] = int(order.duration_s + helper.EXTRA_LIFETIME_S)
         spec = helper.HelperSpec(
             join="", command=(), capabilities=(), binds=(f"{volume}:/fill:ro", *_CGROUP_HELPER.binds)
         )
-        output = await helper.run_once(lab, undo, ("device", "/fill", await _find_control_group(lab, target)), spec)
+        output = await helper.run_once(lab, order.id, ("device", "/fill", await _find_control_group(lab, target)), spec)
         words = output.strip().splitlines()[-1].split("\t") if output.strip() else []
         if len(words) != 3:
             raise EngineError(
                 f"the data of {target.service} is on no device that can be throttled: {output.strip()[:100]}"
             )
-        undo["file"], undo["device"], undo["none"] = words
-        return undo
+        file, device, none = words
+        rate = int(order.params["kilobytes"] * 1024)
+        return {
+            **_plan_helper(target, order),
+            "volume": volume,
+            "rate": rate,
+            "file": file,
+            "device": device,
+            "none": none,
+        }
 
-    def build_helper_spec(self, undo: Undo) -> helper.HelperSpec:
+    def build_helper_spec(self, undo: ThrottleUndo) -> helper.HelperSpec:
         write = ("write", undo["file"], f"{undo['device']}{undo['rate']}", f"{undo['device']}{undo['none']}")
         command = ("hold", undo["id"], str(undo["seconds"]), *write)
         return replace(_CGROUP_HELPER, command=command)
 
-    def _hold(self, undo: Undo) -> HeldFault:
+    def _hold(self, undo: ThrottleUndo) -> HeldFault:
         def list_limits(output: str) -> list[str]:
             device, rate = undo["device"].split(" ")[0], str(undo["rate"])
             return [line for line in output.splitlines() if line.startswith(device) and rate in line]
@@ -369,27 +425,33 @@ class DiskThrottle(_HelperFault):
         revert = ("off", undo["file"], f"{undo['device']}{undo['none']}")
         return HeldFault(("read", undo["file"]), revert, _CGROUP_HELPER, list_limits)
 
-    async def check_effect(self, lab: DockerLab, undo: Undo) -> str:
+    async def check_effect(self, lab: DockerLab, undo: ThrottleUndo) -> str:
         await held_fault.check_effect(lab, undo, self._hold(undo), "the control group shows no such limit")
         return f"{undo['service']} writes at most {undo['rate'] // 1024} kB/s to {undo['device'].split(' ')[0]}"
 
-    async def find_end(self, lab: DockerLab, undo: Undo) -> str:
+    async def find_end(self, lab: DockerLab, undo: ThrottleUndo) -> str:
         return await find_restart(lab, undo)
 
-    async def revert(self, lab: DockerLab, undo: Undo) -> None:
+    async def revert(self, lab: DockerLab, undo: ThrottleUndo) -> None:
         if not await helper.is_process_alive(lab, undo):
             await lab.engine.remove(helper.build_helper_name(undo["id"]))
             raise TargetGone(f"the control group of {undo['name']} ended with its process")
         await held_fault.revert(lab, undo, self._hold(undo))
 
-    async def verify(self, lab: DockerLab, undo: Undo) -> list[Check]:
+    async def verify(self, lab: DockerLab, undo: ThrottleUndo) -> list[Check]:
         return await held_fault.verify(lab, undo, self._hold(undo), f"no write limit on {undo['service']}")
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: ThrottleUndo) -> str:
         return f"removing the write limit on device {undo['device'].split(' ')[0]} from the container's control group"
 
 
 _CGROUP_HELPER = helper.HelperSpec(
     join="", command=(), capabilities=(), binds=("/sys/fs/cgroup:/cgroup:rw",), sees_control_groups=True
 )
-RESOURCE_KINDS: tuple[FaultKind[DockerLab], ...] = (CpuQuota(), CpuStress(), MemoryLimit(), DiskThrottle(), DiskFill())
+RESOURCE_KINDS: tuple[FaultKind[DockerLab, Any], ...] = (
+    CpuQuota(),
+    CpuStress(),
+    MemoryLimit(),
+    DiskThrottle(),
+    DiskFill(),
+)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from console.faults.kind import Order, Undo, build_undo
+from console.faults.kind import MarkedUndo, Order, build_undo
 from console.observe.container_facts import ContainerFacts
 from console.platforms.docker.engine import EngineError
 
@@ -17,9 +17,20 @@ from .helper import EXTRA_LIFETIME_S, build_helper_name, build_labels
 _RESOLVER_KEYS = ("ExtraHosts", "Dns", "DnsSearch", "DnsOptions")  # the target may find PD by these alone
 
 
-async def plan_container(lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
-    """Return what the container is made of: `image`, `entrypoint`, `command`, `env`, `network`, `resolver`, `seconds`.
-    Raises EngineError."""
+class SecondContainerUndo(MarkedUndo):
+    """The plan of a fault that runs a copy of its target."""
+
+    image: str
+    entrypoint: list[str]
+    command: list[str]
+    env: list[str]
+    network: str
+    resolver: dict[str, list[str]]  # the engine's settings for names
+    seconds: float  # for which the container is needed
+
+
+async def plan_container(lab: DockerLab, target: ContainerFacts, order: Order) -> SecondContainerUndo:
+    """Return what the container is made of. Raises EngineError."""
     if not target.networks:
         raise EngineError(f"{target.service} has no network of its own, so a second container could not use its ports")
     inspected = await lab.engine.inspect(target.id)
@@ -27,7 +38,7 @@ async def plan_container(lab: DockerLab, target: ContainerFacts, order: Order) -
     return {
         **build_undo(target),
         "id": order.id,
-        "image": config.get("Image") or inspected.get("Image"),
+        "image": config.get("Image") or inspected.get("Image", ""),
         "entrypoint": list(config.get("Entrypoint") or []),
         "command": list(config.get("Cmd") or []),
         "env": list(config.get("Env") or []),
@@ -37,7 +48,7 @@ async def plan_container(lab: DockerLab, target: ContainerFacts, order: Order) -
     }
 
 
-async def start_container(lab: DockerLab, undo: Undo, role: str, memory: int) -> None:
+async def start_container(lab: DockerLab, undo: SecondContainerUndo, role: str, memory: int) -> None:
     """Create and start the container. `memory`: its limit in bytes, swap included. Raises EngineError."""
     name = build_helper_name(undo["id"], role)
     body: dict[str, Any] = {
@@ -57,6 +68,6 @@ async def start_container(lab: DockerLab, undo: Undo, role: str, memory: int) ->
     await lab.engine.start(name)
 
 
-async def read_state(lab: DockerLab, undo: Undo, role: str) -> dict[str, Any]:
+async def read_state(lab: DockerLab, undo: SecondContainerUndo, role: str) -> dict[str, Any]:
     """Return the container's state as the engine reports it: `Running`, `ExitCode`."""
     return dict((await lab.engine.inspect(build_helper_name(undo["id"], role))).get("State") or {})

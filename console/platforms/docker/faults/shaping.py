@@ -11,7 +11,6 @@ from console.faults.kind import (
     FaultKind,
     Order,
     TargetGone,
-    Undo,
     build_undo,
     find_restart,
     list_cut_off,
@@ -33,7 +32,13 @@ _DROP_MECHANISM = "iptables DROP to and from {}, in the target's namespace"
 _DIRECTION_WORDS = ("in", "out", "both")
 
 
-class NamespaceFault(FaultKind[DockerLab]):
+class ShapingUndo(helper.HelperUndo):
+    """The plan of a fault in a network namespace."""
+
+    words: list[str]  # the arguments of `chx hold`
+
+
+class NamespaceFault(FaultKind[DockerLab, ShapingUndo]):
     """The base of kinds that act in one network namespace only. Subclasses return the arguments of `chx hold`."""
 
     ends_by_itself: ClassVar[bool] = True
@@ -46,30 +51,30 @@ class NamespaceFault(FaultKind[DockerLab]):
         """Return the fault and its arguments for `chx hold`."""
         raise NotImplementedError
 
-    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> ShapingUndo:
         words = await self.build_arguments(lab, target, order)
         seconds = int(order.duration_s + helper.EXTRA_LIFETIME_S)
         return {**build_undo(target), "id": order.id, "words": words, "seconds": seconds}
 
-    async def apply(self, lab: DockerLab, undo: Undo) -> None:
+    async def apply(self, lab: DockerLab, undo: ShapingUndo) -> None:
         command = ("hold", undo["id"], str(undo["seconds"]), *undo["words"])
         await helper.start_helper(lab, undo, helper.HelperSpec(join=undo["container"], command=command))
 
-    async def check_effect(self, lab: DockerLab, undo: Undo) -> str:
+    async def check_effect(self, lab: DockerLab, undo: ShapingUndo) -> str:
         absent = "the target's namespace has no rule of this console"
         lines = await held_fault.check_effect(lab, undo, _hold(undo), absent)
         return f"{self.spec.title.lower()} is in effect ({len(lines)} lines in the namespace of {undo['service']})"
 
-    async def find_end(self, lab: DockerLab, undo: Undo) -> str:
+    async def find_end(self, lab: DockerLab, undo: ShapingUndo) -> str:
         return await find_restart(lab, undo)
 
-    async def revert(self, lab: DockerLab, undo: Undo) -> None:
+    async def revert(self, lab: DockerLab, undo: ShapingUndo) -> None:
         if await helper.is_process_alive(lab, undo):
             await held_fault.revert(lab, undo, _hold(undo))
         else:
             await lab.engine.remove(helper.build_helper_name(undo["id"]))
 
-    async def verify(self, lab: DockerLab, undo: Undo) -> list[Check]:
+    async def verify(self, lab: DockerLab, undo: ShapingUndo) -> list[Check]:
         facts = await require_container(lab, undo)
         if facts.started_at != undo["started_at"] or not facts.running:
             raise TargetGone(
@@ -78,11 +83,11 @@ class NamespaceFault(FaultKind[DockerLab]):
         clean = f"no rule and no qdisc of this console in the namespace of {undo['service']}"
         return await held_fault.verify(lab, undo, _hold(undo), clean)
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: ShapingUndo) -> str:
         return f"removing this fault's iptables chain and qdisc from the network namespace of {undo['name']}"
 
 
-def _hold(undo: Undo) -> HeldFault:
+def _hold(undo: ShapingUndo) -> HeldFault:
     spec = helper.HelperSpec(join=undo["container"], command=())
     return HeldFault(show=("show", undo["id"]), revert=("undo", undo["id"]), spec=spec)
 

@@ -5,17 +5,17 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from typing import Any, ClassVar
+from typing import Any, ClassVar, NotRequired
 
 from console.boundary.shapes import read_list, read_mapping
 from console.faults.fault_catalogue import DISK_RATE_TIMES_DELAY, FAULTS
 from console.faults.kind import (
     Check,
     FaultKind,
+    MarkedUndo,
     NoEffect,
     Order,
     TargetGone,
-    Undo,
     build_undo,
     check_running,
     list_cut_off,
@@ -40,7 +40,15 @@ BURST_S, QUEUE_S, MIN_BURST_BYTES = 0.016, 0.4, 10_000  # of a bandwidth cap, as
 _DATA_WARNING = "Chaos Mesh warns that its faults of disks can damage data."
 
 
-class ChaosFault(FaultKind[KubeLab]):
+class ChaosUndo(MarkedUndo):
+    """The plan of a fault of Chaos Mesh."""
+
+    object: dict[str, Any]  # as the API server gets it
+    offset: NotRequired[int]  # seconds of a clock skew
+    lead: NotRequired[float]  # seconds that the pod's clock was ahead before a skew
+
+
+class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
     """The base of these kinds. Subclasses return the part of the object's `spec` that makes the fault."""
 
     outlives_container: ClassVar[bool] = True  # the object stays when its pod is replaced
@@ -71,7 +79,7 @@ class ChaosFault(FaultKind[KubeLab]):
         """Return the action with its parameters. Raises PlatformError if it is not possible here."""
         raise NotImplementedError
 
-    async def plan(self, lab: KubeLab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: KubeLab, target: ContainerFacts, order: Order) -> ChaosUndo:
         """The server and Chaos Mesh judge the very object before anything is injected."""
         if self._is_limited(target) and order.duration_s > MAX_PD_S:
             raise PlatformError(
@@ -85,17 +93,17 @@ class ChaosFault(FaultKind[KubeLab]):
         await chaos_objects.create(lab.pods, chaos, dry=True)
         return {**build_undo(target), "id": order.id, "object": chaos}
 
-    async def apply(self, lab: KubeLab, undo: Undo) -> None:
+    async def apply(self, lab: KubeLab, undo: ChaosUndo) -> None:
         await chaos_objects.create(lab.pods, undo["object"])
         await chaos_objects.wait_until_injected(lab.pods, self.object_kind, chaos_objects.get_name(undo["id"]))
 
-    async def check_effect(self, lab: KubeLab, undo: Undo) -> str:
+    async def check_effect(self, lab: KubeLab, undo: ChaosUndo) -> str:
         pod = await lab.pods.find_pod(undo["name"])
         if pod is None or pod.id != undo["container"]:
             raise NoEffect(f"the pod {undo['name']} was replaced, and the fault went with the old one")
         return f"Chaos Mesh has injected it in {undo['name']}"
 
-    async def find_end(self, lab: KubeLab, undo: Undo) -> str:
+    async def find_end(self, lab: KubeLab, undo: ChaosUndo) -> str:
         name = chaos_objects.get_name(undo["id"])
         pod, chaos = await lab.pods.find_pod(undo["name"]), await chaos_objects.read(lab.pods, self.object_kind, name)
         if pod is None or pod.id != undo["container"]:
@@ -105,11 +113,11 @@ class ChaosFault(FaultKind[KubeLab]):
         is_new = self.ends_with_process and pod.running and pod.started_at != undo["started_at"]
         return f"the container of {undo['name']} was started anew" if is_new else ""
 
-    async def revert(self, lab: KubeLab, undo: Undo) -> None:
+    async def revert(self, lab: KubeLab, undo: ChaosUndo) -> None:
         name = chaos_objects.get_name(undo["id"])
         await chaos_objects.recover(lab.pods, self.object_kind, name, one_shot=self.spec.momentary)
 
-    async def verify(self, lab: KubeLab, undo: Undo) -> list[Check]:
+    async def verify(self, lab: KubeLab, undo: ChaosUndo) -> list[Check]:
         name = chaos_objects.get_name(undo["id"])
         if await chaos_objects.read(lab.pods, self.object_kind, name) is not None:
             return [Check(False, f"the object {name} is still there", final=False)]
@@ -117,12 +125,14 @@ class ChaosFault(FaultKind[KubeLab]):
         if pod is None:
             raise TargetGone(f"the pod {undo['name']} was removed")
         gone = Check(True, f"Chaos Mesh has recovered {undo['name']}, and its object is gone")
-        checks = [gone, *await check_running(lab, {**undo, "container": pod.id})]
+        on_present_pod = undo.copy()
+        on_present_pod["container"] = pod.id
+        checks = [gone, *await check_running(lab, on_present_pod)]
         if pod.id != undo["container"] and all(c.ok for c in checks):
             raise TargetGone(f"the pod {undo['name']} was replaced, which ended the fault early; the new one is well")
         return checks
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: ChaosUndo) -> str:
         resource = chaos_objects.RESOURCE_BY_KIND[self.object_kind]
         return f"pausing its {resource} object until it has recovered, then deleting it"
 
@@ -166,13 +176,13 @@ class ContainerKill(_PodFault):
     def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
         return {"action": "container-kill", "containerNames": [get_container_name(lab.pods.get_pod(target.id))]}
 
-    async def apply(self, lab: KubeLab, undo: Undo) -> None:
+    async def apply(self, lab: KubeLab, undo: ChaosUndo) -> None:
         """No revert follows a fault that ends with its call, so the object is deleted here."""
         await super().apply(lab, undo)
         await self.revert(lab, undo)
         await wait_until_ended(lab, undo)
 
-    async def check_effect(self, lab: KubeLab, undo: Undo) -> str:
+    async def check_effect(self, lab: KubeLab, undo: ChaosUndo) -> str:
         return await check_ended(lab, undo)
 
 
@@ -240,7 +250,7 @@ class _DiskFault(ChaosFault):
     object_kind: ClassVar[str] = "IOChaos"
     ends_with_process: ClassVar[bool] = True
 
-    async def plan(self, lab: KubeLab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: KubeLab, target: ContainerFacts, order: Order) -> ChaosUndo:
         processor = (await lab.pods.read_node_labels(target.host)).get(PROCESSOR_LABEL, "amd64")
         if processor != "amd64":
             raise PlatformError(f"Chaos Mesh has faults of disks for amd64 only, and {target.host} is {processor}")

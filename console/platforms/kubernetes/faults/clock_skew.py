@@ -13,7 +13,7 @@ from email.utils import parsedate_to_datetime
 from typing import Any, ClassVar
 
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Check, NoEffect, Order, Undo
+from console.faults.kind import Check, NoEffect, Order
 from console.model.component import Role
 from console.model.observation import PROXY_AWAY
 from console.model.platform import PlatformError
@@ -24,7 +24,7 @@ from console.tikv.http_connections import HttpConnections, HttpError
 from console.tikv.tls import NO_TLS
 
 from ..lab import KubeLab
-from .chaos_kinds import ChaosFault
+from .chaos_kinds import ChaosFault, ChaosUndo
 
 TICK_S = 1.1  # a date that runs has changed after this time
 TOLERANCE_S = 2.5  # an answer tells whole seconds, and is compared with another one
@@ -46,14 +46,14 @@ class PodClockSkew(ChaosFault):
         container = get_container_name(lab.pods.get_pod(target.id))
         return {"containerNames": [container], "timeOffset": f"{offset_s}s"}
 
-    async def plan(self, lab: KubeLab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: KubeLab, target: ContainerFacts, order: Order) -> ChaosUndo:
         undo = await super().plan(lab, target, order)
         lead = await _read_lead(lab, undo)
         if lead is None:
             raise PlatformError(f"the date of {undo['name']} still stands after an earlier skew, so it proves no other")
         return {**undo, "offset": int(order.params["offset"]), "lead": lead}
 
-    async def check_effect(self, lab: KubeLab, undo: Undo) -> str:
+    async def check_effect(self, lab: KubeLab, undo: ChaosUndo) -> str:
         injected = await super().check_effect(lab, undo)
         lead = await _read_lead(lab, undo)
         if lead is None and undo["offset"] < 0:
@@ -63,7 +63,7 @@ class PodClockSkew(ChaosFault):
             raise NoEffect(f"{injected}, but its clock is {_describe_skew(skew)}")
         return f"the clock of {undo['name']} is {_describe_skew(skew)}"
 
-    async def verify(self, lab: KubeLab, undo: Undo) -> list[Check]:
+    async def verify(self, lab: KubeLab, undo: ChaosUndo) -> list[Check]:
         checks = await super().verify(lab, undo)
         if not all(c.ok for c in checks):
             return checks
@@ -78,7 +78,7 @@ class PodClockSkew(ChaosFault):
         return [*checks, Check(True, f"the clock of {undo['name']} is right again")]
 
 
-async def _read_lead(lab: KubeLab, undo: Undo) -> float | None:
+async def _read_lead(lab: KubeLab, undo: ChaosUndo) -> float | None:
     """Return how many seconds a pod's clock is ahead of the API server's; None if its date stands still. Raises
     PlatformError."""
     date = await _read_pod_date(lab, undo)
@@ -91,7 +91,7 @@ async def _read_lead(lab: KubeLab, undo: Undo) -> float | None:
         return date - _parse_date(answer.status, answer.headers)
 
 
-async def _read_pod_date(lab: KubeLab, undo: Undo) -> float:
+async def _read_pod_date(lab: KubeLab, undo: ChaosUndo) -> float:
     role = Role(undo["role"])
     port, path = role.health_port, role.traits.path
     pod, connections = await lab.pods.find_pod(undo["name"]), HttpConnections(NO_TLS)

@@ -11,11 +11,11 @@ from typing import ClassVar
 from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import (
     Check,
+    ContainerUndo,
     FaultKind,
     NoEffect,
     Order,
     TargetGone,
-    Undo,
     build_undo,
     check_running,
     finish_despite_cancel,
@@ -28,7 +28,13 @@ from ..lab import KubeLab
 KUBELET_DELAY_S, POLL_S = 15.0, 0.3  # a kubelet reports the end of a process seconds later
 
 
-async def check_ended(lab: KubeLab, undo: Undo) -> str:
+class PodEndUndo(ContainerUndo):
+    """The plan of the deletion of a pod."""
+
+    grace: int  # seconds
+
+
+async def check_ended(lab: KubeLab, undo: ContainerUndo) -> str:
     """Return a sentence if the process that was the target has ended. Raises NoEffect."""
     pod = await lab.pods.find_pod(undo["name"])
     if pod is not None and pod.running and (pod.id, pod.started_at) == (undo["container"], undo["started_at"]):
@@ -36,7 +42,7 @@ async def check_ended(lab: KubeLab, undo: Undo) -> str:
     return f"the process of {undo['name']} has ended"
 
 
-async def wait_until_ended(lab: KubeLab, undo: Undo, grace_s: float = 0.0) -> None:
+async def wait_until_ended(lab: KubeLab, undo: ContainerUndo, grace_s: float = 0.0) -> None:
     """Wait until the pod's status shows the end of the process, or should have. Raises PlatformError."""
     deadline = time.monotonic() + grace_s + KUBELET_DELAY_S
     while time.monotonic() < deadline:
@@ -46,7 +52,7 @@ async def wait_until_ended(lab: KubeLab, undo: Undo, grace_s: float = 0.0) -> No
         await asyncio.sleep(POLL_S)
 
 
-class PodEnd(FaultKind[KubeLab]):
+class PodEnd(FaultKind[KubeLab, PodEndUndo]):
     """A pod that is deleted."""
 
     interruptible: ClassVar[bool] = True
@@ -59,24 +65,26 @@ class PodEnd(FaultKind[KubeLab]):
         momentary=True,
     )
 
-    async def plan(self, lab: KubeLab, target: ContainerFacts, order: Order) -> Undo:
+    async def plan(self, lab: KubeLab, target: ContainerFacts, order: Order) -> PodEndUndo:
         return {**build_undo(target), "grace": int(order.params["grace"])}
 
-    async def apply(self, lab: KubeLab, undo: Undo) -> None:
+    async def apply(self, lab: KubeLab, undo: PodEndUndo) -> None:
         await finish_despite_cancel(lab.pods.delete_pod(undo["name"], undo["container"], undo["grace"]))
         await wait_until_ended(lab, undo, undo["grace"])
 
-    async def check_effect(self, lab: KubeLab, undo: Undo) -> str:
+    async def check_effect(self, lab: KubeLab, undo: PodEndUndo) -> str:
         return await check_ended(lab, undo)
 
-    async def revert(self, lab: KubeLab, undo: Undo) -> None:
+    async def revert(self, lab: KubeLab, undo: PodEndUndo) -> None:
         """Nothing is left to take back: the controller has to bring the pod."""
 
-    async def verify(self, lab: KubeLab, undo: Undo) -> list[Check]:
+    async def verify(self, lab: KubeLab, undo: PodEndUndo) -> list[Check]:
         pod = await lab.pods.find_pod(undo["name"])
         if pod is None:
             raise TargetGone(f"the pod {undo['name']} was not made anew")
-        return await check_running(lab, {**undo, "container": pod.id})
+        on_new_pod = undo.copy()
+        on_new_pod["container"] = pod.id
+        return await check_running(lab, on_new_pod)
 
-    def describe_revert(self, undo: Undo) -> str:
+    def describe_revert(self, undo: PodEndUndo) -> str:
         return f"the controller of {undo['name']}, which makes the pod anew"
