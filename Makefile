@@ -1,6 +1,8 @@
 # The developer's whole vocabulary: run, test, check, cov, crash, soak, bench, bystander, fuzz, eval-quick, library, library-live, screenshots, demo (and lock, after a change of pyproject).
 PYTHON ?= python3
 BIN := .venv/bin
+# --no-deps: the lock is complete, and pip would otherwise look for newer versions of packages with extras and refuse them for want of a hash.
+INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps
 .DEFAULT_GOAL := help
 # Each of the many processes would compile its modules anew; the tests take 100 s longer then.
 unexport PYTHONDONTWRITEBYTECODE
@@ -8,18 +10,16 @@ unexport PYTHONDONTWRITEBYTECODE
 help:
 	@echo "make run | test | check | cov | crash | soak | bench | bystander | fuzz | eval-quick | library | library-live | screenshots | demo | nettools"
 
-# --no-deps: the lock is complete, and pip would otherwise look for newer versions of packages with extras and refuse them for want of a hash.
-.venv/run.stamp: requirements.lock pyproject.toml
+.venv/run.stamp: requirements.lock requirements-build.lock pyproject.toml
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "python 3.11 or newer is needed; PYTHON=... names another" >&2; exit 2; }
 	@test -x $(BIN)/python || $(PYTHON) -m venv .venv
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r requirements.lock
+	$(INSTALL) --require-hashes -r requirements.lock -r requirements-build.lock
+	$(INSTALL) --no-build-isolation --editable .
 	@$(BIN)/python -m compileall -q console
-	@$(BIN)/python -c 'import site, pathlib; pathlib.Path(site.getsitepackages()[0], "chaos-console.pth").write_text("$(CURDIR)\n")'
-	@printf '#!/bin/sh\nexec "%s/$(BIN)/python" -P -m console "$$@"\n' "$(CURDIR)" > $(BIN)/chaos-console && chmod +x $(BIN)/chaos-console
 	@touch $@
 
 .venv/dev.stamp: .venv/run.stamp requirements-dev.lock
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r requirements-dev.lock
+	$(INSTALL) --require-hashes -r requirements-dev.lock
 	@touch $@
 
 run: .venv/run.stamp
@@ -37,7 +37,7 @@ check: .venv/dev.stamp
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 
-# Only rooms whose tests wait for no clock: traced they took two and a half times their CPU time (28 s, 73 s). Measured: 89.6 %.
+# Only packages whose tests wait for no clock: traced they took two and a half times their CPU time (28 s, 73 s). Measured: 89.6 %.
 COVERED := model cluster detect diagnose sim/scenarios storage tikv reports experiments
 EXPERIMENTS := $(addprefix tests/experiments/test_,campaign_file.py validation.py load_ramp.py live_status.py)
 COVERAGE_FLOOR := 86
@@ -87,5 +87,6 @@ nettools: .venv/run.stamp
 lock:
 	uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-header -o requirements.lock pyproject.toml
 	uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-header -c requirements.lock --group dev -o requirements-dev.lock pyproject.toml
+	uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-header -c requirements-dev.lock --group build -o requirements-build.lock
 
 .PHONY: help run demo test check cov crash soak bench bystander fuzz eval-quick library library-live screenshots nettools lock
