@@ -1,0 +1,26 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  ci:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      # It installs the Kubernetes API server and the newest Python.
+      - uses: mamba-org/setup-micromamba@v2
+      # As root, because the tests of faults need control groups, nftables and mounts.
+      - run: sudo env "PATH=$PATH" GITHUB_ACTIONS=true .ci/run
