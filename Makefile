@@ -43,7 +43,7 @@ EXPERIMENTS := $(addprefix tests/experiments/test_,campaign_file.py validation.p
 COVERAGE_FLOOR := 86
 
 cov: .venv/dev.stamp
-	@$(BIN)/python -m pytest -q --no-header -n 2 -m "not (engine or thorough or longest)" $(patsubst %,tests/%,$(filter-out experiments,$(COVERED))) $(EXPERIMENTS) \
+	@$(BIN)/python -m pytest -q --no-header -n 2 $(patsubst %,tests/%,$(filter-out experiments,$(COVERED))) $(EXPERIMENTS) \
 		$(patsubst %,--cov=console/%,$(COVERED)) --cov-branch --cov-report=term --cov-fail-under=$(COVERAGE_FLOOR) $(ARGS)
 
 bench: .venv/dev.stamp
@@ -63,7 +63,7 @@ fuzz: .venv/dev.stamp
 	@nice -n 19 $(BIN)/python -m tests.fuzz --minutes $(MINUTES) --seed $(SEED) $(ARGS)
 
 library: .venv/dev.stamp
-	@CHAOS_LIBRARY=all $(BIN)/python -m pytest -q -n 2 tests/experiments/test_running.py $(ARGS)
+	@CHAOS_LIBRARY=all $(BIN)/python -m pytest -q -n 2 -m "not engine" tests/experiments/test_running.py $(ARGS)
 
 # Needs a Docker engine; a quarter of an hour and more.
 library-live: .venv/dev.stamp

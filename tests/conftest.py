@@ -6,7 +6,7 @@ import gc
 import os
 import signal
 import subprocess
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Generator, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -20,10 +20,6 @@ from console.model import text
 settings.register_profile("console", deadline=None, derandomize=True, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("console")
 
-# Tests that `make test` leaves out; those behind a `!` are only run before a release.
-THOROUGH = tuple(
-    line for line in Path(__file__).with_name("thorough.txt").read_text().splitlines() if line and line[0] != "#"
-)
 RECORDS = Path(__file__).parent / "records"
 TIMEOUT_REPEAT_S = 20.0
 _HIDDEN_VARIABLES = (
@@ -36,18 +32,6 @@ _HIDDEN_VARIABLES = (
 )
 
 
-def find_thorough(tests: Sequence[str], lines: tuple[str, ...] = THOROUGH) -> set[str]:
-    """Return those of the tests that `thorough.txt` names. Behind a `+` the first case of a test is not meant."""
-    whole, beyond_first = set(lines), {line[1:] for line in lines if line[0] == "+"}
-    found, begun = set[str](), set[str]()
-    for test in tests:
-        name = test.partition("[")[0]
-        if name in whole or name.partition("::")[0] in whole or (name in beyond_first and name in begun):
-            found.add(test)
-        begun.add(name)
-    return found
-
-
 def pytest_collection() -> None:
     """Collect no garbage while tests are collected: all that is created then stays."""
     gc.disable()
@@ -57,17 +41,6 @@ def pytest_collection_finish() -> None:
     """Leave what was created so far out of every later collection of garbage."""
     gc.freeze()
     gc.enable()
-
-
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark the tests that `make test` leaves out."""
-    thorough = find_thorough([item.nodeid for item in items])
-    longest = {line[1:] for line in THOROUGH if line[0] == "!"}
-    for item in items:
-        if {item.nodeid, item.nodeid.partition("[")[0], item.nodeid.partition("::")[0]} & longest:
-            item.add_marker(pytest.mark.longest)
-        elif item.nodeid in thorough:
-            item.add_marker(pytest.mark.thorough)
 
 
 @pytest.hookimpl(wrapper=True)

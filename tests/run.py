@@ -35,8 +35,8 @@ def main() -> int:
     if arguments == ["--longest"]:
         return subprocess.call([*PYTEST, *UNIT_OPTIONS, "-m", "longest"])
     if arguments and arguments != ["--rest"]:
-        return subprocess.call([*PYTEST, *arguments])
-    chosen = "thorough" if arguments else "not thorough and not longest"
+        return subprocess.call([*PYTEST, "-m", "not engine", *arguments])
+    chosen = "thorough and not longest" if arguments else "not thorough and not longest"
     runs = [[*UNIT_OPTIONS, "-m", f"not engine and {chosen}"]]
     reason = asyncio.run(find_missing_engine())
     if reason:

@@ -117,6 +117,7 @@ def _expand_numbers(rows: str) -> Iterator[int]:
         yield from range(int(m[1]), int(m[2] or m[1]) + 1)
 
 
+@pytest.mark.thorough
 def test_every_citation_leads_somewhere() -> None:
     repository = Repository(ROOT)
     wrong = [line for path, text in repository.read_citing_files() for line in list_unresolved(repository, path, text)]

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import pytest
 from pytest_textual_snapshot import normalize_svg
 
 from tests.animation import build_digest, record_frames
 from tests.screenshots import OUTPUT_FOLDER, draw_demo, play_store_kill
 
 
+@pytest.mark.thorough
 def test_the_pictures_are_not_stale() -> None:
     """The id that Rich gives a picture is left out: it depends on what the process has drawn before."""
     stale = [

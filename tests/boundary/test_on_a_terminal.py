@@ -97,6 +97,7 @@ class ConsoleTerminal(Terminal):
     program = ("-m", "console")
 
 
+@pytest.mark.thorough
 def test_nothing_from_outside_gives_the_terminal_orders(pd: str) -> None:
     with ConsoleTerminal("--pd", pd) as terminal:
         terminal.read_until("EVIL", PATIENCE_S)

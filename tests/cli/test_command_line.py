@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.conftest import RECORDS
+from tests.marks import parametrize_first_quick
 
 ROOT = Path(__file__).resolve().parents[2]
 RECORD_PATH = str(RECORDS / "kill_store_leader.jsonl.gz")
@@ -25,7 +26,7 @@ def run_console(*arguments: str, **more: str) -> subprocess.CompletedProcess[str
     )  # fmt: skip
 
 
-@pytest.mark.parametrize(
+@parametrize_first_quick(
     ("arguments", "code", "said"),
     [
         (("stauts",), 2, "did you mean 'status'"),
@@ -105,7 +106,7 @@ def test_the_lab_without_an_engine_is_one_line(command: str) -> None:
     assert line.startswith("chaos-console: no Docker engine can be used: ")
 
 
-@pytest.mark.parametrize(
+@parametrize_first_quick(
     "arguments",
     [("injections",), ("arm", "because"), ("revert",), ("revert", "x1"), ("audit", "show"), ("tickets", "list")],
 )
@@ -129,7 +130,7 @@ def test_a_bad_settings_file_is_one_line(tmp_path: Path) -> None:
     assert str(path) in result.stderr
 
 
-@pytest.mark.parametrize(
+@parametrize_first_quick(
     "arguments",
     [
         ("--version",),
@@ -155,6 +156,7 @@ def test_help_names_no_limits_where_there_are_none() -> None:
     assert "None" not in said
 
 
+@pytest.mark.thorough
 def test_a_record_is_judged_as_json() -> None:
     result = run_console("replay", RECORD_PATH, "--json", "--reveal")
     assert result.returncode == 0, result.stderr
@@ -164,6 +166,7 @@ def test_a_record_is_judged_as_json() -> None:
     assert answer["score"]["right"] is True
 
 
+@pytest.mark.thorough
 def test_a_reader_that_goes_away_is_no_failure() -> None:
     command = f"{sys.executable} -m console replay {RECORD_PATH} --json | head -1"
     result = subprocess.run(

@@ -73,6 +73,7 @@ def validate_file(file: Path, *words: str) -> tuple[int, str]:
     return done.return_value, done.output
 
 
+@pytest.mark.thorough
 def test_validate_says_all_that_is_wrong_by_both_rules(tmp_path: Path) -> None:
     """A file is checked by the console and by Chaos Toolkit: one line a problem, in file order, and nothing is run."""
     file = tmp_path / "x.yaml"

@@ -12,6 +12,8 @@ from console.storage.leases import CONSOLE_LEASE, acquire_lease
 
 from .test_command_line import run_console
 
+pytestmark = pytest.mark.thorough
+
 
 @pytest.fixture
 def server():

@@ -18,6 +18,7 @@ from console.settings import get_state_dir
 from console.storage import Database
 from console.storage.journal import Journal
 from console.storage.labs import remember_lab
+from tests.marks import parametrize_first_quick
 
 ROOT = Path(__file__).resolve().parents[2]
 COMMANDS = [["--version"], ["--help"], ["injections"], ["injections", "--json"], ["catalogue", "list"], ["export"]]
@@ -49,7 +50,7 @@ def run_console(*words: str, stdout: Any, **more: Any) -> tuple[int, str]:
     return done.returncode, done.stderr
 
 
-@pytest.mark.parametrize("words", COMMANDS, ids=" ".join)
+@parametrize_first_quick("words", COMMANDS, ids=" ".join)
 def test_nobody_takes_it(words: list[str]) -> None:
     with open_full_disk() as stdout:
         said = "chaos-console: standard output cannot be written: No space left on device\n"
@@ -58,6 +59,7 @@ def test_nobody_takes_it(words: list[str]) -> None:
         assert run_console(*words, stdout=stdout) == (141, ""), "as a shell reads of everybody whose reader went away"
 
 
+@pytest.mark.thorough
 async def test_what_was_decided_counts() -> None:
     """A failed revert is reported by its exit code, even if nobody can read the output."""
     db = await Database.open_in(get_state_dir())
@@ -69,6 +71,7 @@ async def test_what_was_decided_counts() -> None:
             assert run_console("revert", "--json", stdout=stdout)[0] == 5
 
 
+@pytest.mark.thorough
 def test_no_more_files_can_be_opened() -> None:
     def limit_open_files() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (20, 20))
@@ -81,6 +84,7 @@ def test_no_more_files_can_be_opened() -> None:
 ASCII_ENVIRONMENT = {"LC_ALL": "C", "PYTHONCOERCECLOCALE": "0", "PYTHONUTF8": "0"}  # Python would make UTF-8 of it
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("environ", [ASCII_ENVIRONMENT, {"PYTHONIOENCODING": "latin-1"}], ids=["ascii", "latin-1"])
 def test_what_an_encoding_does_not_have_is_written_otherwise(environ: dict[str, str]) -> None:
     """The report of the run is written in UTF-8 whatever the terminal's encoding."""

@@ -7,14 +7,13 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from console.cli import completion
 from console.demo.script import load_scripts
 from console.extras.drills.drill import load_drills
 from console.faults.fault_catalogue import FAULTS
 from console.session import game_master
 from console.sim.scenarios import load_scenarios
+from tests.marks import parametrize_first_quick
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -40,7 +39,7 @@ def test_the_names_are_those_that_the_commands_take() -> None:
     assert set(completion.list_kinds()) == {*FAULTS, game_master.GAME_MASTER}
 
 
-@pytest.mark.parametrize(
+@parametrize_first_quick(
     ("line", "values"),
     [
         ("demo --scenario store-p", ["plain,store-partition", "plain,store-pause"]),

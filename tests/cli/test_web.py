@@ -58,6 +58,7 @@ async def wait_until(done: Callable[[], bool]) -> None:
             await asyncio.sleep(0.5)
 
 
+@pytest.mark.thorough
 async def test_only_who_has_the_token_enters(tmp_path: Path) -> None:
     with serve_page(tmp_path) as address:
         bare = address.partition("?")[0]

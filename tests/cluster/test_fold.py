@@ -15,6 +15,7 @@ from console.model.cluster import Cluster, Workload
 from console.model.observation import HttpAnswer, Observation, Reach
 from console.observe.record import read_record
 from tests.conftest import RECORDS
+from tests.marks import parametrize_first_quick
 
 
 def observe(t: float, src: str, kind: str, data: Any) -> Observation:
@@ -69,6 +70,7 @@ kinds = st.sampled_from(
 sources = st.sampled_from(["pd0", "tikv0", "docker", "ycsb", "console", "lab", "", "x"])
 
 
+@pytest.mark.thorough
 @settings(max_examples=150)
 @given(st.lists(st.tuples(st.floats(0, 1000), sources, kinds, json_values), max_size=12))
 def test_any_observation_folds(rows: list[tuple[float, str, str, Any]]) -> None:
@@ -299,7 +301,7 @@ def test_statistics_become_rates() -> None:
     assert (stats.cpu_pct, stats.throttled_pct, stats.tx_rate) == (50.0, 50.0, 2000.0)
 
 
-@pytest.mark.parametrize("name", sorted(p.name for p in RECORDS.glob("*.jsonl.gz")))
+@parametrize_first_quick("name", sorted(p.name for p in RECORDS.glob("*.jsonl.gz")))
 def test_recorded_flights_fold_to_a_whole_cluster(name: str) -> None:
     cluster = fold_all(read_record(RECORDS / name).observations, Cluster(sparse=True))
     assert len(cluster.stores) == 3, "one component for each store of PD"

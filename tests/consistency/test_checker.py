@@ -46,6 +46,7 @@ def test_it_agrees_with_trying_every_order(tmp_path: Path) -> None:
     assert not verdicts[Verdict.UNKNOWN]
 
 
+@pytest.mark.thorough
 def test_it_agrees_with_porcupine(tmp_path: Path) -> None:
     if (porcupine := build_porcupine(tmp_path)) is None:
         pytest.skip("Porcupine needs Go and its module")

@@ -26,6 +26,8 @@ from tests.observe.conftest import pki  # noqa: F401  (a fixture)
 from tests.pki import build_server_context
 from tests.sim.wires import wait_until
 
+pytestmark = pytest.mark.thorough
+
 
 def count_keys(server: SimServer) -> int:
     return server.call(lambda world: len(world.raw.committed))

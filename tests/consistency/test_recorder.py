@@ -32,6 +32,7 @@ from console.sim.physics.kernel.kernel import ClusterSpec, PlantedBug
 from console.sim.physics.world import World
 from console.storage import Database
 from console.tikv import raw_client
+from tests.marks import parametrize_first_quick
 
 FAULT_S = 25.0  # longer than an election
 TARGETS_BY_ACT: dict[str, tuple[str, ...]] = {
@@ -78,7 +79,7 @@ def check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Check:
     return lambda act, is_stale=False, **spec: run_in_virtual_time(play(act, is_stale, ClusterSpec(**spec)))
 
 
-@pytest.mark.parametrize("act", [FaultWord.ISOLATE_PEERS, *sorted((ACT_BY_NAME.keys() & FAULTS) - {"isolate-peers"})])
+@parametrize_first_quick("act", [FaultWord.ISOLATE_PEERS, *sorted((ACT_BY_NAME.keys() & FAULTS) - {"isolate-peers"})])
 def test_no_fault_raises_an_alarm(check: Check, act: str) -> None:
     judgement = check(act)[0].judgement
     assert (judgement.verdict, judgement.reason) == (Verdict.VALID, "")

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from console.demo import ChaosDemo
 from console.demo.demo_run import DemoEnd, DemoRun, store_demo_run
 from console.demo.script import load_scripts
@@ -13,6 +15,7 @@ from console.model.fault import Outcome
 from console.storage import Database, runs
 
 
+@pytest.mark.thorough
 async def test_a_demo_is_kept_with_its_report(tmp_path: Path) -> None:
     import asyncio
 

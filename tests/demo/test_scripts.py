@@ -10,6 +10,7 @@ from console.demo.script import BadScript, ChapterAct, load_scripts, read_script
 from console.demo.tape.virtual_session import play_demo
 from console.session.game_master import GAME_MASTER as GAME_MASTER
 from tests.faults.fixtures import KINDS
+from tests.marks import parametrize_first_quick
 
 # A line that each demo must print, beside ending without a deviation.
 EXPECTED_LINES = {
@@ -26,7 +27,7 @@ EXPECTED_LINES = {
 }
 
 
-@pytest.mark.parametrize("name", EXPECTED_LINES)
+@parametrize_first_quick("name", EXPECTED_LINES)
 def test_it_is_played_to_its_end(name: str) -> None:
     """The chapters come in order, without a deviation, and every fault is reverted."""
     played = play_demo(load_scripts()[name], seed=2)
@@ -44,12 +45,14 @@ def test_every_script_is_played() -> None:
     assert EXPECTED_LINES.keys() == load_scripts().keys()
 
 
+@pytest.mark.thorough
 def test_the_detection_is_a_moment_of_its_own() -> None:
     captions = {v.chapter.caption for v in play_demo(load_scripts()["store-pause"], seed=2).pictures if v.chapter}
     assert any(c.startswith("DETECTED after ") and c.endswith("PD has not noticed yet.") for c in captions)
     assert any("PD reported the cluster as healthy for" in c and "kind ✓ component ✓" in c for c in captions)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", [1, 14, 20])
 def test_what_the_game_master_did_can_be_found_out_and_is_timed(seed: int) -> None:
     """Its fault is detected while it is secret, and the report has the times."""
@@ -117,6 +120,7 @@ def test_a_mistake_in_a_chapter_is_named_with_its_number(tmp_path: Path, text: s
     assert "\n" not in str(raised.value)
 
 
+@pytest.mark.thorough
 def test_the_example_of_the_manual_is_played_to_its_end(tmp_path: Path) -> None:
     manual = (Path(__file__).parents[2] / "docs" / "screencasts.md").read_text(encoding="utf-8")
     path = tmp_path / "mine.toml"

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.demo.tutorial import TUTORIAL_STEPS, Tutorial
 from console.model.fault import InjectionRequest, Refusal
@@ -52,6 +54,7 @@ async def _finish_lesson() -> list[str]:
         return tutorial.done_titles
 
 
+@pytest.mark.thorough
 def test_every_step_is_over_when_it_has_happened() -> None:
     assert run_in_virtual_time(_finish_lesson()) == [step.title for step in TUTORIAL_STEPS]
 

@@ -103,6 +103,7 @@ def test_operations_that_take_five_times_as_long_are_seen_whatever_the_throughpu
     assert Symptom.CLIENT_SLOW in {f.symptom for i in found for f in i.findings}
 
 
+@pytest.mark.thorough
 def test_clients_that_get_nothing_done_stay_an_incident(well: tuple[Detection, Stream]) -> None:
     """All components are healthy again, so after a while the stall has a cause of its own."""
     detection, stream = well

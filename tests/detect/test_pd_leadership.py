@@ -6,6 +6,7 @@ import pytest
 
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.model.vocabulary import FaultWord
+from tests.marks import parametrize_first_quick
 
 from .builders import REFUSED_ANSWER, Stream
 
@@ -20,7 +21,7 @@ def run_terms(stream: Stream, pipeline: DiagnosisPipeline, leaders: str, each_s:
     return start + len(leaders) * each_s
 
 
-@pytest.mark.parametrize(("each_s", "changes"), [(4, 5), (30, 6), (60, 6)])
+@parametrize_first_quick(("each_s", "changes"), [(4, 5), (30, 6), (60, 6)])
 def test_it_is_one_incident_that_says_who_led(each_s: int, changes: int) -> None:
     stream, pipeline = Stream(), DiagnosisPipeline()
     end = run_terms(stream, pipeline, "0120102", each_s)

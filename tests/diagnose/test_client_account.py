@@ -74,12 +74,14 @@ def test_the_stall_that_is_said_is_the_true_one(act: str) -> None:
     check_stall(act, seed=0)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(1, 5))
 @pytest.mark.parametrize("act", ["kill", "pause", "partition", "isolate-peers", "flapping", "stop", "latency"])
 def test_the_stall_that_is_said_is_the_true_one_with_any_seed(act: str, seed: int) -> None:
     check_stall(act, seed)
 
 
+@pytest.mark.thorough
 def test_the_counters_of_a_real_record_say_nothing_of_clients(records: Path) -> None:
     """Its client got nothing for 10 s under the kill of tikv1, and the stores' counters hardly show that."""
     judged = judge_record(read_record(records / "tikv_bare_processes.jsonl.gz")).judged

@@ -23,6 +23,7 @@ from console.faults.fault_catalogue import FAULTS
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Container, Store
 from console.model.component import Role
+from tests.marks import parametrize_first_quick
 from tests.model.secret_shapes import PASSWORD_TEXTS
 
 from .test_model_client import API_KEY, build_kill_bundle, observe_kill
@@ -43,7 +44,7 @@ def build_named_bundle(name: str) -> Bundle:
     return build_bundle(watch.judged[-1].incident, hostile, ((name, (name, name)),))
 
 
-@pytest.mark.parametrize("name", HOSTILE_NAMES, ids=[ascii(n[:12]) for n in HOSTILE_NAMES])
+@parametrize_first_quick("name", HOSTILE_NAMES, ids=[ascii(n[:12]) for n in HOSTILE_NAMES])
 def test_all_from_outside_is_within_the_fence_and_the_budget(name: str) -> None:
     made = build_named_bundle(name)
     prompt = build_user_text(made)
@@ -64,7 +65,7 @@ def test_the_fence_is_drawn_anew() -> None:
     assert a.fence not in build_system_prompt(FAULTS)
 
 
-@pytest.mark.parametrize("name", filter(None, HOSTILE_NAMES))
+@parametrize_first_quick("name", filter(None, HOSTILE_NAMES))
 def test_a_command_holds_a_name_as_one_word(name: str) -> None:
     made = build_named_bundle(name)
     told = next(t for t, known in made.components.items() if known.name == name)
@@ -101,6 +102,7 @@ def read_outcome(text: str) -> DiagnosisAnswer | str:
         return str(failed)
 
 
+@pytest.mark.thorough
 @settings(max_examples=300)
 @given(st.dictionaries(st.sampled_from(sorted(build_answer())), anything, max_size=4))
 def test_an_answer_of_any_types_is_an_answer_or_one_line(fields: dict[str, Any]) -> None:
@@ -156,6 +158,7 @@ fields = st.sampled_from(
 events = st.dictionaries(fields, anything | st.dictionaries(fields, anything, max_size=3), max_size=5)
 
 
+@pytest.mark.thorough
 @settings(max_examples=300)
 @given(st.lists(events, max_size=5), st.lists(st.sampled_from(EVENT_TYPES), min_size=5, max_size=5))
 def test_events_of_any_types_are_taken_or_are_one_line(said: list[dict[str, Any]], kinds: list[str]) -> None:

@@ -21,6 +21,7 @@ from console.model.observation import Observation
 from console.session.diagnoser import Diagnoser, save_prompt
 from console.sim.wire.anthropic.server import ModelBehaviour, ModelEndpoint
 from tests.detect.builders import REFUSED_ANSWER, Stream, build_event
+from tests.marks import parametrize_first_quick
 from tests.model_server import serve_model
 
 API_KEY = "sk-ant-api03-canary-0123456789"
@@ -108,7 +109,7 @@ async def test_thinking_shows_before_the_first_word(endpoint: ModelEndpoint) -> 
     assert any(isinstance(c, DiagnosisAnswer) for c in chunks)
 
 
-@pytest.mark.parametrize(
+@parametrize_first_quick(
     ("scenario", "said", "keeps"),
     [
         ("error", "overloaded_error, in the middle", True),

@@ -1,6 +1,7 @@
 """Test the words of every kind of fault, during and after it, against `narratives.txt`.
 
-A change of that file is reviewed by reading it aloud. `pytest --snapshot-update` writes it anew.
+A change of that file is reviewed by reading it aloud.
+`make test ARGS='tests/diagnose/test_narratives.py --snapshot-update'` writes it anew.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from console.sim.evaluate.simulated_observer import SimObserver
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
+from tests.marks import parametrize_first_quick
 
 SNAPSHOT = Path(__file__).with_name("narratives.txt")
 MAX_FIRST_WORDS = 16
@@ -83,6 +85,7 @@ def format_unstaged() -> str:
     )
 
 
+@pytest.mark.thorough
 def test_the_texts_are_those_that_were_reviewed(request: pytest.FixtureRequest) -> None:
     text = "\n".join((*(format_case(*case) for case in CASES), format_unstaged())) + "\n"
     if request.config.getoption("--snapshot-update"):
@@ -90,7 +93,7 @@ def test_the_texts_are_those_that_were_reviewed(request: pytest.FixtureRequest) 
     assert text == SNAPSHOT.read_text()
 
 
-@pytest.mark.parametrize(("act", "target"), CASES)
+@parametrize_first_quick(("act", "target"), CASES)
 def test_a_narrative_can_be_read_aloud(act: str, target: str) -> None:
     during, after = tell_fault(act, target)
     assert (after.fault, after.is_over) == (during.fault, True)

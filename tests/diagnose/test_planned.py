@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-import pytest
-
 from console.cluster import fold_all
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.model.observation import DOCKER, Observation
 from tests.detect.builders import REFUSED_ANSWER, Stream
+from tests.marks import parametrize_first_quick
 
 
 def build_event(t: float, action: str, ident: str, name: str, service: str, **attributes: str) -> Observation:
@@ -43,7 +42,7 @@ def test_the_one_that_stands_is_the_new_one() -> None:
     assert (box.id, box.name, box.state) == ("new", "lab-ycsb-1", "running")
 
 
-@pytest.mark.parametrize(("service", "code"), [("tikv1", "0"), ("tikv1", "137"), ("ycsb", "137"), ("ycsb", "1")])
+@parametrize_first_quick(("service", "code"), [("tikv1", "0"), ("tikv1", "137"), ("ycsb", "137"), ("ycsb", "1")])
 def test_somebody_at_work_wakes_nobody(service: str, code: str) -> None:
     watch, stream = DiagnosisPipeline(), Stream()
     rows = [build_row("old" if s == service else s, s, "running") for s in stream.states]

@@ -10,6 +10,7 @@ import pytest
 from console.observe.record import read_record
 from console.session.replay.judge import ALL_VANTAGES, build_report
 from tests.conftest import RECORDS
+from tests.marks import parametrize_first_quick
 
 
 @dataclass(frozen=True)
@@ -43,8 +44,8 @@ def judge_flight(name: str, **how: Any) -> dict[str, Any]:
     return build_report(read_record(RECORDS / f"{name}.jsonl.gz"), reveal=True, **how)
 
 
-@pytest.mark.parametrize("blind", [False, True], ids=["host-aware", "data-plane"])
-@pytest.mark.parametrize("name", FLIGHTS)
+@parametrize_first_quick("blind", [False, True], ids=["host-aware", "data-plane"])
+@parametrize_first_quick("name", FLIGHTS)
 def test_fault_component_and_times(name: str, blind: bool) -> None:
     told, answer = FLIGHTS[name], judge_flight(name, blind=blind)
     (incident,) = answer["incidents"]
@@ -88,15 +89,15 @@ def test_what_only_operators_or_bytes_tell(name: str, fault: str, component: str
     assert incident["began_s"] == pytest.approx(answer["truth"]["began_s"], abs=2.5)
 
 
-@pytest.mark.parametrize("name", FLIGHTS)
-@pytest.mark.parametrize("vantage", ALL_VANTAGES)
+@parametrize_first_quick("name", FLIGHTS)
+@parametrize_first_quick("vantage", ALL_VANTAGES)
 def test_a_hidden_vantage_point_saw_nothing(name: str, vantage: str) -> None:
     answer = judge_flight(name, without=(vantage,))
     assert all(vantage not in i["detected_s"] for i in answer["incidents"])
     assert len(answer["incidents"]) <= 1
 
 
-@pytest.mark.parametrize("name", ["kill_store_leader", "pause_store_leader"])
+@parametrize_first_quick("name", ["kill_store_leader", "pause_store_leader"])
 def test_each_vantage_point_finds_the_component_by_itself(name: str) -> None:
     told = FLIGHTS[name]
     for vantage in told.within:
@@ -111,6 +112,7 @@ def test_what_the_client_alone_cannot_tell_apart_is_not_told_as_certain(name: st
     assert FLIGHTS[name].fault in [h["fault"] for h in incident["hypotheses"]]
 
 
+@pytest.mark.thorough
 def test_the_answer_does_not_depend_on_what_the_injector_wrote() -> None:
     record = read_record(RECORDS / "kill_store_leader.jsonl.gz")
     with_lines = build_report(record)
@@ -118,6 +120,7 @@ def test_the_answer_does_not_depend_on_what_the_injector_wrote() -> None:
     assert build_report(record) == with_lines
 
 
+@pytest.mark.thorough
 def test_the_truth_is_told_only_when_asked() -> None:
     record = read_record(RECORDS / "kill_store_leader.jsonl.gz")
     assert "truth" not in build_report(record)

@@ -6,4 +6,4 @@ from tests.faults.test_command_line import (  # noqa: F401 - the same tests on t
     test_injected_and_left_to_the_watchdog,
 )
 
-pytestmark = pytest.mark.engine
+pytestmark = [pytest.mark.engine, pytest.mark.thorough]

@@ -8,4 +8,4 @@ from tests.faults.test_consoles import (  # noqa: F401 - the same tests on this 
     test_the_kill_switch_is_obeyed_by_the_other_console,
 )
 
-pytestmark = pytest.mark.engine
+pytestmark = [pytest.mark.engine, pytest.mark.thorough]

@@ -8,4 +8,4 @@ from tests.faults.test_engine_away import (  # noqa: F401 - the same tests on th
     test_back_within_the_revert,
 )
 
-pytestmark = pytest.mark.engine
+pytestmark = [pytest.mark.engine, pytest.mark.thorough]

@@ -18,6 +18,8 @@ from tests.tikv.test_last_words import SNAPSHOT_PANIC, SNAPSHOT_WORDS
 from . import images
 from .conftest import ENGINE_URL, explain_no_standins
 
+pytestmark = pytest.mark.thorough
+
 LONG_PANIC = SNAPSHOT_PANIC.replace("   1: <unknown>", "   1: a frame\\n" * 8000).partition("] ")[2]
 # The first process panics when it is told to, and the next one only logs its start.
 SERVER = """exec >>"$1"; echo Welcome to TiKV

@@ -25,7 +25,7 @@ from tests.unhurried import relax_deadlines
 
 from .shipped import Shipped
 
-pytestmark = [pytest.mark.engine, pytest.mark.timeout(600), pytest.mark.xdist_group("whole labs")]
+pytestmark = [pytest.mark.engine, pytest.mark.timeout(600), pytest.mark.xdist_group("whole labs"), pytest.mark.thorough]
 SAMPLE = ("domain-n-1",)  # test_shipped.py runs tier-client as a command
 ALL_EXPERIMENTS = os.environ.get("CHAOS_LIBRARY") == "all"
 EXPERIMENT_NAMES = [p.stem for p in library.list_files()] if ALL_EXPERIMENTS else list(SAMPLE)

@@ -18,7 +18,7 @@ from tests.faults.test_consoles import wait_until_observed
 
 from .realbed import RealBed
 
-pytestmark = pytest.mark.engine
+pytestmark = [pytest.mark.engine, pytest.mark.thorough]
 UNSAFE_CHARACTERS = {chr(c) for c in (*range(0x20), *range(0x7F, 0xA0))} - {"\n", "\t"}
 
 

@@ -26,7 +26,7 @@ from .test_two_engines import (
 )
 from .two_engines import SECOND_HOST, JoinedBed, PodmanEngine, TwoEngineBed, explain_no_second_engine
 
-pytestmark = [pytest.mark.engine, pytest.mark.timeout(600), pytest.mark.xdist_group("two engines")]
+pytestmark = [pytest.mark.engine, pytest.mark.timeout(600), pytest.mark.xdist_group("two engines"), pytest.mark.longest]
 
 
 @pytest.fixture(scope="module")

@@ -12,7 +12,7 @@ import pytest
 from .conftest import ENGINE_URL, explain_no_lab
 from .shipped import Shipped, read_error_line
 
-pytestmark = [pytest.mark.engine, pytest.mark.timeout(600), pytest.mark.xdist_group("whole labs")]
+pytestmark = [pytest.mark.engine, pytest.mark.timeout(600), pytest.mark.xdist_group("whole labs"), pytest.mark.thorough]
 MAX_OPEN_FILES = 20_000  # the limit in the Compose file; a TiKV of this configuration needs no more
 
 

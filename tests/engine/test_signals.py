@@ -4,4 +4,4 @@ import pytest
 
 from tests.faults.test_signals import *  # noqa: F403 - the same tests on this folder's bed
 
-pytestmark = pytest.mark.engine
+pytestmark = [pytest.mark.engine, pytest.mark.thorough]

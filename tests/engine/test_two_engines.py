@@ -23,7 +23,12 @@ from tests.unhurried import relax_deadlines
 from .conftest import ENGINE_URL, explain_no_standins
 from .two_engines import SECOND_HOST, TwoEngineBed, explain_no_second_engine
 
-pytestmark = [pytest.mark.engine, pytest.mark.timeout(600), pytest.mark.xdist_group("two engines")]
+pytestmark = [
+    pytest.mark.engine,
+    pytest.mark.timeout(600),
+    pytest.mark.xdist_group("two engines"),
+    pytest.mark.thorough,
+]
 PATIENCE_S = 120
 
 

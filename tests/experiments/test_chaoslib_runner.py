@@ -121,6 +121,7 @@ async def test_a_secret_that_is_not_there_is_one_line(monkeypatch: pytest.Monkey
     assert "Traceback" not in str(failed.value)
 
 
+@pytest.mark.thorough
 async def test_configuration_is_filled_in_and_what_is_printed_is_no_answer() -> None:
     """A provider that writes to standard output cannot forge the answer, and secrets are removed from it."""
     assert await perform_activity(FOREIGN_EXPERIMENT, FOREIGN_EXPERIMENT["method"][0]) == "swap tikv1"

@@ -59,6 +59,7 @@ async def run_chaos(*words: str, cwd: Path) -> tuple[int, str]:
     return process.returncode or 0, out.decode()
 
 
+@pytest.mark.thorough
 async def test_chaos_run_goes_through_our_journal(cluster: SimServer, tmp_path: Path) -> None:
     """`chaos run` checks the steady state before and after, and its fault is in the console's journal, reverted."""
     path = library.find_experiment("tier-control-plane")
@@ -72,6 +73,7 @@ async def test_chaos_run_goes_through_our_journal(cluster: SimServer, tmp_path: 
         assert db.execute("SELECT kind, state FROM injections").fetchall() == [("stop", "reverted")]
 
 
+@pytest.mark.thorough
 def test_what_the_guard_refuses_fails_the_activity(cluster: SimServer) -> None:
     """The activity fails with the guard's own sentence, and the journal stays empty."""
     from chaoslib.exceptions import ActivityFailed

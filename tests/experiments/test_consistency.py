@@ -113,6 +113,7 @@ async def test_reads_are_stale_only_during_the_fault_and_the_report_marks_the_co
     assert lanes[1][marked.index("!")] == "#"
 
 
+@pytest.mark.thorough
 async def test_the_stale_reads_of_the_library_are_rejected_on_a_simulated_cluster(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

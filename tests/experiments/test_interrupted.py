@@ -18,6 +18,7 @@ from console.storage.leases import ProcessIdentity, identify_this_process
 from .served import build_short_experiment, serve_cluster, wait_until
 
 
+@pytest.mark.thorough
 def test_a_killed_run_is_listed_and_reverted(tmp_path: Path) -> None:
     """After SIGKILL during the fault, the watchdog reverts it, and `experiment runs` says INTERRUPTED."""
     home, file = tmp_path / "state", tmp_path / "hang.yaml"

@@ -189,6 +189,7 @@ ANY_VALUES = st.recursive(
 )
 
 
+@pytest.mark.thorough
 @settings(max_examples=60)
 @given(st.sampled_from(sorted(set(CONSOLE_BLOCK) - {"name"})), ANY_VALUES)
 def test_nothing_in_our_block_breaks_the_check(field: str, value: Any) -> None:

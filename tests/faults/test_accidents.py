@@ -9,6 +9,7 @@ import pytest
 
 from console.model.fault import InjectionState, Outcome, Refusal
 from console.storage import Database
+from tests.marks import parametrize_first_quick
 
 from .bed import Bed
 from .fixtures import Hand, Hands, Sessions
@@ -43,7 +44,7 @@ async def test_no_room_for_the_journal(bed: Bed, hands: Hands) -> None:
     assert await bed.snapshot_service("tikv1") == picture
 
 
-@pytest.mark.parametrize("step", [DAY_S, -DAY_S, 10 * 365 * DAY_S])
+@parametrize_first_quick("step", [DAY_S, -DAY_S, 10 * 365 * DAY_S])
 async def test_a_stepped_clock_moves_no_expiry(
     bed: Bed, hand: Hand, monkeypatch: pytest.MonkeyPatch, step: float
 ) -> None:

@@ -6,6 +6,8 @@ import asyncio
 import signal
 from pathlib import Path
 
+import pytest
+
 from console.platforms.docker.platform import DockerPlatform
 from console.session import game_master
 from tests import unhurried
@@ -16,6 +18,7 @@ from .journal_file import find_watchdog, list_steps, map_states, read_revert_rea
 from .shell import Shell
 
 
+@pytest.mark.thorough
 async def test_injected_and_left_to_the_watchdog(bed: Bed, shell: Shell) -> None:
     """`inject` ends at once; later the watchdog reverts the fault without any console."""
     picture = await bed.snapshot_service("tikv1")
@@ -64,6 +67,7 @@ async def test_a_watch_beside_an_open_console_reverts_its_fault_and_leaves_no_re
     assert list(record.parent.glob("*.jsonl")) == [record]
 
 
+@pytest.mark.thorough
 async def test_who_interrupts_a_watch_is_told_what_came_of_it(bed: Bed, shell: Shell) -> None:
     """ctrl+c reverts the fault, and the command reports that before it ends."""
     watching = await shell.start("-m", "console", "inject", "pause", "tikv1", "--watch", *shell.cluster_options)
@@ -79,6 +83,7 @@ async def test_who_interrupts_a_watch_is_told_what_came_of_it(bed: Bed, shell: S
     assert not await is_paused()
 
 
+@pytest.mark.thorough
 async def test_nobody_puts_back_what_another_has_injected(bed: Bed, shell: Shell) -> None:
     """A dry run changes nothing, and a refused command leaves the other's fault in place."""
     theirs = await shell.run("inject", "pause", "tikv0", *shell.cluster_options, "--duration", "300", "--json")
@@ -95,6 +100,7 @@ async def test_nobody_puts_back_what_another_has_injected(bed: Bed, shell: Shell
     assert (await shell.run("revert", "--keep-armed")).code == 0
 
 
+@pytest.mark.thorough
 async def test_revert_and_arm(bed: Bed, shell: Shell) -> None:
     """`revert` reverts and disarms, `arm` with a reason allows `inject` again, and each has its exit code."""
     picture = await bed.snapshot_service("pd1")
@@ -120,6 +126,7 @@ async def test_revert_and_arm(bed: Bed, shell: Shell) -> None:
     assert (nothing.code, nothing.out.strip()) == (0, "nothing is injected")
 
 
+@pytest.mark.thorough
 async def test_looking(bed: Bed, shell: Shell) -> None:
     """`faults` and `status` describe a healthy cluster."""
     faults = await shell.run("faults", *shell.cluster_options, "--json")
@@ -135,6 +142,7 @@ async def test_looking(bed: Bed, shell: Shell) -> None:
     assert "tikv2" in members
 
 
+@pytest.mark.thorough
 async def test_usage_and_absence(bed: Bed, shell: Shell) -> None:
     """One clear line and the right code: 2 for a usage error, 3 for a refusal, 5 for a missing engine or project."""
     asked = [
@@ -156,6 +164,7 @@ async def test_usage_and_absence(bed: Bed, shell: Shell) -> None:
     assert await bed.list_changes(began) == []
 
 
+@pytest.mark.thorough
 async def test_what_cannot_be_reverted(bed: Bed, shell: Shell) -> None:
     """If somebody removed a network meanwhile, the exit code is 4 and the injection stays on the list."""
     second = await bed.add_network()

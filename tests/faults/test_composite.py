@@ -14,6 +14,7 @@ from .fixtures import Hand, Hands, Sessions, build_monitored_cluster
 from .journal_file import map_states
 
 
+@pytest.mark.thorough
 async def test_a_rolling_restart_takes_one_after_the_other(bed: Bed, hands: Hands) -> None:
     """All stores have new start times, in order, and never was more than one of them down."""
     hand = await hands()
@@ -114,6 +115,7 @@ async def test_quorum_loss_needs_leave_and_room(bed: Bed, hands: Hands) -> None:
     assert {s: await bed.snapshot_service(s) for s in pictures} == pictures
 
 
+@pytest.mark.thorough
 async def test_the_game_master_keeps_it_secret_until_it_is_over(bed: Bed, sessions: Sessions) -> None:
     """No view, event or answer names the fault while it is active; the revert reveals it."""
     session = await sessions(seed=7)

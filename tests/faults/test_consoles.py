@@ -11,6 +11,7 @@ import pytest
 
 from console.model.fault import Injection, InjectionRequest, Refusal
 from console.session.live import Session
+from tests.marks import parametrize_first_quick
 
 from .bed import DEADLINE_S, Bed
 from .fixtures import Sessions
@@ -32,6 +33,7 @@ async def inject_or_fail(session: Session, kind: str, target: str, seconds: floa
     return done[0]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "target"), [("pause", "tikv1"), ("partition", "tikv2")])
 async def test_expiry_by_itself(bed: Bed, sessions: Sessions, kind: str, target: str) -> None:
     """At the end of its duration the fault is reverted without an operator."""
@@ -64,7 +66,7 @@ REASONS: list[tuple[str, dict[str, Any], Callable[[Session], Awaitable[object]]]
 ]
 
 
-@pytest.mark.parametrize(("reason", "options", "end"), REASONS, ids=[r[0] for r in REASONS])
+@parametrize_first_quick(("reason", "options", "end"), REASONS, ids=[r[0] for r in REASONS])
 async def test_the_journal_knows_what_ended_a_fault(
     bed: Bed, sessions: Sessions, reason: str, options: dict[str, Any], end: Callable[[Session], Awaitable[object]]
 ) -> None:
@@ -110,6 +112,7 @@ async def test_a_second_console_may_look(bed: Bed, sessions: Sessions) -> None:
     assert not third.view().read_only
 
 
+@pytest.mark.thorough
 async def test_what_is_injected_outlives_a_console_only_where_that_is_asked_for(bed: Bed, sessions: Sessions) -> None:
     """After `:detach` the next console finds the fault and can revert it; its own duration ends it."""
     first = await sessions()
@@ -126,6 +129,7 @@ async def test_what_is_injected_outlives_a_console_only_where_that_is_asked_for(
     assert not (await bed.inspect("tikv1"))["State"]["Paused"]
 
 
+@pytest.mark.thorough
 async def test_who_is_refused_is_told_whom_to_ask(bed: Bed, sessions: Sessions, shell: Shell) -> None:
     """One line names the process that has the lab, its owner, and what to do."""
     await sessions(record=False)
@@ -137,6 +141,7 @@ async def test_who_is_refused_is_told_whom_to_ask(bed: Bed, sessions: Sessions, 
         assert said in line
 
 
+@pytest.mark.thorough
 async def test_closing_reverts(bed: Bed, sessions: Sessions) -> None:
     """Quitting reverts the faults, and its report agrees with docker."""
     session = await sessions()
@@ -149,7 +154,7 @@ async def test_closing_reverts(bed: Bed, sessions: Sessions) -> None:
     assert await session.close("quit again") == results
 
 
-@pytest.mark.parametrize("seconds", [0.1, 0.25, 0.4, 0.7])
+@parametrize_first_quick("seconds", [0.1, 0.25, 0.4, 0.7])
 async def test_leaving_at_once_leaves_nothing(bed: Bed, sessions: Sessions, seconds: float) -> None:
     """The session is closed while its helper containers still test the engine's abilities: they are removed."""
     session = await sessions(record=False)
@@ -158,6 +163,7 @@ async def test_leaving_at_once_leaves_nothing(bed: Bed, sessions: Sessions, seco
     assert await bed.list_helpers() == []
 
 
+@pytest.mark.thorough
 async def test_the_kill_switch_is_obeyed_by_the_other_console(bed: Bed, sessions: Sessions) -> None:
     """Pressing it and arming again both show on the other console."""
     first, second = await sessions(), await sessions(record=False)

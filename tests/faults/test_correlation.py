@@ -28,6 +28,7 @@ class LogLines(logging.Handler):
         self.entries.append(json.loads(self.format(record)))
 
 
+@pytest.mark.thorough
 async def test_from_the_intent_to_the_engine_and_back(sessions: Sessions, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SSH_CONNECTION", "10.0.0.7 50000 10.0.0.1 22")
     read_login.cache_clear()

@@ -12,6 +12,8 @@ from typing import Any
 
 import pytest
 
+from tests.marks import parametrize_first_quick
+
 from . import crashing
 from .bed import LOAD, MEMBERS, STORES, Bed
 from .crashing import CRASH_SEED, draw_crashes
@@ -70,6 +72,7 @@ async def snapshot_cluster(bed: Bed, kind: str) -> tuple[Any, ...]:
     return await bed.snapshot_all(), told, await bed.list_helpers()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("case", draw_crashes(6), ids=name_case)
 async def test_the_next_start_reverts_it(bed: Bed, sessions: Sessions, tmp_path: Path, case: Case) -> None:
     """The console is killed at one step without a watchdog; then another is started."""
@@ -82,7 +85,7 @@ async def test_the_next_start_reverts_it(bed: Bed, sessions: Sessions, tmp_path:
     await wait_until_restored(bed, case[0], was)
 
 
-@pytest.mark.parametrize("case", draw_crashes(2, watched=True), ids=name_case)
+@parametrize_first_quick("case", draw_crashes(2, watched=True), ids=name_case)
 async def test_the_watchdog_reverts_it(bed: Bed, shell: Shell, case: Case) -> None:
     """The console is killed at one step, and no other is started."""
     was = await snapshot_cluster(bed, case[0])

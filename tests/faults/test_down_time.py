@@ -69,6 +69,7 @@ def test_the_former_values_return(monkeypatch: pytest.MonkeyPatch, is_target_gon
     run_in_virtual_time(play())
 
 
+@pytest.mark.thorough
 def test_the_experiment_shows_the_repair(tmp_path: Path) -> None:
     async def play() -> None:
         async with open_virtual_session(1, cluster=ClusterSpec(stores=4, regions=8)) as session:

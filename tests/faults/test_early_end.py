@@ -4,18 +4,17 @@ from __future__ import annotations
 
 import asyncio
 
-import pytest
-
 from console.faults import revert_procedure
 from console.faults.pd import admin as pd_admin
 from console.faults.watchdog import run_watchdog
 from console.model.fault import DETACHED_OWNER
+from tests.marks import parametrize_first_quick
 
 from .bed import Bed
 from .fixtures import Hand, Hands
 
 
-@pytest.mark.parametrize(
+@parametrize_first_quick(
     ("kind", "command", "why"),
     [
         ("kill", "start", "tikv1 was started anew"),

@@ -19,6 +19,7 @@ from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.platforms.docker.engine import Engine, find_endpoint
 from console.platforms.docker.lab import DockerLab
 from console.storage import Database
+from tests.marks import parametrize_first_quick
 
 from .bed import Bed
 from .doorway import Doorway
@@ -55,7 +56,7 @@ async def behind(bed: Bed, tmp_path: Path) -> AsyncIterator[ActorBehindRelay]:
     await door.shut()
 
 
-@pytest.mark.parametrize(("kind", "target"), [("pause", "tikv1"), ("kill", "pd1"), ("partition", "tikv1"),
+@parametrize_first_quick(("kind", "target"), [("pause", "tikv1"), ("kill", "pd1"), ("partition", "tikv1"),
                                               ("loss", "tikv1"), ("cpu", "tikv2")])  # fmt: skip
 async def test_tried_again_until_it_answers(bed: Bed, behind: ActorBehindRelay, kind: str, target: str) -> None:
     """The revert reports FAILED, the injection stays in the journal, and the next revert succeeds."""
@@ -123,6 +124,7 @@ async def test_nothing_is_injected_without_an_engine(bed: Bed, behind: ActorBehi
     assert map_states(behind.hand.database) == {}
 
 
+@pytest.mark.thorough
 async def test_a_session_lives_through_it(bed: Bed, sessions: Sessions, tmp_path: Path) -> None:
     """The screen says that the engine is away, and recovers with it."""
     door = Doorway(bed.docker_host, tmp_path)

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-import pytest
-
 from console.model.component import Role
 from console.model.fault import InjectionState, Outcome, Refusal
+from tests.marks import parametrize_first_quick
 
 from .bed import Bed
 from .feeling import EFFECT_CHECKS, InjectedFault
@@ -33,7 +32,7 @@ async def observe_before(bed: Bed, kind: str, target: str) -> InjectedFault:
     return InjectedFault(bed, target, "", await bed.inspect(target), told, await bed.read_time(), params)
 
 
-@pytest.mark.parametrize(("kind", "target"), CASES)
+@parametrize_first_quick(("kind", "target"), CASES)
 async def test_there_and_back(bed: Bed, hand: Hand, kind: str, target: str) -> None:
     """Docker, HTTP requests and iptables-save show the effect; after the revert all is as it was."""
     target = (await bed.read_pd_state())["leader"] if kind == "leader-transfer" else target

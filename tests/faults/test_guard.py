@@ -226,6 +226,7 @@ def test_the_preview_tells_of_a_majority_that_may_be_taken() -> None:
     assert "any region would lose its majority" in describe_quorum_effect(both)
 
 
+@pytest.mark.thorough
 @settings(max_examples=300)
 @given(
     st.lists(

@@ -20,6 +20,7 @@ from console.platforms.docker.engine import Engine, EngineError, find_endpoint
 from console.platforms.docker.faults import helper, orphans
 from console.platforms.docker.lab import DockerLab
 from console.storage import Database
+from tests.marks import parametrize_first_quick
 
 from . import crashing
 from .bed import Bed
@@ -50,6 +51,7 @@ async def kill_during_call(shell: Shell, door: Doorway) -> None:
     await process.wait()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("by", ["revert", "console"])
 async def test_it_lands_after_all_was_verified(
     bed: Bed, shell: Shell, door: Doorway, sessions: Sessions, by: str
@@ -76,7 +78,7 @@ async def test_it_lands_after_all_was_verified(
     assert await bed.snapshot_service("tikv1") == was
 
 
-@pytest.mark.parametrize(("kind", "request_"), [("pause", "/pause"), ("cpu", "/update")])
+@parametrize_first_quick(("kind", "request_"), [("pause", "/pause"), ("cpu", "/update")])
 async def test_an_engine_that_answers_too_late(
     bed: Bed, door: Doorway, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str, request_: str
 ) -> None:

@@ -22,6 +22,7 @@ from console.storage import Database
 from console.storage.journal import Journal
 from console.storage.labs import remember_lab
 from console.storage.leases import read_boot_clock
+from tests.marks import parametrize_first_quick
 
 from .bed import SERVICES, Bed
 from .fixtures import KINDS, Hand
@@ -39,7 +40,7 @@ UNMARKED_KINDS = [
 ]
 
 
-@pytest.mark.parametrize(("kind", "target", "told"), UNMARKED_KINDS)
+@parametrize_first_quick(("kind", "target", "told"), UNMARKED_KINDS)
 async def test_what_bears_no_mark_is_seen(
     bed: Bed, lab: DockerLab, hand: Hand, kind: str, target: str, told: str
 ) -> None:
@@ -49,6 +50,7 @@ async def test_what_bears_no_mark_is_seen(
     await hand.actor.revert_injections([done.id])
 
 
+@pytest.mark.thorough
 async def test_a_damaged_journal_is_said_until_a_human_has_looked(bed: Bed, shell: Shell) -> None:
     """Every command that reads the journal reports the damage and what is unusual; `arm` acknowledges it."""
     done = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--json")
@@ -76,6 +78,7 @@ async def test_a_damaged_journal_is_said_until_a_human_has_looked(bed: Bed, shel
     assert (await shell.run("injections")).code == 0
 
 
+@pytest.mark.thorough
 async def test_a_revert_sweeps_too(bed: Bed, lab: DockerLab, shell: Shell) -> None:
     """Console and watchdog are dead and the journal lists no fault: the next `revert` removes their helper."""
     db = await Database.open_in(shell.home)
@@ -105,6 +108,7 @@ async def test_what_was_removed_is_not_stuck(bed: Bed, hand: Hand, event: Inject
     assert map_states(hand.database)[done.id] == "gone-with-target"
 
 
+@pytest.mark.thorough
 async def test_down_leaves_nothing_partial(
     bed: Bed, lab: DockerLab, hand: Hand, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -35,6 +35,7 @@ async def list_marks(bed: Bed, lab: DockerLab) -> list[str]:
     return [*await bed.list_helpers(), *(str(o) for o, _ in await orphans.sweep(lab, (), ()))]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "target"), HELPER_CASES)
 async def test_with_no_journal_at_all(
     bed: Bed, lab: DockerLab, hand: Hand, monkeypatch: pytest.MonkeyPatch, kind: str, target: str
@@ -72,6 +73,7 @@ async def test_what_is_live_is_left_alone(
     assert found.injection == injection.id, "and without the journal it is an orphan"
 
 
+@pytest.mark.thorough
 async def test_a_console_looks_when_it_starts(
     bed: Bed, shell: Shell, hand: Hand, sessions: Sessions, tmp_path: Path
 ) -> None:
@@ -95,6 +97,7 @@ async def is_restored(bed: Bed, was: object) -> bool:
     return await bed.snapshot_service("tikv1") == was
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["one-way", "bandwidth"])
 async def test_what_another_data_folder_answers_for_is_left_alone(
     bed: Bed, lab: DockerLab, hand: Hand, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str

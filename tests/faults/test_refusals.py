@@ -8,13 +8,12 @@ import time
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, SourceHealth
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.observe.container_facts import ALLOW_LABEL, ENVIRONMENT_LABEL
 from console.tikv.placement_rules import Placement
+from tests.marks import parametrize_first_quick
 
 from .bed import Bed
 from .fixtures import Hand, Hands, build_monitored_cluster
@@ -43,7 +42,7 @@ def read_audit(database: Path) -> list[tuple[str, dict[str, Any]]]:
         return [(a, json.loads(d)) for a, d in db.execute("SELECT action, data FROM audit ORDER BY seq")]
 
 
-@pytest.mark.parametrize(
+@parametrize_first_quick(
     ("code", "request_", "policy"), REFUSED_REQUESTS, ids=lambda v: v if isinstance(v, str) else ""
 )
 async def test_a_refusal_touches_nothing(

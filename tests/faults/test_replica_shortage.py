@@ -90,6 +90,7 @@ async def test_no_answer_is_not_none_lacking(answer: bytes) -> None:
     assert "lack a replica" in unread
 
 
+@pytest.mark.thorough
 async def test_a_store_is_spared_while_too_many_regions_lag_behind() -> None:
     """Every store is up again, but 30,000 regions have one replica that still lags behind, as PD's own wire reports."""
     bed = SimBed(speed=1.0, regions=30_000)

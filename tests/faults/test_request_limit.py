@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import time
 
-import pytest
-
 from console.model.fault import InjectionRequest
+from tests.marks import parametrize_first_quick
 
 from .bed import Bed
 from .fixtures import Hands, build_monitored_cluster
@@ -14,7 +13,7 @@ from .fixtures import Hands, build_monitored_cluster
 ALL_STORES = "all-stores"
 
 
-@pytest.mark.parametrize(
+@parametrize_first_quick(
     ("console", "asked", "selector", "most"),
     [
         (3, None, ALL_STORES, None),

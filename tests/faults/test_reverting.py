@@ -6,10 +6,9 @@ import asyncio
 import time
 from dataclasses import replace
 
-import pytest
-
 from console.faults.revert_procedure import RevertPace
 from console.model.fault import InjectionState, Outcome, Refusal
+from tests.marks import parametrize_first_quick
 
 from .bed import Bed
 from .fixtures import Hand, Hands
@@ -28,7 +27,7 @@ async def test_a_second_revert_changes_nothing(bed: Bed, hand: Hand) -> None:
     assert await bed.snapshot_service("tikv1") == picture
 
 
-@pytest.mark.parametrize(("kind", "target"), [("pause", "tikv1"), ("kill", "pd1"), ("partition", "tikv1")])
+@parametrize_first_quick(("kind", "target"), [("pause", "tikv1"), ("kill", "pd1"), ("partition", "tikv1")])
 async def test_two_reverts_at_once(bed: Bed, hands: Hands, kind: str, target: str) -> None:
     """Two reverts of the kill switch's console and one of another process all say COMPLETE."""
     one, two = await hands(), await hands()
@@ -54,7 +53,7 @@ MANUAL_REVERTS = [
 ]
 
 
-@pytest.mark.parametrize(("kind", "target", "by_hand"), MANUAL_REVERTS)
+@parametrize_first_quick(("kind", "target", "by_hand"), MANUAL_REVERTS)
 async def test_after_somebody_reverted_it_by_hand(bed: Bed, hand: Hand, kind: str, target: str, by_hand: str) -> None:
     """After `docker` in another terminal undid the fault, the revert has nothing to do and says COMPLETE."""
     picture = await bed.snapshot_service(target)
@@ -92,7 +91,7 @@ async def test_after_it_was_attached_again_without_its_name(bed: Bed, hand: Hand
     assert await bed.snapshot_service("tikv1") == picture
 
 
-@pytest.mark.parametrize("kind", ["pause", "kill", "stop", "partition", "restart"])
+@parametrize_first_quick("kind", ["pause", "kill", "stop", "partition", "restart"])
 async def test_after_the_container_was_removed(bed: Bed, hand: Hand, kind: str) -> None:
     """The fault went with the removed container, which is no failure."""
     injection = await hand.inject_or_fail(kind, "tikv1")
@@ -109,7 +108,7 @@ async def _has_left_network(bed: Bed, since: float) -> bool:
     return "disconnect" in words[max((n for n, word in enumerate(words) if word == "start"), default=0) :]
 
 
-@pytest.mark.parametrize("kind", ["pause", "kill", "partition"])
+@parametrize_first_quick("kind", ["pause", "kill", "partition"])
 async def test_a_new_container_of_the_same_name_is_not_touched(bed: Bed, hand: Hand, kind: str) -> None:
     """The target is a container, not a name, so that its successor is left alone."""
     injection = await hand.inject_or_fail(kind, "tikv1")

@@ -10,6 +10,7 @@ from . import bed as beds
 from .bed import DOCKER, SERVICES, SimBed
 
 
+@pytest.mark.thorough
 @pytest.mark.skipif(DOCKER is None, reason="no docker command line on this machine to compare the SDK with")
 async def test_the_same_cluster_is_seen_by_both(bed: SimBed, monkeypatch: pytest.MonkeyPatch) -> None:
     began = await bed.read_time()

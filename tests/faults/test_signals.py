@@ -48,6 +48,7 @@ async def inject_pause(bed: Bed, console: RunTerminal) -> None:
     await wait_until_paused(bed)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
 async def test_a_console_told_to_end(bed: Bed, tmp_path: Path, number: signal.Signals) -> None:
     """The console reverts its faults, restores the terminal, and its exit code names the signal."""
@@ -66,6 +67,7 @@ async def test_a_console_told_to_end(bed: Bed, tmp_path: Path, number: signal.Si
     assert set(map_states(home / "console.db").values()) == {"reverted"}
 
 
+@pytest.mark.thorough
 async def test_a_console_that_is_killed(bed: Bed, tmp_path: Path) -> None:
     """The watchdog reverts the fault of a killed console."""
     was = await bed.snapshot_all()
@@ -91,6 +93,7 @@ async def test_a_console_that_is_killed(bed: Bed, tmp_path: Path) -> None:
     kill_watchdog(home / "console.db")
 
 
+@pytest.mark.thorough
 async def test_a_watchdog_does_not_hear_the_terminal_end(bed: Bed, shell: Shell) -> None:
     """The watchdog ignores SIGHUP and SIGINT, and reverts the fault at its end."""
     was = await bed.snapshot_service("tikv1")
@@ -109,6 +112,7 @@ async def test_a_watchdog_does_not_hear_the_terminal_end(bed: Bed, shell: Shell)
     assert await bed.snapshot_service("tikv1") == was
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
 async def test_with_the_watchdog_gone(bed: Bed, shell: Shell, sessions: Sessions, number: signal.Signals) -> None:
     """A watchdog that ends early leaves the journal as it is, and the next console reverts what is overdue."""

@@ -121,6 +121,7 @@ async def test_a_store_that_additional_load_has_slowed_is_released(bed: SimBed, 
     assert not (await read_config(lab))["evict-stores"]
 
 
+@pytest.mark.thorough
 async def test_a_pd_that_does_not_name_its_store_gets_the_warning(bed: SimBed, hand: Hand) -> None:
     def read_hold(world: Any) -> Any:
         world.pd.schedule.slow_hold.is_told = False

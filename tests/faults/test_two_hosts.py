@@ -83,6 +83,7 @@ async def test_it_is_one_cluster(session: Session) -> None:
     assert await session.wait_until(lambda: session.view().level.value == "GREEN", PATIENCE_S)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["kill", "partition", "latency", "cpu"])
 async def test_a_fault_acts_on_the_host_of_its_target(hosts: TwoHosts, session: Session, kind: str) -> None:
     """The journal says on which host, and the revert finds it there."""
@@ -111,6 +112,7 @@ async def test_an_engine_that_is_gone_makes_its_containers_unobservable(hosts: T
     assert await session.wait_until(lambda: read_states() == {"running"}, PATIENCE_S)
 
 
+@pytest.mark.thorough
 async def test_the_kill_switch_names_the_engine_that_does_not_answer(hosts: TwoHosts, session: Session) -> None:
     """The fault on the other host is reverted at once, this one when its engine is back."""
     session.operations.actor.policy.limit = 2  # type: ignore[union-attr]
@@ -131,6 +133,7 @@ async def test_the_kill_switch_names_the_engine_that_does_not_answer(hosts: TwoH
     assert hosts.read_status("tikv1") == "running"
 
 
+@pytest.mark.thorough
 async def test_a_host_is_a_target(hosts: TwoHosts, session: Session) -> None:
     session.operations.actor.policy.limit = 2  # type: ignore[union-attr]
     done = await session.operations.inject(InjectionRequest("pause", "host:b"))
@@ -152,6 +155,7 @@ async def test_a_cut_leaves_out_no_peer_on_another_host(hosts: TwoHosts) -> None
     assert "192.0.2.7" in list_addresses(replace(found["tikv0"], extra_hosts={"tikv1": "192.0.2.7"}), peers, order)
 
 
+@pytest.mark.thorough
 async def test_status_names_an_engine_that_is_frozen(hosts: TwoHosts) -> None:
     hosts.door.hold("HTTP")
     words = ["status", f"--project={hosts.project}", "--wait=60", *(f"--engine={e}" for e in hosts.address.split())]

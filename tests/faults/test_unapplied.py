@@ -26,6 +26,7 @@ async def snapshot_everything(bed: Bed) -> tuple[Any, ...]:
     return [(await bed.inspect(s))["HostConfig"] for s in SERVICES], await bed.snapshot_all(), await bed.read_pd_state()
 
 
+@pytest.mark.thorough
 async def test_reverting_any_kind_changes_nothing(bed: Bed, lab: DockerLab) -> None:
     """A console died, or the engine lost the call, just before the injection: the journal says that it may have
     happened. The revert only runs helpers that look, and removes them."""

@@ -19,6 +19,7 @@ from .bed import Bed
 from .fixtures import Hand, Sessions
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("trouble", ["fill", "read_only"])
 async def test_all_is_put_back(
     bed: Bed, lab: DockerLab, small_disk: SmallDisk, sessions: Sessions, monkeypatch: pytest.MonkeyPatch, trouble: str

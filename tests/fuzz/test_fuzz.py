@@ -31,6 +31,7 @@ def test_what_was_found_once(target: str, kept: Any) -> None:
     TARGETS[target].run(kept)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("target", TARGETS)
 def test_a_short_look(target: str) -> None:
     inputs, run = TARGETS[target].inputs(), TARGETS[target].run

@@ -16,6 +16,7 @@ from console.observe.record_truth import list_injections
 from console.session.live import Session
 from console.sim.server import SimServer
 from console.sim.wire.kubernetes.server import KubeServer
+from tests.marks import parametrize_first_quick
 
 from .conftest import PATIENCE_S
 
@@ -35,7 +36,7 @@ def count_objects(server: SimServer, kube: KubeServer) -> int:
     return server.call(lambda _: sum(len(v) for k, v in kube.state.objects.items() if k != "pods"))
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@parametrize_first_quick("kind", KINDS)
 async def test_a_fault_is_injected_and_taken_back(
     session: Session, server: SimServer, kube: KubeServer, kind: str
 ) -> None:
@@ -46,6 +47,7 @@ async def test_a_fault_is_injected_and_taken_back(
     assert count_objects(server, kube) == 0
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["stop", "restart"])
 async def test_a_process_that_ends_comes_back_by_itself(
     session: Session, server: SimServer, kube: KubeServer, kind: str
@@ -56,6 +58,7 @@ async def test_a_process_that_ends_comes_back_by_itself(
     assert await session.wait_until(lambda: session.view().cluster.containers["tikv1"].state == "running", PATIENCE_S)
 
 
+@pytest.mark.thorough
 async def test_what_does_not_recover_is_said_with_the_reason(
     session: Session, server: SimServer, kube: KubeServer
 ) -> None:
@@ -109,6 +112,7 @@ async def test_a_stop_may_take_its_whole_grace(
     assert not isinstance(await session.operations.inject(InjectionRequest("stop", "tikv1", duration_s=1)), Refusal)
 
 
+@pytest.mark.thorough
 async def test_a_pod_that_is_cut_off_is_unreachable(session: Session) -> None:
     """It is not frozen: the console's own bridge accepts the connection."""
     await inject(session, "partition")
@@ -123,6 +127,7 @@ async def test_a_pod_that_is_cut_off_is_unreachable(session: Session) -> None:
     assert not evidence.is_missing(Symptom.NO_NETWORK)
 
 
+@pytest.mark.thorough
 async def test_a_pod_that_is_replaced_ends_its_fault(session: Session, server: SimServer, kube: KubeServer) -> None:
     before = session.view().cluster.containers["tikv1"].id
     injection = await inject(session, "latency")
@@ -150,6 +155,7 @@ async def test_a_killed_pod_is_not_said_to_have_crashed(session: Session) -> Non
     assert [j.diagnosis.fault for j in session.judged if j.diagnosis.component == "tikv1"] == ["kill"]
 
 
+@pytest.mark.thorough
 async def test_a_full_disk_is_a_crash_that_ends_the_fault(
     session: Session, server: SimServer, kube: KubeServer
 ) -> None:
@@ -166,6 +172,7 @@ async def test_a_full_disk_does_not_take_the_majority(session: Session, server: 
     assert preview.refusal.code == "QUORUM"
 
 
+@pytest.mark.thorough
 async def test_a_fault_whose_object_somebody_deletes_has_ended(
     session: Session, server: SimServer, kube: KubeServer
 ) -> None:
@@ -174,7 +181,7 @@ async def test_a_fault_whose_object_somebody_deletes_has_ended(
     assert f"the object cc-{injection} was deleted" in await wait_until_ended(session, injection)
 
 
-@pytest.mark.parametrize(
+@parametrize_first_quick(
     ("kind", "failure", "is_daemon_down", "cause"),
     [
         ("latency", "unable to set tcs for pod tikv1", False, "may lack sch_netem"),
@@ -201,6 +208,7 @@ async def test_a_fault_that_the_node_cannot_apply_is_withdrawn(
     assert (await session.operations.preview(InjectionRequest("partition", "tikv2"))).refusal is None
 
 
+@pytest.mark.thorough
 async def test_without_the_right_to_withdraw_the_remedy_is_named(session: Session, kube: KubeServer) -> None:
     kube.chaos.apply_failure = "unable to set tcs for pod tikv1"
     kube.denied.add("patch podnetworkchaos")

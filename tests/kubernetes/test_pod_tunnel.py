@@ -167,6 +167,7 @@ async def test_a_refusal_is_no_failure_of_a_pod(kube: KubeServer, pki: Path, fla
         await lab.disconnect()
 
 
+@pytest.mark.thorough
 async def test_the_console_sees_the_cluster_and_gives_pd_orders(server: SimServer, pki: Path, tmp_path: Path) -> None:
     session = await open_session(Options(address=ADDRESS, home=tmp_path, settings=build_settings(pki)))
     try:

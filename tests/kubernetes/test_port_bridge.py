@@ -60,6 +60,7 @@ async def test_a_path_stays_at_its_pod(url: str) -> None:
         assert (await probe.get(url, path, PATIENCE_S))["status"] == 400
 
 
+@pytest.mark.thorough
 async def test_a_busy_server_makes_the_console_blind(session: Session, server: SimServer, kube: KubeServer) -> None:
     """The watch is refused too, and goes on where it ended."""
     kube.is_busy = True

@@ -18,6 +18,7 @@ from console.platforms.kubernetes.platform import KubePlatform
 from console.settings import Settings
 from console.sim.server import SimServer
 from console.sim.wire.kubernetes.server import KubeServer
+from tests.marks import parametrize_first_quick
 
 from .conftest import ADDRESS
 
@@ -36,7 +37,7 @@ async def test_nothing_is_missing(lab: KubeLab) -> None:
     assert accepted.count(",") == len(OBJECT_KINDS) - 1
 
 
-@pytest.mark.parametrize("right", [*NEEDED_RIGHTS, *PROXY_RIGHTS], ids=lambda r: f"{r.verb} {r.resource}")
+@parametrize_first_quick("right", [*NEEDED_RIGHTS, *PROXY_RIGHTS], ids=lambda r: f"{r.verb} {r.resource}")
 async def test_a_missing_right_is_named_with_its_rule(
     lab: KubeLab, server: SimServer, kube: KubeServer, right: Right
 ) -> None:

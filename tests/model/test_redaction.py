@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from console.model.redaction import REDACTED_TEXT, redact_shapes
+from tests.marks import parametrize_first_quick
 
 from .secret_shapes import HARMLESS_TEXTS, PASSWORD_TEXTS, TOKEN_TEXTS
 
@@ -38,6 +39,7 @@ def test_a_private_key_takes_its_lines_and_no_other() -> None:
     assert redact_shapes(text).split("\n") == ["before", *[REDACTED_TEXT] * 4, "after"]
 
 
+@pytest.mark.thorough
 def test_ordinary_logs_stay_as_they_are() -> None:
     """Check a line of every form in the records of a real cluster and in the load generator's raw output."""
     lines: dict[str, str] = {}
@@ -60,7 +62,7 @@ SLOW_PIECES = (
 
 # A quadratic algorithm would need hours for these texts.
 @pytest.mark.timeout(60)
-@pytest.mark.parametrize("piece", SLOW_PIECES)
+@parametrize_first_quick("piece", SLOW_PIECES)
 def test_no_text_takes_long(piece: str) -> None:
     redact_shapes(piece * (200_000 // len(piece)))
 

@@ -10,6 +10,7 @@ from console.platforms.docker.engine import Engine, EngineError, find_endpoint, 
 from console.platforms.docker.engine.api_version import choose_version
 from console.sim.server import SimServer
 from console.sim.wire.docker.profile import ENGINE_PROFILES
+from tests.marks import parametrize_first_quick
 
 
 @pytest.mark.parametrize(
@@ -42,7 +43,7 @@ def test_what_cannot_be_spoken_to(told: dict[str, Any], why: str) -> None:
         choose_version(told)
 
 
-@pytest.mark.parametrize("name", sorted(ENGINE_PROFILES))
+@parametrize_first_quick("name", sorted(ENGINE_PROFILES))
 async def test_every_engine_can_be_used(name: str) -> None:
     """Its containers are listed, inspected, measured, paused and resumed, whatever calls and fields it lacks."""
     server = SimServer(seed=3, engine=name)

@@ -16,6 +16,7 @@ from console.observe import probe
 from console.observe.tls_check import TlsCheck, is_tls_port
 from console.tikv.pd_client import PdClient, use_fixed_members
 from console.tikv.tls import NO_TLS, SPEAKS_TLS, TlsAccess, TlsError, load_tls
+from tests.marks import parametrize_first_quick
 from tests.pki import OPENSSL, build_server_context, create_certificates
 
 needs_openssl = pytest.mark.skipif(shutil.which(OPENSSL) is None, reason="no openssl on this machine")
@@ -45,7 +46,7 @@ def load_test_tls(pki: Path, *, pair: bool = False) -> TlsAccess:
     return load_tls(str(pki / "ca.pem"), cert, key, None)
 
 
-@pytest.mark.parametrize("mutual", [False, True])
+@parametrize_first_quick("mutual", [False, True])
 async def test_with_the_right_certificates(pki: Path, mutual: bool) -> None:
     tls = load_test_tls(pki, pair=mutual)
     async with serve_tls(pki, mutual=mutual) as port:
@@ -111,6 +112,7 @@ def test_files_that_are_none(tmp_path: Path, pki: Path) -> None:
         load_tls(str(pki / "ca.pem"), str(pki / "cert.pem"), str(pki / "ca.key"), None)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("made_out_to", ["DNS:tikv1.lab", "IP:172.30.0.12"])
 @needs_openssl
 async def test_a_certificate_made_out_to_what_the_engine_calls_it(tmp_path: Path, made_out_to: str) -> None:
@@ -130,6 +132,7 @@ async def test_a_certificate_made_out_to_what_the_engine_calls_it(tmp_path: Path
         await client.close()
 
 
+@pytest.mark.thorough
 @needs_openssl
 async def test_a_certificate_made_out_to_somebody_else_stays_refused(tmp_path: Path) -> None:
     create_certificates(tmp_path, "DNS:elsewhere.example")
@@ -143,6 +146,7 @@ async def test_a_certificate_made_out_to_somebody_else_stays_refused(tmp_path: P
         await client.close()
 
 
+@pytest.mark.thorough
 @needs_openssl
 async def test_a_container_that_was_made_anew_is_known_by_its_new_names(tmp_path: Path) -> None:
     create_certificates(tmp_path, "IP:172.30.0.13")

@@ -33,6 +33,7 @@ json_data = st.recursive(
 )
 
 
+@pytest.mark.thorough
 @settings(max_examples=60)
 @given(st.lists(st.tuples(st.integers(0, 10**6), json_data), min_size=1, max_size=20))
 def test_what_is_written_is_read_back(tmp_path_factory: pytest.TempPathFactory, rows: list[tuple[int, Any]]) -> None:

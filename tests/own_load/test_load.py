@@ -102,6 +102,7 @@ def test_a_stall_is_a_hole_and_is_not_made_up_for(play: Play) -> None:
     play(scene)
 
 
+@pytest.mark.thorough
 def test_starting_and_stopping_it_is_no_incident_and_pausing_it_is_named(play: Play) -> None:
     async def scene(session: Session) -> None:
         await session.own_load.start(RAW_LOAD)

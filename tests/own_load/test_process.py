@@ -26,6 +26,8 @@ from tests.unhurried import relax_deadlines
 
 from .test_load import remove_generator
 
+pytestmark = pytest.mark.thorough
+
 
 @pytest.fixture
 def server() -> Iterator[SimServer]:

@@ -77,6 +77,7 @@ async def test_a_crash_before_the_session_is_told(servers: StandIns) -> None:
         await wait_for_name(session, "crash", "tikv1")
 
 
+@pytest.mark.thorough
 async def test_the_panic_of_a_unit_is_read_on_its_host(hosts: StandIns) -> None:  # noqa: F811
     async with open_console("tiup://lab") as session:
         await wait_for_marks(session)

@@ -69,6 +69,7 @@ async def test_a_member_has_the_number_that_pd_gives_it(servers: StandIns) -> No
     assert list(await list_servers(servers)) == ["pd2"]
 
 
+@pytest.mark.thorough
 async def test_servers_are_asked_where_they_listen_and_joined_by_what_they_advertise(servers: StandIns) -> None:
     servers.advertised = {name: f"127.0.0.9:{servers.reserve_port()}" for name in servers.address}
     servers.update_pd()
@@ -82,6 +83,7 @@ async def test_servers_are_asked_where_they_listen_and_joined_by_what_they_adver
         assert await session.wait_until(lambda: list_well() == ["pd0", *STORES], DEADLINE_S), list_well()
 
 
+@pytest.mark.thorough
 async def test_a_store_is_not_judged_by_the_status_port_of_another(servers: StandIns) -> None:
     servers.status["tikv1"] = servers.status["tikv0"]
     servers.start("pd0", "tikv0", "tikv2")
@@ -97,6 +99,7 @@ async def test_a_store_is_not_judged_by_the_status_port_of_another(servers: Stan
     assert list_notes(cluster)[0].endswith("own status port: tikv1")
 
 
+@pytest.mark.thorough
 async def test_a_store_that_has_left_the_cluster_leaves_the_screen(
     servers: StandIns, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -112,6 +115,7 @@ async def test_a_store_that_has_left_the_cluster_leaves_the_screen(
     assert list(await list_servers(servers)) == ["pd0", "tikv0", "tikv1"]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("here", "state", "reason"),
     [

@@ -105,6 +105,7 @@ async def test_what_the_console_started_ends_with_the_playground(servers: StandI
     wait_until(lambda: servers.find("tikv1") is None)
 
 
+@pytest.mark.thorough
 async def test_the_last_own_server_of_a_playground_is_not_killed(servers: StandIns) -> None:
     servers.start_playground("tiup-playground-ng")
     async with open_console(f"local://{servers.id}") as session:
@@ -114,6 +115,7 @@ async def test_the_last_own_server_of_a_playground_is_not_killed(servers: StandI
         await revert(session)
 
 
+@pytest.mark.thorough
 def test_the_watchdog_starts_what_a_killed_console_had_killed(servers: StandIns) -> None:
     servers.start()
     assert run(["allow", "--local", servers.id, "--yes"]) == 0

@@ -16,6 +16,7 @@ from console.faults.platform import load_platform
 from console.platforms.processes import held_fault
 from console.platforms.processes.local_choice import find_local_lab
 from console.tikv.tls import NO_TLS
+from tests.marks import parametrize_first_quick
 
 from .conftest import StandIns, inject, is_listening, open_console, refuse, revert, wait_for_name, wait_until
 
@@ -38,7 +39,7 @@ async def list_cut_links(servers: StandIns, links: tuple[tuple[str, str], ...] =
     return {link for link, answers in zip(links, found, strict=True) if answers == CUT}
 
 
-@pytest.mark.parametrize(
+@parametrize_first_quick(
     ("kind", "target", "cut"),
     [
         ("isolate-peers", "tikv0", {("tikv0", "tikv1"), ("tikv1", "tikv0"), ("tikv0", "tikv2")}),
@@ -83,6 +84,7 @@ async def test_a_cpu_limit_is_a_fact(servers: StandIns) -> None:
     assert read_groups(servers) == groups
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("has_timer", [True, False])
 async def test_a_partition_ends_without_the_console(
     servers: StandIns, monkeypatch: pytest.MonkeyPatch, has_timer: bool

@@ -25,6 +25,7 @@ from console.platforms.processes.local import LocalLab
 from console.platforms.processes.local_choice import find_local_lab
 from console.platforms.processes.users import User, find_account, open_as
 from console.tikv.tls import NO_TLS
+from tests.marks import parametrize_first_quick
 
 from .conftest import StandIns, wait_until
 
@@ -192,7 +193,7 @@ async def test_a_server_comes_back_with_all_its_settings(host: SharedHost) -> No
     assert [os.readlink(f"/proc/{after.pid}/fd/{number}") for number in (1, 2)] == list(map(str, files))
 
 
-@pytest.mark.parametrize(
+@parametrize_first_quick(
     ("wrapper", "reason"),
     [
         ("setpriv --ruid=0 --euid={uid}", "real, effective and saved user or group differ"),
@@ -208,7 +209,7 @@ async def test_what_cannot_be_given_back_is_refused(host: SharedHost, wrapper: s
         assert await plan_fault(lab, "pause")
 
 
-@pytest.mark.parametrize("consent", ["of today", "of an earlier version"])
+@parametrize_first_quick("consent", ["of today", "of an earlier version"])
 async def test_a_stranger_does_not_take_the_place_of_a_killed_server(host: SharedHost, consent: str) -> None:
     host.start_as(host.owner, "tikv0")
     async with host.open_lab() as lab:
@@ -238,7 +239,7 @@ def test_allow_names_the_users_that_it_covers(host: SharedHost, capsys: pytest.C
     assert LocalLab(host.id, "local", NO_TLS).read_allowed_users() == {host.owner.uid, host.stranger.uid}
 
 
-@pytest.mark.parametrize("name", ["a\\nfile=b", "a\rfile=b", 'a"b', "a#"])
+@parametrize_first_quick("name", ["a\\nfile=b", "a\rfile=b", 'a"b', "a#"])
 async def test_the_name_of_a_control_group_is_no_order(host: SharedHost, name: str) -> None:
     store = host.start_as(host.owner, "tikv0")
     groups = process_settings.read_settings(store).control_groups

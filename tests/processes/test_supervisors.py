@@ -23,6 +23,7 @@ from console.platforms.processes import control_groups, limits
 from console.platforms.processes.local_choice import find_local_lab
 from console.settings import get_state_dir
 from console.tikv.tls import NO_TLS
+from tests.marks import parametrize_first_quick
 
 from .conftest import StandIns, inject, open_console, revert, wait_until
 from .test_shared_host import plan_fault
@@ -74,7 +75,7 @@ async def end_and_revert(servers: StandIns, word: str) -> psutil.Process:
     return servers.find("tikv0")
 
 
-@pytest.mark.parametrize("word", ["kill", "restart"])
+@parametrize_first_quick("word", ["kill", "restart"])
 async def test_a_unit_stays_systemds(servers: StandIns, unit: Path, word: str) -> None:
     after = await end_and_revert(servers, word)
     assert f"pid={after.pid} " in unit.read_text()
@@ -85,6 +86,7 @@ async def test_a_unit_that_systemctl_does_not_reach_is_refused(servers: StandIns
     assert "systemctl fails (no bus); try --tiup" in await find_refusal(servers)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("word", ["kill", "stop"])
 @pytest.mark.parametrize("program", ["runsv", "supervisord"])
 async def test_a_server_stays_its_supervisors(servers: StandIns, program: str, word: str) -> None:
@@ -144,6 +146,7 @@ async def test_an_end_without_a_way_back_is_refused(servers: StandIns, script: s
                 child.kill()
 
 
+@pytest.mark.thorough
 async def test_a_secret_in_a_command_is_kept_only_while_it_is_needed(servers: StandIns) -> None:
     plain = servers.build_command
     servers.build_command = lambda name: [*plain(name), "--storage.s3.secret_access_key=hunter2"]

@@ -122,6 +122,7 @@ def hosts(own_network: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
         servers.close()
 
 
+@pytest.mark.thorough
 async def test_a_unit_is_killed_named_and_started_over_one_connection_a_host(hosts: StandIns, tmp_path: Path) -> None:
     async with open_console("tiup://lab") as session:
         await inject(session, "kill", "tikv1")
@@ -132,6 +133,7 @@ async def test_a_unit_is_killed_named_and_started_over_one_connection_a_host(hos
         assert (tmp_path / "sshd.log").read_text().count("Accepted publickey") == len(HOST_ADDRESSES)
 
 
+@pytest.mark.thorough
 async def test_an_open_console_follows_a_scale_out_and_a_scale_in(hosts: StandIns) -> None:
     async with open_console("tiup://lab") as session:
 
@@ -224,6 +226,7 @@ async def test_a_damaged_file_and_servers_of_unknown_roles_are_named(
     assert [server.name for server in inventory.list_present()] == ["pd0"]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("word", ["pause", "stop"])
 async def test_the_timer_of_a_host_ends_a_fault(hosts: StandIns, monkeypatch: pytest.MonkeyPatch, word: str) -> None:
     monkeypatch.setattr(tiup, "TIMER_MARGIN_S", 0)
@@ -236,6 +239,7 @@ async def test_the_timer_of_a_host_ends_a_fault(hosts: StandIns, monkeypatch: py
     wait_until(lambda: (process := hosts.find("tikv2")) and process.status() != psutil.STATUS_STOPPED)
 
 
+@pytest.mark.thorough
 async def test_a_stop_that_has_not_ended_keeps_its_timer_and_is_finished_by_the_revert(
     hosts: StandIns, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -277,6 +281,7 @@ def test_the_folder_of_a_connection_ends_with_a_killed_console() -> None:
     wait_until(lambda: not folder.exists())
 
 
+@pytest.mark.thorough
 @pytest.mark.usefixtures("nftables")
 async def test_a_cut_spares_ssh_and_a_silent_host_is_unseen(hosts: StandIns) -> None:
     async with open_console("tiup://lab") as session:

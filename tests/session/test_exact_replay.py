@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 from unittest import mock
 
+import pytest
 from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
@@ -17,6 +18,8 @@ from console.observe.record import read_record
 from console.reports.incident_course import judge_record
 from console.session.components import Components
 from console.session.flight_recorder import Recording
+
+pytestmark = pytest.mark.thorough
 
 KINDS = ("kill", "pause", "partition", "isolate-pd", "isolate-peers", "loss", "latency", "cpu", "disk-slow")
 FAULTS = st.tuples(st.sampled_from(KINDS), st.sampled_from(["tikv0", "tikv2", "pd-leader"]), st.floats(1, 25))

@@ -28,6 +28,7 @@ async def test_nothing_is_configured_and_that_is_no_error(tmp_path: Path, monkey
     assert len(found) == 11
 
 
+@pytest.mark.thorough
 async def test_what_is_named_is_asked(tmp_path: Path) -> None:
     wants_a_name, broken = LocalHttp(usual=LocalAnswer(401)), LocalHttp(usual=LocalAnswer(502))
     with serve_http(wants_a_name) as up, serve_http(broken) as down, socket.create_server(("127.0.0.1", 0)) as post:
@@ -47,6 +48,7 @@ async def test_what_is_named_is_asked(tmp_path: Path) -> None:
     assert not [a for a in wants_a_name.asked if "x-api-key" in {h.lower() for h in a.headers}]
 
 
+@pytest.mark.thorough
 async def test_since_when_outlives_a_session(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     began, server = time.time(), LocalHttp(LocalAnswer(200), LocalAnswer(200), LocalAnswer(500))
     with serve_http(server) as url:

@@ -14,6 +14,7 @@ import pytest
 
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
+from tests.marks import parametrize_first_quick
 
 from .flights import Signals, SimFlight, read_signals, sort_signals
 
@@ -148,6 +149,7 @@ def fly_all_seeds(name: str, mode: str = "raw") -> list[Signals]:
     return _flown[key]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("flight", "signal", "tolerance"), TOLERANCES)
 def test_times_are_those_of_the_record(records: Path, flight: str, signal: str, tolerance: float) -> None:
     """Every simulated flight shows every signal of the record, at about the same time."""
@@ -156,7 +158,7 @@ def test_times_are_those_of_the_record(records: Path, flight: str, signal: str, 
     assert abs(fmean(simulated) - real) <= tolerance, f"recorded {real}, simulated {simulated}"
 
 
-@pytest.mark.parametrize("flight", SIGNAL_ORDERS)
+@parametrize_first_quick("flight", SIGNAL_ORDERS)
 def test_order_of_events_is_that_of_the_record(records: Path, flight: str) -> None:
     """The vantage points notice the fault in the same order."""
     names = SIGNAL_ORDERS[flight]
@@ -171,7 +173,7 @@ def _check_signal(flight: str, signal: str, low: float, high: float, mode: str =
         assert low <= out[signal] <= high, f"{flight}: {signal} at {out[signal]}, expected {low} to {high}"
 
 
-@pytest.mark.parametrize("flight", ["kill_store_leader", "pause_store_leader", "partition_store_leader"])
+@parametrize_first_quick("flight", ["kill_store_leader", "pause_store_leader", "partition_store_leader"])
 def test_pd_notices_in_ten_to_twenty_seconds(flight: str) -> None:
     """Heartbeats are 10 s apart, and Disconnected means one older than 20 s (docs/facts/tikv.md 0.9)."""
     _check_signal(flight, "in:PD disconnected", 10.0, 20.3)
@@ -213,6 +215,7 @@ def test_raw_load_does_not_care_for_pd() -> None:
         assert not [out for out in fly_all_seeds(flight) if "in:workload at zero" in out]
 
 
+@pytest.mark.thorough
 def test_transactions_wait_thirty_seconds_for_a_killed_pd_leader() -> None:
     """They wait 30.0-30.5 s, 14 s if it is frozen (docs/facts/tikv.md 0.7). An interval shows it up to 2 s later."""
     _check_signal("lose_pd_leader", "in:workload at zero", 1.0, 2.2, mode="txn")
@@ -220,6 +223,7 @@ def test_transactions_wait_thirty_seconds_for_a_killed_pd_leader() -> None:
     _check_signal("pause_pd_leader", "in:workload back", 14.0, 16.4, mode="txn")
 
 
+@pytest.mark.thorough
 def test_a_stopped_store_loses_its_leaders_before_it_dies() -> None:
     """Its leaders move first, its exit code is 0, and hardly any operation is lost (docs/facts/tikv.md 5.1 row 5)."""
     for out in fly_all_seeds("stop_store"):

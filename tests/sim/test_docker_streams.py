@@ -9,6 +9,7 @@ import time
 from typing import Any
 
 import httpx
+import pytest
 
 from console.sim.server import SimServer
 
@@ -93,6 +94,7 @@ def test_events_are_filtered_and_ended(sim: SimServer) -> None:
         assert http.get("/events", params={"since": "abc"}).status_code == 500
 
 
+@pytest.mark.thorough
 def test_a_hundred_listeners_come_and_go(sim: SimServer) -> None:
     """The engine forgets a listener that hung up."""
     before = sim.call(lambda w: len(w.engine.bus.listeners))

@@ -105,6 +105,7 @@ def revert_all(world: World) -> None:
     advance(world, 1)
 
 
+@pytest.mark.thorough
 @settings(max_examples=20)
 @given(steps, st.integers(0, 1000), st.sampled_from([None, 2000]))
 def test_every_cluster_heals_when_all_is_reverted(
@@ -127,6 +128,7 @@ def test_every_cluster_heals_when_all_is_reverted(
     assert all(not t.region for t in (world.workload.threads.threads if world.workload.threads else []))
 
 
+@pytest.mark.thorough
 @settings(max_examples=15)
 @given(steps, st.integers(0, 1000))
 def test_same_seed_and_doings_same_world(doings: list[tuple[str, str, float]], seed: int) -> None:

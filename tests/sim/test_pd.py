@@ -151,6 +151,7 @@ def test_a_small_down_time_makes_healthy_stores_blink() -> None:
     assert seen == {"Up", "Down"}
 
 
+@pytest.mark.thorough
 def test_a_dead_store_is_down_only_after_thirty_minutes() -> None:
     """Its peers are down peers after ten minutes; with three stores none counts as missing."""
     world = simulate_world(30)

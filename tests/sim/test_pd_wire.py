@@ -11,6 +11,7 @@ import httpx
 import pytest
 
 from console.sim.server import SimServer
+from tests.marks import parametrize_first_quick
 
 from .wires import call_engine, create_client, read_samples, wait_until
 
@@ -64,7 +65,7 @@ def still() -> Any:
         yield server
 
 
-@pytest.mark.parametrize("asked", [a for a in RECORDED_ANSWERS if a != "GET /pd/api/v1/foo"])
+@parametrize_first_quick("asked", [a for a in RECORDED_ANSWERS if a != "GET /pd/api/v1/foo"])
 def test_answers_have_the_form_of_the_real_ones(still: SimServer, asked: str) -> None:
     """Status, content type, keys with their order, and types of values are equal."""
     status, kind, body = RECORDED_ANSWERS[asked]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from .worlds import advance, finish_call, list_actions, list_intervals, measure_ops, record_events, simulate_world
 
 MIB = 1 << 20
@@ -50,6 +52,7 @@ def test_memory_that_is_reached_later_kills_later() -> None:
     assert store.restart_count >= 1
 
 
+@pytest.mark.thorough
 def test_enough_memory_is_never_touched() -> None:
     """The default limit suffices."""
     world = simulate_world(1000)

@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from console.sim.server import SimServer
+from tests.marks import parametrize_first_quick
 
 from .wires import create_client, probe_port, split_url, wait_until
 
@@ -106,7 +107,7 @@ def test_clients_that_hang_up_leave_nothing(sim: SimServer) -> None:
     assert all(probe_port(*split_url(u)) == "ok" for u in sim.addresses.status.values())
 
 
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
+@parametrize_first_quick("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
 def test_the_command_serves_until_it_is_told_to_end(number: int) -> None:
     """The command prints NAME=VALUE lines, ends with 0 and leaves nothing behind."""
     process = subprocess.Popen(

@@ -1,6 +1,6 @@
 """Compare pictures of the screen: states in several sizes, dialogs, other screens, themes. Each was looked at once.
 
-After a wanted change run `pytest tests/snapshots --snapshot-update`, and look at what changed.
+After a wanted change run `make test ARGS='tests/snapshots --snapshot-update'`, and look at what changed.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from textual.pilot import Pilot
 
 from console.model.fault import Refusal
 from console.ui.app import ConsoleApp
+from tests.marks import parametrize_first_quick
 from tests.ui import fakes
 from tests.ui.fake_session import FakeSession
 from tests.ui.happenings import COMPLETE_REVERT, PARTIAL_REVERT
@@ -90,13 +91,13 @@ def create_app(session: FakeSession, theme: str = "chaos") -> tuple[ConsoleApp, 
     return app, wait_until_ready
 
 
-@pytest.mark.parametrize(("state", "columns", "rows"), STATES)
+@parametrize_first_quick(("state", "columns", "rows"), STATES)
 def test_state(state: str, columns: int, rows: int, snap_compare: Compare) -> None:
     app, ready = create_app(FakeSession(fakes.STATES[state]))
     assert snap_compare(app, terminal_size=(columns, rows), run_before=ready)
 
 
-@pytest.mark.parametrize(
+@parametrize_first_quick(
     ("name", "columns", "rows", "state", "keys"), KEY_CASES, ids=[f"{p[0]}-{p[1]}" for p in KEY_CASES]
 )
 def test_pressed(name: str, columns: int, rows: int, state: str, keys: tuple[str, ...], snap_compare: Compare) -> None:
@@ -110,7 +111,7 @@ def test_pressed(name: str, columns: int, rows: int, state: str, keys: tuple[str
     assert snap_compare(app, terminal_size=(columns, rows), run_before=press)
 
 
-@pytest.mark.parametrize(("theme", "columns", "rows"), THEMES)
+@parametrize_first_quick(("theme", "columns", "rows"), THEMES)
 def test_theme(theme: str, columns: int, rows: int, snap_compare: Compare) -> None:
     app, ready = create_app(FakeSession(fakes.STATES["diagnosed"]), theme)
     assert snap_compare(app, terminal_size=(columns, rows), run_before=ready)

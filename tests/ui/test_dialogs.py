@@ -13,6 +13,7 @@ from console.ui.overlays.inject import KindPicker, TargetPicker, can_inject, lis
 from console.ui.overlays.preview import PreviewForm, choose_step
 from console.ui.screens.base import ConsoleScreen
 from console.ui.screens.details import DetailsScreen
+from tests.marks import parametrize_first_quick
 
 from . import fakes
 from .driving import open_app
@@ -167,7 +168,7 @@ async def test_a_kind_that_does_not_fit_the_selected_target_asks_for_one() -> No
         assert "ycsb" in d.read_text("TargetPicker Sheet")
 
 
-@pytest.mark.parametrize("opener", [("f",), ("f", "enter"), ("colon",), ("slash",)])
+@parametrize_first_quick("opener", [("f",), ("f", "enter"), ("colon",), ("slash",)])
 async def test_keys_of_the_dashboard_do_nothing_under_a_dialog(opener: tuple[str, ...]) -> None:
     async with open_app() as d:
         await d.press(*opener)
@@ -218,7 +219,7 @@ async def test_completion_tab_history_and_choice() -> None:
         assert d.overlay.target == "tikv0"
 
 
-@pytest.mark.parametrize(
+@parametrize_first_quick(
     ("line", "call"),
     [
         ("load", ("toggle_load", ())),
@@ -239,7 +240,7 @@ async def test_commands_are_intents(line: str, call: tuple[str, tuple[object, ..
         assert call in d.session.calls
 
 
-@pytest.mark.parametrize(
+@parametrize_first_quick(
     ("line", "says"),
     [
         ("frobnicate", "no command frobnicate"),
@@ -277,6 +278,7 @@ async def test_theme_previews_while_typing_and_is_remembered_on_enter_only() -> 
         assert (d.app.theme, kept) == ("chaos", ["mono", "chaos"])
 
 
+@pytest.mark.thorough
 async def test_details_by_command_and_filter_by_command() -> None:
     async with open_app() as d:
         await d.press("colon")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import unicodedata
 
-import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -17,6 +16,7 @@ from console.ui.panes.strip import build_event_line
 from console.ui.styled_text import get_plain_text, measure_width
 from console.ui.widgets.board import Board, find_changed_cells
 from console.ui.widgets.header import build_header_parts, compose_header
+from tests.marks import parametrize_first_quick
 
 from . import fakes
 from .driving import open_app
@@ -30,7 +30,7 @@ def is_harmless(text: str) -> bool:
     return not {unicodedata.category(ch) for ch in text.replace("\n", "")} & UNSAFE_CATEGORIES
 
 
-@pytest.mark.parametrize("size", [(80, 24), (120, 40), (200, 60)])
+@parametrize_first_quick("size", [(80, 24), (120, 40), (200, 60)])
 async def test_nothing_hostile_reaches_any_screen(size: tuple[int, int]) -> None:
     session = FakeSession(fakes.build_hostile(), log=(f"{HOSTILE_TEXT}\x1b[2J[/]\x9b31m", "x" * 5000))
     async with open_app(session, size=size) as d:

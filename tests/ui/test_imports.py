@@ -43,6 +43,7 @@ def list_loaded_modules(code: str) -> set[str]:
     return set(done.stdout.split())
 
 
+@pytest.mark.thorough
 def test_no_module_of_the_screen_imports_what_it_must_not_know() -> None:
     loaded = list_loaded_modules(IMPORT_ALL)
     roots = {name.split(".")[0] for name in loaded}

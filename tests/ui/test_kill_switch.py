@@ -8,6 +8,7 @@ import pytest
 
 from console.model.fault import InjectionState
 from console.ui.overlays.revert import ArmPrompt, QuitOverlay, RevertOverlay
+from tests.marks import parametrize_first_quick
 
 from . import fakes
 from .driving import Driver, open_app
@@ -32,7 +33,7 @@ KEYS_BY_PLACE = {
 }
 
 
-@pytest.mark.parametrize("keys", KEYS_BY_PLACE.values(), ids=KEYS_BY_PLACE.keys())
+@parametrize_first_quick("keys", KEYS_BY_PLACE.values(), ids=KEYS_BY_PLACE.keys())
 async def test_it_works_everywhere(keys: tuple[str, ...]) -> None:
     async with open_app(view=fakes.build_detected()) as d:
         await d.press(*keys)
@@ -53,7 +54,7 @@ async def test_the_chip_is_red_only_while_something_is_injected() -> None:
         assert header.rows_shown[0][-1] == (" ctrl+r KILL SWITCH ", "kill")  # type: ignore[attr-defined]
 
 
-@pytest.mark.parametrize("size", [(80, 24), (60, 20), (100, 30), (200, 60)])
+@parametrize_first_quick("size", [(80, 24), (60, 20), (100, 30), (200, 60)])
 async def test_chip_state_and_mode_are_never_dropped(size: tuple[int, int]) -> None:
     async with open_app(size=size) as d:
         for state in ("stuck", "hostile", "demo", "blind", "starting"):
@@ -101,7 +102,7 @@ async def test_progress_is_shown_and_cannot_be_stopped() -> None:
         assert "not everything was reverted" in d.notice
 
 
-@pytest.mark.parametrize("size", [(14, 24), (14, 4), (10, 3), (4, 2), (1, 1)])
+@parametrize_first_quick("size", [(14, 24), (14, 4), (10, 3), (4, 2), (1, 1)])
 async def test_no_terminal_is_too_small_for_it(size: tuple[int, int]) -> None:
     session = FakeSession(fakes.build_reverting(), results=(COMPLETE_REVERT, PARTIAL_REVERT), hold=asyncio.Event())
     async with open_app(session) as d:
@@ -163,7 +164,7 @@ async def test_leaving_reverts_first(key: str) -> None:
         assert d.app.return_code == 0
 
 
-@pytest.mark.parametrize("keys", [("f",), ("colon", "x"), ("t",), ("question_mark",)])
+@parametrize_first_quick("keys", [("f",), ("colon", "x"), ("t",), ("question_mark",)])
 async def test_ctrl_q_leaves_from_anywhere(keys: tuple[str, ...]) -> None:
     async with open_app(view=fakes.build_detected()) as d:
         await d.press(*keys)

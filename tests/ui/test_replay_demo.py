@@ -124,6 +124,7 @@ async def test_an_esc_long_ago_is_forgotten(monkeypatch: pytest.MonkeyPatch) -> 
         assert not d.session.list_calls("abort_demo")
 
 
+@pytest.mark.thorough
 async def test_the_command_ends_the_demo_at_once() -> None:
     async with open_app(view=fakes.build_demo()) as d:
         await d.press("colon")

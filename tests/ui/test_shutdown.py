@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.marks import parametrize_first_quick
+
 from .terminal import Terminal
 
 
@@ -14,7 +16,7 @@ def list_closes(calls: Path) -> list[str]:
     return [row for row in calls.read_text().splitlines() if row.startswith("close")]
 
 
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP, signal.SIGINT])
+@parametrize_first_quick("number", [signal.SIGTERM, signal.SIGHUP, signal.SIGINT])
 def test_signals_close_the_session_and_restore_the_terminal(number: signal.Signals, tmp_path: Path) -> None:
     calls = tmp_path / "calls"
     with Terminal("--inject", "--calls", str(calls)) as terminal:
@@ -26,6 +28,7 @@ def test_signals_close_the_session_and_restore_the_terminal(number: signal.Signa
         assert b"COMPLETE kill on tikv1" in terminal.output
 
 
+@pytest.mark.thorough
 def test_a_signal_before_there_is_a_session_ends_at_once(tmp_path: Path) -> None:
     with Terminal("--connect-s", "60") as terminal:
         terminal.read_until("Topology")
@@ -34,7 +37,7 @@ def test_a_signal_before_there_is_a_session_ends_at_once(tmp_path: Path) -> None
         assert terminal.restored
 
 
-@pytest.mark.parametrize("ignore_hup", [False, True])
+@parametrize_first_quick("ignore_hup", [False, True])
 def test_a_closed_terminal_ends_it_and_everything_is_reverted(ignore_hup: bool, tmp_path: Path) -> None:
     calls = tmp_path / "calls"
     with Terminal("--inject", "--calls", str(calls), ignore_hup=ignore_hup) as terminal:
@@ -44,6 +47,7 @@ def test_a_closed_terminal_ends_it_and_everything_is_reverted(ignore_hup: bool, 
         assert len(list_closes(calls)) == 1
 
 
+@pytest.mark.thorough
 def test_quitting_by_key(tmp_path: Path) -> None:
     calls = tmp_path / "calls"
     with Terminal("--inject", "--calls", str(calls)) as terminal:
@@ -54,6 +58,7 @@ def test_quitting_by_key(tmp_path: Path) -> None:
         assert list_closes(calls) == ["close ('quit',)"]
 
 
+@pytest.mark.thorough
 def test_a_crash_closes_the_session_exits_non_zero_and_shows_no_values(tmp_path: Path) -> None:
     calls = tmp_path / "calls"
     with Terminal("--inject", "--fail-on", "diagnose", "--state", "detected", "--calls", str(calls)) as terminal:
@@ -67,6 +72,7 @@ def test_a_crash_closes_the_session_exits_non_zero_and_shows_no_values(tmp_path:
         assert b"locals" not in terminal.output
 
 
+@pytest.mark.thorough
 def test_an_exception_in_a_worker_does_the_same(tmp_path: Path) -> None:
     calls = tmp_path / "calls"
     with Terminal("--fail-on", "toggle_load", "--state", "detected", "--calls", str(calls)) as terminal:
@@ -77,6 +83,7 @@ def test_an_exception_in_a_worker_does_the_same(tmp_path: Path) -> None:
         assert len(list_closes(calls)) == 1
 
 
+@pytest.mark.thorough
 def test_a_close_that_fails_is_said_and_is_exit_code_4(tmp_path: Path) -> None:
     with Terminal("--fail-on", "close", "--state", "detected") as terminal:
         terminal.read_until("FAULT LIVE")
@@ -87,6 +94,7 @@ def test_a_close_that_fails_is_said_and_is_exit_code_4(tmp_path: Path) -> None:
         assert terminal.restored
 
 
+@pytest.mark.thorough
 def test_failing_to_connect_says_how_to_go_on_and_q_leaves() -> None:
     with Terminal("--fail", "cannot connect to the Docker daemon") as terminal:
         terminal.read_until("cannot connect to the Docker daemon")

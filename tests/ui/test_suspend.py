@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import sys
 
+import pytest
+
 from .terminal import Terminal
 
 
@@ -25,6 +27,7 @@ def test_the_shell_comes_back_from_a_console_that_make_started() -> None:
         shell.read_until("tikv1")
 
 
+@pytest.mark.thorough
 def test_where_no_shell_waits_it_says_so_and_goes_on() -> None:
     with Terminal() as terminal:
         terminal.read_until("tikv1")

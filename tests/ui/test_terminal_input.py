@@ -20,6 +20,7 @@ HOSTILE_INPUT = {
 }
 
 
+@pytest.mark.thorough
 def test_nothing_that_is_sent_holds_up_the_kill_switch(tmp_path: Path) -> None:
     calls = tmp_path / "calls"
     with Terminal("--inject", "--calls", str(calls)) as terminal:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 import time
 
+import pytest
+
 from console.ui.terminal.app import MAX_WAITING_PICTURES, SLOW_LINK_S, TerminalLink
 
 from .terminal import Terminal
@@ -19,6 +21,7 @@ def test_what_cannot_be_taken_is_owed_and_the_link_called_slow_for_a_while() -> 
     assert not link.is_slow(1.0 + SLOW_LINK_S)
 
 
+@pytest.mark.thorough
 def test_a_terminal_that_stops_reading_stops_nothing_and_sees_the_newest_picture() -> None:
     """A paused tmux or a stalled link does this; keys still work meanwhile."""
     with Terminal("--inject", COLORTERM="truecolor") as terminal:

@@ -13,6 +13,7 @@ from textual.theme import Theme
 from console.model.theme_names import THEME_NAMES
 from console.settings import Settings
 from console.ui.themes import ALL_THEMES, FRAMES_BY_THEME, choose_default_theme, choose_theme, find_next_theme
+from tests.marks import parametrize_first_quick
 
 from . import fakes
 from .driving import open_app
@@ -48,7 +49,7 @@ def test_unknown_names_fall_back() -> None:
     assert tuple(t.name for t in ALL_THEMES) == THEME_NAMES
 
 
-@pytest.mark.parametrize("theme", THEME_NAMES)
+@parametrize_first_quick("theme", THEME_NAMES)
 async def test_every_state_is_a_word_in_every_theme(theme: str) -> None:
     words = {"detected": "FAULT LIVE", "disarmed": "DISARMED", "blind": "BLIND", "demo": "Detection"}
     async with open_app(theme=theme) as d:
@@ -58,6 +59,7 @@ async def test_every_state_is_a_word_in_every_theme(theme: str) -> None:
             assert "KILL SWITCH" in d.screen_text
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("theme", [None, "chaos"])
 def test_no_color_is_obeyed_on_a_real_terminal(theme: str | None) -> None:
     options = ["--theme", theme] if theme else []

@@ -42,6 +42,7 @@ def render_last_screen(path: Path, size: tuple[int, int]) -> str:
     return "\n".join(screen.display)
 
 
+@pytest.mark.thorough
 def test_a_demo_as_a_tape(tmp_path: Path) -> None:
     script, path = load_scripts()["store-pause"], tmp_path / "x.cast"
     played = play_demo(script, seed=3)
@@ -56,6 +57,7 @@ def test_a_demo_as_a_tape(tmp_path: Path) -> None:
     assert "7/7 Report" in screen
 
 
+@pytest.mark.thorough
 def test_a_record_as_a_tape_in_the_newer_form(tmp_path: Path) -> None:
     path = tmp_path / "x.cast"
     record_replay(
@@ -69,6 +71,7 @@ def test_a_record_as_a_tape_in_the_newer_form(tmp_path: Path) -> None:
     assert "REPLAY" in render_last_screen(path, (100, 30))
 
 
+@pytest.mark.thorough
 def test_the_same_seed_prints_the_same_lines(tmp_path: Path) -> None:
     """Two processes have different hash seeds, and so different orders of sets."""
     said = [

@@ -255,6 +255,7 @@ def test_better_or_worse(before: float, now: float, said: str) -> None:
     assert describe_trend(before, now) == said
 
 
+@pytest.mark.thorough
 def test_a_killed_campaign_is_resumed(tmp_path: Path) -> None:
     """The first process gets SIGKILL during its first run. A second one is refused before that, and afterwards reports
     the run and repeats it."""

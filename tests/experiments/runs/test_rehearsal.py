@@ -32,6 +32,7 @@ def build_experiment() -> Experiment:
     return found
 
 
+@pytest.mark.thorough
 async def test_each_step_is_reverted_twice(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The plan changes nothing, a rehearsal leaves nothing, and a second revert reveals one that is not idempotent."""
     relax_deadlines(monkeypatch.setattr)

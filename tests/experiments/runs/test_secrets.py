@@ -77,6 +77,7 @@ SECRET_EXPERIMENT: dict[str, Any] = {
 LEAKED_FORMS = ("zq-91-x", INLINE_SECRET, "db=[y]", "pin=[x7]", "short=[q9]", "and x7", "'pin': 'x7'", '"q9"', "'q9'")
 
 
+@pytest.mark.thorough
 def test_nothing_that_is_written_holds_one(tmp_path: Path) -> None:
     """Run the command and search all that it writes; ordinary values must be there."""
     home, file = tmp_path / "state", tmp_path / "shop.json"

@@ -28,11 +28,13 @@ def test_there_are_ninety_everyday_questions_and_thirty_others_held_out() -> Non
     assert not everyday & held_out
 
 
+@pytest.mark.thorough
 def test_rules_answer_them() -> None:
     wrong = [(s.asks, s.wrong) for s in score_advisor(QUICK_WORLDS, Settings()) if not s.right]
     assert not wrong
 
 
+@pytest.mark.thorough
 def test_a_model_that_keeps_to_the_facts_passes_and_one_that_invents_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ANTHROPIC_API_KEY", "sk-ant-canary-0123456789")
     some = [w for w in QUICK_WORLDS if w.name == "02-frozen"]

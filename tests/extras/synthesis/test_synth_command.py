@@ -13,6 +13,7 @@ import yaml
 
 from console.extras.synthesis.decision_record import Decision, build_schema
 from tests.cli.test_command_line import run_console
+from tests.marks import parametrize_first_quick
 
 NOTES = (
     "Ann: The store recovers within 30 s after a kill.\nBo: The store recovers within 90 s after a kill.\n"
@@ -34,6 +35,7 @@ def run_synth(out: Path, *words: str, code: int = 0) -> str:
     return done.stdout + done.stderr
 
 
+@pytest.mark.thorough
 def test_from_notes_to_a_seal_that_one_byte_breaks(out: Path) -> None:
     given = ("--topic", TOPIC, "--session", "s1", "--participants", "Ann, Bo", "--input", str(out.parent / "notes.txt"))
     assert "1 contradiction" in run_synth(out, *given)
@@ -66,6 +68,7 @@ def test_without_input_the_decision_is_open(out: Path) -> None:
     assert "- Go on" in (out / "SYNTHESIS_SUMMARY_s1.md").read_text()
 
 
+@pytest.mark.thorough
 def test_two_inputs_of_one_name_are_both_read(out: Path) -> None:
     """Both are read under names of their own, and too many inputs are refused."""
     for folder, line in zip(("a", "b"), NOTES.splitlines()[:2], strict=True):
@@ -76,6 +79,7 @@ def test_two_inputs_of_one_name_are_both_read(out: Path) -> None:
     assert "52 inputs; 50 at most" in run_synth(out, "--topic", "y", *inputs * 26, code=2)
 
 
+@pytest.mark.thorough
 def test_each_stage_alone_and_one_map_of_all_sessions(out: Path) -> None:
     notes = ("--input", str(out.parent / "notes.txt"))
     for session in ("a", "b"):
@@ -98,7 +102,7 @@ def test_graphviz_reads_the_map_whatever_the_topic(out: Path) -> None:
     subprocess.run(["dot", "-Tsvg", str(out / "cognitive_update_s1.dot")], check=True, capture_output=True)
 
 
-@pytest.mark.parametrize(
+@parametrize_first_quick(
     ("words", "code", "said"),
     [
         ((), 2, "--topic"),

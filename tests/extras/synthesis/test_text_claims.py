@@ -106,6 +106,7 @@ def test_an_open_question_is_nobodys_statement() -> None:
     ]
 
 
+@pytest.mark.thorough
 def test_hostile_texts_are_bounded() -> None:
     said = split_statements(
         {"a": "x: " * 50_000 + "\n" + "The store has 1 leader. " * 5000, "b": "\x1b]0;t\x07 \ud800 9" * 999}

@@ -96,17 +96,20 @@ def test_three_for_none() -> None:
     assert calculate_poisson_bound(0) == pytest.approx(3.0, abs=0.01)
 
 
+@pytest.mark.thorough
 def test_a_flight_is_pure() -> None:
     one, two = run_flight(CRASH_CASE), run_flight(CRASH_CASE)
     assert (one.views, one.baselines, one.target) == (two.views, two.baselines, two.target)
 
 
+@pytest.mark.thorough
 def test_another_name_for_the_same_seed_changes_no_physics() -> None:
     """Harmless rules raise no incident, like a control."""
     sham = run_flight(EvalCase("sham", "sham", "store", "full", "target", 4, 20.0, control=True))
     assert all(view.incidents == () for view in sham.views.values())
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("act", "fault"), [("cut", "partition"), ("pause", "pause")])
 def test_the_own_address_tells_a_cut_from_a_freeze(act: str, fault: str) -> None:
     """Both accept connections at the published port and never answer (docs/facts/diagnosis.md 3.2)."""
@@ -120,6 +123,7 @@ def test_a_flight_that_raises_is_named() -> None:
         harness.run_flights([broken], processes=1)
 
 
+@pytest.mark.longest
 def test_result_page_and_floors() -> None:
     cases = [CRASH_CASE, build_case(ALL_SCENARIOS["store-paused"], "full", "full", 12), build_control(1, 1)]
     result = harness.build_result(harness.run_flights(cases, processes=1), seeds=[1])
@@ -132,6 +136,7 @@ def test_result_page_and_floors() -> None:
     assert eval_report.list_violations(result) == ["data-plane: both_top1 is 0.10, below 0.80"]
 
 
+@pytest.mark.thorough
 def test_the_command_writes_both_forms(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     arguments = ["eval", "--quick", "--blind", "--scenario", "store-crash", "--json", "--processes", "1"]
     assert run([*arguments, "--out", str(tmp_path)]) == 0

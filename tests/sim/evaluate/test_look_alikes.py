@@ -18,6 +18,7 @@ def fly_fault(fault: FaultWord, target: str = "store", lasts_s: float = 40.0) ->
     )
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("fault", [FaultWord.CORRUPT, FaultWord.REORDER, FaultWord.STORE_LIMIT])
 def test_it_is_named_by_its_word(fault: FaultWord) -> None:
     flight = fly_fault(fault)
@@ -27,6 +28,7 @@ def test_it_is_named_by_its_word(fault: FaultWord) -> None:
         assert scored.said == (SAME_AS[fault].word if fault in SAME_AS else fault)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("fault", [FaultWord.DUPLICATE, FaultWord.CPU_STRESS])
 def test_what_shows_nothing_raises_nothing(fault: FaultWord) -> None:
     flight = fly_fault(fault)
@@ -34,11 +36,13 @@ def test_what_shows_nothing_raises_nothing(fault: FaultWord) -> None:
     assert not any(score_flight(flight, mode).faulty for mode in MODES)
 
 
+@pytest.mark.thorough
 def test_a_rolling_restart_is_a_planned_operation_to_all_who_look() -> None:
     flight = fly_fault(FaultWord.ROLLING_RESTART, "all-stores", 90.0)
     assert all(score_flight(flight, mode).right for mode in MODES)
 
 
+@pytest.mark.thorough
 def test_a_store_limit_set_back_is_over() -> None:
     (seen,) = fly_fault(FaultWord.STORE_LIMIT, lasts_s=20.0).views["data-plane"].incidents
     assert seen.ended is not None

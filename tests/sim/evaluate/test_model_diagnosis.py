@@ -29,6 +29,7 @@ def test_without_a_key_nothing_is_flown(monkeypatch: pytest.MonkeyPatch, capsys:
     assert "flights" not in shown.err
 
 
+@pytest.mark.thorough
 async def test_a_flight_is_explained_by_the_model(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ANTHROPIC_API_KEY", "not-a-key")
     crash, quiet = (
@@ -45,6 +46,7 @@ async def test_a_flight_is_explained_by_the_model(monkeypatch: pytest.MonkeyPatc
     assert explained[1].views[model_diagnosis.MODEL_MODE].incidents == ()
 
 
+@pytest.mark.thorough
 async def test_a_model_that_cannot_be_reached_counts_as_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ANTHROPIC_API_KEY", "not-a-key")
     crash = run_flight(build_case(load_scenarios()["store-crash"], "full", "target", 21))
@@ -56,6 +58,7 @@ async def test_a_model_that_cannot_be_reached_counts_as_unknown(monkeypatch: pyt
     assert score_flight(explained[0], model_diagnosis.MODEL_MODE).said == "unknown"
 
 
+@pytest.mark.thorough
 def test_the_json_has_what_the_model_took(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     async def diagnose(*_: Any) -> tuple[list[Any], model_diagnosis.ModelUsage]:
         return [], model_diagnosis.ModelUsage(requests=3, failures=1, tokens_in=900, tokens_out=70)

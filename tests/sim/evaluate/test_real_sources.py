@@ -20,6 +20,8 @@ from console.sim.evaluate.simulated_observer import SimObserver
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from console.sim.server import SimServer
 
+pytestmark = pytest.mark.thorough
+
 TARGET, DEADLINE_S = "tikv1", 120
 MIN_HEARD_S = 20  # by then every question has been asked
 KERNEL_FIELDS = {"path_ms", "resent"}  # not every system measures them

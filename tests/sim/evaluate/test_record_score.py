@@ -20,6 +20,7 @@ from console.sim.evaluate.record_score import (
     summarize_records,
 )
 from tests.conftest import RECORDS
+from tests.marks import parametrize_first_quick
 
 EXPECTED_KILL = ExpectedFault(("kill",), "tikv1", 10.0, 30.0)
 
@@ -127,7 +128,7 @@ LOST_POINTS = {
 }
 
 
-@pytest.mark.parametrize("name", sorted(p.name.removesuffix(".jsonl.gz") for p in RECORDS.glob("*.jsonl.gz")))
+@parametrize_first_quick("name", sorted(p.name.removesuffix(".jsonl.gz") for p in RECORDS.glob("*.jsonl.gz")))
 def test_a_record_is_read_right(name: str, capsys: pytest.CaptureFixture[str]) -> None:
     """No fault that clients or witnesses felt is missed, none is made up, and none is left out without a reason."""
     run(["eval", "--records", str(RECORDS / f"{name}.jsonl.gz"), "--json"])

@@ -96,6 +96,7 @@ def test_every_mode_can_be_checked() -> None:
     assert {s.id for s in ALL_SCENARIOS.values() if s.not_checkable} == CHECKED_APART
 
 
+@pytest.mark.thorough
 def test_a_scenario_run_is_checked(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["catalogue", "run", "pd-follower-crash"]) == 0
     assert "1 defended" in capsys.readouterr().out

@@ -9,12 +9,14 @@ import time
 import urllib.request
 from pathlib import Path
 
+import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.cli.test_web import run_console
 from tests.ports import reserve_port
 
 
+@pytest.mark.thorough
 def test_a_death_is_written_to_its_route_and_shown_to_prometheus(tmp_path: Path) -> None:
     told = tmp_path / "told.jsonl"
     (tmp_path / "c.toml").write_text(f'[[alerts]]\nname = "ops"\nto = "file:{told}"\n')
