@@ -21,8 +21,8 @@ from console.detect.detectors import DETECTORS
 from console.detect.ledger import Detector
 from console.detect.symptoms import SYMPTOMS, Standing
 from console.diagnose.signatures import Clue, load_signatures
-from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import FaultKind
+from console.faults.platform import NOT_OFFERED
 from console.model.fault import DIAGNOSIS_WORDS
 from console.model.observation import LAB, Observation
 from console.model.vocabulary import (
@@ -89,10 +89,12 @@ def test_every_kind_has_its_word() -> None:
     assert not orphans, f"{orphans}: no platform of console/platforms injects it; take it out of {VOCABULARY}"
 
 
-@pytest.mark.parametrize("name", ["docker", "kubernetes"])
+@pytest.mark.parametrize("name", PLATFORMS)
 def test_a_platform_says_why_it_lacks_a_fault(name: str) -> None:
-    platform = PLATFORMS[name]
-    assert set(platform.missing) == set(FAULTS) - set(platform.kinds), f"{name}: `missing` names what is not in `kinds`"
+    unexplained = [word for word, reason in PLATFORMS[name].missing.items() if reason in ("", NOT_OFFERED)]
+    assert not unexplained, (
+        f"{unexplained}: offer it in KINDS of the platform {name}, or give a reason in MISSING_KINDS"
+    )
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -125,7 +125,7 @@ async def test_with_the_watchdog_gone(bed: Bed, shell: Shell, sessions: Sessions
         return find_watchdog(shell.database) is None
 
     await bed.wait_until(is_gone, "the watchdog's end")
-    assert (await bed.inspect("tikv1"))["State"]["Paused"] or number == signal.SIGTERM
+    assert (await bed.inspect("tikv1"))["State"]["Paused"]
     await sessions(record=False)
 
     async def is_reverted() -> bool:

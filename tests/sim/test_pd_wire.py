@@ -10,6 +10,7 @@ from typing import Any
 import httpx
 import pytest
 
+from console.sim.physics.pd.config import parse_go_duration
 from console.sim.server import SimServer
 from tests.marks import parametrize_first_quick
 
@@ -135,7 +136,7 @@ def test_numbers_agree_with_each_other(still: SimServer) -> None:
     }
     for s in stores.values():
         beat, start = s["store"]["last_heartbeat"], s["store"]["start_timestamp"]
-        assert float(s["status"]["uptime"].rstrip("s").replace("m", "0")[-5:] or 0) >= 0
+        assert parse_go_duration(s["status"]["uptime"]) == pytest.approx(beat / 1e9 - start, abs=0.001)
         assert 0 <= beat / 1e9 - start < 1e7
         assert s["status"]["capacity"] == "100GiB"
     by_leader = [r["leader"]["store_id"] for r in listed["regions"]]
