@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import re
-import shutil
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -13,8 +10,7 @@ import pytest
 from console.model.component import SERVER_ROLES, Role
 from console.tikv.command_line import find_program_role
 from console.tikv.names import extract_service_name, guess_role
-
-ROOT = Path(__file__).parents[2]
+from tests.source_copy import ROOT, copy_source, run_tests_in
 
 
 @pytest.mark.parametrize("role", SERVER_ROLES)
@@ -29,11 +25,6 @@ def test_the_row_of_the_manual_is_shown_probed_killed_diagnosed_and_reverted(tmp
     """An enum cannot grow at run time, so the row goes into a copy of the source, on which `invented_role.py` runs."""
     row = re.search(r"^CACHE = .*$", (ROOT / "docs/extending.md").read_text(encoding="utf-8"), re.MULTILINE)
     assert row is not None
-    shutil.copytree(ROOT / "console", tmp_path / "console")
-    for name in ("tests", "styles", "docs", "pyproject.toml"):
-        (tmp_path / name).symlink_to(ROOT / name)
-    table = tmp_path / "console/model/component.py"
+    table = copy_source(tmp_path) / "model/component.py"
     table.write_text(table.read_text().replace("    LOAD = ", f"    {row[0]}\n    LOAD = "))
-    command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "tests/model/invented_role.py"]
-    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
+    run_tests_in(tmp_path, "tests/model/invented_role.py")

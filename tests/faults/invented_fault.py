@@ -1,0 +1,30 @@
+"""A test of the fault of docs/extending.md. `test_recipe.py` runs it on a source that has this fault."""
+
+from __future__ import annotations
+
+from console.cli.common import wait_until_observed
+from console.model.fault import InjectionRequest, Outcome
+from console.model.vocabulary import find_answer_word
+
+from .bed import DEADLINE_S, Bed
+from .fixtures import Sessions
+
+
+async def test_hangup_ends_a_store_in_order_and_is_diagnosed_as_stop(bed: Bed, sessions: Sessions) -> None:
+    session = await sessions(record=False)
+
+    def list_diagnosed() -> list[str]:
+        return [verdict.fault for verdict in session.view().verdicts.values() if verdict.component == "tikv1"]
+
+    assert await wait_until_observed(session, DEADLINE_S)
+    injected = await session.operations.inject(InjectionRequest("hangup", "tikv1"))
+    assert isinstance(injected, tuple), injected
+    state = (await bed.inspect("tikv1"))["State"]
+    assert (state["Status"], state["ExitCode"]) == ("exited", 0)
+
+    assert await session.wait_until(list_diagnosed, DEADLINE_S)
+    assert list_diagnosed() == [find_answer_word("hangup")] == ["stop"]
+
+    result = await session.operations.revert(injected[0].id)
+    assert result.outcome is Outcome.COMPLETE, result.detail
+    assert (await bed.inspect("tikv1"))["State"]["Running"]

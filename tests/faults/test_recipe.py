@@ -1,0 +1,48 @@
+"""Test that the steps of docs/extending.md are all that a new fault needs."""
+
+from __future__ import annotations
+
+import re
+import textwrap
+from pathlib import Path
+
+import pytest
+
+from tests.source_copy import ROOT, copy_source, run_tests_in
+
+
+def read_snippets() -> list[str]:
+    """Return the blocks of code in the section about a fault, in their order."""
+    page = (ROOT / "docs/extending.md").read_text(encoding="utf-8")
+    section = page.partition("## A fault kind")[2].partition("\n## ")[0]
+    return [textwrap.dedent(code) for code in re.findall(r"```python\n(.*?) *```", section, re.DOTALL)]
+
+
+def insert_before(path: Path, anchor: str, code: str) -> None:
+    """Put the code above the first line that begins with the anchor, at that line's indentation."""
+    source = path.read_text(encoding="utf-8")
+    line = re.search(rf"^( *){re.escape(anchor)}", source, re.MULTILINE)
+    assert line is not None, f"{path.name} has no {anchor}"
+    indented = textwrap.indent(code, line[1])
+    path.write_text(source[: line.start()] + indented + source[line.start() :], encoding="utf-8")
+
+
+@pytest.mark.thorough
+def test_the_fault_of_the_manual_is_injected_diagnosed_and_reverted(tmp_path: Path) -> None:
+    """An enum cannot grow at run time, so the code goes into a copy of the source, where `invented_fault.py` runs."""
+    word, same_as, row, kind_class, listed_kind, reason = read_snippets()
+    source = copy_source(tmp_path)
+    insert_before(source / "model/vocabulary.py", 'PAUSE = "pause"', word)
+    insert_before(source / "model/vocabulary.py", "FaultWord.CORRUPT: SameAs(", same_as)
+    insert_before(source / "faults/fault_catalogue.py", "Fault(", row)
+    insert_before(source / "platforms/docker/platform.py", "KINDS:", kind_class)
+    insert_before(source / "platforms/docker/platform.py", "*build_process_kinds(", listed_kind)
+    insert_before(source / "platforms/kubernetes/platform.py", "FaultWord.PAUSE:", reason)
+    insert_before(source / "platforms/processes/platform.py", "FaultWord.DNS:", reason)
+    run_tests_in(
+        tmp_path,
+        "tests/faults/invented_fault.py",
+        "tests/test_places.py::test_every_kind_has_its_word",
+        "tests/test_places.py::test_a_platform_says_why_it_lacks_a_fault",
+        "tests/test_places.py::test_every_kind_can_be_named_by_a_diagnosis[hangup]",
+    )
