@@ -75,10 +75,16 @@ def fold_containers(cluster: Cluster, obs: Observation) -> Cluster:
 
 def _update_container(before: Container | None, row: Mapping[str, Any], service: str, t: float) -> Container:
     state = str(row.get("state", "unknown"))
-    networks, reason = row.get("networks"), str(row.get("reason") or "")
+    networks = row.get("networks")
+    reason = str(row.get("reason") or "")
     base = before or Container(name=str(row["name"]), service=service, role=Role.OTHER, since=t)
-    limits, labels, addresses = row.get("limits"), row.get("labels"), row.get("addresses")
+    limits = row.get("limits")
+    labels = row.get("labels")
+    addresses = row.get("addresses")
     was_recreated = before is not None and before.id and row.get("id") and str(row["id"]) != before.id
+    exit_code = row.get("exit_code")
+    if not isinstance(exit_code, int):
+        exit_code = None if reason else base.exit_code  # a reason stands in place of a code
     return replace(
         base,
         name=str(row["name"]),
@@ -87,7 +93,7 @@ def _update_container(before: Container | None, row: Mapping[str, Any], service:
         since=base.since if base.state == state else t,
         id=str(row.get("id") or base.id),
         image=str(row.get("image") or base.image),
-        exit_code=row["exit_code"] if isinstance(row.get("exit_code"), int) else None if reason else base.exit_code,
+        exit_code=exit_code,
         oom=bool(row.get("oom", base.oom)),
         unhealthy=bool(row.get("unhealthy")),
         networks=tuple(str(n) for n in networks) if isinstance(networks, list) else base.networks,

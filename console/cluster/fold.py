@@ -50,7 +50,8 @@ _Folder = Callable[[Cluster, Observation], Cluster]
 
 def _fold_probe(cluster: Cluster, obs: Observation) -> Cluster:
     """Fold `status`, `direct` or `tcp`. A component of no known role is taken for a store that PD has not named yet."""
-    answer, container = HttpAnswer.parse(obs.data), cluster.containers.get(obs.src)
+    answer = HttpAnswer.parse(obs.data)
+    container = cluster.containers.get(obs.src)
     is_guess = container is not None and container.role.traits.is_port_guessed and obs.src not in cluster.probes
     if is_guess and answer.reach is not Reach.OK:
         return cluster
@@ -67,15 +68,16 @@ def _fold_tick(cluster: Cluster, obs: Observation) -> Cluster:
     lag = (read_finite(obs.data.get("lag_ms")) if isinstance(obs.data, Mapping) else None) or 0.0
     observer = replace(cluster.observer, at=obs.t, lag_ms=lag)
     if lag > SICK_LAG_MS:
-        begins = obs.t >= observer.sick_until
-        worst, since = (lag, obs.t) if begins else (max(lag, observer.late_ms), observer.sick_since)
-        observer = replace(observer, sick_since=since, sick_until=obs.t + SICK_FOR_S, late_ms=worst)
+        if obs.t >= observer.sick_until:  # a new stall begins
+            observer = replace(observer, sick_since=obs.t, late_ms=lag)
+        observer = replace(observer, sick_until=obs.t + SICK_FOR_S, late_ms=max(lag, observer.late_ms))
     return replace(cluster, observer=observer)
 
 
 def _fold_host(cluster: Cluster, obs: Observation) -> Cluster:
     data = obs.data if isinstance(obs.data, Mapping) else {}
-    pressure, load = read_finite(data.get("pressure")), read_finite(data.get("load"))
+    pressure = read_finite(data.get("pressure"))
+    load = read_finite(data.get("load"))
     until = obs.t + BUSY_MEMORY_S if (pressure or 0.0) >= BUSY_PRESSURE else cluster.observer.busy_until
     observer = replace(cluster.observer, pressure=pressure, load=load, pressure_at=obs.t, busy_until=until)
     return replace(cluster, observer=observer)
@@ -102,9 +104,10 @@ def _fold_source(cluster: Cluster, obs: Observation) -> Cluster:
 
 def _fold_check(cluster: Cluster, obs: Observation) -> Cluster:
     try:
-        state, before = msgspec.convert(obs.data, CheckState), cluster.consistency
+        state = msgspec.convert(obs.data, CheckState)
     except msgspec.ValidationError:
         return cluster
+    before = cluster.consistency
     earlier = before.ticks if before is not None and before.run == state.run else ()
     cluster = servers.add_check_interval(cluster, state, obs.t)
     return replace(cluster, consistency=replace(state, ticks=(*earlier, *state.ticks)[-MAX_CHECK_TICKS:]))

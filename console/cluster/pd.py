@@ -27,7 +27,8 @@ MAX_COMPARED_AGE_S = 12.0  # a difference from an older list has no known time
 
 def fold_region_list(cluster: Cluster, obs: Observation) -> Cluster:
     """Fold `region-list`: `{count, regions: [{id, start, end, leader, voters, ...}]}`. A failure keeps the old list."""
-    before, data = cluster.region_list, read_mapping(obs.data)
+    before = cluster.region_list
+    data = read_mapping(obs.data)
     body = read_mapping(data.get("body"))
     rows = body.get("regions")
     if not isinstance(rows, list):
@@ -65,7 +66,8 @@ def _add_change(before: PdRegion | None, region: PdRegion, t: float) -> PdRegion
     """Return the region with its latest change. An unchanged one is the old object, which frames of a replay share."""
     if before is None:
         return region
-    had, has = {*before.voters, *before.learners}, {*region.voters, *region.learners}
+    had = {*before.voters, *before.learners}
+    has = {*region.voters, *region.learners}
     change = before.change
     if region.leader != before.leader and region.leader is not None:
         change = RegionChange(t, True, before.leader, region.leader)
@@ -142,7 +144,8 @@ def fold_stores(cluster: Cluster, obs: Observation) -> Cluster:
     if cluster.stores and (
         was_leader_unknown or (not ignores_older and any(_is_older_heartbeat(known, row) for row in rows))
     ):
-        cluster, ignores_older = replace(cluster, pd_resumed=obs.t), True
+        cluster = replace(cluster, pd_resumed=obs.t)
+        ignores_older = True
     cluster = replace(cluster, pd_clock=_estimate_clock_offset(cluster.pd_clock, obs.t, rows, known))
     stores = dict(cluster.stores)
     for row, name in zip(rows, name_stores(cluster, rows), strict=True):
@@ -168,16 +171,19 @@ def name_stores(cluster: Cluster, rows: Sequence[Mapping[str, Any]]) -> list[str
     places = AddressBook(c for c in cluster.containers.values() if c.role not in (Role.PD, Role.LOAD))
     before = {store_id: store.name for store_id, store in _map_stores_by_id(cluster).items()}
     addresses = [_read_text(row.get("addr")) or f"store-{row['id']}" for row in rows]
-    joined = [places.find_component(address) for address in addresses]
-    names = [
-        j or before.get(int(row["id"])) or name_by_address(a) for j, row, a in zip(joined, rows, addresses, strict=True)
-    ]
     superseded = find_superseded(rows)
-    names = [f"store-{row['id']}" if row["id"] in superseded else n for n, row in zip(names, rows, strict=True)]
-    shared = {n for n, count in Counter(names).items() if count > 1}
-    names = [a if n in shared else n for n, a in zip(names, addresses, strict=True)]
-    duplicates = {n for n, count in Counter(names).items() if count > 1}
-    return [f"store-{row['id']}" if n in duplicates else n for n, row in zip(names, rows, strict=True)]
+    id_names = [f"store-{row['id']}" for row in rows]
+    names = []
+    for row, address, id_name in zip(rows, addresses, id_names, strict=True):
+        usual_name = places.find_component(address) or before.get(int(row["id"])) or name_by_address(address)
+        names.append(id_name if row["id"] in superseded else usual_name)
+    return _replace_shared(_replace_shared(names, addresses), id_names)
+
+
+def _replace_shared(names: Sequence[str], substitutes: Sequence[str]) -> list[str]:
+    """Return the names, with its substitute for each one that occurs more than once."""
+    counts = Counter(names)
+    return [substitute if counts[name] > 1 else name for name, substitute in zip(names, substitutes, strict=True)]
 
 
 def _map_stores_by_id(cluster: Cluster) -> dict[int, Store]:
@@ -204,7 +210,8 @@ def _rename_store(stores: Mapping[str, Store], store_id: int, name: str, probed:
 
 
 def _is_older_heartbeat(known: Mapping[int, Store], row: Mapping[str, Any]) -> bool:
-    beat, store = _read_int(row.get("last_heartbeat")), known.get(int(row["id"]))
+    beat = _read_int(row.get("last_heartbeat"))
+    store = known.get(int(row["id"]))
     before = store.pd.last_heartbeat_ns if store and store.pd else None
     return beat is not None and before is not None and before - beat > _HEARTBEAT_TOLERANCE_NS
 
@@ -231,7 +238,8 @@ def _find_max_clock_offset(rows: list[Mapping[str, Any]], known: Mapping[int, St
     """Return the upper limit of PD's clock minus the session clock, from the heartbeats that are new."""
     max_offset = math.inf
     for row in rows:
-        store, beat = known.get(int(row["id"])), _read_int(row.get("last_heartbeat"))
+        store = known.get(int(row["id"]))
+        beat = _read_int(row.get("last_heartbeat"))
         before = store.pd if store is not None else None
         if beat is not None and before is not None and before.last_heartbeat_ns and beat > before.last_heartbeat_ns:
             max_offset = min(max_offset, beat / 1e9 - before.at)
@@ -244,7 +252,8 @@ def _build_pd_store(
     beat = _read_int(row.get("last_heartbeat"))
     state = _read_text(row.get("state"))
     same = before is not None and before.state == state
-    start_s, restarts = _read_int(row.get("start")), before.restarted_at if before else ()
+    start_s = _read_int(row.get("start"))
+    restarts = before.restarted_at if before else ()
     if before is not None and before.start_s and (start_s or 0) > before.start_s:
         restarts = (*restarts, t)
     return PdStore(
@@ -369,7 +378,8 @@ def fold_etcd(cluster: Cluster, obs: Observation) -> Cluster:
     cluster, answer = fold_answer(cluster, obs, "etcd")
     if answer.reach is not Reach.OK or not isinstance(answer.body, Mapping):
         return cluster
-    member, term = _get_member(cluster, obs.src), _read_int(answer.body.get("term"))
+    member = _get_member(cluster, obs.src)
+    term = _read_int(answer.body.get("term"))
     if term is not None and term != member.term:
         member = replace(member, term=term)
     return _add_member(cluster, member)
@@ -412,14 +422,15 @@ def fold_region_stats(cluster: Cluster, obs: Observation) -> Cluster:
     if answer.reach is not Reach.OK or not isinstance(answer.body, Mapping):
         return cluster
     leaders = answer.body.get("leaders")
+    count_by_id = read_mapping(leaders)
     by_id = {s.pd.id: name for name, s in cluster.stores.items() if s.pd}
     leaders_by_store = {
-        by_id[number]: v
-        for k, v in (leaders.items() if isinstance(leaders, Mapping) else ())
-        if (number := parse_whole(k)) in by_id and isinstance(v, int)
+        by_id[number]: count
+        for store_id, count in count_by_id.items()
+        if (number := parse_whole(store_id)) in by_id and isinstance(count, int)
     }
     total = _read_int(answer.body.get("count"))
-    counts = [_read_int(n) or 0 for n in leaders.values()] if isinstance(leaders, Mapping) else []
+    counts = [_read_int(count) or 0 for count in count_by_id.values()]
     # A new PD leader learns who leads a region from its next heartbeat, which an idle region sends once a minute.
     changes = (t for t in (cluster.pd_resumed, cluster.leader_changed) if t is not None)
     is_learning = obs.t - max(changes, default=-math.inf) < REGION_HEARTBEAT_S
@@ -434,8 +445,8 @@ def fold_operators(cluster: Cluster, obs: Observation) -> Cluster:
     if answer.reach is not Reach.OK or not isinstance(answer.body, list):
         return cluster
     running = tuple(str(x) for x in answer.body[:200])
-    since = (cluster.operators_since if cluster.operators else obs.t) if running else None
-    return replace(cluster, operators=running, operators_since=since)
+    since = cluster.operators_since if cluster.operators else obs.t
+    return replace(cluster, operators=running, operators_since=since if running else None)
 
 
 def fold_schedulers(cluster: Cluster, obs: Observation) -> Cluster:

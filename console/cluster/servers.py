@@ -58,10 +58,13 @@ def fold_sql_servers(cluster: Cluster, obs: Observation) -> Cluster:
     if not isinstance(listed, list):
         return cluster
     rows = {str(row["addr"]): row for row in map(read_mapping, listed[: caps.MAX_STORES]) if row.get("addr")}
-    is_served, counts = any(row.get("alive") is True for row in rows.values()), Counter(map(name_by_address, rows))
-    known, servers = {s.address: name for name, s in cluster.sql_servers.items()}, {}
+    is_served = any(row.get("alive") is True for row in rows.values())
+    counts = Counter(map(name_by_address, rows))
+    known = {s.address: name for name, s in cluster.sql_servers.items()}
+    servers = {}
     for address, row in rows.items():
-        short, has_lease = name_by_address(address), row.get("alive") is True
+        short = name_by_address(address)
+        has_lease = row.get("alive") is True
         name = known.get(address) or (short if guess_role(short) is Role.TIDB and counts[short] == 1 else address)
         before = cluster.sql_servers.get(name) or SqlServer(is_former=is_served)
         status_address = str(row.get("status_addr") or "")
@@ -167,7 +170,8 @@ def _has_served_sql(load: Workload, t: float) -> bool:
 
 def _is_client_heard(cluster: Cluster, t: float) -> bool:
     """Return whether a client has told its figures of late, or may begin to."""
-    load, source = cluster.workload, cluster.sources.get("ycsb")
+    load = cluster.workload
+    source = cluster.sources.get("ycsb")
     if load.by_check and load.finished:
         return False
     if load.last_summary is not None and t - load.last_summary <= CLIENT_SILENT_S:
@@ -212,6 +216,7 @@ def _build_interval(t: float, seconds: float, asked: float, failed: float, mean_
 
 # Assumed duration of a request that timed out, if the record does not hold it (flight-record: silence for 2 s).
 SILENCE_S = 2.0
+NEW_RTT_WEIGHT = 0.05  # of one answer in the moving average of the round trips
 _TIMED_OUT = (Reach.SILENT, Reach.UNREACHABLE)
 
 
@@ -240,20 +245,27 @@ def update_probe(probe: Probe, t: float, answer: HttpAnswer) -> Probe:
         return replace(probe, at=t if probe.reach is Reach.UNKNOWN else probe.at, detail=answer.detail)
     ok = answer.reach is Reach.OK
     start = find_request_start(t, answer)
-    same = answer.reach is probe.reach
-    usual, rtt = probe.rtt_usual_ms, answer.rtt_ms
+    if answer.reach is probe.reach:
+        since = probe.since
+    elif probe.reach is Reach.UNKNOWN:
+        since = start
+    else:
+        since = max(start, probe.since)  # a slow request may have begun before the state that it ends
+    first_miss = start if probe.down_since is None else probe.down_since
+    usual = probe.rtt_usual_ms
+    rtt = answer.rtt_ms
     if ok and rtt is not None:
-        usual = rtt if usual is None else usual + (rtt - usual) * 0.05
+        usual = rtt if usual is None else usual + (rtt - usual) * NEW_RTT_WEIGHT
     return Probe(
         reach=answer.reach,
-        since=probe.since if same else max(start, probe.since if probe.reach is not Reach.UNKNOWN else start),
+        since=since,
         at=t,
         last_ok=t if ok else probe.last_ok,
         rtt_ms=rtt if ok else probe.rtt_ms,
         rtt_usual_ms=usual,
         detail="" if ok else answer.detail[:200],
         misses=0 if ok else probe.misses + 1,
-        down_since=None if ok else (start if probe.down_since is None else probe.down_since),
+        down_since=None if ok else first_miss,
         missed_at=probe.missed_at if ok else t,
         resent=probe.resent + answer.resent,
         path_ms=answer.path_ms if answer.path_ms is not None else probe.path_ms,

@@ -11,7 +11,8 @@ from console.tikv.ycsb_output import TOTAL_OPERATION, SummaryRow
 
 MIN_INTERVAL_S = 0.05  # two summaries closer than this are the same one, printed twice
 MAX_MEAN_INTERVALS = 300
-MAX_MEAN_ERROR_US, MAX_MEAN_ERROR = 500.0, 0.2  # a mean may be wrong by this much, or by this share of itself
+MAX_MEAN_ERROR_US = 500.0  # a mean may be wrong by this much,
+MAX_MEAN_ERROR = 0.2  # or by this share of itself
 
 
 class SummaryReader:
@@ -112,7 +113,8 @@ class SummaryReader:
         """
         for interval in (None, *self.intervals[: -MAX_MEAN_INTERVALS - 1 : -1]):
             if interval is not None:
-                count, spent_us = count + interval.count, spent_us + interval.spent_us
+                count += interval.count
+                spent_us += interval.spent_us
             if count > 0 and total / count <= max(MAX_MEAN_ERROR_US, MAX_MEAN_ERROR * spent_us / count):
                 return max(0.0, spent_us / count)
         return None

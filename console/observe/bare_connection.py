@@ -19,21 +19,20 @@ _CONNECTION_CLOSE = re.compile(rb"\r\nconnection:[ \t]*close", re.IGNORECASE)
 
 
 class BareConnection:
-    """A non-blocking socket to one process.
-
-    `held`: the connection is used for more than one request. `phase`: the flight record's name for a time-out at this
-    moment, `ConnectTimeout` until the connection is accepted. `open`: a request can be sent, or another one.
-    """
+    """A non-blocking socket to one process."""
 
     def __init__(self, address: tuple[str, int], *, held: bool = False) -> None:
-        self.phase, self.open = "ConnectTimeout", True
-        self._address, self._held = address, held
+        self.phase = "ConnectTimeout"  # the flight record's name for a time-out at this moment
+        self.open = True  # a request can be sent, or another one
+        self._address = address
+        self._held = held  # it is used for more than one request
         self.socket = socket.socket(
             socket.AF_INET6 if ":" in address[0] else socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_NONBLOCK
         )
         self._number = self.socket.fileno()
         self._connected = False
-        self._request, self._received = b"", b""
+        self._request = b""
+        self._received = b""
         self._answer: asyncio.Future[bytes] | None = None
 
     def close(self) -> None:
@@ -48,7 +47,9 @@ class BareConnection:
         that is shorter than announced.
         """
         loop = asyncio.get_running_loop()
-        self._request, self._received, self._answer = request, b"", loop.create_future()
+        self._request = request
+        self._received = b""
+        self._answer = loop.create_future()
         if not self._connected:
             begun = self.socket.connect_ex(self._address)
             if begun not in (0, errno.EINPROGRESS):
@@ -72,7 +73,8 @@ class BareConnection:
         except OSError as error:
             self._fail(error)
         else:
-            self._connected, self.phase = True, "ReadTimeout"
+            self._connected = True
+            self.phase = "ReadTimeout"
             loop.add_reader(self._number, self._read)
 
     def _send_now(self, loop: asyncio.AbstractEventLoop) -> None:
@@ -89,11 +91,8 @@ class BareConnection:
             return
         self._received += piece
         left = _count_missing_bytes(self._received) if self._held else None
-        if (
-            piece
-            and (b"\n" not in self._received if left is None else left > 0)
-            and len(self._received) < MAX_READ_BYTES
-        ):
+        is_incomplete = b"\n" not in self._received if left is None else left > 0
+        if piece and is_incomplete and len(self._received) < MAX_READ_BYTES:
             return
         if not piece and left and _HEADERS_END in self._received:
             self._fail(EOFError("the answer is shorter than it says"))

@@ -12,9 +12,8 @@ class Clock:
     """Monotonic seconds since the session began, times `speed`."""
 
     def __init__(self, speed: float = 1.0) -> None:
-        early = (
-            time.monotonic() % QUESTION_PERIOD_S
-        )  # the clock starts on the common beat, so its periods stay on that beat
+        # The clock starts on the common beat, so that its periods stay on that beat.
+        early = time.monotonic() % QUESTION_PERIOD_S
         self.speed = speed
         self.zero = time.monotonic() - early  # other processes of this machine share that clock
         self._wall = time.time() - early

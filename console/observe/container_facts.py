@@ -19,8 +19,7 @@ CONFIG_FILES_LABEL = "com.docker.compose.project.config_files"  # paths on the m
 
 @dataclass(frozen=True, slots=True)
 class ContainerFacts:
-    """One container at one moment. `started_at` is the engine's own text; together with `id` it identifies the
-    process."""
+    """The state of one server or client at one moment, as its platform tells it."""
 
     id: str
     name: str
@@ -34,7 +33,7 @@ class ContainerFacts:
     stopping: bool = False  # it shuts down; for a platform that does not tell of signals
     exit_code: int = 0
     oom: bool = False
-    started_at: str = ""
+    started_at: str = ""  # the platform's own text; together with `id` it identifies the process
     restart_count: int = 0
     restart_policy: str = ""
     pid: int = 0

@@ -21,13 +21,12 @@ _SHOWN_LABELS = ("com.docker.compose.service", "chaos-console.allow", "chaos-con
 
 @dataclass(frozen=True, slots=True)
 class SourceOutlet:
-    """The session's side of a platform's source: the address book that it writes, and where its observations go.
-    `pace`: that of the cluster's own ports, which tells whether all is calm."""
+    """The session's side of a platform's source."""
 
-    directory: ComponentAddresses
+    directory: ComponentAddresses  # the address book that the source writes
     clock: Clock
-    emit: Emit
-    pace: Pace
+    emit: Emit  # where its observations go
+    pace: Pace  # of the cluster's own ports, which tells whether all is calm
 
 
 class ContainerReader(Protocol):
@@ -66,7 +65,7 @@ class ContainerReader(Protocol):
 
 def build_row(f: ContainerFacts) -> dict[str, Any]:
     """Return one container as a flight record holds it."""
-    row = {
+    row: dict[str, Any] = {
         "name": f.name,
         "state": f.state,
         "networks": sorted(f.networks),
@@ -82,7 +81,10 @@ def build_row(f: ContainerFacts) -> dict[str, Any]:
         "labels": {k: v for k, v in f.labels.items() if k in _SHOWN_LABELS},
     }
     texts = {"host": f.host, "zone": f.zone, "namespace": f.namespace, "reason": f.reason}
-    return row | {name: text for name, text in texts.items() if text} | ({"unhealthy": True} if f.unhealthy else {})
+    row |= {name: text for name, text in texts.items() if text}
+    if f.unhealthy:
+        row["unhealthy"] = True
+    return row
 
 
 class ListPublisher:
@@ -91,7 +93,8 @@ class ListPublisher:
     def __init__(self, source: str, outlet: SourceOutlet, period_s: float) -> None:
         self.health = HealthReporter(source, outlet.emit, outlet.clock, period_s)
         self.last: Sequence[ContainerFacts] = ()
-        self._source, self._outlet = source, outlet
+        self._source = source
+        self._outlet = outlet
         self._notes: list[str] = []
 
     def publish(self, containers: Sequence[ContainerFacts]) -> None:
@@ -126,7 +129,8 @@ class ListPublisher:
 
 def list_events(before: Sequence[ContainerFacts], now: Sequence[ContainerFacts]) -> list[dict[str, Any]]:
     """Return the events that lead from one list to the next. Its id and its start time tell a process from another."""
-    was, runs = ({(c.id, c.started_at): c for c in listed if c.running} for listed in (before, now))
+    was = {(c.id, c.started_at): c for c in before if c.running}
+    runs = {(c.id, c.started_at): c for c in now if c.running}
     exit_codes = {c.id: c.exit_code for c in now if not c.reason}
     events = [build_container_event("die", c.id, c.name, exit_codes.get(c.id)) for p, c in was.items() if p not in runs]
     for process, container in runs.items():

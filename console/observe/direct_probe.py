@@ -29,17 +29,17 @@ from .supervised_source import Emit
 # retransmits, however busy the host is (docs/facts/diagnosis.md 3.6).
 
 # Offsets in bytes of struct tcp_info in linux/tcp.h, whose beginning never changes.
-_RESENT_OFFSET, _MIN_RTT_OFFSET = 100, 148
+_RESENT_OFFSET = 100
+_MIN_RTT_OFFSET = 148
 _STRUCT_BYTES = 152
 
 
 @dataclass(frozen=True, slots=True)
 class TcpInfo:
-    """The figures of one connection. `resent`: retransmitted segments since it began. `path_ms`: its shortest round
-    trip."""
+    """The kernel's figures of one connection."""
 
-    resent: int = 0
-    path_ms: float | None = None
+    resent: int = 0  # the segments that were retransmitted since it began
+    path_ms: float | None = None  # its shortest round trip
 
 
 def read_tcp_info(sock: Any) -> TcpInfo | None:
@@ -54,10 +54,8 @@ def read_tcp_info(sock: Any) -> TcpInfo | None:
         raw = sock.getsockopt(socket.IPPROTO_TCP, option, _STRUCT_BYTES)
         if len(raw) < _STRUCT_BYTES:
             return None
-        (resent,), (least,) = (
-            struct.unpack_from("=I", raw, _RESENT_OFFSET),
-            struct.unpack_from("=I", raw, _MIN_RTT_OFFSET),
-        )
+        (resent,) = struct.unpack_from("=I", raw, _RESENT_OFFSET)
+        (least,) = struct.unpack_from("=I", raw, _MIN_RTT_OFFSET)
         return TcpInfo(resent, round(least / 1000, 3) if least < 0xFFFFFFFF else None)
     return None
 
@@ -73,7 +71,10 @@ Url = Callable[[], str | None]
 class DirectProbe:
     """The probe of one process past its published port.
 
-    `url`, `own`: return its published and its own URL as known at the moment. `path`: the requested path.
+    Args:
+        path: The path that is requested.
+        url: Returns its published URL as known at the moment.
+        own: Returns the URL at its own address.
     """
 
     def __init__(
@@ -87,9 +88,16 @@ class DirectProbe:
         tls: TlsAccess = NO_TLS,
         pace: Pace = FIXED_PACE,
     ) -> None:
-        self._name, self._path, self._url, self._own = name, path, url, own
-        self._clock, self._emit, self._tls, self._reached = clock, emit, tls, False
-        self._path_to, self._pace = HeldConnection(path, tls), pace
+        self._name = name
+        self._path = path
+        self._url = url
+        self._own = own
+        self._clock = clock
+        self._emit = emit
+        self._tls = tls
+        self._reached = False
+        self._path_to = HeldConnection(path, tls)
+        self._pace = pace
         self.answers = False  # whether the last request to its own address was answered
 
     async def ask_directly(self) -> None:
@@ -166,7 +174,8 @@ class HeldConnection:
     """
 
     def __init__(self, path: str, tls: TlsAccess = NO_TLS) -> None:
-        self._path, self._tls = path, tls
+        self._path = path
+        self._tls = tls
         self._url = ""
         self._connection: probe.Connection | None = None
         self._opened = 0.0
@@ -178,14 +187,17 @@ class HeldConnection:
         began = time.perf_counter()
         if url != self._url or time.monotonic() - self._opened > MAX_CONNECTION_AGE_S:
             self._close_connection()
-        self._url, resent = url, 0
+        self._url = url
+        resent = 0
         if self._connection is not None:
             answer = await self._connection.ask(url, self._path, deadline_s)
             resent, path_ms = self._read_tcp_figures()
             if "status" in answer:
                 return {**answer, **_format_figures(resent, path_ms)}
             self._close_connection()
-        self._connection, self._opened, self._counted = probe.Connection(self._tls, held=True), time.monotonic(), 0
+        self._connection = probe.Connection(self._tls, held=True)
+        self._opened = time.monotonic()
+        self._counted = 0
         answer = await self._connection.ask(url, self._path, deadline_s)
         more, path_ms = self._read_tcp_figures()
         if "status" not in answer:
@@ -198,7 +210,8 @@ class HeldConnection:
         info = read_tcp_info(self._connection.socket) if self._connection is not None else None
         if info is None:
             return 0, None
-        new, self._counted = max(0, info.resent - self._counted), info.resent
+        new = max(0, info.resent - self._counted)
+        self._counted = info.resent
         return new, info.path_ms
 
     def _close_connection(self) -> None:

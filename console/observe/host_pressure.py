@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
+from typing import NamedTuple
 
 from console.model.observation import CONSOLE, Observation
 
@@ -11,7 +12,15 @@ from .clock import Clock
 from .supervised_source import Emit, repeat_every
 
 HOST_PERIOD_S = 2.0
-PRESSURE_FILE, STAT_FILE = Path("/proc/pressure/cpu"), Path("/proc/stat")
+PRESSURE_FILE = Path("/proc/pressure/cpu")
+STAT_FILE = Path("/proc/stat")
+
+
+class _CpuTicks(NamedTuple):
+    """The CPU time of this machine since its boot."""
+
+    total: int
+    stolen: int  # the part that the hypervisor gave to others
 
 
 class HostSource:
@@ -23,8 +32,9 @@ class HostSource:
     """
 
     def __init__(self, clock: Clock, emit: Emit) -> None:
-        self._clock, self._emit = clock, emit
-        self._ticks: tuple[int, int] | None = None  # (all, stolen)
+        self._clock = clock
+        self._emit = emit
+        self._ticks: _CpuTicks | None = None
 
     async def run(self) -> None:
         """Observe until cancelled."""
@@ -32,15 +42,16 @@ class HostSource:
 
     async def _emit_figures(self) -> None:
         figures = {"pressure": _read_pressure(PRESSURE_FILE), "stolen": self._read_stolen_share(), "load": _read_load()}
-        told = {name: round(value, 1) for name, value in figures.items() if value is not None}
-        if told:
-            self._emit(Observation(self._clock.now(), CONSOLE, "host", told))
+        known = {name: round(value, 1) for name, value in figures.items() if value is not None}
+        if known:
+            self._emit(Observation(self._clock.now(), CONSOLE, "host", known))
 
     def _read_stolen_share(self) -> float | None:
-        before, self._ticks = self._ticks, _read_cpu_ticks(STAT_FILE)
-        if before is None or self._ticks is None or self._ticks[0] <= before[0]:
+        before = self._ticks
+        self._ticks = _read_cpu_ticks(STAT_FILE)
+        if before is None or self._ticks is None or self._ticks.total <= before.total:
             return None
-        return 100 * (self._ticks[1] - before[1]) / (self._ticks[0] - before[0])
+        return 100 * (self._ticks.stolen - before.stolen) / (self._ticks.total - before.total)
 
 
 def _read_pressure(path: Path) -> float | None:
@@ -51,13 +62,13 @@ def _read_pressure(path: Path) -> float | None:
         return None
 
 
-def _read_cpu_ticks(path: Path) -> tuple[int, int] | None:
+def _read_cpu_ticks(path: Path) -> _CpuTicks | None:
     """Return the total CPU time and the stolen part of it, from the first line of /proc/stat."""
     try:
         times = [int(word) for word in path.read_text(encoding="utf-8").split("\n", 1)[0].split()[1:9]]
     except (OSError, ValueError):
         return None
-    return (sum(times), times[7]) if len(times) == 8 else None
+    return _CpuTicks(total=sum(times), stolen=times[7]) if len(times) == 8 else None
 
 
 def _read_load() -> float | None:

@@ -32,11 +32,19 @@ TIMER_STEP_S = 0.002  # uvloop counts in milliseconds: a timer for less would be
 Turn = int
 
 
+class _Caller(NamedTuple):
+    """A caller that waits for its turn. Callers are ordered by when they are due, and then by their arrival."""
+
+    due: float
+    turn: Turn
+    called: asyncio.Future[bool]  # True for its own turn, False if everybody is woken
+
+
 class QuestionQueue:
     """The waiting callers. One request is in progress at a time, or more if answers take longer than `MAX_WAIT_S`."""
 
     def __init__(self) -> None:
-        self._waiting: list[tuple[float, Turn, asyncio.Future[bool]]] = []  # a heap, by when each is due
+        self._waiting: list[_Caller] = []  # a heap
         self._numbers = count(1)
         self._asking: Turn = 0  # the turn in progress that others wait for; 0: none
         self._timer: asyncio.TimerHandle | None = None
@@ -48,8 +56,8 @@ class QuestionQueue:
         """
         mine = next(self._numbers)
         called: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
-        heapq.heappush(self._waiting, (due, mine, called))
-        if not self._asking and self._waiting[0][1] == mine:
+        heapq.heappush(self._waiting, _Caller(due, mine, called))
+        if not self._asking and self._waiting[0].turn == mine:
             self._wake_next()
         try:
             return mine if await called else None
@@ -64,10 +72,11 @@ class QuestionQueue:
 
     def wake_all(self) -> None:
         """Wake every waiting caller."""
-        resting, self._waiting = self._waiting, []
-        for _, _, called in resting:
-            if not called.done():
-                called.set_result(False)
+        resting = self._waiting
+        self._waiting = []
+        for caller in resting:
+            if not caller.called.done():
+                caller.called.set_result(False)
 
     def _wake_next(self) -> None:
         """Wake the caller that is due longest, or set a timer for the next one."""
@@ -76,7 +85,7 @@ class QuestionQueue:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        while self._waiting and self._waiting[0][2].done():
+        while self._waiting and self._waiting[0].called.done():
             heapq.heappop(self._waiting)
         if not self._waiting:
             return
@@ -92,7 +101,8 @@ class QuestionQueue:
 
 FULL_PACE_PROCESSES = 24  # so many processes at most are each asked as `PERIODS` says
 SLOW_ANSWER_MS = 50.0  # an answer from the same host or network takes a few milliseconds
-MIN_SLOWDOWN, USUAL_ANSWERS = 3.0, 40  # times the usual time of a process, which is averaged over so many answers
+MIN_SLOWDOWN = 3.0  # a slow answer takes so many times the usual time of its process
+USUAL_ANSWERS = 40  # the usual time is averaged over so many answers
 QUEUED_ANSWER_S = 0.25  # answers that waited for a page of metrics arrive within this time after it
 CALM_AFTER_ANSWERS = 100  # expected answers in a row, from all processes together, after which there is no news
 
@@ -148,14 +158,17 @@ PERIODS: dict[RepeatedQuestion, Periods] = {
 
 
 class Pace:
-    """The pace that a group of processes shares. `number`: returns how many they are at the moment.
+    """The pace that a group of processes shares.
 
-    `is_crowded`: returns whether the cluster is so large that each list of its stores delays other answers; only a
-    missing answer is news then.
+    Args:
+        number: Returns how many they are at the moment.
+        is_crowded: Returns whether the cluster is so large that each list of its stores delays other answers. Only a
+            missing answer is news then.
     """
 
     def __init__(self, number: Callable[[], int], is_crowded: Callable[[], bool] = lambda: False) -> None:
-        self._number, self._is_crowded = number, is_crowded
+        self._number = number
+        self._is_crowded = is_crowded
         self._unhealthy: set[str] = set()
         self._answers = 0
         self._expected = 0  # answers in a row that were as good or as bad as before
@@ -188,7 +201,8 @@ class Pace:
     def note_answer(self, name: str, answer: Mapping[str, Any]) -> None:
         """Record the last answer of a process, in the form of the flight record."""
         self._answers += 1
-        is_well, was_well = answer.get("status") == 200, name not in self._unhealthy
+        is_well = answer.get("status") == 200
+        was_well = name not in self._unhealthy
         if is_well:
             self._unhealthy.discard(name)
         else:
@@ -264,8 +278,8 @@ class Pace:
 
     def choose_first_delay(self, question: RepeatedQuestion) -> float:
         """Return a random delay for a process's first request, so that many new processes are not asked at once."""
-        room = PERIODS[question].full * (self.get_share() - 1.0)
-        return random.uniform(0, room) // BEAT_S * BEAT_S  # a multiple of the beat, so that they wake together
+        spread_s = PERIODS[question].full * (self.get_share() - 1.0)
+        return random.uniform(0, spread_s) // BEAT_S * BEAT_S  # a multiple of the beat, so that they wake together
 
 
 class _FixedPace(Pace):

@@ -43,19 +43,19 @@ from .tls_check import TlsCheck
 PING_DEADLINE_S = 0.5
 HEALTH_DEADLINE_S = 5.0  # a member asks all others first, and waits three seconds for a silent one
 # PD writes out a whole list for its count; after a list of this length the next requests of its kind are left out.
-LONG_LIST_ITEMS, LONG_LIST_FACTOR = 10_000, 12
+LONG_LIST_ITEMS = 10_000
+LONG_LIST_FACTOR = 12
 REGION_CHECKS = ("miss-peer", "down-peer", "pending-peer", "offline-peer", "extra-peer")
 Reduce = Callable[[Any], Any]
 
 
 @dataclass(frozen=True, slots=True)
 class PdQuestion:
-    """One request: the observation's kind, the path below the member's URL, and the function that reduces the
-    answer."""
+    """One request that PD is asked again and again."""
 
-    kind: str
-    path: str
-    reduce: Reduce
+    kind: str  # of the observation
+    path: str  # below the member's URL
+    reduce: Reduce  # cuts the answer down to what a flight record holds
     headers: Mapping[str, str] | None = None
     post: Any = None
     counted: bool = False  # only the number of listed items is needed
@@ -109,7 +109,8 @@ class StoreListTurn:
     """Lets one member at a time list all stores where they are many: every member gives the leader's answer."""
 
     def __init__(self, count_stores: Callable[[], int]) -> None:
-        self._count_stores, self._listed_at = count_stores, -math.inf
+        self._count_stores = count_stores
+        self._listed_at = -math.inf
 
     def take_turn(self, now: float, *, has_answered: bool, is_idle: bool = False) -> bool:
         """Return whether a member may list all stores now. One that failed the last time leaves that to the others."""
@@ -141,13 +142,21 @@ class PdMemberProbe:
         store_list: StoreListTurn | None = None,
     ) -> None:
         self.name = name
-        self._store_list, self._has_answered = store_list or StoreListTurn(lambda: 0), True
-        self._url, self._own, self._clock, self._emit, self._poll_s, self._lead = url, own, clock, emit, poll_s, lead
+        self._store_list = store_list or StoreListTurn(lambda: 0)
+        self._has_answered = True
+        self._url = url
+        self._own = own
+        self._clock = clock
+        self._emit = emit
+        self._poll_s = poll_s
+        self._lead = lead
         self._refused = False  # whether the published port refused the last connection
         self._skips_left: dict[str, int] = {}  # by kind: how many more times the request is left out
         self._health = HealthReporter(name, emit, clock, poll_s)
         self._reach = DirectProbe(name, PD_PING, url, own, clock, emit, client.tls, pace)
-        self._client, self._tls, self._pace = client, TlsCheck(), pace
+        self._client = client
+        self._tls = TlsCheck()
+        self._pace = pace
 
     async def run(self) -> None:
         """Send all requests to this member, each at its own pace, until cancelled."""
@@ -216,9 +225,15 @@ class PdMemberProbe:
         method = "GET" if ask.post is None else "POST"
         deadline = self._clock.to_real_seconds(ask.deadline_s)
         answer = await self._client.ask_member(
-            self.name, url, method, ask.path, ask.post,
-            headers=ask.headers, deadline_s=deadline, count_only=ask.counted,
-        )  # fmt: skip
+            self.name,
+            url,
+            method,
+            ask.path,
+            ask.post,
+            headers=ask.headers,
+            deadline_s=deadline,
+            count_only=ask.counted,
+        )
         kept = reduce_answer(ask, answer)
         if not answer.status:
             kept = await self._tls.explain(url, kept)

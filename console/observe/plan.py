@@ -37,11 +37,11 @@ BEFORE_BEAT_S = 0.003  # time reserved for processing, so that the next requests
 
 
 class ObservationBuffer:
-    """The buffer between the sources and the receiver of their observations, which keeps their order. `rests`: returns
-    whether observations may wait for the next beat."""
+    """The buffer between the sources and the receiver of their observations, which keeps their order."""
 
     def __init__(self, emit: Emit, rests: Callable[[], bool] = lambda: False) -> None:
-        self._emit, self._rests = emit, rests
+        self._emit = emit
+        self._rests = rests  # returns whether observations may wait for the next beat
         self._waiting: list[Observation] = []
         self._timer: asyncio.TimerHandle | None = None
         self._failures: dict[tuple[str, str], int] = {}  # in a row, by source and kind
@@ -67,7 +67,8 @@ class ObservationBuffer:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        waiting, self._waiting = self._waiting, []
+        waiting = self._waiting
+        self._waiting = []
         for obs in waiting:
             self._emit(obs)
 
@@ -79,21 +80,22 @@ SQL_LIST_PERIOD_S = 10.0  # a lease lasts 45 s
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """The plan of what to observe. Without `containers` only PD is asked, at the URLs in `pd`.
+    """The plan of what a session observes."""
 
-    `poll_s`: seconds between two reads of answers served by PD's leader.
-    """
-
-    containers: ContainerReader | None = None
-    pd: dict[str, str] = field(default_factory=dict)
-    poll_s: float = 2.0
+    containers: ContainerReader | None = None  # without them only PD is asked
+    pd: dict[str, str] = field(default_factory=dict)  # the URLs of its members by name, where no platform lists them
+    poll_s: float = 2.0  # between two reads of the answers that PD's leader serves
     tls: TlsAccess = NO_TLS
 
 
 class Sources:
-    """The running sources. `leader`: returns the known PD leader, so that cluster-wide requests are sent only once;
-    `status_addresses`: returns the addresses of a role's status ports by name, as PD lists them; `suspects`:
-    returns the components that have a finding."""
+    """The running sources of a session.
+
+    Args:
+        leader: Returns the known leader of PD, so that cluster-wide requests are sent only once.
+        status_addresses: Returns the addresses of a role's status ports by name, as PD lists them.
+        suspects: Returns the components that have a finding.
+    """
 
     def __init__(
         self,
@@ -111,8 +113,12 @@ class Sources:
             lambda: self.asks_in_round,
         )
         self._gathered = ObservationBuffer(emit, lambda: self._pace.tempo is Tempo.IDLE)
-        self._plan, self._clock, self._emit, self._leader = plan, clock, self._gathered.add, leader
-        self._status_addresses, self._suspects = status_addresses, suspects
+        self._plan = plan
+        self._clock = clock
+        self._emit = self._gathered.add
+        self._leader = leader
+        self._status_addresses = status_addresses
+        self._suspects = suspects
         self._store_list = StoreListTurn(lambda: len(self.directory.status_urls))
         self._tasks = Tasks()
         self._is_proxied = plan.containers is not None and load_traits(plan.containers.platform).is_proxied
@@ -211,7 +217,8 @@ class Sources:
 
     async def _start_round(self, health: HealthReporter) -> None:
         if "round" not in self._tasks:
-            urls, build = self.directory.status_urls, partial(self._build_probe, Role.STORE, health)
+            urls = self.directory.status_urls
+            build = partial(self._build_probe, Role.STORE, health)
             self._tasks.start("round", StoreRound(urls, build, self._suspects, self._clock, self._pace).run())
             for name in list(urls):  # of a cluster that has grown
                 await self._tasks.stop(f"store/{name}")

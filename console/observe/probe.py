@@ -21,7 +21,9 @@ from .bare_connection import BareConnection
 BAD_ANSWER = "BadAnswer"
 BAD_TLS = "BadTls"  # the handshake failed, because one side does not accept the other's certificate
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
-MAX_HEADERS, MAX_BODY_BYTES = 40, 64_000  # limits of an answer after which the connection can be used again
+# The connection is used again only after an answer within these limits.
+MAX_HEADERS = 40
+MAX_BODY_BYTES = 64_000
 _UNREACHABLE_ERRORS = (errno.EHOSTUNREACH, errno.ENETUNREACH, errno.ENETDOWN)
 
 
@@ -56,10 +58,11 @@ def _is_address(url: str) -> bool:
 
 
 class Connection:
-    """One connection to one process. `held`: it is used for more than one request."""
+    """One connection to one process."""
 
     def __init__(self, tls: TlsAccess = NO_TLS, *, held: bool = False) -> None:
-        self._tls, self._held = tls, held
+        self._tls = tls
+        self._held = held  # it is used for more than one request
         self._streams: Streams | None = None
         self._bare: BareConnection | None = None  # used in place of streams if neither TLS nor a resolver is needed
 

@@ -114,12 +114,12 @@ class RecordError(Exception):
 
 @dataclass
 class FlightRecord:
-    """A record that was read completely. `skipped`: one sentence per skipped line, for the first twenty."""
+    """A record that was read completely."""
 
     path: Path
     header: dict[str, Any] = field(default_factory=dict)
     observations: Sequence[Observation] = ()
-    skipped: list[str] = field(default_factory=list)
+    skipped: list[str] = field(default_factory=list)  # a sentence on each of the first skipped lines
     bad_lines: int = 0
 
     @property
@@ -154,7 +154,8 @@ class _UnpackedBytes(io.RawIOBase):
     """The content of a gzip file in small pieces: the piece in which the data is damaged is lost as a whole."""
 
     def __init__(self, packed: io.BufferedReader) -> None:
-        self._packed, self._content = packed, gzip.GzipFile(fileobj=packed)
+        self._packed = packed
+        self._content = gzip.GzipFile(fileobj=packed)
 
     def readable(self) -> bool:
         return True
@@ -179,8 +180,11 @@ def list_parts(first: Path) -> list[Path]:
     """Return the files of a record in their order. `first`: its first part, with or without `.gz`."""
     stem = first.name.removesuffix(PACKED_SUFFIX).removesuffix(".jsonl")
     pattern = re.compile(rf"{re.escape(stem)}(?:\.(\d+))?\.jsonl(?:\.gz)?")
-    found = ((pattern.fullmatch(p.name), p) for p in sorted(first.parent.glob(f"{glob.escape(stem)}.*"), reverse=True))
-    return [p for _, p in sorted({int(match[1] or 0): p for match, p in found if match}.items())]
+    parts: dict[int, Path] = {}
+    for path in sorted(first.parent.glob(f"{glob.escape(stem)}.*")):
+        if match := pattern.fullmatch(path.name):
+            parts.setdefault(int(match[1] or 0), path)  # a part that is being compressed counts by its plain file
+    return [parts[number] for number in sorted(parts)]
 
 
 def list_records(folder: Path) -> list[Path]:
@@ -227,7 +231,8 @@ def read_record(path: Path) -> FlightRecord:
     Bad lines are skipped and reported, and lines out of order are sorted. A record that is cut in a line or in its
     compressed data, or that is larger than the limits, is read up to that point.
     """
-    record, found = FlightRecord(path), PackedObservations()
+    record = FlightRecord(path)
+    found = PackedObservations()
     number = size = 0
     try:
         for number, raw in enumerate(read_lines(path), 1):
@@ -297,8 +302,11 @@ class RecordWriter:
     ) -> None:
         self.path = path
         self._header = {"flight_record": FORMAT_VERSION, **clean_structure(header)}
-        self._max_bytes, self._max_parts = max_bytes, max_parts
-        self._part, self._size, self._count = 0, 0, 0
+        self._max_bytes = max_bytes
+        self._max_parts = max_parts
+        self._part = 0
+        self._size = 0
+        self._count = 0
         self.closed_part: Callable[[Path], None] = lambda _: None  # called with each part that is full
         self._stream: IO[bytes] | None = None
         self._open_part()
@@ -331,7 +339,8 @@ class RecordWriter:
         self._write_line(msgspec.json.encode(line, enc_hook=str))
         if self._size >= self._max_bytes or self._count >= caps.RECORD_PART.most_items - 1:
             self.close()
-            closed, self._part = self._part_path, self._part + 1
+            closed = self._part_path
+            self._part += 1
             self._open_part()
             self.closed_part(closed)
 
@@ -343,5 +352,6 @@ class RecordWriter:
     def close(self) -> None:
         """Close the file. Idempotent."""
         if self._stream is not None:
-            stream, self._stream = self._stream, None
+            stream = self._stream
+            self._stream = None
             stream.close()

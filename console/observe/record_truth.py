@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from console.model.observation import LAB, Observation
@@ -29,14 +29,13 @@ _FAULT_PATTERNS: tuple[tuple[str, FaultWord], ...] = (
 
 @dataclass(frozen=True, slots=True)
 class RecordedInjection:
-    """One injection. `began`, `ended`: seconds on the record's clock; `ended` is None if the record ends first.
-    `command`: the injector's command, if it wrote nothing else."""
+    """One injection as its injector noted it."""
 
     fault: str | None
     target: str | None
-    began: float
-    ended: float | None = None
-    command: str = ""
+    began: float  # in seconds on the record's clock
+    ended: float | None = None  # None if the record ends first
+    command: str = ""  # the injector's command, if it wrote nothing else
 
 
 def list_injections(observations: Iterable[Observation]) -> tuple[RecordedInjection, ...]:
@@ -45,19 +44,21 @@ def list_injections(observations: Iterable[Observation]) -> tuple[RecordedInject
     A revert ends the injection of the same id. If the injector uses no ids, it ends the oldest injection that is still
     open.
     """
-    done: list[tuple[Any, RecordedInjection]] = []
+    injections: list[RecordedInjection] = []
+    ids: list[Any] = []  # of the injections, in the same order
     for obs in observations:
         if obs.src != LAB or (isinstance(obs.data, Mapping) and "failed" in obs.data):
             continue
-        name = obs.data.get("id") if isinstance(obs.data, Mapping) else None
+        injection_id = obs.data.get("id") if isinstance(obs.data, Mapping) else None
         if obs.kind == "inject":
-            done.append((name, _parse_injection(obs)))
+            injections.append(_parse_injection(obs))
+            ids.append(injection_id)
         elif obs.kind in ("revert", "reverted"):
-            open_indexes = (i for i, (other, one) in enumerate(done) if other == name and one.ended is None)
-            if (index := next(open_indexes, None)) is not None:
-                one = done[index][1]
-                done[index] = (name, RecordedInjection(one.fault, one.target, one.began, round(obs.t, 2), one.command))
-    return tuple(one for _, one in done)
+            for index, injection in enumerate(injections):
+                if ids[index] == injection_id and injection.ended is None:
+                    injections[index] = replace(injection, ended=round(obs.t, 2))
+                    break
+    return tuple(injections)
 
 
 def _parse_injection(obs: Observation) -> RecordedInjection:

@@ -16,7 +16,9 @@ from console.tikv.region_answers import list_hot_regions, map_operators, reduce_
 from .clock import Clock
 from .supervised_source import Emit
 
-SHORT_LIST_REGIONS, SHORT_PERIOD_S, LONG_PERIOD_S = 50, 1.0, 5.0  # a longer list is asked for less often
+SHORT_LIST_REGIONS = 50  # a longer list is asked for less often
+SHORT_PERIOD_S = 1.0
+LONG_PERIOD_S = 5.0
 TROUBLE_CHECKS = ("down-peer", "miss-peer", "pending-peer")
 MAX_CHECKED_REGIONS = 2_000  # PD ignores a limit on its checks, so the list of one that counts more is not read
 MAX_SINGLY_ASKED = 8  # hot or moving regions that no list has
@@ -32,11 +34,14 @@ class RegionSource:
     """Emits one observation for each list of regions, and for each failure to get one."""
 
     def __init__(self, ask: AskPd, clock: Clock, emit: Emit) -> None:
-        self._ask, self._clock, self._emit = ask, clock, emit
+        self._ask = ask
+        self._clock = clock
+        self._emit = emit
 
     async def emit_list(self) -> int:
         """List the regions once, and return their number; 0 if PD does not tell it."""
-        counted, total = await self._ask("/regions/count", False), 0
+        counted = await self._ask("/regions/count", False)
+        total = 0
         try:
             total = reduce_count(_require_body(counted))
             data = {"status": 200, "body": {"count": total, "regions": await self._read_rows(total)}}
@@ -60,8 +65,10 @@ class RegionSource:
             rows = [*await self._read_notable_rows([*hot, *operators]), *rows]
         by_id = {row["id"]: row for row in rows if "id" in row}
         for region, row in by_id.items():
-            row |= {"hot": True} if region in hot else {}
-            row |= {"operator": operators[region]} if region in operators else {}
+            if region in hot:
+                row["hot"] = True
+            if region in operators:
+                row["operator"] = operators[region]
         return list(by_id.values())[: caps.MAX_LISTED_REGIONS]
 
     async def _read_notable_rows(self, ids: list[int]) -> list[dict[str, Any]]:

@@ -14,11 +14,17 @@ from .supervised_source import Tasks, repeat_every
 from .tikv import ServerProbe
 
 MAX_SINGLY_PROBED = 100  # stores; more of them are asked in a round
-STORES_PER_BEAT, SUSPECTS_PER_BEAT = 3, 6
+STORES_PER_BEAT = 3
+SUSPECTS_PER_BEAT = 6
 
 
 class StoreRound:
-    """`urls`: of all stores, as known at the moment. `list_suspects`: returns the components that have a finding."""
+    """Probes the stores of a very large cluster in turn.
+
+    Args:
+        urls: The URLs of all stores, as known at the moment.
+        list_suspects: Returns the components that have a finding.
+    """
 
     def __init__(
         self,
@@ -28,8 +34,11 @@ class StoreRound:
         clock: Clock,
         pace: Pace,
     ) -> None:
-        self._urls, self._build_probe, self._list_suspects = urls, build_probe, list_suspects
-        self._clock, self._pace = clock, pace
+        self._urls = urls
+        self._build_probe = build_probe
+        self._list_suspects = list_suspects
+        self._clock = clock
+        self._pace = pace
         self._probes: dict[str, ServerProbe] = {}
         self._asked_at: dict[str, float] = {}
         self._waiting: list[str] = []  # the rest of this round, the next store last

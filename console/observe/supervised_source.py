@@ -35,9 +35,11 @@ class HealthReporter:
     """The reporter of one source's health: at once after a change, and otherwise at intervals."""
 
     def __init__(self, name: str, emit: Emit, clock: Clock, period_s: float) -> None:
-        self.name, self.period_s = name, period_s
-        self._emit, self._clock = emit, clock
-        self._said: tuple[bool, str] | None = None
+        self.name = name
+        self.period_s = period_s
+        self._emit = emit
+        self._clock = clock
+        self._reported: tuple[bool, str] | None = None
         self._at = -HEALTH_REPEAT_S
 
     def report_ok(self) -> None:
@@ -50,9 +52,10 @@ class HealthReporter:
 
     def _report(self, ok: bool, error: str) -> None:
         now = self._clock.now()
-        if (ok, error) == self._said and now - self._at < HEALTH_REPEAT_S:
+        if (ok, error) == self._reported and now - self._at < HEALTH_REPEAT_S:
             return
-        self._said, self._at = (ok, error), now
+        self._reported = (ok, error)
+        self._at = now
         data: dict[str, Any] = {"ok": ok, "period_s": self.period_s}
         if error:
             data["error"] = error
@@ -75,7 +78,8 @@ async def repeat_every(
 
 async def supervise(name: str, health: FailureSink, work: Callable[[], Awaitable[None]]) -> None:
     """Run `work` for ever: each error is reported, and the work restarted after growing pauses."""
-    pause, last_reason = FIRST_BACKOFF_S, ""
+    pause = FIRST_BACKOFF_S
+    last_reason = ""
     while True:
         began = asyncio.get_running_loop().time()
         try:

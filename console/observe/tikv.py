@@ -38,9 +38,14 @@ class ServerProbe:
         pace: Pace = FIXED_PACE,
         role: Role = Role.STORE,
     ) -> None:
-        self.name, self._role = name, role
+        self.name = name
+        self._role = role
         self._pace = pace
-        self._url, self._clock, self._emit, self._health, self._tls = url, clock, emit, health, tls
+        self._url = url
+        self._clock = clock
+        self._emit = emit
+        self._health = health
+        self._tls = tls
         self._reach = DirectProbe(name, role.traits.path, url, own, clock, emit, tls, pace)
         self._check = TlsCheck()
         self._metrics = StoreMetricsSource(name, url, clock, emit, tls, pace, role)

@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import re
 from collections.abc import Callable, Iterator
+from typing import NamedTuple
 
 from console.boundary import caps, http_body
 from console.model.cluster import SQL_METRICS_KIND
@@ -29,34 +30,54 @@ PAGE_DEADLINE_FACTOR = 2  # deadlines that a slowly arriving page may take
 MAX_PEERS = 64
 SCRAPE_DELAY_S = 0.15  # after the common beat, whose probes would otherwise wait for the page
 
-# series -> (label and its required value, or None; the console's name); values of the same name are added up
-_PLAIN_SERIES: dict[str, tuple[tuple[str, str] | None, str]] = {
-    "process_start_time_seconds": (None, "process_start_time_seconds"),
-    "process_cpu_seconds_total": (None, "cpu_s"),
-    "process_resident_memory_bytes": (None, "rss"),
-    "tikv_server_memory_quota_bytes": (None, "memory_quota"),
-    "tikv_server_cpu_cores_quota": (None, "cores"),
-    "tikv_raftstore_leader_missing": (None, "leader_missing"),
-    "tikv_raftstore_slow_score": (("type", "raft"), "slow_score"),  # of the disk with the raft log
-    "tikv_raftstore_region_count": (("type", "leader"), "leaders"),
-    "tikv_pd_reconnect_total": (("type", "failure"), "pd_failures"),
-    "tikv_store_size_bytes": (("type", "available"), "available"),
-    "tikv_grpc_msg_duration_seconds_sum": (None, "grpc_s"),
-    "tikv_grpc_msg_duration_seconds_count": (None, "grpc_n"),
-    "tikv_raftstore_append_log_duration_seconds_sum": (None, "append_s"),
-    "tikv_raftstore_append_log_duration_seconds_count": (None, "append_n"),
-    "tikv_raftstore_commit_log_duration_seconds_sum": (None, "commit_s"),
-    "tikv_raftstore_commit_log_duration_seconds_count": (None, "commit_n"),
-    "tikv_raftstore_request_wait_time_duration_secs_sum": (None, "wait_s"),
-    "tikv_raftstore_request_wait_time_duration_secs_count": (None, "wait_n"),
+
+class _Label(NamedTuple):
+    """A label of a series, with the value that it must have."""
+
+    name: str
+    value: str
+
+
+class _PlainSeries(NamedTuple):
+    """A series that gives one figure. Values of the same figure are added up."""
+
+    figure: str  # the console's name
+    label: _Label | None = None
+
+
+class _PeerSeries(NamedTuple):
+    """A series that gives a figure for each other store."""
+
+    figure: str  # the console's name, which the store's id follows
+    store_label: str
+
+
+_PLAIN_SERIES = {
+    "process_start_time_seconds": _PlainSeries("process_start_time_seconds"),
+    "process_cpu_seconds_total": _PlainSeries("cpu_s"),
+    "process_resident_memory_bytes": _PlainSeries("rss"),
+    "tikv_server_memory_quota_bytes": _PlainSeries("memory_quota"),
+    "tikv_server_cpu_cores_quota": _PlainSeries("cores"),
+    "tikv_raftstore_leader_missing": _PlainSeries("leader_missing"),
+    "tikv_raftstore_slow_score": _PlainSeries("slow_score", _Label("type", "raft")),  # of the raft log's disk
+    "tikv_raftstore_region_count": _PlainSeries("leaders", _Label("type", "leader")),
+    "tikv_pd_reconnect_total": _PlainSeries("pd_failures", _Label("type", "failure")),
+    "tikv_store_size_bytes": _PlainSeries("available", _Label("type", "available")),
+    "tikv_grpc_msg_duration_seconds_sum": _PlainSeries("grpc_s"),
+    "tikv_grpc_msg_duration_seconds_count": _PlainSeries("grpc_n"),
+    "tikv_raftstore_append_log_duration_seconds_sum": _PlainSeries("append_s"),
+    "tikv_raftstore_append_log_duration_seconds_count": _PlainSeries("append_n"),
+    "tikv_raftstore_commit_log_duration_seconds_sum": _PlainSeries("commit_s"),
+    "tikv_raftstore_commit_log_duration_seconds_count": _PlainSeries("commit_n"),
+    "tikv_raftstore_request_wait_time_duration_secs_sum": _PlainSeries("wait_s"),
+    "tikv_raftstore_request_wait_time_duration_secs_count": _PlainSeries("wait_n"),
 }
 # These have no such label in older versions: the slow score has one since 8.5.0 (docs/facts/tikv.md 3.2).
 _LATER_LABELLED_SERIES = ("tikv_raftstore_slow_score",)
-# series -> (label whose value becomes part of the name; the console's name)
-_PEER_SERIES: dict[str, tuple[str, str]] = {
-    "tikv_server_report_failure_msg_total": ("store_id", "unreachable"),
-    "tikv_raftstore_inspect_network_duration_seconds_sum": ("target", "net_s"),
-    "tikv_raftstore_inspect_network_duration_seconds_count": ("target", "net_n"),
+_PEER_SERIES = {
+    "tikv_server_report_failure_msg_total": _PeerSeries("unreachable", "store_id"),
+    "tikv_raftstore_inspect_network_duration_seconds_sum": _PeerSeries("net_s", "target"),
+    "tikv_raftstore_inspect_network_duration_seconds_count": _PeerSeries("net_n", "target"),
 }
 
 
@@ -75,13 +96,15 @@ _INTERNAL_REQUESTS = frozenset(
     }
 )
 # Results of the engine that a client gets as an error. Others only tell it where a region is now, or whose a lock is.
-_RESULT_SERIES, _FAILED_SERIES = "tikv_storage_engine_async_request_total", "tikv_grpc_msg_fail_total"
+_RESULT_SERIES = "tikv_storage_engine_async_request_total"
+_FAILED_SERIES = "tikv_grpc_msg_fail_total"
 _DISK_FULL = "err_disk_full"
 _FAILED_RESULTS = frozenset({"err_timeout", "err_undetermind", "err_other", "err_server_is_busy", _DISK_FULL})
 
 _REQUEST_METRIC = "tikv_grpc_msg_duration_seconds"  # half of a page: 200 types and priorities, nearly all at zero
 _BUCKET_SERIES = f"{_REQUEST_METRIC}_bucket"  # requests of all types, by their upper limit in seconds
 MAX_BUCKETS = 64
+_MAX_FIGURES = len(_PLAIN_SERIES) + len(_PEER_SERIES) * MAX_PEERS  # of one page, without its buckets
 _NONZERO_VALUE = re.compile(r" (?!0\r?\n)[^\n]*")
 _ALL_SERIES = (*_PLAIN_SERIES, *_PEER_SERIES, _BUCKET_SERIES, _RESULT_SERIES, _FAILED_SERIES)
 _METRICS = sorted({re.sub(r"_(sum|count|bucket)$", "", s) for s in _ALL_SERIES})
@@ -127,7 +150,8 @@ def reduce_sql_metrics(text: str) -> dict[str, float]:
         if _read_label(labels, "sql_type") == "internal" or _read_label(labels, "type") in _UNCOUNTED_COMMANDS:
             continue
         name = _NAME_BY_SQL_SERIES.get(series.rpartition("_")[2], series)
-        for each in (name, "sql_errors") if _read_label(labels, "result") == "Error" else (name,):
+        names = (name, "sql_errors") if _read_label(labels, "result") == "Error" else (name,)
+        for each in names:
             with contextlib.suppress(ValueError):
                 if is_in_counter_range(total := out.get(each, 0.0) + float(value)):
                     out[each] = total
@@ -140,7 +164,8 @@ def _find_lines(text: str) -> Iterator[str]:
     A page of a real store has 13,000 lines, of which a few hundred matter. The format keeps the lines of a metric
     together, and stores sort the metrics by name, so that each search begins where the one before ended.
     """
-    text, position = f"\n{text}\n", 0
+    text = f"\n{text}\n"
+    position = 0
     for metric in _METRICS:
         start = f"\n{metric}"
         at = text.find(start, position)
@@ -172,23 +197,23 @@ def _find_names(series: str, labels: str, known: int) -> tuple[str, ...]:
         return ()
     if series == _RESULT_SERIES:
         result = _read_label(labels, "status")
-        return (("errors", "disk_full_errors") if result == _DISK_FULL else ("errors",)) * (result in _FAILED_RESULTS)
+        if result == _DISK_FULL:
+            return ("errors", "disk_full_errors")
+        return ("errors",) if result in _FAILED_RESULTS else ()
     if series == _FAILED_SERIES:
         return ("errors",)
-    plain = _PLAIN_SERIES.get(series)
-    if plain is not None:
-        wanted, name = plain
-        if wanted is None or (not labels and series in _LATER_LABELLED_SERIES):
-            return (name,)
-        return (name,) if _read_label(labels, wanted[0]) == wanted[1] else ()
+    if plain := _PLAIN_SERIES.get(series):
+        if plain.label is None or (not labels and series in _LATER_LABELLED_SERIES):
+            return (plain.figure,)
+        return (plain.figure,) if _read_label(labels, plain.label.name) == plain.label.value else ()
     if series == _BUCKET_SERIES:
         bound = _read_label(labels, "le")
-        return (f"grpc_le/{bound}",) if known <= len(_PLAIN_SERIES) + 3 * MAX_PEERS + MAX_BUCKETS and bound else ()
+        return (f"grpc_le/{bound}",) if bound and known <= _MAX_FIGURES + MAX_BUCKETS else ()
     peer = _PEER_SERIES.get(series)
-    if peer is None or known > len(_PLAIN_SERIES) + 3 * MAX_PEERS:
+    if peer is None or known > _MAX_FIGURES:
         return ()
-    value = _read_label(labels, peer[0])
-    return (f"{peer[1]}/{value}",) if value.isdecimal() else ()
+    store_id = _read_label(labels, peer.store_label)
+    return (f"{peer.figure}/{store_id}",) if store_id.isdecimal() else ()
 
 
 def _read_label(labels: str, name: str) -> str:
@@ -212,11 +237,14 @@ class StoreMetricsSource:
         pace: Pace = FIXED_PACE,
         role: Role = Role.STORE,
     ) -> None:
-        self._kind, self._reduce = (
-            (SQL_METRICS_KIND, reduce_sql_metrics) if role is Role.TIDB else ("metrics", reduce_metrics)
-        )
-        self.name, self._pace = name, pace
-        self._url, self._clock, self._emit, self._tls = url, clock, emit, tls
+        self._kind = SQL_METRICS_KIND if role is Role.TIDB else "metrics"
+        self._reduce = reduce_sql_metrics if role is Role.TIDB else reduce_metrics
+        self.name = name
+        self._pace = pace
+        self._url = url
+        self._clock = clock
+        self._emit = emit
+        self._tls = tls
         self.health = HealthReporter(f"{name} metrics", emit, clock, PERIODS[RepeatedQuestion.STORE_METRICS].full)
 
     async def run(self) -> None:

@@ -24,7 +24,9 @@ class TlsCheck:
     """The check of one port. `explain` must be called with every answer of that port."""
 
     def __init__(self) -> None:
-        self._answered, self._tried, self._speaks = False, -RETRY_S, False
+        self._answered = False
+        self._tried = -RETRY_S
+        self._speaks = False
 
     async def explain(self, url: str, answer: dict[str, Any]) -> dict[str, Any]:
         """Return the same answer, or an error that the port needs TLS, if that is why there is none."""
@@ -43,7 +45,8 @@ class TlsCheck:
 async def is_tls_port(url: str) -> bool:
     """Return whether the port answers a TLS handshake, without verifying its certificate. Sends no request."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
     host, port = parse_address(url)
     try:
         async with asyncio.timeout(DEADLINE_S):

@@ -63,7 +63,10 @@ class YcsbSource:
     def __init__(
         self, containers: LogReader, load: Callable[[], ContainerFacts | None], clock: Clock, emit: Emit
     ) -> None:
-        self._containers, self._load, self._clock, self._emit = containers, load, clock, emit
+        self._containers = containers
+        self._load = load
+        self._clock = clock
+        self._emit = emit
         self._health = HealthReporter("ycsb", emit, clock, 2.0)
         self._thinner = LogThinner()
 
