@@ -261,7 +261,7 @@ def fold_forgotten(cluster: Cluster, obs: Observation) -> Cluster:
         members=members,
         sql_servers=drop(cluster.sql_servers),
         probes=drop(cluster.probes),
-        sources=drop(cluster.sources),
+        sources={name: s for name, s in drop(cluster.sources).items() if name != f"{obs.data} metrics"},
     )
 
 

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
+from msgspec.structs import replace
 
 from console.model.component import Role
 from console.model.component_health import judge_components, judge_store
@@ -16,8 +17,9 @@ from console.model.fault import InjectionRequest
 from console.model.platform import OpenError
 from console.model.standing_trouble import list_notes
 from console.observe.container_facts import ContainerFacts
-from console.platforms.processes import local, membership
+from console.platforms.processes import discovery, local, membership
 from console.platforms.processes.local_choice import find_local_lab
+from console.platforms.processes.ports import locate_instance
 from console.tikv.tls import NO_TLS
 
 from .conftest import DEADLINE_S, STORES, StandIns, is_listening, open_console, wait_until
@@ -113,6 +115,32 @@ async def test_a_store_that_has_left_the_cluster_leaves_the_screen(
         assert await session.wait_until(lambda: "tikv2" not in session.view().cluster.containers, DEADLINE_S)
         assert not [f for i in session.view().incidents for f in i.findings if f.active and f.component == "tikv2"]
     assert list(await list_servers(servers)) == ["pd0", "tikv0", "tikv1"]
+
+
+@pytest.mark.thorough
+async def test_a_process_at_the_address_of_a_tombstone_counts_once_pd_lists_it(
+    servers: StandIns, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(membership, "DEPARTURE_PERIOD_S", 0.1)
+    monkeypatch.setattr(local, "SEARCH_PERIOD_S", 0.1)
+    servers.states["tikv2"] = "Tombstone"
+    servers.update_pd()
+    servers.start()
+    async with open_console(f"local://{servers.id}", store_count=2) as session:
+        assert "tikv2" not in session.view().cluster.containers
+        servers.states["tikv2"] = "Up"
+        servers.update_pd()
+        assert await session.wait_until(lambda: "tikv2" in session.view().cluster.containers, DEADLINE_S)
+
+
+async def test_a_member_is_asked_at_the_address_that_it_has_bound(servers: StandIns) -> None:
+    port = servers.address["pd0"].partition(":")[2]
+    servers.address["pd0"] = servers.status["pd0"] = f"127.0.0.7:{port}"
+    servers.update_pd()
+    servers.start("pd0")
+    (found,) = (s for s in discovery.find_servers() if s.process.pid == servers.find("pd0").pid)
+    by_default = replace(found, instance=replace(found.instance, status=f"127.0.0.1:{port}"))
+    assert locate_instance(by_default).status == f"127.0.0.7:{port}"
 
 
 @pytest.mark.thorough

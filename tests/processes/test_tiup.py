@@ -28,6 +28,7 @@ from console.platforms.processes.inventory import Inventory
 from console.platforms.processes.topology import find_cluster_folder, read_topology
 from console.settings import Settings
 from console.tikv.tls import TlsError
+from tests.ports import reserve_port
 
 from .conftest import (
     DEADLINE_S,
@@ -211,6 +212,17 @@ def test_no_name_means_another_member_than_it_does_to_pd(
     assert [(s.instance.id, s.instance.name) for s in deployment.servers.values()] == [
         (f"pd@db{number}:2379", name) for number, name in enumerate(names)
     ]
+
+
+async def test_units_whose_ports_are_all_closed_from_here_are_explained(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with reserve_port() as port:
+        topology = {"pd_servers": [{"host": "127.0.0.1", "client_port": port}]}
+        inventory = Inventory(write_meta(tmp_path, monkeypatch, topology))
+        await inventory.note_units({f"pd@127.0.0.1:{port}": True})
+    (note,) = inventory.list_notes()
+    assert f"none of their ports is open from this machine (tried: 127.0.0.1:{port})" in note
 
 
 async def test_a_damaged_file_and_servers_of_unknown_roles_are_named(

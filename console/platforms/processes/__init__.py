@@ -22,7 +22,7 @@ TRAITS = Traits(
     shows_usage=True,
     commands={Action.SHOW_USAGE: "top -b -n 1{place}"},
     place="  # on {host}",
-    unlisted_reason="--local sees only this host, and --tiup only those of meta.yaml",
+    unlisted_reason="--local sees only this host and the programs' usual names, --tiup only meta.yaml",
     wording={
         "network": {
             "action": "Look for a firewall rule on the host of {c}: nft list ruleset.",

@@ -34,6 +34,7 @@ class Inventory:
         self.deployment = read_topology(folder)
         self.shells: dict[str, Shell] = {}  # by host
         self._reached: dict[str, str] = {}  # by id, the one of a server's `status_choices` that is open
+        self._closed: tuple[str, ...] = ()  # those of the first server that runs, and has none open
         self._ended: set[str] = set()  # the ids of the servers whose unit has no process
         self._unstarted: set[str] = set()  # TiUP lists a new server in the file before it starts its unit
         self._departed: set[str] = set()  # PD has taken them out, and the file still lists them
@@ -77,6 +78,11 @@ class Inventory:
             notes.append(f"PD has taken {self._name_all(self._departed)} out, which meta.yaml still lists")
         if self._unstarted:
             notes.append(f"new in meta.yaml, and not started yet: {self._name_all(self._unstarted)}")
+        if self._closed and not self._reached:
+            notes.append(
+                f"units run, and none of their ports is open from this machine (tried: {', '.join(self._closed)}); "
+                "open them in the firewall, or run the console on one of the hosts"
+            )
         if self._file_failure:
             notes.append(f"the list of servers may be out of date: {self._file_failure}")
         return notes
@@ -114,7 +120,10 @@ class Inventory:
         rows = self.deployment.servers
         scaled_in = {server_id for server_id, row in rows.items() if row.is_offline}
         doubted = (scaled_in | self._ended | self._departed) & rows.keys()
-        if not doubted or time.monotonic() - self._departures_asked_at < membership.DEPARTURE_PERIOD_S:
+        if self._departures_asked_at == -math.inf:  # the unit of a tombstone may still run
+            doubted |= {server_id for server_id, row in rows.items() if row.instance.role is Role.STORE}
+        is_due = time.monotonic() - self._departures_asked_at >= membership.DEPARTURE_PERIOD_S
+        if not doubted or not is_due or not self._reached:
             return
         self._departures_asked_at = time.monotonic()
         members = [server for server in self.list_present() if server.role is Role.PD and server.id not in doubted]
@@ -130,8 +139,12 @@ class Inventory:
         if server is None or self._reached.get(server_id) in server.status_choices:
             return
         choices = server.status_choices
-        if address := choices[0] if len(choices) == 1 else await find_open(choices):
+        if len(choices) == 1 and self._reached:  # there is nothing to choose, and the cluster is in reach
+            return
+        if address := await find_open(choices):
             self._reached[server_id] = address
+        else:
+            self._closed = self._closed or choices
 
     def _read_file_version(self) -> tuple[int, ...]:
         try:

@@ -36,7 +36,7 @@ from console.tikv.tls import TlsAccess
 
 from . import discovery, lab, launch, membership
 from .discovery import Instance, LocalServer
-from .ports import OwnPorts
+from .ports import OwnPorts, locate_instance
 from .process_watch import OomCounter, ProcessWatch, ShutdownLog, read_status
 from .roster import read_roster, remove_secrets, update_roster
 from .shell import DEADLINE_S, Shell
@@ -72,7 +72,7 @@ class LocalLab(lab.ProcessLab):
         self._lives: dict[discovery.ProcessId, _ProcessLife] = {}
         self._ports = OwnPorts()
         self._unwatched: list[str] = []  # the microservices of PD that run here
-        self._departed: dict[discovery.ProcessId, str] = {}  # the ids of servers that have left, by their last process
+        self._departed: dict[discovery.ProcessId, Instance] = {}  # the servers that have left, by their last process
 
     def get_instance(self, container: str) -> Instance:
         return self._ports.get_instance(self._get_server(container))
@@ -110,14 +110,17 @@ class LocalLab(lab.ProcessLab):
         self._searched_at = time.monotonic()
         servers = await asyncio.to_thread(self._merge_roster)
         running = [s for s in servers.values() if s.process.find_process()]
-        found = await asyncio.to_thread(discovery.find_servers, frozenset(s.process for s in running))
+        found = await asyncio.to_thread(
+            discovery.find_servers, frozenset((*self._departed, *(s.process for s in running)))
+        )
         users = self._find_covered_users(servers.values())
         strangers = [s for s in found if users is not None and s.owner.uid not in users]
         found = [s for s in found if s not in strangers]
         members = [s for s in running if s.instance.role is Role.PD]
         for server in (s for s in found if s.instance.role is Role.PD):
             is_back = members and server.instance.id in servers
-            if is_back or (await membership.ask_cluster_id(self.pd, server.instance)).cluster_id == self.cluster_id:
+            located = await asyncio.to_thread(locate_instance, server)
+            if is_back or (await membership.ask_cluster_id(self.pd, located)).cluster_id == self.cluster_id:
                 members.append(server)
         if members and not running:
             servers = {}  # the cluster was started anew, perhaps with other servers
@@ -125,7 +128,7 @@ class LocalLab(lab.ProcessLab):
         foreign = {a for s in found if s.instance.role is Role.PD and s not in members for a in s.pd} - addresses
         services = [s for s in found if s.instance.role is Role.OTHER]
         found = [s for s in found if s.pd and s not in services]
-        asked = [member.instance for member in members]
+        asked = [await asyncio.to_thread(locate_instance, member) for member in members] if found else []
         are_new = any(s.instance.id not in servers for s in found)
         member_names = await membership.map_member_addresses(self.pd, asked) if are_new else {}
         addresses |= member_names.keys()
@@ -195,16 +198,23 @@ class LocalLab(lab.ProcessLab):
             return server.instance.dialled[0] in await membership.list_sql_addresses(self.pd, members)
         return False
 
-    async def _drop_departed(self) -> None:
-        """Drop the servers that have ended after PD had taken them out of the cluster."""
+    async def _drop_departed(self, *, doubts_all: bool = False) -> None:
+        """Drop the servers that PD has taken out of the cluster. Only ended ones are doubted, unless `doubts_all`."""
         servers = [s for s in self._servers.values() if s.instance.id not in self._planned]
-        ended = [s for s in servers if not s.process.find_process()]
-        members = [s.instance for s in servers if s.instance.role is Role.PD and s not in ended]
-        departed = (await membership.ask_standing(self.pd, members, [s.instance for s in ended])).departed
-        if departed:
-            async with self._searching:
-                self._departed |= {s.process: s.instance.id for s in ended if s.instance.id in departed}
-                self._servers = {key: s for key, s in self._servers.items() if s.process not in self._departed}
+        running = [s for s in servers if s.process.find_process()]
+        members = [self._ports.get_instance(s) for s in running if s.instance.role is Role.PD]
+        doubted = {s.process: s.instance for s in servers if doubts_all or s not in running}
+        # A process at the address of a tombstone may be a new store that has not reached PD yet.
+        lingering = {process: instance for process, instance in self._departed.items() if process.find_process()}
+        leaving = {instance.id for instance in lingering.values()}
+        standing = await membership.ask_standing(self.pd, members, [*doubted.values(), *lingering.values()], leaving)
+        async with self._searching:
+            for process, instance in lingering.items():
+                if instance.id in standing.listed:
+                    self._departed.pop(process, None)
+            if departed := {process: i for process, i in doubted.items() if i.id in standing.departed}:
+                self._departed |= departed
+                self._servers = {key: s for key, s in self._servers.items() if s.process not in departed}
                 await asyncio.to_thread(update_roster, self.cluster_id, list(self._servers.values()))
 
     def _read_facts(self) -> list[ContainerFacts]:
@@ -243,7 +253,7 @@ class LocalLab(lab.ProcessLab):
 
     async def observe(self, outlet: SourceOutlet) -> None:
         publisher = ListPublisher(PLATFORM, outlet, outlet.pace.get_period(RepeatedQuestion.CONTAINERS))
-        await self._drop_departed()
+        await self._drop_departed(doubts_all=True)
         with contextlib.closing(ProcessWatch()) as watch:
             async with run_meanwhile("departures", self._follow_departures(outlet)):
                 await supervise(PLATFORM, publisher.health, partial(self._follow_processes, watch, publisher, outlet))
@@ -257,7 +267,7 @@ class LocalLab(lab.ProcessLab):
         """Make the session forget a server that has left, and one whose status port another has taken."""
         now = {c.id: c for c in listed}
         for before in publisher.last:
-            if before.id not in now and before.id in self._departed.values():
+            if before.id not in now and any(before.id == instance.id for instance in self._departed.values()):
                 publisher.remove(before.service)
             elif before.id in now and before.published and not now[before.id].published:
                 publisher.forget(before.service)

@@ -16,6 +16,7 @@ from .discovery import LocalServer, find_servers
 from .lab import get_cluster_folder
 from .local import LocalLab
 from .membership import ask_cluster_id, wait_for_cluster_ids
+from .ports import locate_instance
 from .roster import read_roster
 
 
@@ -25,14 +26,15 @@ async def find_local_lab(tag: str, tls: TlsAccess) -> LocalLab:
     known = {s.process: (path.stem, s) for path in get_cluster_folder().glob("*.json") for s in read_roster(path.stem)}
     placed = [known[server.process] for server in found if server.process in known]
     new = [s for s in found if s.instance.role is Role.PD and s.process not in known]
+    located = {server.process: await asyncio.to_thread(locate_instance, server) for server in new}
     client = PdClient(use_fixed_members({}), tls=tls)
     try:
-        answers = await asyncio.gather(*(ask_cluster_id(client, server.instance) for server in new))
+        answers = await asyncio.gather(*(ask_cluster_id(client, located[server.process]) for server in new))
         placed += [(answer.cluster_id, s) for answer, s in zip(answers, new, strict=True) if answer.cluster_id]
         silent = [s for answer, s in zip(answers, new, strict=True) if not answer.cluster_id]
         failures = []
         if silent and not _choose_clusters(_map_tags(placed), tag):
-            answers = await wait_for_cluster_ids(client, [server.instance for server in silent])
+            answers = await wait_for_cluster_ids(client, [located[server.process] for server in silent])
             placed += [(answer.cluster_id, s) for answer, s in zip(answers, silent, strict=True) if answer.cluster_id]
             failures = [answer.failure for answer in answers if answer.failure]
     finally:

@@ -72,6 +72,13 @@ class OwnPorts:
             self._portless.add(server.process)
 
 
+def locate_instance(server: LocalServer) -> Instance:
+    """Return a server with the status port that its process holds, or else the one that it was given. It blocks."""
+    instance = server.instance
+    status = _find_bound(instance.status, _list_listening(server.process) or ())
+    return replace(instance, status=status or instance.status)
+
+
 def _list_listening(identity: ProcessId) -> list[tuple[str, int]] | None:
     """Return the addresses at which a process listens; None if it has ended, or is another user's."""
     with contextlib.suppress(psutil.Error, OSError):
