@@ -38,14 +38,9 @@ def allow(local: str | None, tiup: str | None, yes: bool, revoke: bool, as_json:
         raise Failure("name the cluster: --local [TAG] or --tiup NAME", ExitCode.USAGE)
     lab, servers = run_async(_find_cluster(address))
     if not yes and not revoke:
-        if not sys.stdin.isatty():
-            raise Failure("nobody can be asked here; add --yes", ExitCode.USAGE)
-        click.echo(
-            clean_line(f"The cluster {lab.project} has the id {lab.cluster_id}: {', '.join(servers)}.", 2000), err=True
-        )
-        if not click.confirm("The console may kill, freeze and cut off these servers. Is it a test cluster?", err=True):
-            raise Failure("nothing was allowed", ExitCode.REFUSED)
-    who, row = describe_operator(), {"lab": lab.id, "cluster_id": lab.cluster_id, "servers": servers}
+        _ask_operator(lab, servers)
+    who = describe_operator()
+    row = {"lab": lab.id, "cluster_id": lab.cluster_id, "servers": servers}
     run_async(query_database(lambda db: audit.append(db, who, "revoke" if revoke else "allow", row)))
     try:
         lab.set_allowed(not revoke, who)
@@ -54,8 +49,19 @@ def allow(local: str | None, tiup: str | None, yes: bool, revoke: bool, as_json:
     if as_json:
         emit_json({**row, "allowed": not revoke})
     else:
-        click.echo(f"faults are {'no longer ' * revoke}allowed in the cluster {lab.cluster_id}")
+        state = "no longer allowed" if revoke else "allowed"
+        click.echo(f"faults are {state} in the cluster {lab.cluster_id}")
     return ExitCode.OK
+
+
+def _ask_operator(lab: ProcessLab, servers: list[str]) -> None:
+    """Raise Failure unless the operator confirms that these servers are a test cluster."""
+    if not sys.stdin.isatty():
+        raise Failure("nobody can be asked here; add --yes", ExitCode.USAGE)
+    listing = f"The cluster {lab.project} has the id {lab.cluster_id}: {', '.join(servers)}."
+    click.echo(clean_line(listing, 2000), err=True)
+    if not click.confirm("The console may kill, freeze and cut off these servers. Is it a test cluster?", err=True):
+        raise Failure("nothing was allowed", ExitCode.REFUSED)
 
 
 async def _find_cluster(address: str) -> tuple[ProcessLab, list[str]]:
@@ -69,10 +75,10 @@ async def _find_cluster(address: str) -> tuple[ProcessLab, list[str]]:
             await lab.disconnect()
     except OpenError as error:
         raise Failure(str(error), error.code) from error
-    except (PlatformError, TlsError, SettingsError) as error:
-        raise Failure(
-            str(error), ExitCode.UNREACHABLE if isinstance(error, PlatformError) else ExitCode.USAGE
-        ) from error
+    except PlatformError as error:
+        raise Failure(str(error), ExitCode.UNREACHABLE) from error
+    except (TlsError, SettingsError) as error:
+        raise Failure(str(error), ExitCode.USAGE) from error
     if not lab.cluster_id:
         raise Failure(lab.missing_permission, ExitCode.UNREACHABLE)
     return lab, [_describe_server(lab, facts) for facts in listed]

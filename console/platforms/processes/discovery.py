@@ -33,6 +33,7 @@ from .supervisors import Supervisor, find_supervisor, name_program
 from .users import User, read_as
 
 LOOPBACK_HOST = "127.0.0.1"
+ANY_HOSTS = ("0.0.0.0", "::")  # noqa: S104 - names, not binds
 PD_PEER_PORT = 2380
 # The environment may hold secrets, so only these variables are kept for another start.
 KEPT_VARIABLES = (
@@ -63,16 +64,15 @@ _VERSION_PATTERN = re.compile(
 
 
 class Instance(Struct, frozen=True):
-    """One server of a cluster. `dialled`: the addresses that others connect to, first that of its clients. `status`:
-    where the console asks its HTTP port; empty if it has none of its own. `host`: empty for this machine."""
+    """One server of a cluster, apart from its process: where it is reached, and where its files are."""
 
     name: str
     role: Role
-    dialled: tuple[str, ...]
-    status: str
+    dialled: tuple[str, ...]  # the addresses that others connect to, first that of its clients
+    status: str  # where the console asks its HTTP port; empty if it has none of its own
     log: str = ""
     data: str = ""
-    host: str = ""
+    host: str = ""  # empty for this machine
     errors: str = ""  # the file behind its standard error, where a panic of Go goes
     listening: str = ""  # where the console reaches the port of its clients; empty for the first of `dialled`
     aliases: tuple[str, ...] = ()  # further addresses by which PD or a certificate may know it
@@ -109,12 +109,11 @@ class ProcessId(Struct, frozen=True):
 
 
 class Playground(Struct, frozen=True):
-    """The `tiup playground` of a server. `needs_each_role`: it ends with its last own child of a role, and not only
-    with the last of all."""
+    """The `tiup playground` that has started a server."""
 
     process: ProcessId
     tag: str
-    needs_each_role: bool
+    needs_each_role: bool  # it ends with its last own child of a role, and not only with the last of all
 
 
 class LocalServer(Struct, frozen=True):
@@ -124,11 +123,11 @@ class LocalServer(Struct, frozen=True):
     process: ProcessId
     started_at: str
     command: tuple[str, ...]
-    pd: tuple[str, ...] = ()
+    pd: tuple[str, ...] = ()  # the addresses by which it knows its PD; of a member, its own
     folder: str = ""  # empty where the process is another user's
     environment: dict[str, str] = {}
     output: str = ""  # the file or the terminal behind its standard error
-    user: tuple[int, int] = (0, 0)
+    user: tuple[int, int] = (0, 0)  # the ids of its user and of its main group
     playground: Playground | None = None
     is_child: bool = False  # the playground has started this process itself
     groups: tuple[int, ...] = ()
@@ -147,7 +146,8 @@ class LocalServer(Struct, frozen=True):
 
 def identify_process(process: psutil.Process) -> ProcessId:
     """Return the identity of a process. On Linux its start is counted from the boot, which no clock changes."""
-    return ProcessId(process.pid, f"{read_boot_id()} {read_process_stat(process.pid)[1] or process.create_time()}")
+    _, start_ticks = read_process_stat(process.pid)
+    return ProcessId(process.pid, f"{read_boot_id()} {start_ticks or process.create_time()}")
 
 
 def format_start(process: psutil.Process) -> str:
@@ -246,9 +246,9 @@ def _is_in_container(pid: int) -> bool:
         return sum(len(line.split()) for line in lines if line.startswith("NSpid:"))
 
     with contextlib.suppress(OSError):  # the network of another user's process is not told
-        return count_numbers(pid) != count_numbers("self") or not os.path.samefile(
-            f"/proc/{pid}/ns/net", "/proc/thread-self/ns/net"
-        )
+        if count_numbers(pid) != count_numbers("self"):
+            return True
+        return not os.path.samefile(f"/proc/{pid}/ns/net", "/proc/thread-self/ns/net")
     return False
 
 
@@ -268,7 +268,8 @@ def _read_server(process: psutil.Process, role: Role, command: list[str]) -> Loc
     errors = "" if output.startswith("/dev/") else output
     flags = _read_options(command)
     config = _find_config(flags)
-    given = (_read_config(user, os.path.join(folder, config)) if config else {}) | flags
+    in_file = _read_config(user, os.path.join(folder, config)) if config else {}
+    given = in_file | flags  # an option overrides the file, as it does for the server
     log_place = _read_first(given, _LOG_PLACES)
     data_place = _read_first(given, _DATA_PLACES)
     log = os.path.join(folder, log_place) if log_place else errors
@@ -281,13 +282,13 @@ def _read_server(process: psutil.Process, role: Role, command: list[str]) -> Loc
         identify_process(process),
         format_start(process),
         tuple(command),
-        _list_pd_addresses(instance, given),
-        folder,
-        environment,
-        output,
-        (user.uid, user.gid),
-        playground,
-        playground is not None,
+        pd=_list_pd_addresses(instance, given),
+        folder=folder,
+        environment=environment,
+        output=output,
+        user=(user.uid, user.gid),
+        playground=playground,
+        is_child=playground is not None,
         groups=user.groups,
         program=program,
         standard_output=outputs.get(1, ""),
@@ -318,10 +319,12 @@ def _read_addresses(role: Role, given: Mapping[str, str]) -> Instance:
     status = complete_address(_read_first(given, _STATUS_PLACES), status_host, role.traits.port)
     if role is Role.TICDC:
         status = listening
-    peers = [complete_address(_read_first(given, _PEER_PLACES), "", PD_PEER_PORT)] if role is Role.PD else []
+    dialled = [client]
+    if role is Role.PD:
+        dialled.append(complete_address(_read_first(given, _PEER_PLACES), "", PD_PEER_PORT))
     named = [text for place in _ALIAS_PLACES for text in given.get(place, "").split(",") if text]
     aliases = dict.fromkeys((listening, *(complete_address(text, "", role.traits.port) for text in named)))
-    return Instance("", role, (client, *peers), status, listening=listening, aliases=tuple(aliases))
+    return Instance("", role, tuple(dialled), status, listening=listening, aliases=tuple(aliases))
 
 
 def _list_pd_addresses(instance: Instance, given: Mapping[str, str]) -> tuple[str, ...]:
@@ -369,11 +372,18 @@ def _read_config(user: User, path: str) -> dict[str, str]:
 
 
 def complete_address(text: str, host: str, port: int) -> str:
-    """Return `host:port` of the first of several addresses, of a URL or of a bare port."""
+    """Return `host:port` of the first of several addresses, of a URL or of a bare port.
+
+    `host` and `port` fill in what the text leaves out. A server that listens everywhere is dialled on the loopback.
+    """
     first = text.partition(",")[0].strip()
-    named, number = (host, int(first[:5])) if first.isdecimal() else split_address(first)
-    named = named or host
-    return join_address(LOOPBACK_HOST if named in ("", "0.0.0.0", "::", "localhost") else named, number or port)  # noqa: S104
+    if first.isdecimal():
+        first = f":{first[:5]}"
+    named_host, named_port = split_address(first)
+    host = named_host or host
+    if host in ("", "localhost", *ANY_HOSTS):
+        host = LOOPBACK_HOST
+    return join_address(host, named_port or port)
 
 
 def _find_playground(process: psutil.Process, folder: str) -> Playground | None:

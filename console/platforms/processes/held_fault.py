@@ -102,10 +102,10 @@ async def check_need(shell: Shell, need: str) -> Availability:
 
 
 class HostFault(FaultKind[ProcessLab, HostUndoT]):
-    """Subclasses say by scripts how their fault is shown and undone on each of `undo["hosts"]`."""
+    """A fault that scripts of root apply, show and undo on each of its hosts."""
 
     ends_by_itself: ClassVar[bool] = True
-    needs: tuple[str, ...] = ("root",)
+    needs: tuple[str, ...] = ("root",)  # keys of `HOST_NEEDS`
 
     async def check_availability(self, lab: ProcessLab) -> Availability:
         for need in self.needs:
@@ -136,14 +136,16 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
 
     async def apply(self, lab: ProcessLab, undo: HostUndoT) -> None:
         await require_same_process(lab, undo)
-        shells, undoing = [lab.get_shell(host) for host in undo["hosts"]], self.build_undoing(undo)
+        shells = _list_shells(lab, undo)
+        undoing = self.build_undoing(undo)
+        # Every host has its timer before any has the fault, so a console that dies in between leaves nothing.
         for shell in shells:
             await shell.arm_timer(undo["id"], undo["seconds"], undoing, as_root=True, helper=self.build_helper(undo))
         for shell in shells:
             await self.apply_on(shell, undo)
 
     async def _list_holding(self, lab: ProcessLab, undo: HostUndoT) -> list[Shell]:
-        shells = [lab.get_shell(host) for host in undo["hosts"]]
+        shells = _list_shells(lab, undo)
         shown = await asyncio.gather(*(shell.run(self.build_showing(undo), as_root=True) for shell in shells))
         return [shell for shell, text in zip(shells, shown, strict=True) if text.strip()]
 
@@ -157,7 +159,8 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
         return await find_restart(lab, undo)
 
     async def revert(self, lab: ProcessLab, undo: HostUndoT) -> None:
-        shells, undoing = map(lab.get_shell, undo["hosts"]), self.build_undoing(undo)
+        shells = _list_shells(lab, undo)
+        undoing = self.build_undoing(undo)
         reverts = (shell.cancel_timer(undo["id"], as_root=True, undo=undoing) for shell in shells)
         for result in await asyncio.gather(*reverts, return_exceptions=True):  # a silent host keeps no other waiting
             if result is not None:
@@ -169,6 +172,10 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
         if not (facts := await require_container(lab, undo)).running:
             raise TargetGone(f"it is removed, and {facts.service} is {facts.state_text}, not by this console")
         return [Check(True, "nothing of it is left on the host"), *await check_running(lab, undo)]
+
+
+def _list_shells(lab: ProcessLab, undo: HostUndo) -> list[Shell]:
+    return [lab.get_shell(host) for host in undo["hosts"]]
 
 
 async def require_same_process(lab: ProcessLab, undo: ContainerUndo) -> None:

@@ -51,14 +51,17 @@ find_group $pid memory; show memory.max memory.limit_in_bytes; printf 'memory_gr
 
 
 class ProcessLab(Lab, ProcessControl):
-    """One cluster of bare processes. `option` names it on a command line. Faults are allowed only once the operator's
-    consent to its `cluster_id` is on disk: nothing else tells it from a production cluster."""
+    """One cluster of bare processes.
+
+    Faults are allowed only once the operator's consent to its cluster id is on disk: nothing else tells it from a
+    production cluster.
+    """
 
     platform = "processes"
-    option: str
+    option: str  # names it on a command line
     cluster_id = ""  # empty until PD has told it
     id_failure = "no PD member runs"  # why PD has not told it, with the remedy
-    shells: Mapping[str, Shell]
+    shells: Mapping[str, Shell]  # by host
     needs_root = False  # to signal and start its servers
     sees_all_users = False  # `allow` looks beyond the users of an earlier consent
     here = ""  # the host that `at_host` chose
@@ -183,20 +186,24 @@ class ProcessLab(Lab, ProcessControl):
             self._consent_path.unlink(missing_ok=True)
             return
         users = sorted({user.uid for user in self.list_users()})
-        write_whole(self._consent_path, json.dumps({"who": who, "at": time.time(), "users": users or None}).encode())
+        consent = {"who": who, "at": time.time(), "users": users or None}
+        write_whole(self._consent_path, json.dumps(consent).encode())
 
     def build_labels(self) -> dict[str, str]:
         """Return the consent as the label that the guard reads."""
         return {ALLOW_LABEL: "true"} if self.is_allowed else {}
 
     def describe_start(self) -> str:
-        consent = [] if self.is_allowed else [f"observing only: {self.missing_permission}"]
-        return "; ".join([*consent, *self.list_notes()])
+        notes = self.list_notes()
+        if not self.is_allowed:
+            notes = [f"observing only: {self.missing_permission}", *notes]
+        return "; ".join(notes)
 
     def build_facts(self, instance: Instance, **state: Any) -> ContainerFacts:
         """Return the facts of a server whose process has this state."""
         host, port = split_address(instance.status)
-        addresses = instance.addresses
+        # PD may know a server on the loopback by that name.
+        by_name = [a.replace(LOOPBACK_HOST, "localhost") for a in instance.addresses if LOOPBACK_HOST in a]
         facts = ContainerFacts(
             instance.id,
             instance.name,
@@ -205,7 +212,7 @@ class ProcessLab(Lab, ProcessControl):
             self.project,
             labels=self.build_labels(),
             published={instance.role.health_port: (host, port)} if port else {},
-            addresses=(*addresses, *(a.replace(LOOPBACK_HOST, "localhost") for a in addresses if LOOPBACK_HOST in a)),
+            addresses=(*instance.addresses, *by_name),
             host=instance.host,
         )
         return replace(facts, **state)
@@ -257,8 +264,10 @@ def _read_device(user: User, path: str) -> str:
 
 
 def parse_blocks(text: str) -> list[dict[str, str]]:
-    """Return the `NAME=VALUE` lines of a script's output; a line `#` ends a block. Only a line feed ends a line, since
-    a value from outside may hold any other character."""
+    """Return the `NAME=VALUE` lines of a script's output; a line `#` ends a block.
+
+    Only a line feed ends a line, since a value from outside may hold any other character.
+    """
     blocks: list[dict[str, str]] = [{}]
     for line in text.split("\n"):
         if line == "#":
@@ -282,7 +291,8 @@ def read_limits(shown: Mapping[str, str]) -> dict[str, int]:
 
 def emit_usage(outlet: SourceOutlet, name: str, cpu_s: float, memory: int, shown: Mapping[str, str]) -> None:
     """Emit the CPU time and the memory of a process, with what `SHOW_LIMITS` has printed."""
-    throttled_ns = parse_whole(shown.get("throttled_time")) or 1000 * (parse_whole(shown.get("throttled_usec")) or 0)
+    throttled_us = parse_whole(shown.get("throttled_usec")) or 0  # of version 2; version 1 counts nanoseconds
+    throttled_ns = parse_whole(shown.get("throttled_time")) or 1000 * throttled_us
     counters = {
         "cpu_total_ns": int(cpu_s * 1e9),
         "mem": memory,

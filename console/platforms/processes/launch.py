@@ -76,7 +76,8 @@ def start_again(server: LocalServer) -> LocalServer:
 def _run_like(server: LocalServer, script: str, more: tuple[str, ...] | list[str], *, joins_groups: bool) -> str:
     playground = str(server.playground.process.pid) if server.playground else ""
     errors = server.output or os.devnull
-    output = errors if server.standard_output is None else server.standard_output or os.devnull
+    is_of_old_roster = server.standard_output is None  # which knew one file for both
+    output = errors if is_of_old_roster else (server.standard_output or os.devnull)
     named = server.command[0]
     arguments = [server.folder, server.program or named, output, errors, playground, named, *more]
     prepare = None
@@ -89,7 +90,8 @@ def _run_like(server: LocalServer, script: str, more: tuple[str, ...] | list[str
 
 def _apply_settings(settings: ProcessSettings, libc: ctypes.CDLL, *, joins_groups: bool) -> None:
     """Give this child process the settings of a server. Raises OSError with the one that it cannot have."""
-    for group in settings.control_groups if joins_groups else ():
+    groups = settings.control_groups if joins_groups else ()
+    for group in groups:
         with contextlib.suppress(OSError):  # `check_start` has refused a group whose loss would lift a limit
             Path(group, "cgroup.procs").write_text(str(os.getpid()))
     os.umask(settings.umask)
@@ -138,7 +140,8 @@ def _list_losses(server: LocalServer) -> Iterator[str]:
         yield "it has other groups than the console"
     if not server.instance.log and _is_piped(server.process.pid):
         yield "its log goes to a pipe or a socket"
-    for group in server.settings.control_groups if server.settings else ():
+    groups = server.settings.control_groups if server.settings else ()
+    for group in groups:
         if control_groups.would_lose_limits(group):
             yield f"it could not return to its control group {group}, which has limits"
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 from shlex import quote
-from typing import ClassVar, NotRequired, cast
+from typing import ClassVar, NamedTuple, NotRequired, cast
 
 from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import Order, require_container
@@ -21,11 +21,35 @@ from .lab import DEVICE_PATTERN, ProcessLab, parse_blocks
 from .shell import Shell
 
 DEFAULT_PERIOD_US = 100_000
-# By fault: the controller and the file of its limit, in version 1 and in version 2.
+
+
+class _LimitFile(NamedTuple):
+    """The place of a limit in one version of control groups."""
+
+    controller: str
+    name: str
+
+
+class _LimitFiles(NamedTuple):
+    """The places of a limit in both versions."""
+
+    v1: _LimitFile
+    v2: _LimitFile
+
+
+class _LimitText(NamedTuple):
+    """The texts for the file of a limit."""
+
+    limit: str
+    no_limit: str = ""  # lifts it, where a file without a limit is empty
+
+
 _LIMIT_FILES = {
-    FaultWord.CPU: (("cpu", "cpu.cfs_quota_us"), ("cpu", "cpu.max")),
-    FaultWord.MEMORY: (("memory", "memory.limit_in_bytes"), ("memory", "memory.max")),
-    FaultWord.DISK_SLOW: (("blkio", "blkio.throttle.write_bps_device"), ("io", "io.max")),
+    FaultWord.CPU: _LimitFiles(_LimitFile("cpu", "cpu.cfs_quota_us"), _LimitFile("cpu", "cpu.max")),
+    FaultWord.MEMORY: _LimitFiles(_LimitFile("memory", "memory.limit_in_bytes"), _LimitFile("memory", "memory.max")),
+    FaultWord.DISK_SLOW: _LimitFiles(
+        _LimitFile("blkio", "blkio.throttle.write_bps_device"), _LimitFile("io", "io.max")
+    ),
 }
 # The properties by which systemd sets the same limits.
 _UNIT_PROPERTIES = {FaultWord.CPU: "CPUQuota", FaultWord.DISK_SLOW: "IOWriteBandwidthMax"}
@@ -61,19 +85,23 @@ class LimitUndo(HostUndo, ReturnPlan):
 
 
 class Limit(HostFault[LimitUndo]):
-    """A process that is alone in its control group gets the limit there. Another is moved to a group of its own. Where
-    the controller is not enabled for a service, systemd enables it and sets the limit."""
+    """Limits the CPU time, the memory or the writes of one process.
+
+    A process that is alone in its control group gets the limit there. Another is moved to a group of its own. Where
+    the controller is not enabled for a service, systemd enables it and sets the limit.
+    """
 
     slows_store: ClassVar[bool] = True
 
     async def plan(self, lab: ProcessLab, target: ContainerFacts, order: Order) -> LimitUndo:
         word = FaultWord(self.spec.kind)
-        (_, old_file), (controller, new_file) = _LIMIT_FILES[word]
+        files = _LIMIT_FILES[word]
+        controller = files.v2.controller
         shown = await _read_group(lab, target, word)
         if not parse_whole(shown.get("processes")):
             raise PlatformError(f"the host of {target.service} has no control groups with the controller {controller}")
         home = check_group(shown["group"])
-        is_new = shown.get("version") == "2"
+        is_v2 = shown.get("version") == "2"
         is_alone = shown["processes"] == "1" and "before" in shown
         if word is FaultWord.MEMORY and not is_alone:
             raise PlatformError(
@@ -83,20 +111,20 @@ class Limit(HostFault[LimitUndo]):
             raise PlatformError(f"the data of {target.service} is on no block device")
         if not _LIMIT_PATTERN.fullmatch(shown.get("before", "")):
             raise PlatformError(f"the present limit of {target.service} is not understood")
-        limit, none = _format_limit(word, order, shown, is_new=is_new, is_alone=is_alone)
+        text = _format_limit(word, order, shown, is_v2=is_v2, is_alone=is_alone)
         plan: LimitUndo = {
             **self.plan_timer(target, order),
             "home": home,
             "group": home,
-            "file": new_file if is_new else old_file,
-            "limit": limit,
-            "before": shown.get("before") or none,
+            "file": files.v2.name if is_v2 else files.v1.name,
+            "limit": text.limit,
+            "before": shown.get("before") or text.no_limit,
         }
         if word is FaultWord.MEMORY:  # the limit may end the process
             plan = {**plan, **await lab.plan_signal(target, order, ends_process=True)}
         if is_alone:
             return plan
-        if not is_new:
+        if not is_v2:
             return {**plan, "group": f"{home}/{NAME_PREFIX}{order.id}"}
         if by_unit := _plan_unit_limit(plan, word, order, shown):
             return by_unit
@@ -130,7 +158,8 @@ class Limit(HostFault[LimitUndo]):
         return f'{DISSOLVE_GROUP}{home}\ndissolve {quote(undo["group"])} "$home"'
 
     def build_showing(self, undo: LimitUndo) -> str:
-        return f"grep -sw -- {quote(undo['limit'].rpartition('=')[2])} {_quote_file(undo)} || :"
+        _, _, value = undo["limit"].rpartition("=")  # `io.max` shows the other rates between the disk and this one
+        return f"grep -sw -- {quote(value)} {_quote_file(undo)} || :"
 
     async def check_effect(self, lab: ProcessLab, undo: LimitUndo) -> str:
         if self.spec.kind == FaultWord.MEMORY and not (await require_container(lab, undo)).running:
@@ -151,18 +180,19 @@ class Limit(HostFault[LimitUndo]):
 
 
 async def _read_group(lab: ProcessLab, target: ContainerFacts, word: FaultWord) -> dict[str, str]:
-    (old, old_file), (new, new_file) = _LIMIT_FILES[word]
+    files = _LIMIT_FILES[word]
     is_of_disk = word is FaultWord.DISK_SLOW
     script = _READ_GROUP.format(
         pid=target.pid,
-        old=old,
-        new=new,
-        old_file=old_file,
-        new_file=new_file,
+        old=files.v1.controller,
+        new=files.v2.controller,
+        old_file=files.v1.name,
+        new_file=files.v2.name,
         device=await lab.find_data_device(lab.get_instance(target.id)) if is_of_disk else "",
         chosen='"^$disk "' if is_of_disk else ".",
     )
-    return next(iter(parse_blocks(await lab.get_shell(target.host).run(script))), {})
+    blocks = parse_blocks(await lab.get_shell(target.host).run(script))
+    return blocks[0] if blocks else {}
 
 
 def _plan_unit_limit(plan: LimitUndo, word: FaultWord, order: Order, shown: dict[str, str]) -> LimitUndo | None:
@@ -198,18 +228,19 @@ def _quote_file(undo: LimitUndo) -> str:
     return quote(f"{undo['group']}/{undo['file']}")
 
 
-def _format_limit(
-    word: FaultWord, order: Order, shown: dict[str, str], *, is_new: bool, is_alone: bool
-) -> tuple[str, str]:
-    """Return the text of a limit for its file, and that of none where the file is empty then."""
+def _format_limit(word: FaultWord, order: Order, shown: dict[str, str], *, is_v2: bool, is_alone: bool) -> _LimitText:
     if word is FaultWord.CPU:
-        period = (is_alone and parse_whole(shown.get("period"))) or DEFAULT_PERIOD_US
+        own_period = parse_whole(shown.get("period")) if is_alone else None  # a new group has the default
+        period = own_period or DEFAULT_PERIOD_US
         quota = int(period * order.params["percent"] / 100)
-        return f"{quota} {period}" if is_new else str(quota), ""
+        return _LimitText(f"{quota} {period}" if is_v2 else str(quota))
     if word is FaultWord.MEMORY:
-        return str(int(order.params["megabytes"]) << 20), ""
-    disk, rate = shown["disk"], int(order.params["kilobytes"] * 1024)
-    return (f"{disk} wbps={rate}", f"{disk} wbps=max") if is_new else (f"{disk} {rate}", f"{disk} 0")
+        return _LimitText(str(int(order.params["megabytes"]) << 20))
+    disk = shown["disk"]
+    rate = int(order.params["kilobytes"] * 1024)
+    if is_v2:
+        return _LimitText(f"{disk} wbps={rate}", f"{disk} wbps=max")
+    return _LimitText(f"{disk} {rate}", f"{disk} 0")
 
 
 LIMIT_KINDS = (

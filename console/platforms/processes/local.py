@@ -5,9 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
-import itertools
 import math
-import re
 import signal
 import sys
 import time
@@ -20,7 +18,7 @@ from msgspec.structs import replace
 
 from console.faults.kind import Order
 from console.faults.process import ReturnPlan, SignalPlan, SignalUndo
-from console.model.component import Role, natural_sort_key
+from console.model.component import natural_sort_key
 from console.model.crash import LastWords
 from console.model.fault import UNTIL_REVERTED
 from console.model.observation import PLATFORM
@@ -31,20 +29,20 @@ from console.observe.container_facts import ContainerFacts
 from console.observe.container_source import ListPublisher, SourceOutlet
 from console.observe.pace import RepeatedQuestion
 from console.observe.supervised_source import run_meanwhile, supervise
-from console.tikv.names import extract_service_name
 from console.tikv.tls import TlsAccess
 
 from . import discovery, lab, launch, membership
+from .census import Census
 from .discovery import Instance, LocalServer
-from .ports import OwnPorts, locate_instance
 from .process_watch import OomCounter, ProcessWatch, ShutdownLog, read_status
-from .roster import read_roster, remove_secrets, update_roster
+from .roster import remove_secrets
 from .shell import DEADLINE_S, Shell
 from .supervisors import SYSTEMD, Supervisor
 from .users import User, run_as
 
 SIGNAL_POLL_S = 0.02  # between two looks at a process that was sent a signal
-SEARCH_PERIOD_S, URGENT_SEARCH_PERIOD_S = 5.0, 0.5  # between two searches for new ones; while a server is dead
+SEARCH_PERIOD_S = 5.0  # between two searches for new processes
+URGENT_SEARCH_PERIOD_S = 0.5  # the same while a server is dead
 SILENT_END = "ended without a shutdown"
 
 
@@ -63,24 +61,16 @@ class LocalLab(lab.ProcessLab):
 
     def __init__(self, cluster_id: str, project: str, tls: TlsAccess) -> None:
         super().__init__(f"local/{cluster_id}", LOCAL_SCHEME + cluster_id, project, tls)
-        self.cluster_id, self.shells = cluster_id, {"": Shell()}
+        self.cluster_id = cluster_id
+        self.shells = {"": Shell()}
         self.option = "--local" if project == "local" else f"--local {project}"
-        self._servers: dict[str, LocalServer] = {}
-        self._searching, self._searched_at = asyncio.Lock(), -SEARCH_PERIOD_S
+        self._census = Census(cluster_id, self.pd)
+        self._searched_at = -math.inf
         self._planned: dict[str, LocalServer] = {}  # as they were right before the fault that is in force
-        self._strangers: list[LocalServer] = []  # processes of other users that pass for servers of this cluster
         self._lives: dict[discovery.ProcessId, _ProcessLife] = {}
-        self._ports = OwnPorts()
-        self._unwatched: list[str] = []  # the microservices of PD that run here
-        self._departed: dict[discovery.ProcessId, Instance] = {}  # the servers that have left, by their last process
 
     def get_instance(self, container: str) -> Instance:
-        return self._ports.get_instance(self._get_server(container))
-
-    def _get_server(self, container: str) -> LocalServer:
-        if container not in self._servers:
-            raise PlatformError(f"there is no server {container}", 404)
-        return self._servers[container]
+        return self._census.ports.get_instance(self._census.get_server(container))
 
     # -- looking ----------------------------------------------------------------------------------------------------
 
@@ -94,71 +84,22 @@ class LocalLab(lab.ProcessLab):
     async def _list_servers(
         self, urgent_search_period_s: float, published: Sequence[ContainerFacts] = ()
     ) -> list[ContainerFacts]:
-        """`published`: the last list. How one of its processes has ended is told before a successor is looked for."""
-        async with self._searching:
+        """Return the servers, after a search for new ones if that is due.
+
+        Args:
+            urgent_search_period_s: The time between two searches while a server is dead.
+            published: The last list. How one of its processes has ended is told before a successor is looked for.
+        """
+        async with self._census.lock:
             listed = await asyncio.to_thread(self._read_facts)
-            if {c.id for c in published if c.running} & {c.id for c in listed if not c.running}:
+            has_new_end = {c.id for c in published if c.running} & {c.id for c in listed if not c.running}
+            is_complete = listed and all(c.running for c in listed)
+            period_s = SEARCH_PERIOD_S if is_complete else urgent_search_period_s
+            if has_new_end or time.monotonic() - self._searched_at < period_s:
                 return listed
-            period_s = SEARCH_PERIOD_S if listed and all(c.running for c in listed) else urgent_search_period_s
-            if time.monotonic() - self._searched_at < period_s:
-                return listed
-            await self._search()
+            self._searched_at = time.monotonic()
+            await self._census.search(self._find_covered_users, may_change_user=self.sees_all_users)
             return await asyncio.to_thread(self._read_facts)
-
-    async def _search(self) -> None:
-        """Adopt new processes. Unless a known PD member still runs, they may be another cluster on the same ports."""
-        self._searched_at = time.monotonic()
-        servers = await asyncio.to_thread(self._merge_roster)
-        running = [s for s in servers.values() if s.process.find_process()]
-        found = await asyncio.to_thread(
-            discovery.find_servers, frozenset((*self._departed, *(s.process for s in running)))
-        )
-        users = self._find_covered_users(servers.values())
-        strangers = [s for s in found if users is not None and s.owner.uid not in users]
-        found = [s for s in found if s not in strangers]
-        members = [s for s in running if s.instance.role is Role.PD]
-        for server in (s for s in found if s.instance.role is Role.PD):
-            is_back = members and server.instance.id in servers
-            located = await asyncio.to_thread(locate_instance, server)
-            if is_back or (await membership.ask_cluster_id(self.pd, located)).cluster_id == self.cluster_id:
-                members.append(server)
-        if members and not running:
-            servers = {}  # the cluster was started anew, perhaps with other servers
-        addresses = {a for s in (*members, *servers.values()) if s.instance.role is Role.PD for a in s.pd}
-        foreign = {a for s in found if s.instance.role is Role.PD and s not in members for a in s.pd} - addresses
-        services = [s for s in found if s.instance.role is Role.OTHER]
-        found = [s for s in found if s.pd and s not in services]
-        asked = [await asyncio.to_thread(locate_instance, member) for member in members] if found else []
-        are_new = any(s.instance.id not in servers for s in found)
-        member_names = await membership.map_member_addresses(self.pd, asked) if are_new else {}
-        addresses |= member_names.keys()
-        reserved = {membership.convert_member_name(name) for name in member_names.values()}
-        reserved |= {_read_own_name(s.instance) for s in found if s in members or addresses & set(s.pd)}
-        for server in found:
-            before = servers.get(server.instance.id)
-            if before is not None and before.owner.uid != server.owner.uid and not self.sees_all_users:
-                strangers.append(server)
-                continue
-            is_named = members and server.instance.role is not Role.PD and addresses & set(server.pd)
-            is_foreign = not foreign.isdisjoint(server.pd)
-            if server in members or is_named or (not is_foreign and await self._is_listed(server, asked)):
-                _add_server(servers, await asyncio.to_thread(discovery.examine_server, server), reserved)
-        self._unwatched = sorted({s.instance.name for s in services if addresses & set(s.pd)})
-        self._strangers = [s for s in strangers if addresses & set(s.pd)]
-        self._servers = {key: s for key, s in servers.items() if s.pd and not _has_ended_with_playground(s)}
-        await asyncio.to_thread(self._ports.update, list(self._servers.values()))
-        await asyncio.to_thread(update_roster, self.cluster_id, list(self._servers.values()))
-
-    def _merge_roster(self) -> dict[str, LocalServer]:
-        """Return the known servers, with what other consoles have stored of those that do not run."""
-        servers = dict(self._servers)
-        for stored in read_roster(self.cluster_id):
-            own = servers.get(stored.instance.id)
-            if stored.process in self._departed:
-                continue
-            if own is None or (own.process != stored.process and not own.process.find_process()):
-                servers[stored.instance.id] = discovery.examine_server(stored)
-        return servers
 
     def _find_covered_users(self, known: Iterable[LocalServer]) -> frozenset[int] | None:
         """Return the users whose processes may join the cluster; None for all."""
@@ -171,60 +112,29 @@ class LocalLab(lab.ProcessLab):
         return users
 
     def list_users(self) -> list[User]:
-        return [server.owner for server in self._servers.values()]
+        return [server.owner for server in self._census.servers.values()]
 
     def find_local_user(self, instance: Instance) -> User:
-        return self._get_server(instance.id).owner
+        return self._census.get_server(instance.id).owner
 
     def describe_start(self) -> str:
-        if not self._strangers:
+        if not self._census.strangers:
             return super().describe_start()
-        users = join_words(sorted({server.owner.name for server in self._strangers}))
+        users = join_words(sorted({server.owner.name for server in self._census.strangers}))
         return f"servers of {users} name this cluster and are left out; `chaos-console allow {self.option}` adds them"
 
     def list_notes(self) -> list[str]:
-        notes = []
-        if self._unwatched:
-            notes.append(f"the console does not watch PD's microservices: {', '.join(self._unwatched)}")
-        if portless := [s.instance.name for s in self._servers.values() if self._ports.lacks_status_port(s)]:
-            notes.append(f"judged by process and PD alone, for want of an own status port: {', '.join(portless)}")
-        return notes
-
-    async def _is_listed(self, server: LocalServer, members: Sequence[Instance]) -> bool:
-        """Return whether PD lists a server, which may call PD by another address than PD calls itself."""
-        if server.instance.role is Role.STORE:
-            return server.instance.dialled[0] in await membership.list_store_addresses(self.pd, members)
-        if server.instance.role is Role.TIDB and server.pd:
-            return server.instance.dialled[0] in await membership.list_sql_addresses(self.pd, members)
-        return False
-
-    async def _drop_departed(self, *, doubts_all: bool = False) -> None:
-        """Drop the servers that PD has taken out of the cluster. Only ended ones are doubted, unless `doubts_all`."""
-        servers = [s for s in self._servers.values() if s.instance.id not in self._planned]
-        running = [s for s in servers if s.process.find_process()]
-        members = [self._ports.get_instance(s) for s in running if s.instance.role is Role.PD]
-        doubted = {s.process: s.instance for s in servers if doubts_all or s not in running}
-        # A process at the address of a tombstone may be a new store that has not reached PD yet.
-        lingering = {process: instance for process, instance in self._departed.items() if process.find_process()}
-        leaving = {instance.id for instance in lingering.values()}
-        standing = await membership.ask_standing(self.pd, members, [*doubted.values(), *lingering.values()], leaving)
-        async with self._searching:
-            for process, instance in lingering.items():
-                if instance.id in standing.listed:
-                    self._departed.pop(process, None)
-            if departed := {process: i for process, i in doubted.items() if i.id in standing.departed}:
-                self._departed |= departed
-                self._servers = {key: s for key, s in self._servers.items() if s.process not in departed}
-                await asyncio.to_thread(update_roster, self.cluster_id, list(self._servers.values()))
+        return self._census.list_notes()
 
     def _read_facts(self) -> list[ContainerFacts]:
-        servers = sorted(self._servers.values(), key=lambda s: natural_sort_key(s.instance.name))
+        servers = sorted(self._census.servers.values(), key=lambda s: natural_sort_key(s.instance.name))
         for process in self._lives.keys() - {server.process for server in servers}:
             self._lives.pop(process).log.close()
         return [self._read_server_facts(server) for server in servers]
 
     def _read_server_facts(self, server: LocalServer) -> ContainerFacts:
-        facts = self.build_facts(self._ports.get_instance(server), started_at=server.started_at, command=server.command)
+        instance = self._census.ports.get_instance(server)
+        facts = self.build_facts(instance, started_at=server.started_at, command=server.command)
         status = read_status(server.process)
         if server.process not in self._lives:
             self._lives[server.process] = _ProcessLife(ShutdownLog(server, is_running=status is not None))
@@ -253,7 +163,7 @@ class LocalLab(lab.ProcessLab):
 
     async def observe(self, outlet: SourceOutlet) -> None:
         publisher = ListPublisher(PLATFORM, outlet, outlet.pace.get_period(RepeatedQuestion.CONTAINERS))
-        await self._drop_departed(doubts_all=True)
+        await self._census.drop_departed(self._planned, doubts_all=True)
         with contextlib.closing(ProcessWatch()) as watch:
             async with run_meanwhile("departures", self._follow_departures(outlet)):
                 await supervise(PLATFORM, publisher.health, partial(self._follow_processes, watch, publisher, outlet))
@@ -261,13 +171,13 @@ class LocalLab(lab.ProcessLab):
     async def _follow_departures(self, outlet: SourceOutlet) -> None:
         while True:
             await outlet.clock.sleep(membership.DEPARTURE_PERIOD_S)
-            await self._drop_departed()
+            await self._census.drop_departed(self._planned)
 
     def _forget_changed(self, publisher: ListPublisher, listed: Sequence[ContainerFacts]) -> None:
         """Make the session forget a server that has left, and one whose status port another has taken."""
         now = {c.id: c for c in listed}
         for before in publisher.last:
-            if before.id not in now and any(before.id == instance.id for instance in self._departed.values()):
+            if before.id not in now and self._census.has_departed(before.id):
                 publisher.remove(before.service)
             elif before.id in now and before.published and not now[before.id].published:
                 publisher.forget(before.service)
@@ -277,7 +187,7 @@ class LocalLab(lab.ProcessLab):
         while True:
             listed = await self._list_servers(URGENT_SEARCH_PERIOD_S, publisher.last)
             running = [c for c in listed if c.running]
-            processes = {s.process.pid: s.process for s in self._servers.values()}
+            processes = {s.process.pid: s.process for s in self._census.servers.values()}
             watch.watch(processes[c.pid] for c in running if c.pid in processes)
             is_due = outlet.clock.now() >= due
             has_changed = listed != publisher.last
@@ -292,7 +202,8 @@ class LocalLab(lab.ProcessLab):
                 await self._read_usage(running, outlet)
             # A second look confirms the marks of new processes, and publishes their limits.
             is_settled = listed and len(running) == len(listed) and not has_changed
-            wait_s = min(due - outlet.clock.now(), SEARCH_PERIOD_S if is_settled else URGENT_SEARCH_PERIOD_S)
+            period_s = SEARCH_PERIOD_S if is_settled else URGENT_SEARCH_PERIOD_S
+            wait_s = min(due - outlet.clock.now(), period_s)
             await self._wait_for_change(watch, {c.pid for c in running if c.paused}, wait_s)
 
     async def _wait_for_change(self, watch: ProcessWatch, paused: set[int], seconds: float) -> None:
@@ -308,8 +219,8 @@ class LocalLab(lab.ProcessLab):
         script = f"for pid in {' '.join(str(c.pid) for c in running)}; do {lab.SHOW_LIMITS}echo '#'; done"
         blocks = lab.parse_blocks(await self.shells[""].run(script)) if sys.platform == "linux" else []
         lives = {process.pid: life for process, life in list(self._lives.items()) if life.is_oom_killed is None}
-        for container, block in itertools.zip_longest(running, blocks[: len(running)]):
-            shown = block or {}
+        for number, container in enumerate(running):
+            shown = blocks[number] if number < len(blocks) else {}
             with contextlib.suppress(psutil.Error, KeyError):
                 process = psutil.Process(container.pid)
                 with contextlib.suppress(psutil.AccessDenied, AttributeError):  # macOS does not count it
@@ -318,7 +229,8 @@ class LocalLab(lab.ProcessLab):
                 if memory:  # a process that is ending has none, and shows the limits of the machine
                     lives[container.pid].limits = lab.read_limits(shown)
                     lives[container.pid].oom_kills.look(shown.get("memory_group", ""))
-                    lab.emit_usage(outlet, container.name, sum(process.cpu_times()[:2]), memory, shown)
+                    times = process.cpu_times()
+                    lab.emit_usage(outlet, container.name, times.user + times.system, memory, shown)
 
     async def disconnect(self) -> None:
         await super().disconnect()
@@ -328,7 +240,7 @@ class LocalLab(lab.ProcessLab):
     # -- acting -----------------------------------------------------------------------------------------------------
 
     async def plan_signal(self, target: ContainerFacts, order: Order, *, ends_process: bool) -> SignalPlan:
-        server = await asyncio.to_thread(discovery.examine_server, self._get_server(target.id))
+        server = await asyncio.to_thread(discovery.examine_server, self._census.get_server(target.id))
         if not server.owner.is_reachable or not server.folder:
             raise PlatformError(f"{target.service} belongs to another user; run the console as that user")
         if ends_process:
@@ -336,19 +248,26 @@ class LocalLab(lab.ProcessLab):
                 await self._check_return(server)
             except PlatformError as error:
                 raise PlatformError(f"{target.service} could not come back as it is: {error}; use pause") from error
-        if ends_process and (playground := server.playground) and server.is_child:
-            ended = {target.id, *(c.id for c in order.targets)}
-            kept = [
-                s for key, s in self._servers.items() if key not in ended and s.is_child and s.process.find_process()
-            ]
-            is_needed = playground.needs_each_role and target.role.traits.family in ("pd", "tikv", "tidb")
-            if not any(s.instance.role is target.role or not is_needed for s in kept):
-                raise PlatformError(
-                    f"the playground ends with {target.service}, its last own {target.role.traits.title}, "
-                    "and deletes its data unless it has a tag; use pause"
-                )
+            self._check_playground(server, order)
         plan: SignalPlan = {"server": msgspec.to_builtins(remove_secrets(server))}
         return {**plan, UNTIL_REVERTED: list(server.command)} if ends_process else plan
+
+    def _check_playground(self, target: LocalServer, order: Order) -> None:
+        """Raise PlatformError if a playground would end with these targets. It counts only its own children."""
+        if target.playground is None or not target.is_child:
+            return
+        role = target.instance.role
+        ended = {target.instance.id, *(c.id for c in order.targets)}
+        kept = [
+            s for key, s in self._census.servers.items() if key not in ended and s.is_child and s.process.find_process()
+        ]
+        if target.playground.needs_each_role and role.traits.family in ("pd", "tikv", "tidb"):
+            kept = [server for server in kept if server.instance.role is role]
+        if not kept:
+            raise PlatformError(
+                f"the playground ends with {target.instance.name}, its last own {role.traits.title}, "
+                "and deletes its data unless it has a tag; use pause"
+            )
 
     async def _check_return(self, server: LocalServer) -> None:
         if server.obstacle:
@@ -373,7 +292,7 @@ class LocalLab(lab.ProcessLab):
         server = msgspec.convert(undo["server"], LocalServer)
         if UNTIL_REVERTED in undo:
             server = replace(server, command=tuple(undo[UNTIL_REVERTED]), is_command_whole=True)
-        self._servers.setdefault(server.instance.id, server)
+        self._census.servers.setdefault(server.instance.id, server)
         if will_start:
             self._planned[server.instance.id] = server
 
@@ -389,7 +308,7 @@ class LocalLab(lab.ProcessLab):
 
     async def _end_by_supervisor(self, container: str, grace_s: int | None) -> bool:
         """End a server through its supervisor, without a grace by SIGKILL. Returns False if it has none."""
-        server = self._get_server(container)
+        server = self._census.get_server(container)
         supervisor = self._planned.get(container, server).supervisor
         if supervisor is None:
             return False
@@ -415,7 +334,8 @@ class LocalLab(lab.ProcessLab):
         self, container: str, number: int, has_effect: Callable[[str | None], bool], wait_s: float = DEADLINE_S
     ) -> bool:
         """Signal the server's process, if that very one still runs. Returns whether it took effect in time."""
-        server, deadline = self._get_server(container), time.monotonic() + wait_s
+        server = self._census.get_server(container)
+        deadline = time.monotonic() + wait_s
         try:
             if process := server.process.find_process():
                 process.send_signal(number)
@@ -431,7 +351,7 @@ class LocalLab(lab.ProcessLab):
 
     async def start(self, container: str) -> None:
         await self.list_containers()  # somebody else may have started it
-        ended = self._get_server(container)
+        ended = self._census.get_server(container)
         planned = self._planned.get(container, ended)
         try:
             if ended.process.find_process():
@@ -447,42 +367,15 @@ class LocalLab(lab.ProcessLab):
             raise PlatformError(f"{ended.instance.name} did not start: {error}") from error
 
     async def _start_itself(self, server: LocalServer) -> None:
-        async with self._searching:
-            if not self._get_server(server.instance.id).process.find_process():
-                self._servers[server.instance.id] = await asyncio.to_thread(launch.start_again, server)
-                await asyncio.to_thread(update_roster, self.cluster_id, list(self._servers.values()))
+        async with self._census.lock:
+            if not self._census.get_server(server.instance.id).process.find_process():
+                self._census.servers[server.instance.id] = await asyncio.to_thread(launch.start_again, server)
+                await self._census.store()
 
     async def _wait_for_successor(self, ended: LocalServer) -> None:
         deadline = time.monotonic() + DEADLINE_S
-        while self._get_server(ended.instance.id).process == ended.process:
+        while self._census.get_server(ended.instance.id).process == ended.process:
             if time.monotonic() > deadline:
                 raise PlatformError(f"its supervisor has started no process within {DEADLINE_S:g} s")
             await asyncio.sleep(BEAT_S)
             await self.list_containers()
-
-
-def _read_own_name(instance: Instance) -> str:
-    """Return the name that a server has by PD or by its folder; empty if that is none of the console's kind."""
-    name = membership.convert_member_name(instance.name) or extract_service_name(instance.name)
-    return name if re.fullmatch(rf"{instance.role.traits.family}\d+", name) else ""
-
-
-def _add_server(servers: dict[str, LocalServer], server: LocalServer, reserved: set[str]) -> None:
-    """A server keeps its name and its playground. A new one takes its own name, else one that is not `reserved`."""
-    before = servers.get(server.instance.id)
-    if before is not None and before.process.find_process():
-        return  # it wants an address that is taken, and will end
-    name = _read_own_name(server.instance)
-    taken = {s.instance.name for s in servers.values()}
-    if before is not None:
-        name = before.instance.name
-    elif not name or name in taken:
-        name = membership.find_free_name(server.instance.role, taken | reserved)
-    playground = server.playground or (before.playground if before else None)
-    servers[server.instance.id] = replace(server, instance=replace(server.instance, name=name), playground=playground)
-
-
-def _has_ended_with_playground(server: LocalServer) -> bool:
-    return server.playground is not None and not (
-        server.playground.process.find_process() or server.process.find_process()
-    )

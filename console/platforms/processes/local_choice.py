@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from console.model.component import Role
 from console.model.exit_codes import ExitCode
@@ -15,35 +16,32 @@ from console.tikv.tls import TlsAccess
 from .discovery import LocalServer, find_servers
 from .lab import get_cluster_folder
 from .local import LocalLab
-from .membership import ask_cluster_id, wait_for_cluster_ids
+from .membership import ClusterIdAnswer, ask_cluster_id, wait_for_cluster_ids
 from .ports import locate_instance
 from .roster import read_roster
+
+
+class _PlacedServer(NamedTuple):
+    """A server with the cluster that it belongs to."""
+
+    cluster_id: str
+    server: LocalServer
 
 
 async def find_local_lab(tag: str, tls: TlsAccess) -> LocalLab:
     """Return the only cluster of this machine, or that with this tag or cluster id. Raises OpenError."""
     found = await asyncio.to_thread(find_servers)
-    known = {s.process: (path.stem, s) for path in get_cluster_folder().glob("*.json") for s in read_roster(path.stem)}
-    placed = [known[server.process] for server in found if server.process in known]
-    new = [s for s in found if s.instance.role is Role.PD and s.process not in known]
-    located = {server.process: await asyncio.to_thread(locate_instance, server) for server in new}
     client = PdClient(use_fixed_members({}), tls=tls)
     try:
-        answers = await asyncio.gather(*(ask_cluster_id(client, located[server.process]) for server in new))
-        placed += [(answer.cluster_id, s) for answer, s in zip(answers, new, strict=True) if answer.cluster_id]
-        silent = [s for answer, s in zip(answers, new, strict=True) if not answer.cluster_id]
-        failures = []
-        if silent and not _choose_clusters(_map_tags(placed), tag):
-            answers = await wait_for_cluster_ids(client, [located[server.process] for server in silent])
-            placed += [(answer.cluster_id, s) for answer, s in zip(answers, silent, strict=True) if answer.cluster_id]
-            failures = [answer.failure for answer in answers if answer.failure]
+        placed, failures = await _place_servers(client, found, tag)
     finally:
         await client.close()
     tags = _map_tags(placed)
     chosen = _choose_clusters(tags, tag)
     if len(chosen) == 1:
-        untagged = chosen[0] if len(tags) > 1 else "local"
-        return LocalLab(chosen[0], tags[chosen[0]] or untagged, tls)
+        (cluster_id,) = chosen
+        name_without_tag = cluster_id if len(tags) > 1 else "local"
+        return LocalLab(cluster_id, tags[cluster_id] or name_without_tag, tls)
     if tags:
         names = ", ".join(its_tag or cluster_id for cluster_id, its_tag in tags.items())
         start = "several clusters run here" if chosen else f"no cluster {tag!r} runs here"
@@ -53,7 +51,34 @@ async def find_local_lab(tag: str, tls: TlsAccess) -> LocalLab:
     raise OpenError(_describe_absence(found))
 
 
-def _map_tags(placed: Sequence[tuple[str, LocalServer]]) -> dict[str, str]:
+async def _place_servers(
+    client: PdClient, found: Sequence[LocalServer], tag: str
+) -> tuple[list[_PlacedServer], list[str]]:
+    """Return the servers whose cluster is known by a roster or by their own word, and why members have not told it."""
+    stored = {
+        server.process: _PlacedServer(path.stem, server)
+        for path in get_cluster_folder().glob("*.json")
+        for server in read_roster(path.stem)
+    }
+    placed = [stored[server.process] for server in found if server.process in stored]
+    new = [server for server in found if server.instance.role is Role.PD and server.process not in stored]
+    located = {server.process: await asyncio.to_thread(locate_instance, server) for server in new}
+    answers = await asyncio.gather(*(ask_cluster_id(client, located[server.process]) for server in new))
+    placed += _pair_answers(new, answers)
+    silent = [server for server, answer in zip(new, answers, strict=True) if not answer.cluster_id]
+    if not silent or _choose_clusters(_map_tags(placed), tag):
+        return placed, []
+    # Only a member that has not answered can be of the wanted cluster, so it is worth the wait.
+    answers = await wait_for_cluster_ids(client, [located[server.process] for server in silent])
+    return placed + _pair_answers(silent, answers), [answer.failure for answer in answers if answer.failure]
+
+
+def _pair_answers(members: Sequence[LocalServer], answers: Sequence[ClusterIdAnswer]) -> list[_PlacedServer]:
+    pairs = zip(members, answers, strict=True)
+    return [_PlacedServer(answer.cluster_id, member) for member, answer in pairs if answer.cluster_id]
+
+
+def _map_tags(placed: Sequence[_PlacedServer]) -> dict[str, str]:
     """Return the tag of each cluster by its id; empty outside a playground."""
     tags = {cluster_id: "" for cluster_id, _ in placed}
     return tags | {cluster_id: server.playground.tag for cluster_id, server in placed if server.playground}

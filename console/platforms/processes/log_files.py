@@ -61,7 +61,9 @@ def read_local_end(user: User, path: str, offset: int, most: int) -> FileEnd | N
     try:
         with open(open_as(user, path), "rb") as file:
             status = os.fstat(file.fileno())
-            file.seek(max(offset if offset <= status.st_size else 0, status.st_size - most))
+            is_rotated = status.st_size < offset
+            start = 0 if is_rotated else offset
+            file.seek(max(start, status.st_size - most))
             return FileEnd(status.st_size, status.st_mtime, file.read(most).decode(errors="replace"))
     except FileNotFoundError:
         return None

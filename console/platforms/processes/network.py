@@ -9,9 +9,10 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from enum import IntEnum
 from importlib import resources
 from shlex import quote
-from typing import NotRequired, TypedDict
+from typing import NamedTuple, NotRequired, TypedDict
 
 from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import Order, list_cut_off
@@ -29,6 +30,9 @@ TABLE_PREFIX = "chaos_console_"
 MARK_BASE = 0x43480000  # of the packets to delay; the lower half is the number of their queue
 _GROUP_PREFIX = f"{NAME_PREFIX}net-"
 _CUT_FAULTS = (FaultWord.ISOLATE_PD, FaultWord.ISOLATE_PEERS, FaultWord.ONE_WAY, FaultWord.CUT_BETWEEN)
+_SOURCE = "s"  # as in `saddr` and `sport`
+_DESTINATION = "d"
+_SS_COLUMNS = 6  # the state, two queues, both ends and the process
 _DELAYER_PATH = "docker/nettools/chx-delay"  # the helper image of Docker has the same program
 # A group below its own keeps the process's limits and its unit. Faults share it, and the last one removes it.
 _ENTER_GROUP = f"""find_group $pid ''
@@ -51,16 +55,44 @@ then nft delete table {family} mangle; fi
 _TRY_MATCH = """[ -e $unified/cgroup.procs ] || { echo 'it has no cgroup v2'; exit; }
 nft -c 'add table inet trial; add chain inet trial c; add rule inet trial c socket cgroupv2 level 0 "/"' 2>/dev/null ||
 echo 'to match a control group it needs Linux 5.13 and nftables 0.9.9'"""
-Endpoint = tuple[str, int]  # an IP address, empty for any, and a port
+
+
+class Direction(IntEnum):
+    """The values of a fault's parameter `direction`."""
+
+    INBOUND = 0
+    OUTBOUND = 1
+    BOTH = 2
+
+
+class Endpoint(NamedTuple):
+    """One end of a TCP connection."""
+
+    ip: str  # empty for any
+    port: int
+
+
+class Connection(NamedTuple):
+    """A TCP connection that a process has made."""
+
+    own: Endpoint
+    peer: Endpoint
+
+
+class Phase(NamedTuple):
+    """A stretch of a fault's time."""
+
+    ends_s: int  # since the fault began
+    is_in_force: bool
 
 
 @dataclass(frozen=True, slots=True)
 class Sockets:
-    """The sockets of a process. `match`: the expression of nftables for those that it will make."""
+    """The sockets of a process, as nftables can match them."""
 
-    match: str
+    match: str  # the expression for those that it will make
     listening: frozenset[Endpoint]
-    outgoing: frozenset[tuple[Endpoint, Endpoint]]
+    outgoing: frozenset[Connection]
 
 
 class Sender(TypedDict):
@@ -85,15 +117,21 @@ class NetworkFault(HostFault[NetworkUndo]):
 
     def __init__(self, word: FaultWord, mechanism: str, about: str = "") -> None:
         super().__init__(FAULTS[word].done_by(mechanism, about=about))
-        self.needs = ("root", "nftables", *(("queue",) if word is FaultWord.LATENCY else ()))
+        self.needs = ("root", "nftables", "queue") if word is FaultWord.LATENCY else ("root", "nftables")
 
     async def plan(self, lab: ProcessLab, target: ContainerFacts, order: Order) -> NetworkUndo:
-        word, direction, is_cut = self.spec.kind, order.params.get("direction"), self.spec.kind in _CUT_FAULTS
+        word = self.spec.kind
+        is_cut = word in _CUT_FAULTS
         others = list_cut_off(word, target, order) if is_cut else order.others
         if not others:
             raise PlatformError(f"there is no server to cut {target.service} off from")
-        pairs = [] if word == FaultWord.ONE_WAY and direction == 0 else [(target, others)]
-        if is_cut and (word != FaultWord.ONE_WAY or direction == 0):
+        # Only its maker's side of a connection tells whose it is, so each one is matched on the host that dials.
+        is_one_way = word == FaultWord.ONE_WAY
+        is_inbound = is_one_way and order.params.get("direction") == Direction.INBOUND
+        pairs: list[tuple[ContainerFacts, Sequence[ContainerFacts]]] = []  # a sender, and the servers that it dials
+        if not is_inbound:
+            pairs.append((target, others))
+        if is_inbound or (is_cut and not is_one_way):
             pairs += [(other, [target]) for other in others if other.role is target.role and other.running]
         senders: list[Sender] = [
             {
@@ -116,15 +154,22 @@ class NetworkFault(HostFault[NetworkUndo]):
         return plan
 
     async def apply_on(self, shell: Shell, undo: NetworkUndo) -> None:
-        sent, received = list[str](), list[str]()
-        for sender in (sender for sender in undo["senders"] if sender["host"] == shell.host):
-            dialled, sockets = await _resolve(shell, sender["dials"]), await _read_sockets(shell, sender)
+        usual_direction = Direction.OUTBOUND if self.spec.kind == FaultWord.LATENCY else Direction.BOTH
+        direction = undo["params"].get("direction", usual_direction)
+        sent: list[str] = []
+        received: list[str] = []
+        for sender in undo["senders"]:
+            if sender["host"] != shell.host:
+                continue
+            dialled = await _resolve(shell, sender["dials"])
+            sockets = await _read_sockets(shell, sender)
             if self.spec.kind in _CUT_FAULTS:
                 sent += _match_connections(sockets, dialled)
                 continue
-            direction = undo["params"].get("direction", 1 if self.spec.kind == FaultWord.LATENCY else 2)
-            sent += _match_all(sockets, dialled, "s", "d") if direction != 0 else ()
-            received += _match_all(sockets, dialled, "d", "s") if direction != 1 else ()
+            if direction != Direction.INBOUND:
+                sent += _match_all(sockets, dialled, own_side=_SOURCE, peer_side=_DESTINATION)
+            if direction != Direction.OUTBOUND:
+                received += _match_all(sockets, dialled, own_side=_DESTINATION, peer_side=_SOURCE)
         table = _format_table(undo["id"], self._choose_action(undo), self._list_phases(undo), sent, received)
         queueing = "".join(f"{command}\n" for command in self._list_queue_rules(undo, "-I"))
         await shell.run(f"{queueing}printf %s {quote(table)} | nft -f -", as_root=True)
@@ -134,26 +179,33 @@ class NetworkFault(HostFault[NetworkUndo]):
             return f"numgen random mod 1000 < {round(10 * undo['params']['percent'])} drop"
         return f"meta mark set {MARK_BASE + _choose_queue(undo)}" if self.spec.kind == FaultWord.LATENCY else "drop"
 
-    def _list_phases(self, undo: NetworkUndo) -> list[tuple[int, bool]]:
-        """Return the second at which each phase ends, and whether the fault is in force until then."""
+    def _list_phases(self, undo: NetworkUndo) -> list[Phase]:
+        total_s = undo["seconds"]
         if self.spec.kind != FaultWord.FLAPPING:
-            return [(undo["seconds"], True)]
-        on_s, off_s = int(undo["params"]["on"]), int(undo["params"]["off"])
-        starts = range(0, undo["seconds"], on_s + off_s)
-        return [(min(start + s, undo["seconds"]), s == on_s) for start in starts for s in (on_s, on_s + off_s)]
+            return [Phase(total_s, is_in_force=True)]
+        on_s = int(undo["params"]["on"])
+        off_s = int(undo["params"]["off"])
+        phases = []
+        for start_s in range(0, total_s, on_s + off_s):
+            phases.append(Phase(min(start_s + on_s, total_s), is_in_force=True))
+            phases.append(Phase(min(start_s + on_s + off_s, total_s), is_in_force=False))
+        return phases
 
     def _list_queue_rules(self, undo: NetworkUndo, verb: str) -> list[str]:
-        """Without a reader of the queue, or without the mark, packets pass."""
+        """Return the commands of iptables for the delayer's queue. Without its reader, or the mark, packets pass."""
         if self.spec.kind != FaultWord.LATENCY:
             return []
-        queue, tools = _choose_queue(undo), ["iptables", *(["ip6tables"] if "[" in undo["container"] else [])]
+        queue = _choose_queue(undo)
+        is_ipv6 = "[" in undo["container"]  # the id of a server holds its address
+        tools = ("iptables", "ip6tables") if is_ipv6 else ("iptables",)
         rule = f"POSTROUTING -m mark --mark {MARK_BASE + queue} -j NFQUEUE --queue-num {queue} --queue-bypass"
         return [f"{tool} -w -t mangle {verb} {rule}" for tool in tools]
 
     def build_helper(self, undo: NetworkUndo) -> str:
         if self.spec.kind != FaultWord.LATENCY:
             return ""
-        program, given = (resources.files(PLATFORM_PACKAGE) / _DELAYER_PATH).read_text(), undo["params"]
+        program = (resources.files(PLATFORM_PACKAGE) / _DELAYER_PATH).read_text()
+        given = undo["params"]
         return f"python3 -I -c {quote(program)} {_choose_queue(undo)} {given['delay']:g} {given['jitter']:g} 0"
 
     def build_undoing(self, undo: NetworkUndo) -> str:
@@ -197,30 +249,47 @@ async def _resolve(shell: Shell, addresses: Sequence[str]) -> set[Endpoint]:
     for host, port in map(split_address, addresses):
         ports.setdefault(host, []).append(port or 0)
     output = await shell.run("".join(f"echo $(getent -- ahosts {quote(host)} | cut -d' ' -f1)\n" for host in ports))
-    endpoints = set[Endpoint]()
-    for host, line in zip(ports, [*output.splitlines(), *[""] * len(ports)], strict=False):
-        if not (found := {ip for word in (host, *line.split()) if (ip := _parse_ip(word))}):
+    resolved = dict(zip(ports, output.splitlines(), strict=False))
+    endpoints: set[Endpoint] = set()
+    for host in ports:
+        found = {ip for word in (host, *resolved.get(host, "").split()) if (ip := _parse_ip(word))}
+        if not found:
             raise PlatformError(f"{shell.title} cannot resolve {host}")
-        endpoints |= {(ip, port) for ip in found for port in ports[host]}
+        endpoints |= {Endpoint(ip, port) for ip in found for port in ports[host]}
     return endpoints
 
 
 async def _read_sockets(shell: Shell, sender: Sender) -> Sockets:
-    """Move a process into a group of its own first, so that no connection is in neither list."""
-    first = _ENTER_GROUP if sender["has_groups"] else "stat -c %u /proc/$pid; echo\n"
-    output = await shell.run(f'pid={sender["pid"]:d}\n{first}ss -tanp | grep -F ",pid=$pid,fd="', as_root=True)
-    named, path, *lines = [*output.split("\n"), "", ""]
+    """Return the sockets of a process. It enters a group of its own first, so that each is listed or in that group."""
+    identifying = _ENTER_GROUP if sender["has_groups"] else "stat -c %u /proc/$pid; echo\n"
+    output = await shell.run(f'pid={sender["pid"]:d}\n{identifying}ss -tanp | grep -F ",pid=$pid,fd="', as_root=True)
+    owner, _, rest = output.partition("\n")  # the folder of its group, or its user
+    path, _, table = rest.partition("\n")  # of that group below its root
     if sender["has_groups"]:
-        named = check_group(named).removeprefix(f"{MOUNT}/")
-    elif not named.isdecimal():
+        group = check_group(owner).removeprefix(f"{MOUNT}/")
+        match = f'socket cgroupv2 level {path.count("/")} "{group}"'
+    elif owner.isdecimal():
+        match = f"meta skuid {owner}"
+    else:
         raise PlatformError(f"the user of the process on {shell.title} cannot be matched")
-    match = f'socket cgroupv2 level {path.count("/")} "{named}"' if sender["has_groups"] else f"meta skuid {named}"
-    rows = [(row[0], _parse_endpoint(row[3]), _parse_endpoint(row[4])) for row in map(str.split, lines) if row[5:]]
-    listening = frozenset(own for state, own, _ in rows if state == "LISTEN")
-    served = {port for _, port in listening}
-    return Sockets(
-        match, listening, frozenset((own, peer) for _, own, peer in rows if own[1] not in served and peer[1])
-    )
+    return _parse_sockets(match, table)
+
+
+def _parse_sockets(match: str, table: str) -> Sockets:
+    """Read the rows of `ss`. A connection at a port on which the process listens was made by its peer."""
+    listening = set()
+    connections = set()
+    for row in map(str.split, table.split("\n")):
+        if len(row) < _SS_COLUMNS:
+            continue
+        state, _, _, own, peer, *_ = row
+        if state == "LISTEN":
+            listening.add(_parse_endpoint(own))
+        else:
+            connections.add(Connection(_parse_endpoint(own), _parse_endpoint(peer)))
+    served_ports = {endpoint.port for endpoint in listening}
+    outgoing = (c for c in connections if c.own.port not in served_ports and c.peer.port)
+    return Sockets(match, frozenset(listening), frozenset(outgoing))
 
 
 def _parse_ip(text: str) -> str:
@@ -234,44 +303,52 @@ def _parse_ip(text: str) -> str:
 
 def _parse_endpoint(text: str) -> Endpoint:
     host, _, port = text.rpartition(":")
-    return _parse_ip(host), int(port) if port.isdecimal() else 0
+    return Endpoint(_parse_ip(host), int(port) if port.isdecimal() else 0)
 
 
 def _match_endpoint(side: str, endpoint: Endpoint) -> str:
-    ip, port = endpoint
-    return (f"{'ip6' if ':' in ip else 'ip'} {side}addr {ip} " if ip else "") + f"tcp {side}port {port}"
+    by_port = f"tcp {side}port {endpoint.port}"
+    if not endpoint.ip:
+        return by_port
+    family = "ip6" if ":" in endpoint.ip else "ip"
+    return f"{family} {side}addr {endpoint.ip} {by_port}"
 
 
 def _match_connections(sockets: Sockets, dialled: set[Endpoint]) -> Iterator[str]:
     """Yield the matches of what a process sends on its connections to some endpoints."""
-    yield from (f"{_match_endpoint('d', peer)} {sockets.match}" for peer in sorted(dialled))
+    yield from (f"{_match_endpoint(_DESTINATION, peer)} {sockets.match}" for peer in sorted(dialled))
     for own, peer in sorted(sockets.outgoing):
         if peer in dialled:
-            yield f"{_match_endpoint('s', own)} {_match_endpoint('d', peer)}"
+            yield f"{_match_endpoint(_SOURCE, own)} {_match_endpoint(_DESTINATION, peer)}"
 
 
 def _match_all(sockets: Sockets, dialled: set[Endpoint], own_side: str, peer_side: str) -> Iterator[str]:
     """Yield the matches of all packets of a process in one direction. A packet that comes in has no user."""
     yield from (_match_endpoint(own_side, own) for own in sorted(sockets.listening))
-    if own_side == "s" or not sockets.match.startswith("meta"):
+    if own_side == _SOURCE or not sockets.match.startswith("meta"):
         yield from (f"{_match_endpoint(peer_side, peer)} {sockets.match}" for peer in sorted(dialled))
     for own, peer in sorted(sockets.outgoing):
         yield f"{_match_endpoint(own_side, own)} {_match_endpoint(peer_side, peer)}"
 
 
 def _format_table(
-    injection: str, action: str, phases: Sequence[tuple[int, bool]], sent: Sequence[str], received: Sequence[str]
+    injection: str, action: str, phases: Sequence[Phase], sent: Sequence[str], received: Sequence[str]
 ) -> str:
-    """A phase is a set whose only element expires. The first that is left decides; after the last nothing matches."""
+    """Return the table of a fault for nftables.
+
+    Each phase is a set whose only element expires with it. The first set that is left decides, and after the last one
+    nothing matches. So the kernel ends the fault even if the console and the timer are gone.
+    """
     lines = [f"table inet {TABLE_PREFIX}{injection} {{", f"chain hit {{ {action}; }}"]
-    for number, (ends_s, _) in enumerate(phases):
-        lines.append(f"set phase{number} {{ type inet_proto; flags timeout; elements = {{ tcp timeout {ends_s}s }}; }}")
+    for number, phase in enumerate(phases):
+        elements = f"elements = {{ tcp timeout {phase.ends_s}s }}"
+        lines.append(f"set phase{number} {{ type inet_proto; flags timeout; {elements}; }}")
     for hook, matches in (("output", sent), ("input", received)):
         lines += [f"chain choose_{hook} {{", *(f"{match} goto hit" for match in matches), "}"]
         lines += [f"chain on_{hook} {{", f"type filter hook {hook} priority -5; policy accept;"]
-        lines += (
-            f"meta l4proto @phase{n} {f'goto choose_{hook}' if on else 'accept'}" for n, (_, on) in enumerate(phases)
-        )
+        for number, phase in enumerate(phases):
+            verdict = f"goto choose_{hook}" if phase.is_in_force else "accept"
+            lines.append(f"meta l4proto @phase{number} {verdict}")
         lines.append("}")
     return "\n".join([*lines, "}", ""])
 

@@ -12,10 +12,9 @@ from msgspec.structs import replace
 
 from console.tikv.address import is_ip_address, join_address, split_address
 
-from .discovery import Instance, LocalServer, ProcessId, complete_address
+from .discovery import ANY_HOSTS, Instance, LocalServer, ProcessId, complete_address
 
 CONNECT_DEADLINE_S = 1.0
-_ANY_HOSTS = ("0.0.0.0", "::")  # noqa: S104 - names, not binds
 
 
 class OwnPorts:
@@ -94,7 +93,7 @@ def _find_bound(address: str, sockets: Iterable[tuple[str, int]]) -> str:
     bound = sorted(ip for ip, own_port in sockets if own_port == port)
     if not bound:
         return ""
-    if host in bound or not is_ip_address(host) or any(ip in _ANY_HOSTS for ip in bound):
+    if host in bound or not is_ip_address(host) or any(ip in ANY_HOSTS for ip in bound):
         return address
     return complete_address(bound[0], "", port or 0)
 

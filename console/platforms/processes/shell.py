@@ -31,9 +31,9 @@ find_group() {
 # A scope of systemd outlives the login, which may take all its processes along.
 _ARM_TIMER = """mkdir -m 700 {folder}
 scope=; if [ "$(id -u)" = 0 ] && [ -d /run/systemd/system ]; then scope='systemd-run --quiet --scope'; fi
-printf %s {script} | setsid $scope sh >{folder}/said 2>&1 &
-for _ in $(seq 100); do grep -qs '^{word}$' {folder}/said && exit; sleep 0.05; done
-echo "the timer did not start: $(tail -n 1 {folder}/said)" >&2; exit 1"""
+printf %s {script} | setsid $scope sh >{folder}/output 2>&1 &
+for _ in $(seq 100); do grep -qs '^{word}$' {folder}/output && exit; sleep 0.05; done
+echo "the timer did not start: $(tail -n 1 {folder}/output)" >&2; exit 1"""
 _RUN_TIMER = """set +e; {helper}
 echo armed; read -r now _ </proc/uptime; until=$((${{now%.*}} + {seconds}))
 while [ -O {folder} ] && read -r now _ </proc/uptime && [ "${{now%.*}}" -lt $until ]; do sleep 1; done
@@ -47,10 +47,10 @@ class LoginError(PlatformError):
 
 
 class Shell:
-    """The shell of this machine. `host`: its name in messages and in the journal."""
+    """Runs scripts on this machine."""
 
     def __init__(self, host: str = "") -> None:
-        self.host = host
+        self.host = host  # its name in messages and in the journal; empty for `--local`
 
     async def run(self, script: str, *, as_root: bool = False, deadline_s: float = DEADLINE_S) -> str:
         """Return the output of a script, which ends at its first error. Raises PlatformError."""
@@ -73,7 +73,8 @@ class Shell:
     async def arm_timer(self, injection: str, seconds: int, undo: str, *, as_root: bool, helper: str = "") -> None:
         """Let the host run `undo` in so many seconds. `helper`: a command that runs until then, and says `ready`."""
         folder = self._name_timer(injection)
-        script = _RUN_TIMER.format(helper=helper and f"{helper} &", seconds=seconds, folder=folder, undo=undo)
+        in_background = f"{helper} &" if helper else ""
+        script = _RUN_TIMER.format(helper=in_background, seconds=seconds, folder=folder, undo=undo)
         armed = _ARM_TIMER.format(folder=folder, script=quote(_wrap(script)), word="ready" if helper else "armed")
         await self.run(armed, as_root=as_root)
 
@@ -90,7 +91,9 @@ class Shell:
 
     def _build_error(self, code: int, errors: str) -> PlatformError:
         lines = [line for line in errors.splitlines() if line.strip(" ^~\t")] or [f"exit code {code}"]
-        return PlatformError(clean_line(f"{self.title}: {next((x for x in lines if 'rror' in x), lines[-1])}", 300))
+        # nft follows its `Error:` with the rule and a line that points into it; other programs end with their cause.
+        cause = next((line for line in lines if "rror" in line), lines[-1])
+        return PlatformError(clean_line(f"{self.title}: {cause}", 300))
 
     async def _execute(self, command: str, script: str) -> tuple[int, str, str]:
         return await communicate(["sh", "-c", command], script)

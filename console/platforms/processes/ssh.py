@@ -66,9 +66,11 @@ class SshShell(Shell):
         self._port = port
         self._user = user
         self._key = key
-        has_key = os.path.isfile(key)
-        self._options = ["-p", str(port), *(("-i", str(key)) if has_key else ())]
-        self._settings = _FIXED_SETTINGS | (_KEY_SETTINGS if has_key else {})
+        self._options = ["-p", str(port)]
+        self._settings = dict(_FIXED_SETTINGS)
+        if os.path.isfile(key):
+            self._options += ["-i", str(key)]
+            self._settings |= _KEY_SETTINGS
         self._folder = ""  # of the connection's socket
         self._lifeline = -1  # the folder lasts until this descriptor is closed
         self._connecting = asyncio.Lock()
@@ -167,9 +169,11 @@ class SshShell(Shell):
 
     def _build_script_error(self, printed: str) -> LoginError:
         last = printed.replace(_BEGIN_MARK, "").replace(_END_MARK, "").strip().rpartition("\n")[2][:200]
-        said = f" (it says: {last})" if last else ""
-        cause = "look at that user's shell, its start files and sshd's ForceCommand"
-        return LoginError(clean_line(f"the login of {self._user} on {self.host} runs no script{said}; {cause}", 600))
+        failure = f"the login of {self._user} on {self.host} runs no script"
+        if last:
+            failure += f" (it says: {last})"
+        remedy = "look at that user's shell, its start files and sshd's ForceCommand"
+        return LoginError(clean_line(f"{failure}; {remedy}", 600))
 
     def _build_error(self, code: int, errors: str) -> PlatformError:
         if code != SSH_FAILED:

@@ -134,7 +134,9 @@ def find_supervisor(process: psutil.Process, groups: Sequence[str], program: str
 def name_program(command: Sequence[str]) -> str:
     """Return the name of the program, or of the script that Python runs."""
     names = [os.path.basename(word) for word in command[:4] if not word.startswith("-")][:2]
-    return names[-1] if names and names[0].startswith("python") else "".join(names[:1])
+    if not names:
+        return ""
+    return names[-1] if names[0].startswith("python") else names[0]
 
 
 def _read_controller(supervisor: psutil.Process, name: str) -> User:

@@ -209,8 +209,9 @@ class TiupLab(lab.ProcessLab):
     def _format(self, container: str, script: str) -> str:
         return f"systemctl='{self._systemctl}' unit={self.inventory.get_server(container).unit}\n{script}"
 
-    async def _run(self, container: str, script: str, longer_s: float = 0.0) -> None:
-        shell, deadline_s = self.shells[self.get_instance(container).host], 2 * ANSWER_DEADLINE_S + 1.5 * longer_s
+    async def _run(self, container: str, script: str, grace_s: float = 0.0) -> None:
+        shell = self.shells[self.get_instance(container).host]
+        deadline_s = 2 * ANSWER_DEADLINE_S + 1.5 * grace_s
         await shell.run(self._format(container, script), as_root=self.needs_root, deadline_s=deadline_s)
 
 

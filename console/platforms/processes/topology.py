@@ -11,7 +11,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -26,21 +26,43 @@ from console.model.platform import PlatformError
 from console.model.text import clean_line
 from console.tikv.address import join_address, split_address
 
-from .discovery import PD_PEER_PORT, Instance
+from .discovery import ANY_HOSTS, PD_PEER_PORT, Instance
 from .lab import get_cluster_folder, write_whole
 from .membership import convert_member_name, find_free_name
 
 _NAME_PATTERN = re.compile(r"\w[\w.-]{0,252}", re.ASCII)  # of a cluster or a user; never an option
 _HOST_PATTERN = re.compile(r"[\w:][\w.:-]{0,252}", re.ASCII)
 _UNIT_BY_FAMILY = {"ticdc": "cdc"}
-# By unit: the field of the port that names it, and that of its HTTP port. TiFlash is known to PD by a third one.
-_PORT_FIELDS = {
-    "pd": (("client_port", 2379), ("client_port", 2379), ("peer_port", PD_PEER_PORT)),
-    "tikv": (("port", 20160), ("status_port", 20180)),
-    "tidb": (("port", 4000), ("status_port", 10080)),
-    "tiflash": (("tcp_port", 9000), ("flash_proxy_status_port", 20292), ("flash_service_port", 3930)),
-    "cdc": (("port", 8300), ("port", 8300)),
-    "tiproxy": (("port", 6000), ("status_port", 3080)),
+
+
+class _PortField(NamedTuple):
+    """A field of a row that holds a port."""
+
+    name: str
+    usual: int  # where the row leaves it out
+
+
+class _UnitPorts(NamedTuple):
+    """The ports of one kind of unit."""
+
+    main: _PortField  # its number is in the name of the unit
+    status: _PortField  # of HTTP
+    other: _PortField | None = None  # a further one that servers dial
+
+
+_PORTS_BY_UNIT = {
+    "pd": _UnitPorts(
+        _PortField("client_port", 2379), _PortField("client_port", 2379), _PortField("peer_port", PD_PEER_PORT)
+    ),
+    "tikv": _UnitPorts(_PortField("port", 20160), _PortField("status_port", 20180)),
+    "tidb": _UnitPorts(_PortField("port", 4000), _PortField("status_port", 10080)),
+    "tiflash": _UnitPorts(
+        _PortField("tcp_port", 9000),
+        _PortField("flash_proxy_status_port", 20292),
+        _PortField("flash_service_port", 3930),  # PD knows TiFlash by this one
+    ),
+    "cdc": _UnitPorts(_PortField("port", 8300), _PortField("port", 8300)),
+    "tiproxy": _UnitPorts(_PortField("port", 6000), _PortField("status_port", 3080)),
 }
 _ADVERTISED_FIELDS = ("advertise_addr", "advertise_client_addr", "advertise_address")
 _LOCAL_HOST_PATTERN = re.compile(r"127\..*|localhost|::1?|0\.0\.0\.0")  # from elsewhere, these mean another machine
@@ -88,7 +110,8 @@ def read_topology(folder: Path) -> Deployment:
     """Read `meta.yaml`, all of which is outside input. Raises PlatformError."""
     try:
         text = read_text_file(folder / "meta.yaml", caps.EXPERIMENT_FILE)
-        return _parse_topology(read_mapping(decode_yaml(text, caps.EXPERIMENT_FILE)[0]), folder)
+        meta, _ = decode_yaml(text, caps.EXPERIMENT_FILE)
+        return _parse_topology(read_mapping(meta), folder)
     except (OSError, ValueError) as error:
         raise PlatformError(clean_line(f"{folder / 'meta.yaml'}: {error}", 600)) from error
 
@@ -100,7 +123,7 @@ def _parse_topology(meta: Mapping[str, Any], folder: Path) -> Deployment:
     servers: dict[str, DeployedServer] = {}
     for role in SERVER_ROLES:
         unit = _UNIT_BY_FAMILY.get(role.traits.family, role.traits.family)
-        rows = read_list(topology.get(f"{unit}_servers")) if unit in _PORT_FIELDS else []
+        rows = read_list(topology.get(f"{unit}_servers")) if unit in _PORTS_BY_UNIT else []
         for number, row in enumerate(rows):
             place = f"{unit}_servers[{number}]"
             server = _parse_server(role, unit, read_mapping(row), common, place)
@@ -126,7 +149,7 @@ def _parse_server(
     """Return a server under the name that PD has for it, if any."""
     host = _read_word(row.get("host"), f"{place}.host", _HOST_PATTERN)
     manage_host = _read_word(row.get("manage_host") or host, f"{place}.manage_host", _HOST_PATTERN)
-    ports = [_read_port(row.get(field) or usual, f"{place}.{field}") for field, usual in _PORT_FIELDS[unit]]
+    ports = [_read_port(row.get(f.name) or f.usual, f"{place}.{f.name}") for f in _PORTS_BY_UNIT[unit] if f is not None]
     port, status_port, *more_ports = ports
     # A relative folder begins in the user's home, where the shell begins too.
     usual_folder = posixpath.join(str(common.get("deploy_dir") or "deploy"), f"{unit}-{port}")
@@ -138,21 +161,18 @@ def _parse_server(
     own = [join_address(host, number) for number in (port, *more_ports)]
     status = join_address(host, status_port)
     instance = Instance(
-        str(row.get("name") or ""),
-        role,
-        tuple(dict.fromkeys((*own, *advertised, *advertised_peers))),
-        status,
-        f"{log}/{unit}.log",
-        posixpath.join(deployed, str(row.get("data_dir") or "data")),
-        manage_host,
+        name=str(row.get("name") or ""),
+        role=role,
+        dialled=tuple(dict.fromkeys((*own, *advertised, *advertised_peers))),
+        status=status,
+        log=f"{log}/{unit}.log",
+        data=posixpath.join(deployed, str(row.get("data_dir") or "data")),
+        host=manage_host,
         errors=f"{log}/{unit}_stderr.log",
         aliases=(status, *advertised_status),
     )
-    hosts = [host, manage_host]
     listen_host = _read_word(row.get("listen_host") or common.get("listen_host") or host, place, _HOST_PATTERN)
-    if not _LOCAL_HOST_PATTERN.fullmatch(listen_host) or _LOCAL_HOST_PATTERN.fullmatch(host):
-        hosts.append(listen_host)
-    choices = [join_address(name, status_port) for name in hosts if name not in ("0.0.0.0", "::")]  # noqa: S104
+    choices = [join_address(name, status_port) for name in _list_hosts_to_try(host, manage_host, listen_host)]
     choices += advertised if port == status_port else advertised_status
     return DeployedServer(
         instance,
@@ -161,6 +181,14 @@ def _parse_server(
         tuple(dict.fromkeys(choices)),
         is_offline=row.get("offline") is True,
     )
+
+
+def _list_hosts_to_try(host: str, manage_host: str, listen_host: str) -> list[str]:
+    """Return the names under which this machine may reach a server. Its loopback is ours only if it runs here."""
+    hosts = [host, manage_host]
+    if _LOCAL_HOST_PATTERN.fullmatch(host) or not _LOCAL_HOST_PATTERN.fullmatch(listen_host):
+        hosts.append(listen_host)
+    return [name for name in hosts if name not in ANY_HOSTS]
 
 
 def _read_addresses(row: Mapping[str, Any], fields: Sequence[str], usual_port: int, place: str) -> list[str]:
@@ -177,7 +205,7 @@ def _list_unwatched(topology: Mapping[str, Any]) -> Iterator[str]:
     for key, rows in topology.items():
         kind = str(key).removesuffix("_servers")
         hosts = [str(row["host"]) for row in map(read_mapping, read_list(rows)) if row.get("host")]
-        if hosts and kind not in _PORT_FIELDS:
+        if hosts and kind not in _PORTS_BY_UNIT:
             yield clean_line(f"{kind} on {', '.join(dict.fromkeys(hosts))}", 200)
 
 
@@ -190,6 +218,7 @@ def _choose_names(folder: Path, instances: Sequence[Instance]) -> dict[str, str]
     except (OSError, msgspec.MsgspecError, caps.Excess):
         stored = {}
     members = [instance for instance in instances if instance.role is Role.PD]
+    # The first wish for a name is granted, so no stored name can take one that means a member to PD.
     wishes = [
         *((member, member.name) for member in members),
         *((member, convert_member_name(member.name)) for member in members),

@@ -127,7 +127,9 @@ def run_as(
 ) -> str:
     """Return the output of a script for `sh`, which begins in `/`. It blocks. Raises PlatformError.
 
-    `prepare`: called in the child while that still has the console's rights. `environment`: all of it but `PATH`.
+    Args:
+        environment: Its whole environment, which gets the console's `PATH` unless it has one.
+        prepare: Is called in the child while that still has the console's rights.
     """
 
     def enter() -> None:
@@ -159,7 +161,8 @@ def run_as(
             raise PlatformError(f"a script of {user.name} did not end within {deadline_s:g} s") from None
         except (OSError, ValueError, subprocess.SubprocessError) as error:
             raise PlatformError(f"no script can be run as {user.name}: {error}") from error
-        text = os.pread((errors if code else output).fileno(), caps.HOST_ANSWER.most_bytes, 0).decode(errors="replace")
+        printed = errors if code else output
+        text = os.pread(printed.fileno(), caps.HOST_ANSWER.most_bytes, 0).decode(errors="replace")
     if code:
         raise PlatformError(clean_line(text.strip().rpartition("\n")[2] or f"exit code {code}", 300))
     return text

@@ -1,0 +1,247 @@
+"""Which of this machine's servers belong to one cluster, and what each is called."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Callable, Collection, Iterable, Sequence
+
+from msgspec.structs import replace
+
+from console.model.component import Role
+from console.model.platform import PlatformError
+from console.tikv.names import extract_service_name
+from console.tikv.pd_client import PdClient
+
+from . import discovery, membership
+from .discovery import Instance, LocalServer, ProcessId
+from .ports import OwnPorts, locate_instance
+from .roster import read_roster, update_roster
+
+# Given the known servers, it returns the users whose processes may join the cluster; None for all.
+UserRule = Callable[[Iterable[LocalServer]], frozenset[int] | None]
+
+
+class Census:
+    """The local servers of one cluster id, dead ones too. Whoever changes them holds `lock`."""
+
+    def __init__(self, cluster_id: str, pd: PdClient) -> None:
+        self._cluster_id = cluster_id
+        self._pd = pd
+        self.lock = asyncio.Lock()
+        self.servers: dict[str, LocalServer] = {}  # by id
+        self.ports = OwnPorts()
+        self.strangers: list[LocalServer] = []  # processes of other users that pass for servers of this cluster
+        self._microservices: list[str] = []  # the names of those of PD that run here
+        self._departed: dict[ProcessId, Instance] = {}  # the servers that have left, by their last process
+
+    def get_server(self, server_id: str) -> LocalServer:
+        """Return a server by its id. Raises PlatformError."""
+        if server_id not in self.servers:
+            raise PlatformError(f"there is no server {server_id}", 404)
+        return self.servers[server_id]
+
+    def has_departed(self, server_id: str) -> bool:
+        """Return whether PD has taken a server out, and no other has its place."""
+        return server_id not in self.servers and any(server_id == gone.id for gone in self._departed.values())
+
+    def list_notes(self) -> list[str]:
+        """Return a sentence for each kind of server that runs here, and that the console cannot watch in full."""
+        notes = []
+        if self._microservices:
+            notes.append(f"the console does not watch PD's microservices: {', '.join(self._microservices)}")
+        if portless := [s.instance.name for s in self.servers.values() if self.ports.lacks_status_port(s)]:
+            notes.append(f"judged by process and PD alone, for want of an own status port: {', '.join(portless)}")
+        return notes
+
+    async def store(self) -> None:
+        """Write the servers into the roster, for other consoles and later ones."""
+        await asyncio.to_thread(update_roster, self._cluster_id, list(self.servers.values()))
+
+    async def search(self, find_users: UserRule, *, may_change_user: bool) -> None:
+        """Adopt the new processes of this cluster.
+
+        Args:
+            find_users: Tells whose processes may join.
+            may_change_user: Whether a process of another user may take the place of a known server.
+        """
+        servers = await asyncio.to_thread(self._merge_roster)
+        running = [server for server in servers.values() if server.process.find_process()]
+        known = frozenset((*self._departed, *(server.process for server in running)))
+        found = await asyncio.to_thread(discovery.find_servers, known)
+        users = find_users(servers.values())
+        strangers = [server for server in found if users is not None and server.owner.uid not in users]
+        found = [server for server in found if server not in strangers]
+
+        members = await self._list_members(running, found, servers.keys())
+        if members and not running:
+            servers = {}  # the cluster was started anew, perhaps with other servers
+        services = [server for server in found if server.instance.role is Role.OTHER]
+        candidates = [server for server in found if server.pd and server not in services]
+        pd = await self._describe_pd(members, candidates, servers)
+
+        reserved = pd.list_reserved_names(candidates)
+        for server in candidates:
+            before = servers.get(server.instance.id)
+            if before is not None and before.owner.uid != server.owner.uid and not may_change_user:
+                strangers.append(server)
+            elif await pd.is_own(server):
+                _add_server(servers, await asyncio.to_thread(discovery.examine_server, server), reserved)
+
+        self._microservices = sorted({service.instance.name for service in services if pd.is_named_by(service)})
+        self.strangers = [stranger for stranger in strangers if pd.is_named_by(stranger)]
+        self.servers = {key: s for key, s in servers.items() if s.pd and not _has_ended_with_playground(s)}
+        await asyncio.to_thread(self.ports.update, list(self.servers.values()))
+        await self.store()
+
+    def _merge_roster(self) -> dict[str, LocalServer]:
+        """Return the known servers, with what other consoles have stored of those that do not run."""
+        servers = dict(self.servers)
+        for stored in read_roster(self._cluster_id):
+            if stored.process in self._departed:
+                continue
+            own = servers.get(stored.instance.id)
+            if own is None or (own.process != stored.process and not own.process.find_process()):
+                servers[stored.instance.id] = discovery.examine_server(stored)
+        return servers
+
+    async def _list_members(
+        self, running: Sequence[LocalServer], found: Sequence[LocalServer], known_ids: Collection[str]
+    ) -> list[LocalServer]:
+        """Return the members of this cluster's PD that run here.
+
+        A new process at a known address is that member only while another member still runs. Otherwise it may be of
+        another cluster on the same ports, and has to tell its cluster id.
+        """
+        members = [server for server in running if server.instance.role is Role.PD]
+        for server in found:
+            if server.instance.role is not Role.PD:
+                continue
+            is_back = bool(members) and server.instance.id in known_ids
+            if is_back or await self._ask_cluster_id(server) == self._cluster_id:
+                members.append(server)
+        return members
+
+    async def _ask_cluster_id(self, member: LocalServer) -> str:
+        located = await asyncio.to_thread(locate_instance, member)
+        return (await membership.ask_cluster_id(self._pd, located)).cluster_id
+
+    async def _describe_pd(
+        self, members: Sequence[LocalServer], candidates: Sequence[LocalServer], servers: dict[str, LocalServer]
+    ) -> _OwnPd:
+        """Return what is known of this cluster's PD. It is asked only as far as a new process needs that."""
+        pd = _OwnPd(self._pd, members, servers.values(), candidates)
+        if candidates:
+            await pd.locate_members()
+        if any(server.instance.id not in servers for server in candidates):
+            await pd.ask_for_members()
+        return pd
+
+    async def drop_departed(self, spared: Collection[str], *, doubts_all: bool = False) -> None:
+        """Drop the servers that PD has taken out of the cluster.
+
+        Args:
+            spared: The ids of servers that stay in any case, because a revert needs them.
+            doubts_all: Whether PD is also asked about the servers that run.
+        """
+        servers = [server for server in self.servers.values() if server.instance.id not in spared]
+        running = [server for server in servers if server.process.find_process()]
+        members = [self.ports.get_instance(server) for server in running if server.instance.role is Role.PD]
+        doubted = {server.process: server.instance for server in servers if doubts_all or server not in running}
+        # A process at the address of a tombstone may be a new store that has not reached PD yet.
+        lingering = {process: instance for process, instance in self._departed.items() if process.find_process()}
+        leaving = {instance.id for instance in lingering.values()}
+        standing = await membership.ask_standing(self._pd, members, [*doubted.values(), *lingering.values()], leaving)
+        async with self.lock:
+            for process, instance in lingering.items():
+                if instance.id in standing.listed:
+                    self._departed.pop(process, None)
+            if departed := {process: i for process, i in doubted.items() if i.id in standing.departed}:
+                self._departed |= departed
+                self.servers = {key: s for key, s in self.servers.items() if s.process not in departed}
+                await self.store()
+
+
+class _OwnPd:
+    """The PD of this cluster during one search: it decides whether a new process is a server of the cluster."""
+
+    def __init__(
+        self,
+        client: PdClient,
+        members: Sequence[LocalServer],
+        known: Iterable[LocalServer],
+        candidates: Iterable[LocalServer],
+    ) -> None:
+        self._client = client
+        self._members = members  # those that run here
+        self._located: list[Instance] = []  # the same, at the ports that they hold
+        self._names: list[str] = []  # PD's own, of all its members
+        self._addresses = _list_member_addresses((*members, *known))
+        # Those of members here that belong to other clusters.
+        self._foreign_addresses = _list_member_addresses(s for s in candidates if s not in members) - self._addresses
+
+    async def locate_members(self) -> None:
+        """Find out where the members can be asked."""
+        self._located = [await asyncio.to_thread(locate_instance, member) for member in self._members]
+
+    async def ask_for_members(self) -> None:
+        """Learn the names and addresses of all members, also of those on other hosts."""
+        name_by_address = await membership.map_member_addresses(self._client, self._located)
+        self._addresses |= name_by_address.keys()
+        self._names = list(name_by_address.values())
+
+    def is_named_by(self, server: LocalServer) -> bool:
+        """Return whether the command of a server names this PD."""
+        return not self._addresses.isdisjoint(server.pd)
+
+    def list_reserved_names(self, candidates: Iterable[LocalServer]) -> set[str]:
+        """Return the names that mean a certain server, to PD or by its folder, and that no other may get."""
+        own = [server for server in candidates if server in self._members or self.is_named_by(server)]
+        return {*map(membership.convert_member_name, self._names), *(_read_own_name(s.instance) for s in own)}
+
+    async def is_own(self, server: LocalServer) -> bool:
+        """Return whether a new process is a server of this cluster."""
+        if server.instance.role is Role.PD:
+            return server in self._members
+        if self._members and self.is_named_by(server):
+            return True
+        # It may call this PD by an address that PD does not know of itself.
+        return self._foreign_addresses.isdisjoint(server.pd) and await self._is_listed(server.instance)
+
+    async def _is_listed(self, instance: Instance) -> bool:
+        if instance.role is Role.STORE:
+            return instance.dialled[0] in await membership.list_store_addresses(self._client, self._located)
+        if instance.role is Role.TIDB:
+            return instance.dialled[0] in await membership.list_sql_addresses(self._client, self._located)
+        return False
+
+
+def _list_member_addresses(servers: Iterable[LocalServer]) -> set[str]:
+    return {address for server in servers if server.instance.role is Role.PD for address in server.pd}
+
+
+def _read_own_name(instance: Instance) -> str:
+    """Return the name that a server has by PD or by its folder; empty if that is none of the console's kind."""
+    name = membership.convert_member_name(instance.name) or extract_service_name(instance.name)
+    return name if re.fullmatch(rf"{instance.role.traits.family}\d+", name) else ""
+
+
+def _add_server(servers: dict[str, LocalServer], server: LocalServer, reserved: set[str]) -> None:
+    """A server keeps its name and its playground. A new one takes its own name, else one that is not `reserved`."""
+    before = servers.get(server.instance.id)
+    if before is not None and before.process.find_process():
+        return  # it wants an address that is taken, and will end
+    name = _read_own_name(server.instance)
+    taken = {s.instance.name for s in servers.values()}
+    if before is not None:
+        name = before.instance.name
+    elif not name or name in taken:
+        name = membership.find_free_name(server.instance.role, taken | reserved)
+    playground = server.playground or (before.playground if before else None)
+    servers[server.instance.id] = replace(server, instance=replace(server.instance, name=name), playground=playground)
+
+
+def _has_ended_with_playground(server: LocalServer) -> bool:
+    return server.playground is not None and not (
+        server.playground.process.find_process() or server.process.find_process()
+    )
