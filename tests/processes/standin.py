@@ -71,6 +71,8 @@ def answer(path):
         "/health": [{**member, "health": True}],
         "/stores": {"count": len(stores), "stores": stores},
         **{f"/regions/check/{kind}-peer": {"count": 0, "regions": []} for kind in ("miss", "down", "pending")},
+        "/config/replicate": {"max-replicas": 3, "enable-placement-rules": "true"},
+        "/config/rules": [{"group_id": "pd", "id": "default", "role": "voter", "count": 3}],
         "/ping": {},
         "/status": {},
     }.get(path.removeprefix("/pd/api/v1").partition("?")[0])

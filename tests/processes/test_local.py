@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -113,6 +114,21 @@ async def test_the_last_own_server_of_a_playground_is_not_killed(servers: StandI
             assert (await refuse(session, kind, target)).endswith("use pause")
         await inject(session, "pause", "pd0")
         await revert(session)
+
+
+@pytest.mark.thorough
+def test_the_first_lines_of_the_manual_work_twice(servers: StandIns) -> None:
+    page = (Path(__file__).parents[2] / "docs/processes.md").read_text()
+    lines = [shlex.split(line, comments=True) for line in page.split("```")[1].strip().splitlines()]
+    allow, kill, status, revert_all = (words[1:] for words in lines if words[0] == "chaos-console")
+    servers.start_playground("tiup-playground")
+    assert run([*allow, "--yes"]) == 0
+    for _ in range(2):
+        assert run(kill) == 0
+        assert servers.find("tikv1") is None
+        assert run(status) == 1
+        assert run(revert_all) == 0
+        assert is_listening(servers.status["tikv1"])
 
 
 @pytest.mark.thorough
