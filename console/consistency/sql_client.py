@@ -41,6 +41,7 @@ USER_VARIABLE = "CHAOS_CONSOLE_SQL_USER"
 CONFLICT_CODES = (1213, 8002, 8022, 9007)
 NO_DATABASE_CODE = 1008
 TLS_REQUIRED_CODE = 3159
+CONNECTION_LOST_CODE = 2013
 LEADER_COLUMN = 4  # LEADER_STORE_ID of SHOW TABLE REGIONS
 # At READ COMMITTED, which may be the server's default, FOR UPDATE does not lock a row that is missing.
 _SESSION_SETUP = "SET innodb_lock_wait_timeout = 1, transaction_isolation = 'REPEATABLE-READ'"
@@ -298,6 +299,8 @@ def _suggest_remedy(error: str) -> str:
         return "see `tls` and `ca` under [sql] in the settings"
     if "denied" in error or "sha2" in error:
         return "see [sql] in the settings; a user with caching_sha2_password or REQUIRE SSL needs `tls = true` there"
+    if f": {CONNECTION_LOST_CODE} " in error:  # TiDB lacks the exchange of keys that this plugin needs without TLS
+        return "see TiDB's log; a user with caching_sha2_password needs `tls = true` under [sql] in the settings"
     if "sql." in error:
         return "see [sql] in the settings"
     has_answered = re.search(r": [1389]\d{3} ", error)  # Codes from 2000 to 2999 are the client's own.

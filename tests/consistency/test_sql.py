@@ -236,6 +236,7 @@ def test_a_read_of_something_else_is_no_history_of_a_bank(tmp_path: Path, value:
     [
         (aiomysql.OperationalError(3159, "Connections using insecure transport are prohibited"), "it wants TLS"),
         (aiomysql.OperationalError(1045, "Access denied with 密码-2026"), "caching_sha2_password"),
+        (aiomysql.OperationalError(2013, "Lost connection to MySQL server"), "caching_sha2_password"),
         (aiomysql.OperationalError(1040, "Too many connections"), "TiDB's log"),
         (aiomysql.OperationalError(2003, "Can't connect"), "is its SQL port published?"),
         (UnicodeEncodeError("latin-1", "密码-2026", 0, 2, "out of range"), "could not be converted"),
