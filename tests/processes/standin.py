@@ -125,6 +125,8 @@ def listen(address):
 
 def serve():
     write_log("Welcome to the stand-in")
+    if "STANDIN_ADDR" in os.environ:  # as from a configuration that is gone
+        FLAGS["--addr"] = os.environ["STANDIN_ADDR"]
     signal.signal(signal.SIGTERM, stop)
     for flag in FLAGS.keys() & {"--addr", "--client-urls"}:
         listen(FLAGS[flag])

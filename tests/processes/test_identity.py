@@ -133,6 +133,18 @@ async def test_a_process_at_the_address_of_a_tombstone_counts_once_pd_lists_it(
         assert await session.wait_until(lambda: "tikv2" in session.view().cluster.containers, DEADLINE_S)
 
 
+async def test_a_store_whose_configuration_is_gone_is_known_by_its_port(servers: StandIns) -> None:
+    servers.start("pd0")
+    command = [word for word in servers.build_command("tikv1") if not word.startswith(("--addr", "--advertise-addr"))]
+    with subprocess.Popen([*command, "--config=gone.toml"], env={"STANDIN_ADDR": servers.address["tikv1"]}) as store:
+        try:
+            servers.wait("tikv1")
+            listed = await list_servers(servers)
+        finally:
+            store.kill()
+    assert [facts.id for facts in listed.values() if facts.pid == store.pid] == [f"store@{servers.address['tikv1']}"]
+
+
 async def test_a_member_is_asked_at_the_address_that_it_has_bound(servers: StandIns) -> None:
     port = servers.address["pd0"].partition(":")[2]
     servers.address["pd0"] = servers.status["pd0"] = f"127.0.0.7:{port}"

@@ -228,7 +228,7 @@ async def test_units_whose_ports_are_all_closed_from_here_are_explained(
 async def test_a_damaged_file_and_servers_of_unknown_roles_are_named(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    topology = {"pd_servers": [{"host": "db1"}], "tso_servers": [{"host": "db2"}], "drainer_servers": []}
+    topology = {"pd_servers": [{"host": "db1"}], "tso_servers": [{"host": "db2"}], "grafana_servers": [{"host": "a"}]}
     inventory = Inventory(write_meta(tmp_path, monkeypatch, topology))
     (inventory.folder / "meta.yaml").write_text("topology: [")
     await inventory.reload_if_changed()

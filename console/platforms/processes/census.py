@@ -15,7 +15,7 @@ from console.tikv.pd_client import PdClient
 
 from . import discovery, membership
 from .discovery import Instance, LocalServer, ProcessId
-from .ports import OwnPorts, locate_instance
+from .ports import OwnPorts, is_listening_elsewhere, list_held, locate_instance
 from .roster import read_roster, update_roster
 
 # Given the known servers, it returns the users whose processes may join the cluster; None for all.
@@ -79,6 +79,7 @@ class Census:
         services = [server for server in found if server.instance.role is Role.OTHER]
         candidates = [server for server in found if server.pd and server not in services]
         pd = await self._describe_pd(members, candidates, servers)
+        candidates = [await pd.correct_address(server) for server in candidates]
 
         reserved = pd.list_reserved_names(candidates)
         for server in candidates:
@@ -189,6 +190,22 @@ class _OwnPd:
         name_by_address = await membership.map_member_addresses(self._client, self._located)
         self._addresses |= name_by_address.keys()
         self._names = list(name_by_address.values())
+
+    async def correct_address(self, server: LocalServer) -> LocalServer:
+        """Return a store that does not listen where it is thought to, with the address that PD has of it.
+
+        Its configuration was then removed or changed since its start, and it would pass for the store at another port.
+        """
+        if server.instance.role is not Role.STORE or not await asyncio.to_thread(is_listening_elsewhere, server):
+            return server
+        status_by_address = await membership.map_status_addresses(self._client, self._located)
+        held = await asyncio.to_thread(list_held, server, status_by_address)
+        if len(held) != 1:
+            return server
+        (address,) = held
+        status = status_by_address[address]
+        instance = replace(server.instance, dialled=(address,), status=status, listening=address, aliases=())
+        return replace(server, instance=instance)
 
     def is_named_by(self, server: LocalServer) -> bool:
         """Return whether the command of a server names this PD."""

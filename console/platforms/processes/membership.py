@@ -98,8 +98,17 @@ async def _ask_first(pd: PdClient, members: Iterable[Instance], path: str, post:
 
 async def list_store_addresses(pd: PdClient, members: Iterable[Instance]) -> set[str]:
     """Return the addresses of PD's stores, without its tombstones; none if no member answers."""
+    return set(await map_status_addresses(pd, members))
+
+
+async def map_status_addresses(pd: PdClient, members: Iterable[Instance]) -> dict[str, str]:
+    """Return the status address of each of PD's stores by its own address, without the tombstones."""
     stores = _read_stores(await _ask_first(pd, members, f"{PD_API}/stores"))
-    return {_read_store_address(store) for store in stores if store.get("state_name") != TOMBSTONE_STATE}
+    return {
+        _read_store_address(store): complete_address(str(store.get("status_address") or ""), "", Role.STORE.traits.port)
+        for store in stores
+        if store.get("state_name") != TOMBSTONE_STATE
+    }
 
 
 async def _list_tombstone_addresses(pd: PdClient, members: Iterable[Instance]) -> set[str]:

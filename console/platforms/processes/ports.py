@@ -78,6 +78,18 @@ def locate_instance(server: LocalServer) -> Instance:
     return replace(instance, status=status or instance.status)
 
 
+def is_listening_elsewhere(server: LocalServer) -> bool:
+    """Return whether a process holds ports, but not the one that it is thought to serve on. It blocks."""
+    sockets = _list_listening(server.process) or []
+    return bool(sockets) and not _find_bound(server.instance.listening, sockets)
+
+
+def list_held(server: LocalServer, addresses: Iterable[str]) -> list[str]:
+    """Return those addresses that a process may be listening at. It blocks."""
+    sockets = _list_listening(server.process) or ()
+    return [address for address in addresses if _find_bound(address, sockets) == address]
+
+
 def _list_listening(identity: ProcessId) -> list[tuple[str, int]] | None:
     """Return the addresses at which a process listens; None if it has ended, or is another user's."""
     with contextlib.suppress(psutil.Error, OSError):

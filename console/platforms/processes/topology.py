@@ -26,7 +26,7 @@ from console.model.platform import PlatformError
 from console.model.text import clean_line
 from console.tikv.address import join_address, split_address
 
-from .discovery import ANY_HOSTS, PD_PEER_PORT, Instance
+from .discovery import ANY_HOSTS, PD_PEER_PORT, Instance, complete_address
 from .lab import get_cluster_folder, write_whole
 from .membership import convert_member_name, find_free_name
 
@@ -64,6 +64,7 @@ _PORTS_BY_UNIT = {
     "cdc": _UnitPorts(_PortField("port", 8300), _PortField("port", 8300)),
     "tiproxy": _UnitPorts(_PortField("port", 6000), _PortField("status_port", 3080)),
 }
+_MONITORING_KINDS = ("monitoring", "grafana", "alertmanager")  # no client depends on them
 _ADVERTISED_FIELDS = ("advertise_addr", "advertise_client_addr", "advertise_address")
 _LOCAL_HOST_PATTERN = re.compile(r"127\..*|localhost|::1?|0\.0\.0\.0")  # from elsewhere, these mean another machine
 
@@ -160,6 +161,7 @@ def _parse_server(
     advertised_status = _read_addresses(row, ("advertise_status_addr",), status_port, place)
     own = [join_address(host, number) for number in (port, *more_ports)]
     status = join_address(host, status_port)
+    as_numbers = [complete_address(address, "", 0) for address in own]  # PD may list `localhost` by its number
     instance = Instance(
         name=str(row.get("name") or ""),
         role=role,
@@ -169,7 +171,7 @@ def _parse_server(
         data=posixpath.join(deployed, str(row.get("data_dir") or "data")),
         host=manage_host,
         errors=f"{log}/{unit}_stderr.log",
-        aliases=(status, *advertised_status),
+        aliases=(status, *advertised_status, *as_numbers),
     )
     listen_host = _read_word(row.get("listen_host") or common.get("listen_host") or host, place, _HOST_PATTERN)
     choices = [join_address(name, status_port) for name in _list_hosts_to_try(host, manage_host, listen_host)]
@@ -205,7 +207,7 @@ def _list_unwatched(topology: Mapping[str, Any]) -> Iterator[str]:
     for key, rows in topology.items():
         kind = str(key).removesuffix("_servers")
         hosts = [str(row["host"]) for row in map(read_mapping, read_list(rows)) if row.get("host")]
-        if hosts and kind not in _PORTS_BY_UNIT:
+        if hosts and kind not in _PORTS_BY_UNIT and kind not in _MONITORING_KINDS:
             yield clean_line(f"{kind} on {', '.join(dict.fromkeys(hosts))}", 200)
 
 
