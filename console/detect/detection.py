@@ -80,8 +80,10 @@ def _reduce_row(row: Mapping[str, Any]) -> dict[str, Any]:
     state = str(row.get("state", "unknown"))
     kept = {k: row[k] for k in _KEPT_FIELDS if k in row}
     addresses = row.get("addresses")
-    if isinstance(addresses, list):  # its names tell which store of PD it is; its IP address ends with its network
-        kept["addresses"] = [a for a in addresses if not is_ip_address(get_host(str(a)))]
+    if isinstance(addresses, list):
+        # Addresses tell which store of PD it is. An IP address of its own ends with its network, and would show a cut.
+        is_on_host = row.get("networks") == ["host"]
+        kept["addresses"] = [a for a in addresses if is_on_host or not is_ip_address(get_host(str(a)))]
     return {**kept, "state": "running" if state in _RUNNING_STATES else state}
 
 

@@ -25,6 +25,7 @@ pytestmark = pytest.mark.thorough
 TARGET, DEADLINE_S = "tikv1", 120
 MIN_HEARD_S = 20  # by then every question has been asked
 KERNEL_FIELDS = {"path_ms", "resent"}  # not every system measures them
+ROUND_FIELDS_OF_A_STALL = {"unanswered", "unconfirmed", "waited_s"}  # only a round with an open read has them
 Shapes = dict[tuple[str, str], set[str]]
 
 
@@ -36,6 +37,8 @@ def list_shapes(stream: Iterable[Observation]) -> Shapes:
         if obs.src not in (CONSOLE, LAB) and isinstance(data, dict) and "error" not in data and obs.kind != "tcp":
             kind = "stats" if obs.kind.startswith("stats/") else obs.kind
             fields = set() if kind == "metrics" else set(data) - KERNEL_FIELDS  # series appear with their first event
+            if obs.kind == "round":
+                fields -= ROUND_FIELDS_OF_A_STALL
             shapes[obs.src.rstrip("0123456789"), kind] |= fields
     return dict(shapes)
 
