@@ -352,7 +352,12 @@ def _build_row(record: CampaignRecord, i: StoredItem) -> Sequence[object]:
     result = record.find_run(i)
     status = shorten_status(result.status) if result else "-"
     took = f"{i.spent.time_s:.0f} s" if i.began_wall else "-"
-    reason = "" if status == "CONFIRMED" else i.reason.partition(": ")[2] if result else i.reason
+    if status == "CONFIRMED":
+        reason = ""
+    elif result:
+        reason = i.reason.partition(": ")[2]
+    else:
+        reason = i.reason
     number = f"{i.seq + 1}" if not i.attempt else f"{i.seq + 1}.{i.attempt + 1}"
     rollback = result.rollback if result else "-"
     return number, i.label, i.state.value, status, rollback, took, i.run or "-", clean_line(reason, 80) or "-"

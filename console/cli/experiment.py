@@ -183,7 +183,9 @@ def _run_and_print(
         emit_json([build_journal(r) for r in done])
     elif repeat > 1 and done:
         _print_variance(done)
-    codes = [*(r.exit_code for r in done), *([ExitCode.REFUSED] if refusal_message else [])]
+    codes = [run.exit_code for run in done]
+    if refusal_message:
+        codes.append(ExitCode.REFUSED)
     worst = max(codes, key=lambda c: (c == 4, c), default=ExitCode.NOT_RUN)
     if refusal_message:
         raise Failure(refusal_message, worst)

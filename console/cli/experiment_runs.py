@@ -63,10 +63,17 @@ def _convert_stored_run(run: StoredRun) -> dict[str, Any]:
 def _convert_begun_run(run: BegunRun) -> dict[str, Any]:
     folder = run.folder if Path(run.folder).exists() else ""
     return {
-        "id": run.id, "experiment": run.experiment, "source": run.source, "status": run.status, "why": run.why,
-        "project": run.place.project, "mode": run.place.mode, "began_wall": run.began_wall, "folder": folder,
+        "id": run.id,
+        "experiment": run.experiment,
+        "source": run.source,
+        "status": run.status,
+        "why": run.why,
+        "project": run.place.project,
+        "mode": run.place.mode,
+        "began_wall": run.began_wall,
+        "folder": folder,
         "record": run.place.record,
-    }  # fmt: skip
+    }
 
 
 async def list_stored_runs(since: float = 0.0, until: float = 1e12) -> list[StoredRun]:

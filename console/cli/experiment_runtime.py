@@ -22,9 +22,12 @@ F = TypeVar("F", bound=Callable[..., Any])
 def variable_options(command: F) -> F:
     """Add the options that set values of a file's configuration and secrets."""
     command = click.option(
-        "--var-file", "var_files", multiple=True, type=click.Path(exists=True, dir_okay=False),
+        "--var-file",
+        "var_files",
+        multiple=True,
+        type=click.Path(exists=True, dir_okay=False),
         help="Configuration and secrets as YAML or JSON, or a .env file of environment variables.",
-    )(command)  # fmt: skip
+    )(command)
     return click.option(
         "--var", "variables", multiple=True, metavar="NAME[:TYPE]=VALUE", help="A value for the file's configuration."
     )(command)
@@ -39,11 +42,12 @@ def runtime_options(command: F) -> F:
             click.option("--hypothesis-frequency", type=Seconds(0.1, 600), help="Seconds between two checks."),
             click.option("--fail-fast", is_flag=True, help="The first check that fails ends the method."),
             click.option(
-                "--rollback-strategy", type=click.Choice(ROLLBACK_STRATEGIES),
+                "--rollback-strategy",
+                type=click.Choice(ROLLBACK_STRATEGIES),
                 help="When to play the file's own rollbacks; what the console injected is always reverted.",
             ),
         )
-    ):  # fmt: skip
+    ):
         command = option(command)
     return variable_options(command)
 

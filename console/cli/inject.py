@@ -308,7 +308,12 @@ def _print_reverts(reverts: Sequence[Revert]) -> None:
 def _print_outcome(session: Session, ids: Sequence[str], as_json: bool) -> int:
     ours = [i for i in session.view().injections if i.id in ids]
     tripped = {k: str(t) for k, t in session.operations.tripped.items() if k in ids}
-    code = ExitCode.ROLLBACK if any(i.state.live for i in ours) else ExitCode.CHECK_FAILED if tripped else ExitCode.OK
+    if any(i.state.live for i in ours):
+        code = ExitCode.ROLLBACK
+    elif tripped:
+        code = ExitCode.CHECK_FAILED
+    else:
+        code = ExitCode.OK
     set_exit_code(code)
     if as_json:
         emit_json([{**to_data(i), "aborted": tripped.get(i.id)} for i in ours])

@@ -93,14 +93,25 @@ async def _rehearse_experiment(
 
 
 def _format_row(d: RehearsedStep) -> tuple[object, ...]:
-    result = "REFUSED" if d.refusal else d.outcome.value if d.outcome else "-" if d.said else "ALLOWED"
+    if d.refusal:
+        result = "REFUSED"
+    elif d.outcome:
+        result = d.outcome.value
+    elif d.said:
+        result = "-"
+    else:
+        result = "ALLOWED"
     message = f"{d.refusal.code}: {d.refusal.reason}" if d.refusal else d.said or d.undo
     return d.step, d.what or "-", ", ".join(d.targets) or "-", result, clean_line(message, 160)
 
 
 def _to_data(d: RehearsedStep) -> dict[str, Any]:
     return {
-        "step": d.step, "what": d.what, "targets": list(d.targets), "undo": d.undo, "said": d.said,
+        "step": d.step,
+        "what": d.what,
+        "targets": list(d.targets),
+        "undo": d.undo,
+        "said": d.said,
         "outcome": d.outcome.value if d.outcome else None,
         "refused": {"code": d.refusal.code, "sentence": d.refusal.reason} if d.refusal else None,
-    }  # fmt: skip
+    }

@@ -39,12 +39,29 @@ if TYPE_CHECKING:
 @click.option("--reveal", is_flag=True, help="Show the injected faults, and score the diagnosis.")
 @click.option("--speed", type=Number(0.25, 60), default=1.0, help="Playback speed.")
 @click.option("--theme", type=click.Choice(THEME_NAMES), help="Theme to begin with.")
-@click.option("--record", "tape", metavar="[OUT.cast]", is_flag=False, flag_value="", default=None,
-              help="Write a tape (asciicast) instead of showing it; no terminal is needed.")  # fmt: skip
+@click.option(
+    "--record",
+    "tape",
+    metavar="[OUT.cast]",
+    is_flag=False,
+    flag_value="",
+    default=None,
+    help="Write a tape (asciicast) instead of showing it; no terminal is needed.",
+)
 @click.option("--size", default="120x40", show_default=True, metavar="COLUMNSxROWS", help="Of the tape.")
 @click.option("--format", "version", type=click.Choice(["2", "3"]), default="2", help="Of the tape.")
-def replay(file: Path, as_json: bool, blind: bool, without: str, reveal: bool, speed: float, theme: str | None,
-           tape: str | None, size: str, version: str) -> int:  # fmt: skip
+def replay(
+    file: Path,
+    as_json: bool,
+    blind: bool,
+    without: str,
+    reveal: bool,
+    speed: float,
+    theme: str | None,
+    tape: str | None,
+    size: str,
+    version: str,
+) -> int:
     """Replay a flight record.
 
     \b

@@ -98,7 +98,8 @@ def send_run_report(run: Run, options: Options) -> list[str]:
         return [f"the report is not sent to {r.name}: a mandatory gate has not passed" for r in routes]
     title = f"{run.status.value}: {run.experiment.title}"
     plot = options.home / "experiments" / run.id / "plot.svg"
-    title += f". {run.outage}" if run.outage else ""
+    if run.outage:
+        title += f". {run.outage}"
     return send_to_run_routes(options, title, build_report(run), [plot] if plot.exists() else [])
 
 

@@ -13,7 +13,7 @@ from console.boundary.secret_reference import NoSecret
 from console.boundary.web_api import ApiError
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
-from console.model.text import format_utc
+from console.model.text import format_utc, pluralize
 from console.model.ticket import Ticket, TicketAct, TicketEntry
 from console.session.tickets import draft_postmortem, write_postmortem
 from console.settings import SettingsError, load_settings
@@ -103,10 +103,7 @@ def show_ticket(ticket: str, as_json: bool) -> int:
     click.echo(f"{found.id}  {found.component}: {found.symptom}  {found.severity}, {found.state}, {state}")
     facts = (
         ("cluster", f"{found.project} ({found.mode})"),
-        (
-            "seen",
-            f"{found.count} time{'s' * (found.count != 1)}, first {format_utc(found.first_wall)[:19]}",
-        ),
+        ("seen", f"{pluralize(found.count, 'time')}, first {format_utc(found.first_wall)[:19]}"),
         ("last", format_utc(found.last_wall)[:19]),
         *(("evidence", line) for line in found.evidence),
         ("diagnosis", found.narrative),

@@ -84,7 +84,12 @@ async def _check_run(db: Database, run_id: str, docker_host: str | None) -> list
 async def _check_cluster(
     db: Database, run: StoredRun | None, begun: BegunRun | None, docker_host: str | None
 ) -> list[CheckResult]:
-    project = run.project if run is not None else begun.place.project if begun is not None else ""
+    if run is not None:
+        project = run.project
+    elif begun is not None:
+        project = begun.place.project
+    else:
+        project = ""
     lab = begun.place.lab if begun is not None else ""
 
     address = docker_host or await find_engine_url(db, lab, project)
@@ -110,7 +115,12 @@ async def _check_session(
     lines: list[Any] = check_cluster(cluster)
     if not complete:
         lines.append(CheckResult("cluster", False, "not all components answered within 15 s"))
-    began = run.began_wall if run is not None else begun.began_wall if begun is not None else 0.0
+    if run is not None:
+        began = run.began_wall
+    elif begun is not None:
+        began = begun.began_wall
+    else:
+        began = 0.0
     now = time.time()
     try:
         lines.append(await check_traces(db, actor.lab))

@@ -386,7 +386,8 @@ def _describe_violation(violation: _Violation, word_moments: MomentWording) -> s
             clauses.append(f"{_name_write(each)} was {outcome} {when[each.ended]}")
     if objection:
         clauses.append(objection.replace("{}", when[context[0].began]) if context else objection)
-    node = f" {'from' if culprit.function == 'read' else 'on'} {_show_name(culprit.node)}" if culprit.node else ""
+    preposition = "from" if culprit.function == "read" else "on"
+    node = f" {preposition} {_show_name(culprit.node)}" if culprit.node else ""
     act = act or describe_act(culprit)
     return f"Client {_show_name(culprit.client)} {act}{node} {when[culprit.began]}, although {join_words(clauses)}."
 

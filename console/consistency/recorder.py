@@ -161,7 +161,7 @@ class Recorder:
         await asyncio.gather(*map(read_some, range(CLIENTS)))
         while not (is_bank_read := await self._read_bank(0)) and read_loop_time() < deadline:  # noqa: ASYNC110
             await asyncio.sleep(RETRY_S)
-        return len(left) + (not is_bank_read)
+        return len(left) if is_bank_read else len(left) + 1
 
     def judge(self) -> Judgement:
         """Check the keys that have changed. A write that still waits for its answer counts as unknown."""

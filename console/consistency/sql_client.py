@@ -132,9 +132,8 @@ class SqlClient:
         """Read a key. `is_stale`: as it was a second ago."""
 
         async def read(connection: Any) -> tuple[Any, ...]:
-            rows = await _ask(
-                connection, f"SELECT v FROM {self._kv} {_STALE_CLAUSE * is_stale} WHERE k = %s", key.decode()
-            )
+            clause = _STALE_CLAUSE if is_stale else ""
+            rows = await _ask(connection, f"SELECT v FROM {self._kv} {clause} WHERE k = %s", key.decode())
             return (rows[0][0] if rows else None,)
 
         return await self._run(read)

@@ -42,7 +42,12 @@ class AudienceGuess:
     def compare_with_truth(self, kind: str, component: str) -> str:
         """Return the truth, and whether the guess was correct."""
         guess = "There was no guess" if not self.text else f"The audience said {self.text}"
-        verdict = "" if not self.text else ": correct!" if self.text == f"{kind} {component}" else ": wrong"
+        if not self.text:
+            verdict = ""
+        elif self.text == f"{kind} {component}":
+            verdict = ": correct!"
+        else:
+            verdict = ": wrong"
         return f"It was {kind} on {component}. {guess}{verdict}."
 
 
@@ -100,6 +105,7 @@ def _describe_pd_view(timer: Timer) -> str:
 def list_milestones(timer: Timer) -> list[tuple[str, float | None]]:
     """List the times that the timer measures, by name and in their usual order; None for those that are missing."""
     marks: list[tuple[str, float | None]] = [*timer.lanes]
-    marks += [("first token", timer.first_token)] if timer.first_token is not None else []
+    if timer.first_token is not None:
+        marks.append(("first token", timer.first_token))
     marks += [("diagnosed", timer.diagnosed)]
     return [*marks, ("reverted", timer.reverted), ("recovered", timer.recovered)]

@@ -89,8 +89,13 @@ NOTES_INDENT = 9  # cells, of the lines that continue a note
 
 
 @click.command()
-@click.option("--scenario", default="store-kill", metavar="NAME|FILE.toml", shell_complete=DEMO_SCENARIO,
-              help="The scenario to play; --list names all.")  # fmt: skip
+@click.option(
+    "--scenario",
+    default="store-kill",
+    metavar="NAME|FILE.toml",
+    shell_complete=DEMO_SCENARIO,
+    help="The scenario to play; --list names all.",
+)
 @click.option("--list", "listing", is_flag=True, help="List the scenarios.")
 @click.option("--notes", is_flag=True, help="For a second terminal: the presenter's notes, the next step, the time.")
 @click.option("--auto", is_flag=True, help="Continue without key presses.")
@@ -99,13 +104,29 @@ NOTES_INDENT = 9  # cells, of the lines that continue a note
     "--target", default="", metavar="SELECTOR", shell_complete=TARGET, help="Replaces the scenario's: tikv1, random."
 )
 @click.option("--timeout", type=Seconds(1, 600), default=30.0, show_default=True, help="Seconds to wait for detection.")
-@click.option("--record", "tape", metavar="FILE.cast", type=click.Path(path_type=Path),
-              help="Write a tape (asciicast) of the demo on a simulated cluster; no terminal is needed.")  # fmt: skip
+@click.option(
+    "--record",
+    "tape",
+    metavar="FILE.cast",
+    type=click.Path(path_type=Path),
+    help="Write a tape (asciicast) of the demo on a simulated cluster; no terminal is needed.",
+)
 @click.option("--size", default="120x40", show_default=True, metavar="COLUMNSxROWS", help="Of the tape.")
 @click.option("--format", "version", type=click.Choice(["2", "3"]), default="2", help="Of the tape.")
 @cluster_options
-def demo(scenario: str, listing: bool, notes: bool, auto: bool, plain: bool, target: str, timeout: float,
-         tape: Path | None, size: str, version: str, **given: Any) -> int:  # fmt: skip
+def demo(
+    scenario: str,
+    listing: bool,
+    notes: bool,
+    auto: bool,
+    plain: bool,
+    target: str,
+    timeout: float,
+    tape: Path | None,
+    size: str,
+    version: str,
+    **given: Any,
+) -> int:
     """Play a failure in chapters, from health to report.
 
     \b

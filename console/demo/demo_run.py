@@ -63,7 +63,8 @@ def _build_marks(demo: DemoRun, timer: Timer | None) -> tuple[RunMark, ...]:
     marks = [*demo.marks]
     if timer is not None:
         marks.append(RunMark(timer.zero, "injected", timer.title))
-        marks += [RunMark(timer.reverted, "putting back", timer.title)] if timer.reverted is not None else []
+        if timer.reverted is not None:
+            marks.append(RunMark(timer.reverted, "putting back", timer.title))
     return tuple(sorted(marks, key=lambda m: m.t))
 
 
@@ -73,7 +74,9 @@ def _build_samples(view: View, timer: Timer | None) -> tuple[Sample, ...]:
     revert_began = timer.reverted if timer is not None and timer.reverted is not None else math.inf
 
     def find_phase(t: float) -> str:
-        return "baseline" if t < zero else "fault" if t < revert_began else "recovery"
+        if t < zero:
+            return "baseline"
+        return "fault" if t < revert_began else "recovery"
 
     def list_deviating(t: float) -> tuple[str, ...]:
         at_the_time = (i for i in view.incidents if i.began <= t and (i.ended is None or t <= i.ended))
@@ -174,7 +177,7 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
         record=str(record or ""),
         rerun_command=demo.rerun_command,
         how=f"chaos-console {__version__}",
-    )  # fmt: skip
+    )
     folder = home / "experiments" / run.id
     data = build_journal(run)
     await asyncio.to_thread(write_run_files, folder, run, data, record, (0.0, session.now()))

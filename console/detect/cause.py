@@ -47,6 +47,11 @@ class Episode:
         return math.inf if self.finding.cleared is None else self.finding.cleared
 
     @property
+    def is_withdrawn(self) -> bool:
+        """Whether its finding has turned out to be wrong."""
+        return self.end < self.finding.onset
+
+    @property
     def is_short(self) -> bool:
         """Whether it has ended, and so soon that it may be one turn of a loop."""
         return self.end - self.finding.onset <= SHORT_S
@@ -91,7 +96,8 @@ class Cause:
         if episode.is_own:
             self.until = max(self.until, episode.end)
             self.kinds = self.kinds | episode.row.shows
-            self.components |= {episode.finding.component} if episode.finding.component else set()
+            if episode.finding.component:
+                self.components |= {episode.finding.component}
 
     def keep_episodes(self, kept: list[Episode], merged_until: float) -> None:
         """Begin again with these episodes. Those that ended before `merged_until` are merged, so that they stay few."""
@@ -181,7 +187,7 @@ def _merge_episode(earlier: Finding, episode: Episode) -> Finding:
         onset=earlier.onset,
         seen=earlier.seen,
         alone=earlier.alone or later.alone,
-        times=earlier.times + came_again * later.times,
+        times=earlier.times + later.times if came_again else earlier.times,
         again=(later.again or later.seen) if came_again else earlier.again,
         is_aftermath=earlier.is_aftermath,
         is_left_over=earlier.is_left_over,

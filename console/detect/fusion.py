@@ -11,6 +11,7 @@ import math
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import replace
+from typing import NamedTuple
 
 from console.model.cluster_level import STALL_SYMPTOMS
 from console.model.component import Role
@@ -56,10 +57,7 @@ class Fusion:
         for finding in changed:
             self._take_finding(finding, role)
         self._has_news = self._has_news or bool(changed)
-        work_s = (len(self._recent) + len(self._causes)) / EPISODES_PER_S
-        if not work_s or t - self._placed_at < (
-            work_s if work_s > MAX_PAUSE_S else 0 if self._has_news else MAX_PAUSE_S
-        ):
+        if not self._is_placing_due(t):
             return False
         self._placed_at = t
         self._has_news = False
@@ -69,6 +67,16 @@ class Fusion:
         has_changed |= self._update_causes(t, role)
         self._retire_old(t)
         return has_changed
+
+    def _is_placing_due(self, t: float) -> bool:
+        """Return whether to place the episodes now: at once after news, unless that would take most of the time."""
+        work_s = (len(self._recent) + len(self._causes)) / EPISODES_PER_S
+        if not work_s:
+            return False
+        pause_s = t - self._placed_at
+        if work_s > MAX_PAUSE_S:
+            return pause_s >= work_s
+        return self._has_news or pause_s >= MAX_PAUSE_S
 
     def _take_finding(self, finding: Finding, role: RoleOf) -> None:
         episode = self._active.pop(finding.key, None)
@@ -84,7 +92,7 @@ class Fusion:
     def _place_episodes(self, t: float) -> None:
         """Give each recent episode to the cause that explains it best, or let it found one."""
         recent = set(self._recent)
-        self._recent = [e for e in self._recent if e.end >= e.finding.onset]  # the others were withdrawn
+        self._recent = [episode for episode in self._recent if not episode.is_withdrawn]
         self._causes = [cause for cause in self._causes if cause.founder not in recent]
         by_component: dict[str | None, list[Cause]] = defaultdict(list)
         for cause in self._causes:
@@ -109,10 +117,9 @@ class Fusion:
     def _pass_on_identities(self, before: list[Cause], t: float) -> bool:
         """Give each identity to the cause that now holds its founder. Return whether two incidents have become one."""
         has_merged = False
-        for old in sorted(
-            before, key=lambda cause: cause.founder.cause is None or cause.founder.cause.founder is not cause.founder
-        ):
-            heir = old.founder.cause if old.founder.end >= old.founder.finding.onset else None
+        # A cause that is still founded by the same episode comes first, so that it keeps its own id in a merger.
+        for old in sorted(before, key=_has_lost_founder):
+            heir = None if old.founder.is_withdrawn else old.founder.cause
             if heir is not None and heir.identity in (None, old.identity):
                 heir.identity = old.identity
             elif old.identity is not None:
@@ -127,12 +134,7 @@ class Fusion:
     def _update_causes(self, t: float, role: RoleOf) -> bool:
         """Bring times and incidents up to date, and return whether an incident changed."""
         has_changed = False
-        next_onset: dict[str | None, float] = {}  # by component: the beginning of its next cause
-        successors: dict[Cause, float] = {}
-        for cause in reversed(self._causes):
-            successor = min((next_onset.get(name, math.inf) for name in cause.components), default=math.inf)
-            successors[cause] = successor if cause.find_end() <= successor else math.inf
-            next_onset.update(dict.fromkeys(cause.components, cause.founder.finding.onset))
+        successors = self._find_successors()
         for cause in self._causes:
             identity = cause.identity
             assert identity is not None
@@ -150,6 +152,17 @@ class Fusion:
                 has_changed = True
         return has_changed
 
+    def _find_successors(self) -> dict[Cause, float]:
+        """Return for each cause when the next cause on one of its components began; infinite if the two overlap."""
+        next_onset_by_component: dict[str | None, float] = {}
+        successors: dict[Cause, float] = {}
+        for cause in reversed(self._causes):
+            onsets = (next_onset_by_component.get(name, math.inf) for name in cause.components)
+            next_onset = min(onsets, default=math.inf)
+            successors[cause] = next_onset if cause.find_end() <= next_onset else math.inf
+            next_onset_by_component.update(dict.fromkeys(cause.components, cause.founder.finding.onset))
+        return successors
+
     def _cut_episodes(self, cause: Cause, end: float, t: float) -> None:
         """Cut the episodes that outlast a cause: their rest is placed anew, as aftermath or under another cause."""
         for episode in cause.episodes:
@@ -163,8 +176,11 @@ class Fusion:
                     self._active[finding.key] = rest
 
     def _find_restarts_before(self, own_id: str, cause: Cause, role: RoleOf) -> tuple[str, ...]:
-        """Return the components of the rolling restart that this stop continues: the incident just before was an
-        orderly stop of another component of the same role, which had come back."""
+        """Return the components of the rolling restart that this stop continues.
+
+        It continues one if the incident just before was an orderly stop of another component of the same role, which
+        had come back.
+        """
         onset = cause.founder.finding.onset
         earlier = (i for i in reversed(self._incidents.values()) if i.id != own_id and i.sure and i.began < onset)
         last = next(earlier, None)
@@ -178,44 +194,89 @@ class Fusion:
     def _retire_old(self, t: float) -> None:
         """Leave old episodes where they are, and forget the causes that nothing can join any more."""
         oldest = t - REVIEW_S
-        self._recent = [
-            e for e in self._recent if max(e.finding.seen, (e.cause.founder if e.cause else e).finding.seen) >= oldest
-        ]
+        self._recent = [episode for episode in self._recent if _find_review_start(episode) >= oldest]
         self._causes = [cause for cause in self._causes if cause.until >= oldest - REVIEW_S]
 
 
-def _rank_episode(episode: Episode) -> tuple[Standing, tuple[bool, ...], bool, float]:
-    """Return the order of placement. Among equals the clients, who feel every cause, come after the components, though
-    before a slowness that was over too soon to count. Then a symptom with only one kind of cause comes first, and then
-    the earliest; one that is dated by a period has to be earlier by more than that."""
+class _EpisodeRank(NamedTuple):
+    """The order in which episodes are placed. The first episode of a cause becomes its founder."""
+
+    standing: Standing
+    is_component_blip: bool  # a component's slowness that was over too soon to count comes even after the clients
+    has_no_component: bool  # the clients feel every cause, so they come after the components
+    is_of_workload: bool
+    is_ambiguous: bool  # a symptom with only one kind of cause comes first
+    onset: float
+
+
+class _CauseRank(NamedTuple):
+    """The order in which causes are offered an episode."""
+
+    is_later: bool  # a cause that had begun by then comes first
+    ruling: Ruling
+    is_elsewhere: bool  # on another component
+    is_apart: bool  # it cannot have begun together with the episode
+    is_of_pd: bool  # of two causes that began with the episode, a store's comes before PD's
+    distance_s: float  # between the two onsets
+
+
+def _has_lost_founder(cause: Cause) -> bool:
+    """Return whether the founder of a cause now belongs to no cause, or to one that another episode has founded."""
+    heir = cause.founder.cause
+    return heir is None or heir.founder is not cause.founder
+
+
+def _find_review_start(episode: Episode) -> float:
+    """Return when the episode or the founder of its cause was first seen, whichever is later."""
+    founder = episode.cause.founder if episode.cause else episode
+    return max(episode.finding.seen, founder.finding.seen)
+
+
+def _rank_episode(episode: Episode) -> _EpisodeRank:
     finding = episode.finding
     timing = episode.row.timing
     is_blip = episode.standing is Standing.SPREAD and episode.end - finding.seen < timing.needs_s
-    turn = is_blip and finding.component is not None, finding.component is None, finding.vantage is Vantage.WORKLOAD
-    onset = finding.onset + (0.0 if timing.is_exact else SHORT_S)
-    return episode.standing, turn, bool(episode.row.follows), onset
+    # An onset that is dated by a period has to be earlier by more than that period.
+    onset = finding.onset if timing.is_exact else finding.onset + SHORT_S
+    return _EpisodeRank(
+        standing=episode.standing,
+        is_component_blip=is_blip and finding.component is not None,
+        has_no_component=finding.component is None,
+        is_of_workload=finding.vantage is Vantage.WORKLOAD,
+        is_ambiguous=bool(episode.row.follows),
+        onset=onset,
+    )
 
 
 def _can_found(episode: Episode) -> bool:
-    """Return whether an episode may open an incident. Slowness may outlast a cause for reasons of its own, such as
-    leaders that have not spread again; a stall has no such reason."""
+    """Return whether an episode may open an incident.
+
+    Slowness may outlast a cause for reasons of its own, such as leaders that have not spread again. A stall has no
+    such reason.
+    """
     is_slowness = episode.standing is Standing.SPREAD and episode.finding.symptom not in STALL_SYMPTOMS
     return episode.finding.alone and not (episode.is_rest and is_slowness)
 
 
 def _choose_cause(episode: Episode, causes: Iterable[Cause], t: float) -> tuple[Ruling, Cause | None]:
-    """Return the cause of an episode with its ruling. A cause that had begun by then comes first, then the best
-    ruling, the same component, one that may have begun with the episode, a store before PD, and the nearest start."""
-    finding = episode.finding
+    """Return the cause that explains an episode best, with its ruling."""
     rulings = {cause: judge_episode(episode, cause, t) for cause in dict.fromkeys(causes)}
+    candidates = [cause for cause, ruling in rulings.items() if ruling is not Ruling.SPLIT]
+    if not candidates:
+        return Ruling.SPLIT, None
+    best = min(candidates, key=lambda cause: _rank_cause(cause, episode, rulings[cause]))
+    return rulings[best], best
 
-    def rank_cause(cause: Cause) -> tuple[bool, Ruling, bool, bool, bool, float]:
-        first = cause.founder
-        is_elsewhere = finding.component not in cause.components
-        later_s = first.finding.onset - finding.onset
-        is_later = later_s > MOMENT_S and not episode.is_rest
-        is_apart = abs(later_s) > first.row.timing.slack_s
-        return is_later, rulings[cause], is_elsewhere, is_apart, not is_apart and first.role is Role.PD, abs(later_s)
 
-    best = min((cause for cause in rulings if rulings[cause] is not Ruling.SPLIT), key=rank_cause, default=None)
-    return (Ruling.SPLIT, None) if best is None else (rulings[best], best)
+def _rank_cause(cause: Cause, episode: Episode, ruling: Ruling) -> _CauseRank:
+    founder = cause.founder
+    later_s = founder.finding.onset - episode.finding.onset
+    is_apart = abs(later_s) > founder.row.timing.slack_s
+    return _CauseRank(
+        is_later=later_s > MOMENT_S and not episode.is_rest,
+        ruling=ruling,
+        is_elsewhere=episode.finding.component not in cause.components,
+        is_apart=is_apart,
+        is_of_pd=not is_apart and founder.role is Role.PD,
+        distance_s=abs(later_s),
+    )

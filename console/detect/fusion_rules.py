@@ -51,11 +51,9 @@ def join_announced_death(episode: Episode, cause: Cause, _t: float) -> Ruling | 
     finding = episode.finding
     if finding.symptom not in _DEATH_SYMPTOMS:
         return None
-    announcing = (
-        Symptom.STOPPING,
-        *_DEATH_SYMPTOMS,
-        *([Symptom.MEMORY_LIMITED] if finding.fault is FaultWord.MEMORY else []),
-    )
+    announcing = [Symptom.STOPPING, *_DEATH_SYMPTOMS]
+    if finding.fault is FaultWord.MEMORY:
+        announcing.append(Symptom.MEMORY_LIMITED)
     earlier = (e for e in cause.own if e.finding.component == finding.component and e.end >= finding.onset)
     is_announced = any(e.finding.symptom in announcing and e.finding.key != finding.key for e in earlier)
     return Ruling.OWN if is_announced else None
@@ -109,7 +107,12 @@ def split_earlier(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
     )
     was_seen_before = finding.seen < first.finding.onset - (slack_s if finding.alone else 0.0) and not is_same_outage
     # A short episode may be a first turn of an inferred cause. A long one that ends as this cause begins had another.
-    gap_s = MOMENT_S if first.row.timing.is_exact else SHORT_S if episode.is_short else -MOMENT_S
+    if first.row.timing.is_exact:
+        gap_s = MOMENT_S
+    elif episode.is_short:
+        gap_s = SHORT_S
+    else:
+        gap_s = -MOMENT_S
     was_over = episode.end < first.finding.onset - gap_s - first.row.timing.unseen_s
     return Ruling.SPLIT if was_seen_before or was_over or early_s > max(slack_s, episode.row.timing.slack_s) else None
 

@@ -49,8 +49,12 @@ class Noise:
         rows = [SYMPTOMS[f.symptom] for f in strong if f.component in cluster.stores]
         is_out = any(row.standing <= Standing.ECHO and row.shows & (Kind.OUTAGE | Kind.PEER_LINK) for row in rows)
         is_stalled = any(f.symptom in STALL_SYMPTOMS for f in strong)
-        self._stalled_at: float = cluster.t if is_stalled else before._stalled_at if before else -RETRYING_S
-        self._out_at: float = cluster.t if is_out or is_stalled else before._out_at if before else -CATCH_UP_S
+        self._stalled_at: float = before._stalled_at if before else -RETRYING_S
+        self._out_at: float = before._out_at if before else -CATCH_UP_S
+        if is_stalled:
+            self._stalled_at = cluster.t
+        if is_out or is_stalled:
+            self._out_at = cluster.t
         # A process that is stated to be out, or whose packets are lost, has a better reason for silence than a scrape.
         self._suspects = {f.component for f in strong if f.symptom in (Symptom.PAUSED, Symptom.RESENDS)}
         self._unlinked_at = {f.component: f.seen for f in strong if f.symptom is Symptom.PEERS_LOST}

@@ -296,7 +296,9 @@ def is_own_exit(finding: Finding) -> bool:
 
 def format_figure(value: float | None) -> str:
     """Return a figure as one reads it aloud: whole from ten on, below that with two digits."""
-    return "" if value is None else f"{value:,.0f}" if abs(value) >= 10 else f"{value:.2g}"
+    if value is None:
+        return ""
+    return f"{value:,.0f}" if abs(value) >= 10 else f"{value:.2g}"
 
 
 def describe_finding(finding: Finding, *, is_past: bool, by_pronoun: bool = False, noun: str = "container") -> str:

@@ -41,12 +41,14 @@ def build_brief(e: Experiment, known: KnownState | None) -> str:
     def format_context(name: str, recorded: Sequence[str] = ()) -> str:
         return f"{CONTEXT_LABELS[name]}: {'; '.join([*e.context.get(name, ()), *recorded]) or NOTHING_KNOWN}"
 
-    steps = [
-        f"- {s.name}: {s.summary}" + (f" with {given}" if (given := _list_parameters(s)) else "")
-        if s.injects or s.reverts
-        else f"- {s.name}: a {s.raw.get('provider', {}).get('type')} activity"
-        for s in e.method
-    ]
+    steps = []
+    for step in e.method:
+        if not step.injects and not step.reverts:
+            steps.append(f"- {step.name}: a {step.raw.get('provider', {}).get('type')} activity")
+        elif given := _list_parameters(step):
+            steps.append(f"- {step.name}: {step.summary} with {given}")
+        else:
+            steps.append(f"- {step.name}: {step.summary}")
     limits = e.limits
     lines = [
         f"# Brief: {e.title}",
@@ -103,7 +105,10 @@ async def load_known_state(db: Database, experiment: Experiment, previous: str |
     """Return the newest baseline, unresolved tickets and repository events, with the runs that the file and `previous`
     name. Live clusters come before simulated ones. Raises UnknownRun for `previous`, and StorageError."""
     earlier: list[str] = []
-    for name in (*experiment.context.get("previous_runs", ()), *([previous] if previous else [])):
+    names = list(experiment.context.get("previous_runs", ()))
+    if previous:
+        names.append(previous)
+    for name in names:
         run = await runs.find_run(db, name)
         if run is None and name == previous:
             raise UnknownRun(f"no run {previous!r}")

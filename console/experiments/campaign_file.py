@@ -176,7 +176,12 @@ class _Checker:
             self.add_problem(f"{path}/repeat", f"{repeat!r} is not a whole number from 1 to {MAX_REPEAT}")
             return []
         matrix = self._read_matrix(f"{path}/matrix", given["matrix"]) if "matrix" in given else common
-        where = f"{path}/matrix" if "matrix" in given else ("matrix" if common else path)
+        if "matrix" in given:
+            where = f"{path}/matrix"
+        elif common:
+            where = "matrix"
+        else:
+            where = path
         experiment = self._find_experiment(path, named[0], library_only="name" in given and isinstance(entry, dict))
         return [] if experiment is None else self._build_variants(path, where, experiment, matrix, repeat, budget)
 
@@ -258,7 +263,7 @@ class _Checker:
             self.add_problem("budget/error_budget", "needs budget/slo: an error budget is what an SLO allows")
         return Budget(
             time_s, targets if _is_whole_number(targets) else None, target_s, slo, 100.0 if share is None else share
-        )  # fmt: skip
+        )
 
     def _read_slo(self, table: Any) -> Slo:
         given = self._check_fields("budget/slo", table, SLO_FIELDS)

@@ -53,10 +53,16 @@ def _check_top_level(experiment: Mapping[str, Any]) -> Iterator[Complaint]:
     from chaoslib.extension import validate_extensions
 
     for name, kind, what in (
-        ("configuration", dict, "a mapping"), ("secrets", dict, "a mapping"), ("tags", list, "a list"),
-        ("steady-state-hypothesis", dict, "a mapping"), ("method", list, "a list"), ("rollbacks", list, "a list"),
-        ("controls", list, "a list"), ("extensions", list, "a list"), ("runtime", dict, "a mapping"),
-    ):  # fmt: skip
+        ("configuration", dict, "a mapping"),
+        ("secrets", dict, "a mapping"),
+        ("tags", list, "a list"),
+        ("steady-state-hypothesis", dict, "a mapping"),
+        ("method", list, "a list"),
+        ("rollbacks", list, "a list"),
+        ("controls", list, "a list"),
+        ("extensions", list, "a list"),
+        ("runtime", dict, "a mapping"),
+    ):
         value = experiment.get(name)
         if value is not None and not isinstance(value, kind):
             yield name, f"expected {what}"
@@ -150,10 +156,17 @@ def _check_activity(path: str, activity: Any) -> Iterator[Complaint]:
 def _find_field(said: str, activity: Mapping[str, Any]) -> str:
     """Return the field that a complaint is about, as far as its words tell, so that the line number is right."""
     for words, field in (
-        ("timeout", "timeout"), ("pause", "pauses"), ("background", "background"), ("argument", "provider/arguments"),
-        ("module", "provider/module"), ("function", "provider/func"), ("path", "provider/path"),
-        ("URL", "provider/url"), ("provider", "provider"), ("activity type", "type"),
-    ):  # fmt: skip
+        ("timeout", "timeout"),
+        ("pause", "pauses"),
+        ("background", "background"),
+        ("argument", "provider/arguments"),
+        ("module", "provider/module"),
+        ("function", "provider/func"),
+        ("path", "provider/path"),
+        ("URL", "provider/url"),
+        ("provider", "provider"),
+        ("activity type", "type"),
+    ):
         holder: Any = activity
         for name in field.split("/"):
             holder = holder.get(name) if isinstance(holder, dict) else None

@@ -87,7 +87,8 @@ class OpenedExperiment:
         resolved = self._resolve_reference(activity)
         alone = {k: v for k, v in resolved.items() if k != "dry"}
         # The protocol makes the pauses, because it can end one early.
-        dry = self.dry if is_dry(resolved, self.dry.value if self.dry else "") else Dry.PAUSE
+        dry_mode = self.dry.value if self.dry else ""
+        dry = self.dry if is_dry(resolved, dry_mode) else Dry.PAUSE
         run = execute_activity(
             self.experiment, alone, self.configuration, self.secrets, dry, self._events, self.journal.get(part)
         )

@@ -134,11 +134,16 @@ def _build_hypothesis_state(run: Run, met: bool | None, asked: HypothesisState |
     return {
         "steady_state_met": met,
         "probes": [
-            {"activity": probe, "status": "failed" if result.failed else "succeeded", "output": result.said,
-             "tolerance_met": result.met is True}
-            for probe, result in zip(declared, results, strict=False) if result.met is not None
+            {
+                "activity": probe,
+                "status": "failed" if result.failed else "succeeded",
+                "output": result.said,
+                "tolerance_met": result.met is True,
+            }
+            for probe, result in zip(declared, results, strict=False)
+            if result.met is not None
         ],
-    }  # fmt: skip
+    }
 
 
 def _build_revert_activity(mark: RunMark) -> PlayedActivity:

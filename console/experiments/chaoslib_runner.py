@@ -58,9 +58,12 @@ class ToolkitProcess:
             if self._open and self._alive:
                 return ()
             answer = await self._ask_process(
-                START_TIMEOUT_S + DEADLINE_S, op="open", experiment=self._experiment, variables=self._get_variables(),
+                START_TIMEOUT_S + DEADLINE_S,
+                op="open",
+                experiment=self._experiment,
+                variables=self._get_variables(),
                 dry=self._runtime.dry,
-            )  # fmt: skip
+            )
             register_secret(*answer["secrets"])
             self._open = True
             return tuple(clean_line(key, 120) for key in answer["lost"])

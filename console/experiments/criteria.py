@@ -169,7 +169,8 @@ def _list_placement_changes(samples: Sequence[Sample]) -> list[float]:
             continue
         series = series.add_look(sample.t, sample.placement, has_cause=sample.phase != phase)
         phase = sample.phase
-        durations += [series.seconds] if series.seconds else []
+        if series.seconds:
+            durations.append(series.seconds)
     return durations
 
 

@@ -152,7 +152,8 @@ class PromptFields:
             self._label = None
         for owner in filter(None, (self._heading, self._label)):
             owner.lines.append(text)
-            owner.items += [text] if mark else []
+            if mark:
+                owner.items.append(text)
         is_nested = self._label is not None
         for part in _NEXT_LABEL.split(text):
             if label := _LABEL.match(part):
@@ -222,7 +223,9 @@ def draft_experiment(text: str) -> ExperimentDraft:
     title = title or (f"{kind} on {arguments['target']}" if FILL_IN not in arguments.values() else "")
     told = [prompt.find_text(name) for name in (r".*(context|background).*", r".*objective.*", _INJECTION_FIELD)]
     outputs = [entry for entry in prompt.list_entries("expected output") if not _FIGURE_PATTERN.search(entry)]
-    unused = [*prompt.list_unused(), *([f"Expected output: {'; '.join(outputs)}"] if outputs else [])]
+    unused = list(prompt.list_unused())
+    if outputs:
+        unused.append(f"Expected output: {'; '.join(outputs)}")
     data = {
         "title": clean_line(title, 200) or FILL_IN,
         "description": "\n".join(clean_line(part, 2000) for part in (*told, *unused) if part) or FILL_IN,
@@ -354,7 +357,8 @@ def _find_duration(prompt: PromptFields, whole: str) -> float | None:
     """Return the seconds of the fault. A field for them decides alone: other times are limits of other things."""
     lasting = re.search(r"(?i)\b(?:for|lasts) \d.{0,20}|\d+ s of fault", _write_times_in_digits(whole))
     stated = prompt.find_text(r"(\w+ )?duration")
-    texts = [stated] if stated else [prompt.find_text(_INJECTION_FIELD), lasting[0] if lasting else ""]
+    first_lasting = lasting[0] if lasting else ""
+    texts = [stated] if stated else [prompt.find_text(_INJECTION_FIELD), first_lasting]
     times = (_SECONDS_PATTERN.search(_write_times_in_digits(text)) for text in texts)
     return next((_to_seconds(time) for time in times if time), None)
 
@@ -386,7 +390,9 @@ def _find_target(prompt: PromptFields) -> str:
     named = [r for r in ROLES_BY_SELECTOR if _find_word(r, spoken) >= 0]
     if not named and not component:
         named = [r for r in ROLES_BY_SELECTOR if _find_word(r.replace("-", " "), spoken) >= 0]
-    return max(named, key=len) if named else component[0].lower().replace("-", "") if component else ""
+    if named:
+        return max(named, key=len)
+    return component[0].lower().replace("-", "") if component else ""
 
 
 def _find_word(word: str, text: str) -> int:

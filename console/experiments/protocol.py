@@ -107,7 +107,8 @@ class Execution:
     async def _apply_controls(self, level: str, scope: str, step: Step | None = None, said: str = "") -> bool:
         """Apply the file's controls; return False if they ended the run or failed. `said`: why a step failed."""
         after = step is not None and scope == "after"
-        state = {"status": "failed" if said else "succeeded", "output": said or None} if after else None
+        status = "failed" if said else "succeeded"
+        state = {"status": status, "output": said or None} if after else None
         try:
             await self._context.apply_controls(level, scope, step, state)
         except Interrupted as error:
@@ -212,7 +213,8 @@ class Execution:
             state.unsteady = criteria.list_deviations(state.samples[first:], experiment.limits)
             if drift := describe_drift(state.samples[first:]):
                 state.unsteady.append(f"{drift}, also after {MAX_SETTLING_S:g} s")
-        state.unsteady += [] if state.unsteady else await self._file.evaluate_before()
+        if not state.unsteady:
+            state.unsteady += await self._file.evaluate_before()
         state.steady_before = not state.unsteady
         del state.samples[:first]
         if state.unsteady:

@@ -66,7 +66,8 @@ def describe_parts(view: View) -> str:
     """Return the system's members, stores and regions, and the faults that work here, as a list."""
     cluster = view.cluster
     followers = [n for n in sorted(cluster.members, key=natural_sort_key) if n != cluster.leader]
-    lines = [f"PD members: {', '.join([f'{cluster.leader} (leads)'] * bool(cluster.leader) + followers) or 'none'}"]
+    members = [f"{cluster.leader} (leads)", *followers] if cluster.leader else followers
+    lines = [f"PD members: {', '.join(members) or 'none'}"]
     for name in sorted(cluster.stores, key=natural_sort_key):
         pd = cluster.stores[name].pd
         lines.append(f"{name}, store {pd.id} at {pd.address}, {pd.version or 'version unknown'}" if pd else name)

@@ -24,10 +24,21 @@ def format_size(count: float) -> str:
     return f"{count:.0f} B"
 
 
-_TIME_FACTORS = {"ms": 0.001, "s": 1.0, "sec": 1.0, "m": 60.0, "min": 60.0, "h": 3600.0, "d": 86400.0,
-                 "\u00b5s": 1e-6}  # fmt: skip
-_SIZE_FACTORS = {"k": 1e-3, "kb": 1e-3, "kib": 2**-10, "m": 1.0, "mb": 1.0, "mib": 1.0, "g": 1024.0, "gb": 1024.0,
-              "gib": 1024.0, "t": 2.0**20, "tb": 2.0**20, "tib": 2.0**20}  # fmt: skip
+_TIME_FACTORS = {"ms": 0.001, "s": 1.0, "sec": 1.0, "m": 60.0, "min": 60.0, "h": 3600.0, "d": 86400.0, "\u00b5s": 1e-6}
+_SIZE_FACTORS = {
+    "k": 1e-3,
+    "kb": 1e-3,
+    "kib": 2**-10,
+    "m": 1.0,
+    "mb": 1.0,
+    "mib": 1.0,
+    "g": 1024.0,
+    "gb": 1024.0,
+    "gib": 1024.0,
+    "t": 2.0**20,
+    "tb": 2.0**20,
+    "tib": 2.0**20,
+}
 _RATE_FACTORS = {"kbit": 1.0, "kbps": 1.0, "mbit": 1e3, "mbps": 1e3, "gbit": 1e6, "gbps": 1e6}
 # The unit that is meant without one -> the factor of each that may be typed, in that unit.
 _FACTORS_BY_UNIT = {

@@ -38,8 +38,23 @@ class _SecretLead:
     has_name: bool = False
 
 
-_NAME_HINTS = ("pass", "pw", "secret", "token", "key", "auth", "cred", "cookie", "sig", "jwt", "otp", "pat", "kennwort",
-          "bearer", "connection")  # fmt: skip
+_NAME_HINTS = (
+    "pass",
+    "pw",
+    "secret",
+    "token",
+    "key",
+    "auth",
+    "cred",
+    "cookie",
+    "sig",
+    "jwt",
+    "otp",
+    "pat",
+    "kennwort",
+    "bearer",
+    "connection",
+)
 _SECRET_LEADS = (
     # A name, and the characters between it and its value. `%3D` and `%3A` are = and : in a URL.
     _SecretLead(

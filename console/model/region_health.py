@@ -37,8 +37,18 @@ class MoveSeries:
             return self
         has_changed = self.placement not in (None, placement)
         has_ended = self.t - self.last_active > MAX_MOVE_BREAK_S
-        began = t if self.placement is None else self.t if has_ended else self.began
-        seconds = t - began if has_changed else 0.0 if has_ended else self.seconds
+        if self.placement is None:
+            began = t
+        elif has_ended:
+            began = self.t
+        else:
+            began = self.began
+        if has_changed:
+            seconds = t - began
+        elif has_ended:
+            seconds = 0.0
+        else:
+            seconds = self.seconds
         return MoveSeries(t, placement, began, t if has_changed or has_cause else self.last_active, seconds)
 
 

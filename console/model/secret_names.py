@@ -50,7 +50,7 @@ def _is_random(run: str) -> bool:
     parts = run.split("/")
     if sum(part.isalpha() and part.islower() for part in parts) > 1:  # a path, which may end in a token
         return any(_is_random(part) for part in parts)
-    kinds = "".join("d" if c.isdigit() else "u" if c.isupper() else "l" for c in run if c.isalnum())
+    kinds = "".join(_classify_character(c) for c in run if c.isalnum())
     if len(run) < _MIN_RANDOM_LENGTH or min(kinds.count("u"), kinds.count("l"), 3 * kinds.count("d")) < 3:
         return False
     spelled = sum(len(word) for word in _SPELLED_WORD.findall(run))
@@ -131,3 +131,10 @@ def is_secret_name(name: str) -> bool:
         before = words[-2] if len(words) > 1 else ""
         return before in _SECRET_KEY_WORDS or (name.isupper() and before != "" and before not in _DATA_KEY_WORDS)
     return words[-1] in _SECRET_WORDS or (words[-1] in _QUALIFIER_WORDS and not _SECRET_WORDS.isdisjoint(words[-2:]))
+
+
+def _classify_character(character: str) -> str:
+    """Return `d` for a digit, `u` for an upper-case letter, and `l` for any other."""
+    if character.isdigit():
+        return "d"
+    return "u" if character.isupper() else "l"

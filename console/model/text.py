@@ -121,7 +121,12 @@ def register_credentials(url: str) -> str:
     user, at, _ = (rest if separator else url).rpartition("@")
     if at:
         name, colon, password = user.partition(":")
-        secret = password if colon else "" if scheme in ("ssh", "sftp") else name
+        if colon:
+            secret = password
+        elif scheme in ("ssh", "sftp"):
+            secret = ""
+        else:
+            secret = name
         register_secret(unquote(secret), secret)
     return url
 
@@ -231,14 +236,15 @@ def _clean_value(data: Any, name: str, depth: int, max_length: int) -> Any:
         is_common = (
             len(keys) <= MAX_CACHED_KEYS and {*map(type, keys)} == {str} and max(map(len, keys)) < MAX_CACHED_LENGTH
         )
-        return {
-            key: v
-            if type(v) in _NUMBER_TYPES and -COUNTERS_END < v < COUNTERS_END  # most values, so they cost no call
-            else _clean_value(v, named if k in _VALUE_KEYS else str(k), depth + 1, max_length)
-            for key, (k, v) in zip(
-                (_clean_keys if is_common else _clean_keys.__wrapped__)(keys, max_length), data.items(), strict=True
-            )
-        }
+        clean_keys = _clean_keys if is_common else _clean_keys.__wrapped__
+        cleaned = {}
+        for clean_key, (key, value) in zip(clean_keys(keys, max_length), data.items(), strict=True):
+            if type(value) in _NUMBER_TYPES and -COUNTERS_END < value < COUNTERS_END:
+                cleaned[clean_key] = value  # most values are such numbers, so they cost no call
+            else:
+                value_name = named if key in _VALUE_KEYS else str(key)
+                cleaned[clean_key] = _clean_value(value, value_name, depth + 1, max_length)
+        return cleaned
     if isinstance(data, (list, tuple)):
         before = (name, *(v if isinstance(v, str) and v.startswith("--") else name for v in data))
         return [_clean_value(v, n, depth + 1, max_length) for v, n in zip(data, before, strict=False)]

@@ -285,7 +285,10 @@ LOAD_FAULTS = (FaultWord.OVERLOAD, FaultWord.HOT_KEYS)  # their target is the cl
 
 def list_valid_components(injected: str, component: str) -> set[str]:
     """Return the components that a diagnosis may name for a fault injected into `component` (joined by commas)."""
-    return {*component.split(","), *(("pd",) if injected in (*PD_WIDE_FAULTS, FaultWord.QUORUM_LOSS) else ())}
+    components = set(component.split(","))
+    if injected in (*PD_WIDE_FAULTS, FaultWord.QUORUM_LOSS):
+        components.add("pd")
+    return components
 
 
 def format_answer_word(injected: str) -> str:

@@ -115,13 +115,23 @@ def to_data(record: CampaignRecord) -> dict[str, Any]:
 def _build_item_data(record: CampaignRecord, i: StoredItem) -> dict[str, Any]:
     run = record.find_run(i)
     return {
-        "seq": i.seq, "attempt": i.attempt, "name": i.name, "axes": dict(i.axes), "state": i.state.value,
-        "reason": i.reason, "run": i.run or None, "status": run.status if run else None,
-        "rollback": run.rollback if run else None, "detection_s": run.detection_s if run else None,
-        "recovery_s": run.recovery_s if run else None, "spent_s": round(i.spent.time_s, 1),
-        "bad_s": round(i.spent.bad_s, 1), "target_s": round(i.spent.target_s, 1),
-        "outage": run.outage if run else None, "outage_s": run.outage_s if run else None,
-    }  # fmt: skip
+        "seq": i.seq,
+        "attempt": i.attempt,
+        "name": i.name,
+        "axes": dict(i.axes),
+        "state": i.state.value,
+        "reason": i.reason,
+        "run": i.run or None,
+        "status": run.status if run else None,
+        "rollback": run.rollback if run else None,
+        "detection_s": run.detection_s if run else None,
+        "recovery_s": run.recovery_s if run else None,
+        "spent_s": round(i.spent.time_s, 1),
+        "bad_s": round(i.spent.bad_s, 1),
+        "target_s": round(i.spent.target_s, 1),
+        "outage": run.outage if run else None,
+        "outage_s": run.outage_s if run else None,
+    }
 
 
 # -- budget -----------------------------------------------------------------------------------------------------------

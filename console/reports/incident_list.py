@@ -24,7 +24,7 @@ def list_incidents(outages: Sequence[UnplannedOutage], until: float) -> list[str
     groups.sort(key=lambda g: (-sum(o.lost or 0.0 for o in g), -_sum_seconds(g)))
     lines = [line for group in groups[:MAX_INCIDENTS] for line in _describe_incident(group, until)]
     left = len(groups) - MAX_INCIDENTS
-    return [*lines, *([f"- and {left} more, with less effect"] if left > 0 else [])]
+    return [*lines, f"- and {left} more, with less effect"] if left > 0 else lines
 
 
 def summarize_outages(outages: Sequence[UnplannedOutage]) -> str:
@@ -83,16 +83,17 @@ def _describe_incident(group: Sequence[UnplannedOutage], until: float) -> list[s
     parts = [
         f"{times}{_format_time(newest.began)}",
         "still open" if newest.ended >= until else format_length(_sum_seconds(group)),
-        *([f"about {format_count(lost)} operations lost"] if lost else []),
-        *([f"ticket {newest.ticket}"] if newest.ticket else []),
     ]
+    if lost:
+        parts.append(f"about {format_count(lost)} operations lost")
+    if newest.ticket:
+        parts.append(f"ticket {newest.ticket}")
     name = f"{newest.fault} of {newest.component}" if newest.fault else f"{newest.component} {newest.symptom}".strip()
     learnt = "; ".join(newest.notes) or NOTHING_LEARNT.format(ticket=newest.ticket or "ID")
-    return [
-        f"- **{_escape(name)}**: {', '.join(parts)}",
-        *([f"  - cause: {_escape(newest.cause)}"] if newest.cause else []),
-        f"  - learnt: {_escape(learnt)}",
-    ]
+    lines = [f"- **{_escape(name)}**: {', '.join(parts)}"]
+    if newest.cause:
+        lines.append(f"  - cause: {_escape(newest.cause)}")
+    return [*lines, f"  - learnt: {_escape(learnt)}"]
 
 
 def _format_time(wall: float) -> str:

@@ -186,7 +186,12 @@ def find_percentile(ordered: Sequence[float], p: int) -> float | None:
 def build_kpi(name: str, value: float | None, unit: str, target: float, n: str, *, at_least: bool = False) -> Kpi:
     """Return a figure with its target, and whether it was reached. `n`: the number of cases."""
     reached = value is not None and (value >= target if at_least else value <= target)
-    result = KpiResult.NO_DATA if value is None else KpiResult.PASS if reached else KpiResult.FAIL
+    if value is None:
+        result = KpiResult.NO_DATA
+    elif reached:
+        result = KpiResult.PASS
+    else:
+        result = KpiResult.FAIL
     return Kpi(name, value, unit, f"{'≥' if at_least else '≤'} {target:g} {unit}".rstrip(), result, n)
 
 

@@ -168,7 +168,8 @@ def _build_checklist(runs: Sequence[StoredRun], outages: Sequence[UnplannedOutag
     for run in runs:
         for text in _list_advice(run):
             advice.setdefault(text, [])
-            advice[text] += [run.experiment] if run.experiment not in advice[text] else []
+            if run.experiment not in advice[text]:
+                advice[text].append(run.experiment)
     todo = [f"{text} ({', '.join(names[:3])})" for text, names in advice.items()]
     counted = Counter((o.ticket, o.component) for o in outages)
     todo += [
@@ -177,7 +178,8 @@ def _build_checklist(runs: Sequence[StoredRun], outages: Sequence[UnplannedOutag
         if times > 1
     ]
     silent = sorted({o.ticket for o in outages if o.ticket and not o.notes})
-    todo += [f"write down what was learnt from {', '.join(silent[:5])}"] if silent else []
+    if silent:
+        todo.append(f"write down what was learnt from {', '.join(silent[:5])}")
     return [f"- [ ] {_escape_cell(text)}" for text in todo[:MAX_ADVICE]]
 
 

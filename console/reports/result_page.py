@@ -47,7 +47,9 @@ def build_page(results: Results) -> str:
 def _build_overview(results: Results) -> Element:
     runs = [run for _, run in results.runs]
     record = results.campaign
-    codes = [*map(get_exit_code, runs), *([results.problem_code] if results.problem else [])]
+    codes = [get_exit_code(run) for run in runs]
+    if results.problem:
+        codes.append(results.problem_code)
     confirmed = sum(get_exit_code(run) == ExitCode.OK for run in runs)
     total = len(runs) + len(results.left_out)
     worst = max((run for run in runs if run.outage), key=lambda run: run.outage_s or 0.0, default=None)
@@ -58,6 +60,7 @@ def _build_overview(results: Results) -> Element:
     rows += [(name, tag("span", "NO RESULT", class_="badge"), reason) for name, reason in results.left_out]
     budget = [(s.what, f"{s.spent:g} {s.unit}", s.share) for s in (list_spending(record) if record is not None else ())]
     place = (f"{record.campaign.mode} cluster {record.campaign.project}", record.campaign.id) if record else ()
+    worst_outage = worst.outage if worst else ""
     return tag(
         "article",
         tag("p", " · ".join(("Chaos Console", *place)), class_="origin"),
@@ -65,7 +68,7 @@ def _build_overview(results: Results) -> Element:
         _build_verdict(
             _TONES.get(max(codes, default=ExitCode.NOT_RUN), "bad"),
             f"{confirmed} of {total} confirmed" if total else "No result",
-            record.outage if record else worst.outage if worst else "",
+            record.outage if record else worst_outage,
             results.problem,
         ),
         _build_section("Runs", _build_table((), rows, "runs")),
@@ -77,7 +80,8 @@ def _build_run(run: StoredRun, number: int, heading: str) -> Element:
     facts = run.facts
     code = get_exit_code(run)
     status = run.status.replace("_", " ").capitalize() if code != ExitCode.REFUSED else "Refused"
-    status += "" if run.rollback == "COMPLETE" else f", rollback {run.rollback}"
+    if run.rollback != "COMPLETE":
+        status += f", rollback {run.rollback}"
     origin = (f"{run.mode} cluster {run.project}", format_utc(run.began_wall), run.id)
     return tag(
         "article",
@@ -113,7 +117,8 @@ def _build_verdict(tone: str, status: str, outage: str, reason: str) -> Element:
 def _build_figures(run: StoredRun) -> Element:
     seconds = {"Longest outage": run.outage_s, "Detected after": run.detection_s, "Recovered after": run.recovery_s}
     figures = {name: "–" if s is None else f"{s:.1f} s" for name, s in seconds.items()} | {"Rollback": run.rollback}
-    figures |= {"Longest outage": "none"} if run.outage_s == 0 else {}
+    if run.outage_s == 0:
+        figures |= {"Longest outage": "none"}
     return tag("dl", *(tag("div", tag("dt", name), tag("dd", value)) for name, value in figures.items()))
 
 

@@ -116,5 +116,10 @@ def _draw_marks(marks: Sequence[tuple[float, str]]) -> Iterator[Element]:
         yield tag("line", x1=x, x2=x, y1=TOP if what in named else y + 4, y2=BOTTOM, stroke=colour, stroke_dasharray=3)
         if what not in named:
             named.append(what)
-            anchor = "end" if share > 85 else "middle" if share > 10 else "start"
+            if share > 85:
+                anchor = "end"
+            elif share > 10:
+                anchor = "middle"
+            else:
+                anchor = "start"
             yield tag("text", what, x=x, y=y, fill=colour, text_anchor=anchor)

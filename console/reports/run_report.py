@@ -121,7 +121,8 @@ def _build_consistency(run: Run) -> list[str]:
     if run.check is None or (check := summarize_check(run)) is None:
         return []
     lines = ["## Consistency", "", check["summary"], ""]
-    lines += [f"**{_format_sentence(check['reason'])}**", ""] if check["reason"] else []
+    if check["reason"]:
+        lines += [f"**{_format_sentence(check['reason'])}**", ""]
     if evidence := run.check.judgement.evidence:
         lines += ["| client | key | operation | store | outcome | began, s | ended, s |", "| --- " * 7 + "|"]
         for op in evidence:
@@ -269,11 +270,13 @@ def _build_detection(run: Run) -> list[str]:
         f"Diagnosis, made without knowledge of the injection: {_escape_text(run.explained)}." if run.explained else ""
     )
     table = ["## Detection", "", "| vantage point | detected after |", "| --- | --- |", *rows, ""]
-    return [*table, *([diagnosis, ""] if diagnosis else [])]
+    return [*table, diagnosis, ""] if diagnosis else table
 
 
 def _describe_steady_state(value: bool | None) -> str:
-    return "not measured" if value is None else ("holds" if value else "does not hold")
+    if value is None:
+        return "not measured"
+    return "holds" if value else "does not hold"
 
 
 def _build_behaviour(run: Run) -> list[str]:
@@ -344,7 +347,8 @@ def _describe_radius(run: Run, unintended: Sequence[str]) -> str:
 
 def _build_rollback(run: Run) -> list[str]:
     lines = _format_list(run.reverts) or ["- nothing was injected, so nothing was reverted"]
-    lines += [f"- checked by no person; `chaos-console verify {run.id} --confirm` confirms it"] if run.reverts else []
+    if run.reverts:
+        lines.append(f"- checked by no person; `chaos-console verify {run.id} --confirm` confirms it")
     lines += [f"- [ ] left for a person: {_escape_text(step)}" for step in run.manual_steps]
     return [f"## Rollback Status: {run.rollback.value}", "", *lines, ""]
 

@@ -70,7 +70,7 @@ def _list_open_tickets(week: PeriodFigures) -> list[str]:
         for t in sorted(unresolved, key=lambda t: (t.severity != "critical", t.began_wall))
     ]
     left = len(lines) - MAX_OPEN_TICKETS
-    return [*lines[:MAX_OPEN_TICKETS], *([f"- and {left} more"] if left > 0 else [])]
+    return [*lines[:MAX_OPEN_TICKETS], f"- and {left} more"] if left > 0 else lines[:MAX_OPEN_TICKETS]
 
 
 def _build_trend(week: PeriodFigures, context: WeekContext) -> list[str]:
@@ -109,7 +109,10 @@ def build_subject(figures: PeriodFigures) -> str:
     day = datetime.datetime.fromtimestamp(figures.until - 1, datetime.UTC).strftime("%Y-%m-%d")
     missed = len(figures.missed_targets)
     is_judged = any(k.result == "PASS" for k in figures.kpis)
-    result = f"{pluralize(missed, 'target')} missed" if missed else f"no target {'missed' if is_judged else 'measured'}"
+    if missed:
+        result = f"{pluralize(missed, 'target')} missed"
+    else:
+        result = "no target missed" if is_judged else "no target measured"
     incidents = pluralize(len(figures.outages), "incident") if figures.outages or figures.watched_s else "not watched"
     return f"Resilience{' (simulated)' if figures.is_simulated else ''}, week to {day}: {incidents}, {result}"
 

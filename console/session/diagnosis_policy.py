@@ -151,7 +151,8 @@ class DiagnosisPolicy:
             await self._audit("model", incident=judged.incident.id, model=model, tokens=bundle.tokens)
         looks: list[ModelLook] = []
         async for chunk in self._model.stream_diagnosis(bundle, FAULTS, self._look):
-            looks += [chunk] if isinstance(chunk, ModelLook) else []
+            if isinstance(chunk, ModelLook):
+                looks.append(chunk)
             yield chunk
         if looks:
             await self._save(save_looks, judged.incident.id, looks)

@@ -129,4 +129,6 @@ def _choose_selector(fault: Fault) -> str:
     """Return a random selector among the targets with a visible effect: clients do not notice a slow PD follower."""
     if fault.takes_away:
         return RANDOM_SELECTOR
-    return "n-1" if Role.STORE in fault.targets else "pd-leader" if Role.PD in fault.targets else RANDOM_SELECTOR
+    if Role.STORE in fault.targets:
+        return "n-1"
+    return "pd-leader" if Role.PD in fault.targets else RANDOM_SELECTOR

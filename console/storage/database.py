@@ -203,7 +203,9 @@ class Database:
         """Run SQLite's full integrity check, indexes included. Returns an empty string or the first problem. Raises
         StorageError."""
         rows = await self.fetch_rows("PRAGMA integrity_check(1)")
-        return "" if rows and rows[0][0] == "ok" else str(rows[0][0] if rows else "no answer")
+        if rows and rows[0][0] == "ok":
+            return ""
+        return str(rows[0][0] if rows else "no answer")
 
     async def close(self) -> None:
         """Close the connection. Idempotent."""

@@ -93,10 +93,17 @@ async def list_fault_times(db: Database, until: float) -> list[FaultTime]:
         (until,),
     )
     return [
-        FaultTime(r["id"], r["kind"], r["lab"], _parse_services(r["targets"]), r["began_wall"],
-                  r["ended"] or r["expires_wall"], r["ended"] is not None)
+        FaultTime(
+            r["id"],
+            r["kind"],
+            r["lab"],
+            _parse_services(r["targets"]),
+            r["began_wall"],
+            r["ended"] or r["expires_wall"],
+            r["ended"] is not None,
+        )
         for r in rows
-    ]  # fmt: skip
+    ]
 
 
 def find_fault(times: Sequence[FaultTime], lab: str, component: str, began_wall: float) -> FaultTime | None:

@@ -95,9 +95,7 @@ async def record_failure(db: Database, run: str, why: str) -> None:
 
 async def list_unfinished_runs(db: Database) -> list[BegunRun]:
     """Return the runs without a result, oldest first: running or interrupted. Raises StorageError."""
-    rows = await db.fetch_rows(
-        "SELECT * FROM runs_begun WHERE id NOT IN (SELECT id FROM runs) ORDER BY began_wall, id"
-    )  # fmt: skip
+    rows = await db.fetch_rows("SELECT * FROM runs_begun WHERE id NOT IN (SELECT id FROM runs) ORDER BY began_wall, id")
     return [_parse_begun_run(r) for r in rows]
 
 
@@ -128,6 +126,13 @@ def _parse_begun_run(row: Row) -> BegunRun:
     place = RunLocation(row["project"], row["mode"], row["lab"], row["owner"], row["record"])
     process = ProcessIdentity(row["pid"], row["process"], row["boot"])
     return BegunRun(
-        row["id"], row["experiment"], row["source"], row["max_targets"], place, row["began_wall"], row["folder"],
-        process, row["broke"],
-    )  # fmt: skip
+        row["id"],
+        row["experiment"],
+        row["source"],
+        row["max_targets"],
+        place,
+        row["began_wall"],
+        row["folder"],
+        process,
+        row["broke"],
+    )

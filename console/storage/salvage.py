@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from console.model.fault import InjectionState
+from console.model.text import pluralize
 
 from .migrations import MIGRATION_STEPS
 from .snapshot import read_page_size
@@ -48,7 +49,7 @@ class Salvaged:
 
     def __str__(self) -> str:
         count = len(self.rows.get("injections", ()))
-        read = f"{count} injection{'s' * (count != 1)} could be read from it"
+        read = f"{pluralize(count, 'injection')} could be read from it"
         return f"{read}, and only the name of {', '.join(self.lost)}" if self.lost else read
 
 
@@ -68,7 +69,12 @@ def _parse_column(
 ) -> SchemaColumn:
     _, _, kind, required, default, key = row
     single_key = sum(bool(r[5]) for r in rows) == 1
-    before = None if default is None else default.strip("'") if kind == "TEXT" else float(default)
+    if default is None:
+        before = None
+    elif kind == "TEXT":
+        before = default.strip("'")
+    else:
+        before = float(default)
     return SchemaColumn(kind, not (required or key), before, bool(key) and kind == "INTEGER" and single_key)
 
 

@@ -86,9 +86,13 @@ async def record_sighting(db: Database, who: str, s: Sighting) -> str:
         connection.execute(
             "UPDATE tickets SET last_wall = max(last_wall, ?), severity = ?, evidence = ?, diagnosis = ?, record = ?"
             " WHERE id = ?",
-            (s.now_wall, severity, *((evidence, diagnosis, s.record) if more else
-                              (old["evidence"], old["diagnosis"], old["record"])), old["id"]),
-        )  # fmt: skip
+            (
+                s.now_wall,
+                severity,
+                *((evidence, diagnosis, s.record) if more else (old["evidence"], old["diagnosis"], old["record"])),
+                old["id"],
+            ),
+        )
         return str(old["id"])
 
     return await db.transact(write_sighting)
@@ -200,8 +204,9 @@ async def list_tickets(db: Database, lab: str = "", *, unresolved: bool = False,
 
 async def list_ongoing_tickets(db: Database, lab: str, before_wall: float) -> list[Ticket]:
     """Return the tickets whose incident has no known end, last updated before a time. Raises StorageError."""
-    rows = await db.fetch_rows("SELECT * FROM tickets WHERE lab = ? AND over_wall IS NULL AND last_wall < ?",
-                         (lab, before_wall))  # fmt: skip
+    rows = await db.fetch_rows(
+        "SELECT * FROM tickets WHERE lab = ? AND over_wall IS NULL AND last_wall < ?", (lab, before_wall)
+    )
     return [_parse_ticket(r) for r in rows]
 
 
@@ -245,9 +250,25 @@ def _find_row(connection: Connection, ticket: str) -> Row | None:
 def _open_ticket(connection: Connection, who: str, s: Sighting, texts: tuple[str, str]) -> str:
     number = connection.execute("SELECT COALESCE(max(number), 0) + 1 FROM tickets").fetchone()[0]
     values = (
-        f"T{number}", number, s.lab, s.project, s.mode, s.component, s.symptom, s.severity, TicketState.OPEN, 1,
-        s.began_wall, s.now_wall, s.began_wall, None, *texts, s.record, "", "",
-    )  # fmt: skip
+        f"T{number}",
+        number,
+        s.lab,
+        s.project,
+        s.mode,
+        s.component,
+        s.symptom,
+        s.severity,
+        TicketState.OPEN,
+        1,
+        s.began_wall,
+        s.now_wall,
+        s.began_wall,
+        None,
+        *texts,
+        s.record,
+        "",
+        "",
+    )
     marks = ", ".join("?" * len(values))
     connection.execute(f"INSERT INTO tickets VALUES ({marks})", values)  # noqa: S608 - question marks
     _add_entry(connection, f"T{number}", who, "opened", f"{s.component}: {s.symptom}", s.began_wall)

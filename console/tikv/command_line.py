@@ -95,7 +95,9 @@ def find_bound_port(command: Sequence[str], flag: str) -> int | None:
     """Return the port that a flag binds to; None if the command line does not name one."""
     given = read_flags(command)
     value = given.get(flag) or given.get(flag[1:] if flag.startswith("--") else f"-{flag}", "")  # Go takes both
-    return split_address(f":{value}" if value.isdecimal() else value)[1] if flag and value else None
+    if flag and value:
+        return split_address(f":{value}" if value.isdecimal() else value)[1]
+    return None
 
 
 def read_pd_name(command: Sequence[str]) -> str:

@@ -38,30 +38,33 @@ SCAN_LIMIT = 1024
 # Before a write is proposed. `region_not_found` and `stale_command` also answer proposals that may yet be applied.
 _REFUSING_ERRORS = ("not_leader", "key_not_in_region", "epoch_not_match", "store_not_match")
 _ANSWER_FIELDS = "1 region_error Error, 2 error string"
-_RAW_MESSAGES = build_messages({
-    "Empty": "",
-    "Epoch": "1 conf_ver uint64, 2 version uint64",
-    "Peer": "1 id uint64, 2 store_id uint64",
-    "NotLeader": "2 leader Peer",
-    "Error": "1 message string, 2 not_leader NotLeader, 4 key_not_in_region Empty, 5 epoch_not_match Empty,"
-             "8 store_not_match Empty",
-    "Pair": "1 error Empty, 2 key bytes, 3 value bytes",
-    "Context": "1 region_id uint64, 2 region_epoch Epoch, 3 peer Peer, 12 replica_read bool, 17 stale_read bool",
-    "RawGet": "1 context Context, 2 key bytes",
-    "RawGetAnswer": f"{_ANSWER_FIELDS}, 3 value bytes, 4 not_found bool",
-    "RawPut": "1 context Context, 2 key bytes, 3 value bytes, 6 for_cas bool",
-    "RawPutAnswer": _ANSWER_FIELDS,
-    "RawCompareAndSwap": "1 context Context, 2 key bytes, 3 value bytes, 4 previous_not_exist bool,"
-                         "5 previous_value bytes",
-    "RawCompareAndSwapAnswer": f"{_ANSWER_FIELDS}, 3 succeed bool, 4 previous_not_exist bool, 5 previous_value bytes",
-    "RawScan": "1 context Context, 2 start_key bytes, 3 limit uint64, 4 key_only bool, 7 end_key bytes",
-    "RawScanAnswer": "1 region_error Error, 2 kvs Pair[]",
-    "RawBatchDelete": "1 context Context, 2 keys bytes[], 4 for_cas bool",
-    "RawBatchDeleteAnswer": _ANSWER_FIELDS,
-    "KeyRange": "1 start_key bytes, 2 end_key bytes",
-    "RawChecksum": "1 context Context, 3 ranges KeyRange[]",
-    "RawChecksumAnswer": _ANSWER_FIELDS,
-})  # fmt: skip
+_RAW_MESSAGES = build_messages(
+    {
+        "Empty": "",
+        "Epoch": "1 conf_ver uint64, 2 version uint64",
+        "Peer": "1 id uint64, 2 store_id uint64",
+        "NotLeader": "2 leader Peer",
+        "Error": "1 message string, 2 not_leader NotLeader, 4 key_not_in_region Empty, 5 epoch_not_match Empty,"
+        "8 store_not_match Empty",
+        "Pair": "1 error Empty, 2 key bytes, 3 value bytes",
+        "Context": "1 region_id uint64, 2 region_epoch Epoch, 3 peer Peer, 12 replica_read bool, 17 stale_read bool",
+        "RawGet": "1 context Context, 2 key bytes",
+        "RawGetAnswer": f"{_ANSWER_FIELDS}, 3 value bytes, 4 not_found bool",
+        "RawPut": "1 context Context, 2 key bytes, 3 value bytes, 6 for_cas bool",
+        "RawPutAnswer": _ANSWER_FIELDS,
+        "RawCompareAndSwap": "1 context Context, 2 key bytes, 3 value bytes, 4 previous_not_exist bool,"
+        "5 previous_value bytes",
+        "RawCompareAndSwapAnswer": f"{_ANSWER_FIELDS}, 3 succeed bool, 4 previous_not_exist bool, "
+        "5 previous_value bytes",
+        "RawScan": "1 context Context, 2 start_key bytes, 3 limit uint64, 4 key_only bool, 7 end_key bytes",
+        "RawScanAnswer": "1 region_error Error, 2 kvs Pair[]",
+        "RawBatchDelete": "1 context Context, 2 keys bytes[], 4 for_cas bool",
+        "RawBatchDeleteAnswer": _ANSWER_FIELDS,
+        "KeyRange": "1 start_key bytes, 2 end_key bytes",
+        "RawChecksum": "1 context Context, 3 ranges KeyRange[]",
+        "RawChecksumAnswer": _ANSWER_FIELDS,
+    }
+)
 
 
 @dataclass(frozen=True, slots=True)

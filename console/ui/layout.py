@@ -36,7 +36,13 @@ def is_wide(screen: tuple[int, int]) -> bool:
 
 def choose_strip_height(rows: int) -> int:
     """Return the height of the event strip for a screen of so many rows."""
-    return 2 if rows < 30 else 4 if rows < 40 else 5 if rows < 48 else 6 if rows < 60 else 8
+    if rows < 30:
+        return 2
+    if rows < 40:
+        return 4
+    if rows < 48:
+        return 5
+    return 6 if rows < 60 else 8
 
 
 def can_open_pane(rows: int) -> bool:

@@ -49,8 +49,12 @@ def _find_block_end(tokens: Sequence[Token], index: int) -> int:
 
 def _read_inline_text(inline: Token) -> str:
     """Return the text without its marks; an image becomes its description in brackets."""
-    parts = [f"[{c.content}]" if c.type == "image" else " " if "break" in c.type else c.content
-             for c in inline.children or ()]  # fmt: skip
+    parts = []
+    for child in inline.children or ():
+        if child.type == "image":
+            parts.append(f"[{child.content}]")
+        else:
+            parts.append(" " if "break" in child.type else child.content)
     return "".join(parts).replace("&lt;", "<")
 
 
@@ -83,8 +87,10 @@ def _render_table(tokens: Sequence[Token], columns: int) -> list[Line]:
     for n, texts in enumerate(table):
         parts = [wrap(text, size) or [""] for text, size in zip(texts, sizes, strict=True)]
         for y in range(max(len(p) for p in parts)):
-            cells_ = [pad(line((p[y] if y < len(p) else "", _choose_cell_style(p[0], n, x))), wide[x])
-                      for x, p in enumerate(parts)]  # fmt: skip
+            cells_ = [
+                pad(line((p[y] if y < len(p) else "", _choose_cell_style(p[0], n, x))), wide[x])
+                for x, p in enumerate(parts)
+            ]
             rows.append(tuple(span for cell in cells_ for span in cell))
     return [row for row in rows if measure_width(row)]
 

@@ -58,7 +58,9 @@ def find_load_state(view: View) -> LoadState:
     work = view.cluster.workload
     last = find_last_interval(view)
     if work.by_stores and last is not None:
-        return LoadState.SQL if work.by_sql else LoadState.SERVED if last.count else LoadState.IDLE
+        if work.by_sql:
+            return LoadState.SQL
+        return LoadState.SERVED if last.count else LoadState.IDLE
     if work.finished:
         return LoadState.DONE
     if view.load_on is False and not work.by_check:

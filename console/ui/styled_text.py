@@ -73,7 +73,9 @@ def clip(text: str, limit: int) -> str:
     """Shorten the text to at most `limit` cells; a shortened text ends in an ellipsis."""
     if count_cells(text) <= limit:
         return text
-    return set_cell_size(text, limit - 1) + "…" if limit > 1 else "…" if limit == 1 else ""
+    if limit > 1:
+        return set_cell_size(text, limit - 1) + "…"
+    return "…" if limit == 1 else ""
 
 
 def cut(spans: Line, limit: int) -> Line:

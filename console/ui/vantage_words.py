@@ -91,7 +91,12 @@ def count_healthy_votes(name: str, members: Mapping[str, Member]) -> Span:
     if not votes:
         return ("—", "dim")
     good = sum(votes)
-    tone = "t" if good == len(votes) else "bad" if good == 0 else "warn"
+    if good == len(votes):
+        tone = "t"
+    elif good == 0:
+        tone = "bad"
+    else:
+        tone = "warn"
     return (f"{good} of {len(votes)}", tone)
 
 

@@ -67,7 +67,7 @@ class ContainerDetector(Detector):
             (Symptom.RESTARTING, FaultWord.CRASH_LOOP, c.state == "restarting" and not c.reason, c.since),
             (Symptom.OOM, FaultWord.MEMORY, c.oom and is_down, c.since),
             (Symptom.NO_NETWORK, FaultWord.PARTITION, is_cut, cut_at if cluster.t - cut_at < MOMENT_S else cluster.t),
-        ):  # fmt: skip
+        ):
             if is_present:
                 ledger.report(symptom, name, t, fault=fault)
             else:
@@ -94,9 +94,19 @@ class ContainerDetector(Detector):
             known = None
         if known is None and not is_down:
             return
-        died_at = known.onset if known else c.died_at if has_died_again and c.died_at is not None else c.since
+        if known:
+            died_at = known.onset
+        elif has_died_again and c.died_at is not None:
+            died_at = c.died_at
+        else:
+            died_at = c.since
         reason = known.other if known and known.value is None and known.other not in _PLAIN_ENDS else c.reason
-        code = known.value if known and known.value is not None else None if reason else c.exit_code
+        if known and known.value is not None:
+            code = known.value
+        elif reason:
+            code = None
+        else:
+            code = c.exit_code
         back_at = None if is_down else max(c.since, died_at)
         fault = _name_exit(c, events, code, died_at, back_at, ledger)
         if fault is not FaultWord.MEMORY and any(x.component == name and x.t >= died_at for x in cluster.crashes):

@@ -78,7 +78,9 @@ class RoundTripDetector(Detector):
             target = self._targets[name]
             if target.late or ledger.active:
                 _judge_delay(name, target, median(shares), cluster, ledger)
-                _judge_lateness(name, target, max(shares[target.late_share == shares[0] :], default=0.0), ledger)
+                is_worst = target.late_share == shares[0]
+                other_shares = shares[1:] if is_worst else shares
+                _judge_lateness(name, target, max(other_shares, default=0.0), ledger)
         if len(shares) > MIN_PROBED and median(shares) >= MIN_LATE_SHARE:
             ledger.report(Symptom.ALL_LATE, None, cluster.t)
         else:

@@ -67,7 +67,11 @@ class StoreLinksDetector(Detector):
             return Symptom.PEERS_LOST if ms >= LOST_LINK_MS else Symptom.PEERS_SLOW
         is_lost = rates.add_value(m.at, rate)
         is_slow = ms is not None and durations.add_value(m.at, ms)
-        return None if not counts_all else Symptom.PEERS_LOST if is_lost else Symptom.PEERS_SLOW if is_slow else None
+        if not counts_all:
+            return None
+        if is_lost:
+            return Symptom.PEERS_LOST
+        return Symptom.PEERS_SLOW if is_slow else None
 
     def _judge_links(self, symptom: Symptom, t: float, cluster: Cluster, ledger: Ledger) -> None:
         """Report the store that all bad links have in common, if two stores say so."""

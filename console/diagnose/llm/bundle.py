@@ -219,7 +219,9 @@ def _add_load(lines: _Lines, cluster: Cluster, zero: float, usual: Mapping[str, 
 
 
 def _format_usual(value: float | None) -> str:
-    return "" if value is None else f" (usual {value:.{1 if value < 10 else 0}f})"
+    if value is None:
+        return ""
+    return f" (usual {value:.{1 if value < 10 else 0}f})"
 
 
 def _list_probes(cluster: Cluster) -> Iterator[tuple[str, Probe]]:

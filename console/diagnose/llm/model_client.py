@@ -139,7 +139,8 @@ class ModelClient:
             sent = {**asked, "stream": True}
             if _MODEL_WITHOUT_EFFORT.search(asked["model"]):
                 output_format = sent.pop("output_config").get("format")
-                sent |= {"output_config": {"format": output_format}} if output_format else {}
+                if output_format:
+                    sent |= {"output_config": {"format": output_format}}
             return sent
         sent = {
             "model": asked["model"],

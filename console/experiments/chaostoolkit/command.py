@@ -16,7 +16,8 @@ def console(words: list[str], configuration: Mapping[str, Any] | None, ok: tuple
     """Run one command with --json and return its answer. `configuration` may name docker_host, project and config."""
     given = configuration or {}
     where = [f"--docker-host={given['docker_host']}"] if given.get("docker_host") else []
-    where += [f"--project={given['project']}"] if given.get("project") else []
+    if given.get("project"):
+        where.append(f"--project={given['project']}")
     if words[0] in ("revert", "arm"):
         where = []  # these know every lab of this machine
     command = build_own_command("console", *words, *where, "--json")

@@ -229,7 +229,12 @@ class CampaignRunner:
         """Store how a run ended. Returns how the campaign ends with it, or None if it goes on."""
         assert self.session.components.actor is not None
         halted = self.session.components.actor.disarmed
-        not_ready = run.refused if run.refused in NOT_READY_CODES else "DISARMED" if halted else ""
+        if run.refused in NOT_READY_CODES:
+            not_ready = run.refused
+        elif halted:
+            not_ready = "DISARMED"
+        else:
+            not_ready = ""
         if run.rollback is not Outcome.COMPLETE:
             await self._end_item(item, ItemState.DONE, run)
             return CampaignState.STOPPED, f"rollback {run.rollback.value} of {item.label}"

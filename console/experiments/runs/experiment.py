@@ -307,8 +307,12 @@ def _build_rerun_command(session: Session, experiment: Experiment) -> str:
         words += ["--live", f"--project {shlex.quote(session.components.project)}"]
     words += list_runtime_options(experiment)
     if experiment.consistency:
-        words += ["--consistency", *(["--raw"] if session.components.settings.safety.raw else [])]
-    return " ".join([*words, *([f"--limit {experiment.max_targets}"] if experiment.max_targets > 1 else [])])
+        words.append("--consistency")
+        if session.components.settings.safety.raw:
+            words.append("--raw")
+    if experiment.max_targets > 1:
+        words.append(f"--limit {experiment.max_targets}")
+    return " ".join(words)
 
 
 def list_runtime_options(experiment: Experiment) -> list[str]:
@@ -316,11 +320,16 @@ def list_runtime_options(experiment: Experiment) -> list[str]:
     of_file = read_runtime(experiment.raw, {})[0]
     now = experiment.runtime
     words = list(now.variables.get("words") or ())
-    words += [f"--dry {now.dry}"] if now.dry else []
-    words += [f"--hypothesis-strategy {now.hypothesis}"] if now.hypothesis != of_file.hypothesis else []
-    words += [f"--hypothesis-frequency {now.frequency_s:g}"] if now.frequency_s != of_file.frequency_s else []
-    words += ["--fail-fast"] if now.fail_fast and not of_file.fail_fast else []
-    words += [f"--rollback-strategy {now.rollbacks}"] if now.rollbacks != of_file.rollbacks else []
+    if now.dry:
+        words.append(f"--dry {now.dry}")
+    if now.hypothesis != of_file.hypothesis:
+        words.append(f"--hypothesis-strategy {now.hypothesis}")
+    if now.frequency_s != of_file.frequency_s:
+        words.append(f"--hypothesis-frequency {now.frequency_s:g}")
+    if now.fail_fast and not of_file.fail_fast:
+        words.append("--fail-fast")
+    if now.rollbacks != of_file.rollbacks:
+        words.append(f"--rollback-strategy {now.rollbacks}")
     return words
 
 
@@ -359,11 +368,20 @@ def write_run_files(
         "steady_after": run.steady_after,
         "reverts": list(run.reverts),
         "samples": [
-            {"t": s.t, "ops": s.ops, "latency_ms": s.latency_ms, "errors_percent": s.errors_percent,
-             "coverage_percent": s.coverage_percent, "stores": s.stores, "members": s.members, "level": s.level}
-            for s in run.samples if s.phase == "recovery"
+            {
+                "t": s.t,
+                "ops": s.ops,
+                "latency_ms": s.latency_ms,
+                "errors_percent": s.errors_percent,
+                "coverage_percent": s.coverage_percent,
+                "stores": s.stores,
+                "members": s.members,
+                "level": s.level,
+            }
+            for s in run.samples
+            if s.phase == "recovery"
         ],
-    }  # fmt: skip
+    }
     for name, text in (
         ("report.md", redact_known_secrets(build_report(run))),
         ("report.json", json.dumps(redact_known_secrets_in(data), indent=2, default=str) + "\n"),

@@ -210,6 +210,15 @@ def _load_library() -> tuple[Experiment, ...]:
 def _build_entry(e: Experiment) -> ExperimentEntry:
     method = tuple(s.summary for s in e.method)
     return ExperimentEntry(
-        e.name, e.title, e.type, e.scope, e.failure_type, e.max_targets, e.hypothesis, method, e.criteria,
-        (*e.abort_if, *(f"{c} (after the restore)" for c in e.abort_after)), e.duration_s,
-    )  # fmt: skip
+        e.name,
+        e.title,
+        e.type,
+        e.scope,
+        e.failure_type,
+        e.max_targets,
+        e.hypothesis,
+        method,
+        e.criteria,
+        (*e.abort_if, *(f"{c} (after the restore)" for c in e.abort_after)),
+        e.duration_s,
+    )

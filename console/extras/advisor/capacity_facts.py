@@ -33,9 +33,9 @@ async def describe_capacity(request: AdviceRequest) -> list[Fact]:
         "peak": await compare_with_peak(request),
     }
     first = found.pop(request.detail, [])
-    return [*first, *(found["space"] if request.detail == "growth" else [])] if first else [
-        fact for facts in found.values() for fact in facts
-    ]  # fmt: skip
+    if not first:
+        return [fact for facts in found.values() for fact in facts]
+    return [*first, *found["space"]] if request.detail == "growth" else list(first)
 
 
 def describe_disk_space(request: AdviceRequest) -> list[Fact]:
@@ -131,9 +131,12 @@ def describe_redundancy(request: AdviceRequest) -> list[Fact]:
     answers = []
     for word, names, alive in (("store", stores, well), ("PD member", members, members_well or 0)):
         number = len(names)
-        spare_count = (
-            alive - (number // 2 + 1) if word == "PD member" else (1 if alive == number and number >= 3 else 0)
-        )
+        if word == "PD member":
+            spare_count = alive - (number // 2 + 1)
+        elif alive == number and number >= 3:
+            spare_count = 1
+        else:
+            spare_count = 0
         held = f"{pluralize(spare_count, word)} may be lost" if spare_count > 0 else f"no {word} may be lost now"
         lines.append(f"- {alive} of {pluralize(number, word)} well: {held}")
         if named := [name for name in request.question.components if name in names]:
@@ -168,9 +171,15 @@ def describe_balance(request: AdviceRequest) -> list[Fact]:
     lines = []
     for word, values in (
         ("leads", {n: float(s.pd.leaders or 0) for n, s in cluster.stores.items() if s.pd is not None}),
-        ("uses CPU", {n: c.stats.cpu_pct for n, c in cluster.containers.items()
-                      if n in cluster.stores and c.stats is not None and c.stats.cpu_pct is not None}),
-    ):  # fmt: skip
+        (
+            "uses CPU",
+            {
+                n: c.stats.cpu_pct
+                for n, c in cluster.containers.items()
+                if n in cluster.stores and c.stats is not None and c.stats.cpu_pct is not None
+            },
+        ),
+    ):
         mean = sum(values.values()) / len(values) if values else 0.0
         hot = [n for n, v in values.items() if mean > 0 and v > HOT_FACTOR * mean]
         lines += [f"{n} {word} {values[n] / mean:.1f} times as much as the mean of all" for n in hot]

@@ -72,6 +72,13 @@ def build_record_advisor(record_session: SessionApi) -> Advisor:
 
 def build_offline_advisor(db: Database, settings: Settings, no_cluster: str) -> Advisor:
     """Build an advisor without a cluster, over stored data and texts."""
-    ground = FactSources(lambda: None, Tickets(db), Reports(db), SearchDesk(db), no_cluster=no_cluster, db=db,
-                         invitation=settings.discord.invitation_url)  # fmt: skip
+    ground = FactSources(
+        lambda: None,
+        Tickets(db),
+        Reports(db),
+        SearchDesk(db),
+        no_cluster=no_cluster,
+        db=db,
+        invitation=settings.discord.invitation_url,
+    )
     return Advisor(ground, settings, Conversations(db, ""))

@@ -62,9 +62,11 @@ def is_possible(line: str, view: View | None) -> bool:
     if verb == "details":
         return len(rest) == 1 and rest[0] in names
     if verb == "revert":
-        return len(rest) == 1 and view is not None and any(
-            rest[0] in (i.id, *(t.service for t in i.targets)) for i in view.active
-        )  # fmt: skip
+        return (
+            len(rest) == 1
+            and view is not None
+            and any(rest[0] in (i.id, *(t.service for t in i.targets)) for i in view.active)
+        )
     return bool(rest)
 
 

@@ -37,7 +37,8 @@ async def describe_detection(request: AdviceRequest) -> list[Fact]:
     seen = sorted(incident.find_detection_times().items(), key=lambda pair: pair[1])
     rows = [f"- {vantage}: after {t - incident.began:.1f} s" for vantage, t in seen]
     silent = [v for v in ("docker", "probe", "pd", "workload") if v not in dict(seen)]
-    rows += [f"- {', '.join(silent)}: not detected so far"] if silent else []
+    if silent:
+        rows.append(f"- {', '.join(silent)}: not detected so far")
     onset = meant[1].onset or incident.began
     head = f"{incident.component}: it began {request.view.cluster.t - onset:.0f} s ago"
     if onset < 0:
@@ -103,7 +104,8 @@ def compare_explanations(request: AdviceRequest) -> list[Fact]:
     for h in verdict.hypotheses[:3]:
         lines = [f"**{h.fault} of {h.component}**, {h.confidence:.0%}"]
         lines += [f"- for: {text}" for text in h.supporting[:3]] + [f"- against: {text}" for text in h.against[:2]]
-        lines += [f"- would settle it: {h.test}"] if h.test else []
+        if h.test:
+            lines.append(f"- would settle it: {h.test}")
         said.append("\n".join([lines[0], "", *lines[1:]]))
     contest = verdict.contest
     decide = (Proposal("decide", f"runs that test: {contest.test}"),) if contest is not None and contest.probe else ()
@@ -126,7 +128,8 @@ def describe_action(request: AdviceRequest) -> list[Fact]:
         return [] if meant is None else [Fact("Nothing needs to be done.", format_live_source("incidents"))]
     verdict = meant[1]
     said = [verdict.action, *(f"    {c}" for c in verdict.commands[:3])]
-    said += ["\n".join(f"- risk: {r}" for r in verdict.risks)] if verdict.risks else []
+    if verdict.risks:
+        said.append("\n".join(f"- risk: {r}" for r in verdict.risks))
     return [Fact("\n\n".join(said), format_live_source("advice of the rules"))]
 
 
@@ -154,7 +157,10 @@ def describe_handover(request: AdviceRequest) -> list[Fact]:
     """Return what a new operator of this console has to know."""
     view = request.view
     said = [f"- disarmed: {view.disarmed}"] if view.disarmed else ["- armed: faults can be injected"]
-    said += ["- read-only"] if view.read_only else []
-    said += [f"- the load generator is {'on' if view.load_on else 'off'}"] if view.load_on is not None else []
-    said += [f"- an experiment runs: {view.experiment.name}"] if view.experiment and view.experiment.running else []
+    if view.read_only:
+        said.append("- read-only")
+    if view.load_on is not None:
+        said.append(f"- the load generator is {'on' if view.load_on else 'off'}")
+    if view.experiment and view.experiment.running:
+        said.append(f"- an experiment runs: {view.experiment.name}")
     return [*describe_cluster_state(request), Fact("\n".join(said), format_live_source("console"))]

@@ -67,8 +67,9 @@ def parse_period(text: str, now: float) -> Period | None:
         return Period(now - number * _UNIT_HOURS[found[2]] * 3600, f"In the {name}")
     if re.search(r"\b(night|tonight|overnight)\b", text):
         evening = midnight.replace(hour=EVENING_HOUR)
-        return Period((evening if local.hour >= EVENING_HOUR else evening - timedelta(days=1)).timestamp(),
-                      "Since the evening")  # fmt: skip
+        return Period(
+            (evening if local.hour >= EVENING_HOUR else evening - timedelta(days=1)).timestamp(), "Since the evening"
+        )
     if "yesterday" in text:
         return Period((midnight - timedelta(days=1)).timestamp(), "Since yesterday")
     if re.search(r"\b(today|this morning|this afternoon)\b", text):
@@ -99,14 +100,10 @@ async def describe_progress(request: AdviceRequest) -> list[Fact]:
     slow = [a for a in tried if a.passed and a.seconds > 120]
     said = [f"{pluralize(len(tried), 'try')}, {pluralize(len(passed), 'drill')} passed.".replace("trys", "tries")]
     said += [f"- not passed yet: {name}, tried {n} times" for name, n in failed.most_common(3)]
-    said += (
-        [f"- hints cost you {sum(a.hints for a in tried) * 10} points so far"] if any(a.hints for a in tried) else []
-    )
-    said += (
-        ["- your answers are right but slow: look first for the column that differs, then for the cause"]
-        if len(slow) > 2
-        else []
-    )
+    if any(a.hints for a in tried):
+        said.append(f"- hints cost you {sum(a.hints for a in tried) * 10} points so far")
+    if len(slow) > 2:
+        said.append("- your answers are right but slow: look first for the column that differs, then for the cause")
     return [Fact("\n".join(said), "your drills")]
 
 
@@ -134,8 +131,11 @@ async def describe_history(request: AdviceRequest) -> list[Fact]:
     if isinstance(tickets, str):
         return [Fact(f"No ticket can be read: {tickets}.", "tickets")]
     named = _list_named_components(request)
-    seen = [t for t in tickets if (t.over_wall or time.time()) >= period.since
-            and (not named or named & set(t.component.split(",")))]  # fmt: skip
+    seen = [
+        t
+        for t in tickets
+        if (t.over_wall or time.time()) >= period.since and (not named or named & set(t.component.split(",")))
+    ]
     done = [] if named or isinstance(all_runs, str) else [r for r in all_runs if r.began_wall >= period.since]
     injected = await _list_injected(request, period.since)
     demo_count = sum(r.is_demo for r in done)
@@ -143,7 +143,8 @@ async def describe_history(request: AdviceRequest) -> list[Fact]:
     numbers = {"incident": len(seen), "experiment": len(done), "demo": demo_count, "injected fault": len(injected)}
     counts = [pluralize(number, word) for word, number in numbers.items() if number]
     lines = [f"- {_format_ticket(t)}" for t in seen[:MAX_SHOWN]] + [f"- {_format_run(r)}" for r in done[:MAX_SHOWN]]
-    lines += [f"- injected: {', '.join(injected[:MAX_SHOWN])}"] if injected else []
+    if injected:
+        lines.append(f"- injected: {', '.join(injected[:MAX_SHOWN])}")
     text = f"{period.name}: {', '.join(counts) or NOTHING_RECORDED}."
     proposals = (Proposal("incidents", "shows tickets with their history"),) if seen else ()
     return [Fact("\n".join([text, "", *lines]).strip(), "tickets, runs and injections", proposals)]

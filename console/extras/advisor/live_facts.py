@@ -153,9 +153,10 @@ def describe_cluster_state(request: AdviceRequest) -> list[Fact]:
         all_of = list_components(cluster, role)
         well = count_well(cluster, role)
         parts.append(
-            f"{pluralize(len(all_of), word)}, not judged yet" if well is None
+            f"{pluralize(len(all_of), word)}, not judged yet"
+            if well is None
             else f"{well} of {pluralize(len(all_of), word)} well"
-        )  # fmt: skip
+        )
     reasons = [] if request.sources.in_drill else list_reasons(cluster, view.incidents)
     ill = f" Not healthy: {'; '.join(reasons[:MAX_REASONS])}." if reasons else ""
     ops = MEASURES_BY_NAME["throughput"].read_cluster(cluster)
@@ -275,8 +276,10 @@ def describe_versions(request: AdviceRequest) -> list[Fact]:
         told = (
             [f"version {store.pd.version}"] if store is not None and store.pd is not None and store.pd.version else []
         )
-        told += [f"image {box.image}"] if box is not None and box.image else []
-        found += [f"{name}: {', '.join(told)}"] if told else []
+        if box is not None and box.image:
+            told.append(f"image {box.image}")
+        if told:
+            found.append(f"{name}: {', '.join(told)}")
     return [Fact(format_list(found) or "The running versions are not known.", format_live_source("PD and the engine"))]
 
 
@@ -325,9 +328,12 @@ def describe_load(request: AdviceRequest) -> list[Fact]:
         ]
     usual = measure_baseline_ops(cluster)
     said = f"Clients reach {now['throughput']:,.0f} operations/s"
-    said += "" if usual is None else f" (usually {usual:,.0f})"
-    said += "" if now["latency"] is None else f", {now['latency']:.1f} ms on average"
-    said += "" if now["errors"] is None else f", {now['errors']:.1f} % errors"
+    if usual is not None:
+        said += f" (usually {usual:,.0f})"
+    if now["latency"] is not None:
+        said += f", {now['latency']:.1f} ms on average"
+    if now["errors"] is not None:
+        said += f", {now['errors']:.1f} % errors"
     last = find_last_interval(cluster)
     if (stores_p99 := measure_stores_p99_ms(cluster)) is not None:
         said += f"; the 99th percentile at the stores is {stores_p99:.1f} ms now, over reads and writes"

@@ -89,7 +89,10 @@ def propose_injection(spec: Fault, request: AdviceRequest) -> tuple[Proposal, ..
         fitting.append("pd-follower" if request.question.has_match(r"\bfollower") else "pd-leader")
     target = fitting[0] if fitting else next((_DEFAULT_TARGETS[t] for t in spec.targets), "random")
     asked = _DURATION_PATTERN.search(request.question.text)
-    seconds = int(asked[1]) * (60 if asked[2].lower().startswith("m") else 1) if asked else PROPOSED_DURATION_S
+    seconds = PROPOSED_DURATION_S
+    if asked:
+        unit_s = 60 if asked[2].lower().startswith("m") else 1
+        seconds = int(asked[1]) * unit_s
     return (Proposal(f"inject {spec.kind} {target} {seconds}", "shows a preview first; the fault expires by itself"),)
 
 

@@ -169,7 +169,8 @@ class ModelAuthor:
                 async for chunk in said:
                     if isinstance(chunk, Message):
                         break
-                    tool_output += chunk.said if isinstance(chunk, ModelLook) else ""
+                    if isinstance(chunk, ModelLook):
+                        tool_output += chunk.said
                     answer = self._add_chunk(answer, chunk, size)
                     yield answer
         except DiagnosisFailed as failed:
@@ -215,8 +216,10 @@ def _build_finished_answer(
         text, "\n".join((facts.text, tool_output, material, request.question.text)), request.picture
     )
     doubts = [f"cites {n}, which is not a given fact" for n in names if n not in facts.sources]
-    doubts += [f"uses names or figures without a source: {', '.join(unknown[:6])}"] if unknown else []
-    doubts += [f"{impossible} of its commands are invalid and were left out"] if impossible else []
+    if unknown:
+        doubts.append(f"uses names or figures without a source: {', '.join(unknown[:6])}")
+    if impossible:
+        doubts.append(f"{impossible} of its commands are invalid and were left out")
     doubts += find_flaws(mode, text)
     return replace(
         answer,

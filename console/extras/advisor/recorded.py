@@ -69,10 +69,14 @@ async def play_recording(path: Path, by_rules: Advice) -> AsyncGenerator[Advice,
         return
     day = format_utc(found.at_wall)[:10]
     shown = replace(
-        by_rules, author=f"{found.author}, recorded", status=DiagnosisStatus.STREAMING,
-        text="", sources=(), proposals=(),
+        by_rules,
+        author=f"{found.author}, recorded",
+        status=DiagnosisStatus.STREAMING,
+        text="",
+        sources=(),
+        proposals=(),
         note=f"recorded on {day}; its figures are of that day",
-    )  # fmt: skip
+    )
     for piece in re.findall(r"\S+\s*", found.text):
         shown = replace(shown, text=shown.text + piece)
         yield shown

@@ -64,12 +64,14 @@ class AnswerText(Listing):
         a = self.advice
         status_word = _STATUS_WORDS[self.advice.status]
         rows = render_markdown(a.text, columns)
-        rows += [EMPTY_LINE, line(status_word)] if status_word[0] else []
+        if status_word[0]:
+            rows += [EMPTY_LINE, line(status_word)]
         closing_lines = [(a.error, "bad")]
         if a.done:
             closing_lines += [(f"Sources: {'; '.join(a.sources)}" if a.sources else "", "dim"), (a.note, "faint")]
         for text, style in closing_lines:
-            rows += [EMPTY_LINE, *(line((part, style)) for part in wrap(text, columns))] if text else []
+            if text:
+                rows += [EMPTY_LINE, *(line((part, style)) for part in wrap(text, columns))]
         return [Row(r) for r in rows]
 
 

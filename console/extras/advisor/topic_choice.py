@@ -137,7 +137,8 @@ def _list_likely_topics(view: View | None) -> set[str]:
     if view is None:
         return set()
     likely = {"injected"} if view.active else set[str]()
-    likely |= {"health", "repair"} if _has_incident(view) else set()
+    if _has_incident(view):
+        likely |= {"health", "repair"}
     return likely | ({"blocked"} if view.disarmed or view.read_only else set())
 
 

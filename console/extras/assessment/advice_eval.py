@@ -63,7 +63,8 @@ def score_answer(world: AskedWorld, known: KnownQuestion, moment: Moment, answer
         f"proposes {p!r}: {found.reason}" for p in proposed if isinstance(found := parse_command(p, view), Problem)
     ]
     made_up = find_invented(answer.text, f"{facts}\n{known.asks}\n{known.file}", moment.view)
-    wrong += [f"made up: {', '.join(made_up)}"] if made_up else []
+    if made_up:
+        wrong.append(f"made up: {', '.join(made_up)}")
     return ScoredAnswer(
         world.name, known.asks or f"@{known.mode}", known.mode, answer.author, tuple(wrong), answer.text
     )

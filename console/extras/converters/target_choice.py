@@ -37,7 +37,8 @@ class PodCondition:
 
     def report(self, message: str) -> None:
         """Note what is different about the condition."""
-        values = f" {'notin' if self.excludes else 'in'} ({', '.join(self.values)})" if self.values else ""
+        operator = "notin" if self.excludes else "in"
+        values = f" {operator} ({', '.join(self.values)})" if self.values else ""
         self.fields.report(self.name, f"`{self.key}{values}` {message}")
 
 
@@ -103,7 +104,9 @@ def choose_targets(conditions: Sequence[PodCondition]) -> TargetChoice:
 
 
 def _rank_condition(condition: PodCondition) -> int:
-    return 0 if condition.key in _NAME_KEYS else 1 if condition.key.endswith("component") else 2
+    if condition.key in _NAME_KEYS:
+        return 0
+    return 1 if condition.key.endswith("component") else 2
 
 
 def _are_role_names(condition: PodCondition) -> bool:

@@ -295,9 +295,16 @@ def show_progress(whole_team: bool, as_json: bool) -> int:
             emit_json([asdict(row) for row in learners])
         else:
             shown = [
-                (r.who, r.passed, ", ".join(LEVEL_NAMES[n] for n in r.levels) or "-", f"{r.mean:.0f}", r.tries,
-                 "-" if r.kept is None else f"{r.kept:.0%}") for r in learners
-            ]  # fmt: skip
+                (
+                    r.who,
+                    r.passed,
+                    ", ".join(LEVEL_NAMES[n] for n in r.levels) or "-",
+                    f"{r.mean:.0f}",
+                    r.tries,
+                    "-" if r.kept is None else f"{r.kept:.0%}",
+                )
+                for r in learners
+            ]
             print_table(shown, ("who", "passed", "levels", "points", "tries", "still known"))
         return ExitCode.OK
     attempts = _list_attempts(_read_user())

@@ -110,7 +110,12 @@ class Score:
 
 def judge_drill(drill: Drill, answer: DrillAnswer, truth: Truth, deed: DeedResult | None = None) -> Score:
     """Judge a drill. `deed`: the result of the deed or of the text's reading, if the drill has one."""
-    points_by_part = DEED_POINTS if not drill.faults else ANSWER_POINTS if deed is None else ANSWER_AND_DEED_POINTS
+    if not drill.faults:
+        points_by_part = DEED_POINTS
+    elif deed is None:
+        points_by_part = ANSWER_POINTS
+    else:
+        points_by_part = ANSWER_AND_DEED_POINTS
     found = {} if not drill.faults else _judge_answer(drill, answer, truth)
     if deed is not None:
         found["deed"] = (deed.share, deed.message)
@@ -239,11 +244,15 @@ class DeedWatch:
             return None
         mistakes = []
         for i in injections:
-            mistakes += [f"{i.kind} does not answer the question"] if i.kind not in self._deed.faults else []
-            mistakes += [f"{len(i.targets)} targets, one suffices"] if len(i.targets) > 1 else []
+            if i.kind not in self._deed.faults:
+                mistakes.append(f"{i.kind} does not answer the question")
+            if len(i.targets) > 1:
+                mistakes.append(f"{len(i.targets)} targets, one suffices")
             duration_s = i.expires_wall - i.began_wall
-            mistakes += [f"it could have lasted {duration_s:.0f} s"] if duration_s > self._deed.seconds + 1 else []
-        mistakes += [f"{len(injections)} injections, one suffices"] if len(injections) > 1 else []
+            if duration_s > self._deed.seconds + 1:
+                mistakes.append(f"it could have lasted {duration_s:.0f} s")
+        if len(injections) > 1:
+            mistakes.append(f"{len(injections)} injections, one suffices")
         share = max(0.0, 1.0 - 0.5 * len(mistakes))
         return DeedResult(share, "; ".join(mistakes) or "one target, a short time, and reverted")
 

@@ -65,7 +65,10 @@ class FlawedText:
 def build_text(seed: int) -> FlawedText:
     """Build the text; the same seed gives the same mistakes."""
     wrong = frozenset(Random(f"post-mortem/{seed}").sample(sorted(SECTION_TEXTS), MISTAKE_COUNT))
-    parts = [f"## {name.capitalize()}\n\n{texts[name in wrong]}" for name, texts in SECTION_TEXTS.items()]
+    parts = [
+        f"## {name.capitalize()}\n\n{mistaken if name in wrong else correct}"
+        for name, (correct, mistaken) in SECTION_TEXTS.items()
+    ]
     return FlawedText("\n\n".join(["# Post-mortem: no writes on Monday morning", *parts]), wrong)
 
 
@@ -187,7 +190,12 @@ class Lesson:
         drill = self._drill
         score = self.score
         asked = bool(self.began is not None or not drill.event)
-        asks = ("repair",) if self._wants_repair else ANSWER_FIELDS if drill.faults else ()
+        if self._wants_repair:
+            asks = ("repair",)
+        elif drill.faults:
+            asks = ANSWER_FIELDS
+        else:
+            asks = ()
         return DrillSheet(
             name=drill.name,
             title=drill.title,

@@ -128,18 +128,21 @@ class DrillQuestion(Listing):
         if sheet is None:
             return [Row(line((part, "dim"))) for part in wrap(NO_DRILL, columns)]
         rows = [line((part, "strong")) for part in wrap(sheet.goal, columns)]
-        rows += [EMPTY_LINE, *render_markdown(sheet.reading, columns)] if sheet.reading else []
+        if sheet.reading:
+            rows += [EMPTY_LINE, *render_markdown(sheet.reading, columns)]
         for number, hint in enumerate(sheet.hints, 1):
             rows += [line((part, "info")) for part in wrap(f"Hint {number}: {hint}", columns)]
         if sheet.points is None and sheet.left:
             more = f"{pluralize(sheet.left, 'hint')} left, {sheet.price} points each"
             rows += [EMPTY_LINE, line(("space", "key"), (f" {more}", "dim"))]
-        rows += [EMPTY_LINE, *(line((part, "accent")) for part in wrap(sheet.said, columns))] if sheet.said else []
+        if sheet.said:
+            rows += [EMPTY_LINE, *(line((part, "accent")) for part in wrap(sheet.said, columns))]
         if sheet.points is not None:
             rows += [EMPTY_LINE, *(line((part, "t")) for part in sheet.parts)]
             rows += [EMPTY_LINE, *(line((part, "ok")) for part in wrap(sheet.learned, columns))]
             mode = f"failure mode {sheet.mode}: M lists it, with its signs and what looks like it"
-            rows += [line((part, "dim")) for part in wrap(mode, columns)] if sheet.mode else []
+            if sheet.mode:
+                rows += [line((part, "dim")) for part in wrap(mode, columns)]
         if sheet.tools:
             rows += [EMPTY_LINE, line(("for another terminal:", "dim")), *(line((t, "t")) for t in sheet.tools)]
         return [Row(r) for r in rows]
@@ -179,9 +182,15 @@ class DrillForm(Listing):
             message = "The drill has ended." if has_ended else "This drill asks for an action, not an answer."
             return [Row(line((message, "dim")))]
         rows = [
-            Row(line((f"{name:<10} ", "dim"), (self.filled.get(name, ""), "strong") if self.filled.get(name) else
-                     (FIELD_HINTS[name], "faint")), name) for name in asks
-        ]  # fmt: skip
+            Row(
+                line(
+                    (f"{name:<10} ", "dim"),
+                    (self.filled.get(name, ""), "strong") if self.filled.get(name) else (FIELD_HINTS[name], "faint"),
+                ),
+                name,
+            )
+            for name in asks
+        ]
         return [*rows, Row(line(("submit this answer", "accent")), SUBMIT_KEY)]
 
     def _build_drill_rows(self, columns: int) -> list[Row]:

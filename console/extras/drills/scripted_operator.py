@@ -108,8 +108,14 @@ class _Operator:
         """Return the correct answer with all its parts, or a wrong fault and component."""
         drill = self._drill
         places = sorted(self._events.correct_components)
-        fault = drill.faults[0] if right else "kill" if "kill" not in drill.faults else "disk-slow"
-        place = (places[-1] if places else "") if right else "nowhere"
+        if right:
+            fault = drill.faults[0]
+        elif "kill" not in drill.faults:
+            fault = "kill"
+        else:
+            fault = "disk-slow"
+        right_place = places[-1] if places else ""
+        place = right_place if right else "nowhere"
         if fault == NO_FAULT:
             return NO_FAULT
         since = f"{self._session.now() - (self._lesson.began or 0.0):.0f}"

@@ -148,8 +148,9 @@ def _run_step(step: str, given: dict[str, Any]) -> int:
         raise Failure("--topic is required", ExitCode.USAGE)
     files = _create_session_files(given["session"] or choose_session_name(topic), given["out"])
     if step == "all" and files.present and not given["force"]:
-        raise Failure(f"session {files.session} already exists: {files.present[0]}; --force overwrites it",
-                      ExitCode.REFUSED)  # fmt: skip
+        raise Failure(
+            f"session {files.session} already exists: {files.present[0]}; --force overwrites it", ExitCode.REFUSED
+        )
     try:
         result = _execute_step(step, files, topic, given)
     except OSError as error:

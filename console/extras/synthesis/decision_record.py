@@ -98,11 +98,14 @@ def build_differences(found: Sequence[Contradiction]) -> list[Difference]:
     """Return the contradictions in the form of the record."""
     return [
         Difference(
-            clean_line(c.about, 200), [f"{s.source}: {clean_line(s.says, 500)}" for s in (c.first, c.second)],
-            clean_line(c.test, 300), clean_line(c.result, 500), clean_line(c.proposal, 500),
+            clean_line(c.about, 200),
+            [f"{s.source}: {clean_line(s.says, 500)}" for s in (c.first, c.second)],
+            clean_line(c.test, 300),
+            clean_line(c.result, 500),
+            clean_line(c.proposal, 500),
         )
         for c in found
-    ]  # fmt: skip
+    ]
 
 
 def quote_text(text: str, limit: int = 120) -> str:

@@ -30,13 +30,27 @@ _FIGURE_BY_PHRASE = {
 _BASE_BY_FORM = {
     form: base
     for base, forms in {
-        "take": "took taken", "run": "ran", "lose": "lost", "keep": "kept", "go": "went gone goes going",
-        "grow": "grew", "fall": "fell fallen", "rise": "rose risen", "make": "made", "hold": "held", "write": "wrote",
-        "send": "sent", "stand": "stood", "die": "dead died", "use": "using used", "tell": "told", "get": "got",
+        "take": "took taken",
+        "run": "ran",
+        "lose": "lost",
+        "keep": "kept",
+        "go": "went gone goes going",
+        "grow": "grew",
+        "fall": "fell fallen",
+        "rise": "rose risen",
+        "make": "made",
+        "hold": "held",
+        "write": "wrote",
+        "send": "sent",
+        "stand": "stood",
+        "die": "dead died",
+        "use": "using used",
+        "tell": "told",
+        "get": "got",
         "come": "came",
     }.items()
     for form in forms.split()
-}  # fmt: skip
+}
 NUMBER_NAMES = ("one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten", "eleven", "twelve")
 _NUMBER_WORDS = {word: str(value) for value, word in enumerate(NUMBER_NAMES, 1)} | _FIGURE_BY_PHRASE
 _NUMBER_PATTERN = re.compile(rf"\b({'|'.join(_NUMBER_WORDS)})\b", re.IGNORECASE | re.ASCII)
@@ -53,14 +67,21 @@ _WORD_ENDINGS = (
 _UNIT_FACTORS = {
     word: (kind, factor)
     for kind, factors in {
-        "s": {"ms": 0.001, "s sec secs second seconds": 1.0, "min mins minute minutes": 60.0,
-              "h hr hrs hour hours": 3600.0, "day days d": 86400.0, "week weeks": 604800.0, "month months": 2592000.0},
+        "s": {
+            "ms": 0.001,
+            "s sec secs second seconds": 1.0,
+            "min mins minute minutes": 60.0,
+            "h hr hrs hour hours": 3600.0,
+            "day days d": 86400.0,
+            "week weeks": 604800.0,
+            "month months": 2592000.0,
+        },
         "b": {"kb kib": 1e3, "mb mib": 1e6, "gb gib": 1e9, "tb tib": 1e12},
         "%": {"% percent": 1.0},
     }.items()
     for words, factor in factors.items()
     for word in words.split()
-}  # fmt: skip
+}
 MEANINGS_FILE = Path(__file__).parent / "meanings.toml"
 MAX_PHRASE_WORDS = 4
 _ABSENCE_PATTERN = re.compile(

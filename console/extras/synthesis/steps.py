@@ -230,9 +230,12 @@ def _format_contradiction(c: Contradiction) -> list[str]:
         f"  - {_escape_text(s.source)}: {_escape_text(s.says)} ({_escape_text(s.evidence)})"
         for s in (c.first, c.second)
     ]
-    return [f"- **{_escape_text(c.about)}** ({c.found_by})", *sides, f"  - decides: {_escape_text(c.test)}",
-            *([f"  - result: {_escape_text(c.result)}"] if c.result else []),
-            *([f"  - proposed: {_escape_text(c.proposal)}"] if c.proposal else []), ""]  # fmt: skip
+    lines = [f"- **{_escape_text(c.about)}** ({c.found_by})", *sides, f"  - decides: {_escape_text(c.test)}"]
+    if c.result:
+        lines.append(f"  - result: {_escape_text(c.result)}")
+    if c.proposal:
+        lines.append(f"  - proposed: {_escape_text(c.proposal)}")
+    return [*lines, ""]
 
 
 async def seal_files(

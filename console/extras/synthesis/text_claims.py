@@ -197,7 +197,9 @@ def _compare_claims(a: Meaning, b: Meaning, *, is_exchange: bool) -> Iterator[Su
         rule, test = ("different times", "look it up") if is_time else ("different figures", "measure it")
         yield rule, f"{test}: {figures[0]} or {figures[1]}"
     if a.is_negated != b.is_negated and is_same_mood and not (opposed or figures):
-        shared = len(a.subject & b.subject) + bool(a.ends.keys() & b.ends.keys())
+        shared = len(a.subject & b.subject)
+        if a.ends.keys() & b.ends.keys():
+            shared += 1
         denial, other = (a, b) if a.is_negated else (b, a)
         # `We lost no data`, `200 orders were lost`.
         is_counted = bool(other.figures and not denial.ends and re.search(r"(?i)\bno\b", denial.statement.text))

@@ -70,15 +70,12 @@ def list_commands(as_json: bool) -> int:
     if as_json:
         emit_json(build_registration(build_commands(list_topics())))
         return ExitCode.OK
-    rows = [
-        (
-            f"/{c.name}",
-            c.argument.upper() if c.argument_required else f"[{c.argument.upper()}]" if c.argument else "",
-            "operators" if c.for_operators else "everybody",
-            c.help,
-        )
-        for c in build_commands(list_topics()).values()
-    ]
+    rows = []
+    for command in build_commands(list_topics()).values():
+        argument = command.argument.upper()
+        if argument and not command.argument_required:
+            argument = f"[{argument}]"
+        rows.append((f"/{command.name}", argument, "operators" if command.for_operators else "everybody", command.help))
     print_table(rows, ("command", "text", "for", "what"))
     return ExitCode.OK
 
@@ -175,10 +172,17 @@ def list_routes(as_json: bool) -> int:
     """List the routes, without the addresses that are in the settings."""
     routes = build_options().settings.alerts
     rows = [
-        (r.name, r.severity, ",".join(r.sources), ",".join(r.components) or "all", ",".join(r.kinds) or "all", r.quiet,
-         f"{r.unacknowledged:g} min" if r.unacknowledged else "")
+        (
+            r.name,
+            r.severity,
+            ",".join(r.sources),
+            ",".join(r.components) or "all",
+            ",".join(r.kinds) or "all",
+            r.quiet,
+            f"{r.unacknowledged:g} min" if r.unacknowledged else "",
+        )
         for r in routes
-    ]  # fmt: skip
+    ]
     names = ("route", "severity", "sources", "components", "kinds", "quiet", "unacknowledged")
     if as_json:
         emit_json([dict(zip(names, row, strict=True)) for row in rows])

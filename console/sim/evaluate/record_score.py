@@ -97,9 +97,12 @@ class FaultMark:
     @property
     def points(self) -> float:
         """The points, of one."""
-        return COMPONENT_POINTS * self.component_right + (
-            FAULT_POINTS if self.fault_right else SECOND_FAULT_POINTS if self.second_fault_right else 0.0
-        )
+        points = COMPONENT_POINTS if self.component_right else 0.0
+        if self.fault_right:
+            points += FAULT_POINTS
+        elif self.second_fault_right:
+            points += SECOND_FAULT_POINTS
+        return points
 
 
 @dataclass(frozen=True, slots=True)

@@ -85,7 +85,12 @@ def plan_sequence(seed: int, stores: Sequence[str], members: Sequence[str], clie
     while len(steps) < FAULTS_PER_SEQUENCE:
         act = chance.choice(_ALL_ACTS)
         last = steps[-1].component if steps else ""
-        allowed = [client] if act in LOAD_FAULTS else [*stores, *members] if act in _OUTAGE_ACTS else stores
+        if act in LOAD_FAULTS:
+            allowed = [client]
+        elif act in _OUTAGE_ACTS:
+            allowed = [*stores, *members]
+        else:
+            allowed = stores
         name = last if last in allowed and chance.random() < SAME_COMPONENT_SHARE else chance.choice(allowed)
         group = [SequenceStep(act, name, t, t + chance.uniform(*LASTS_S))]
         if chance.random() < PAIR_SHARE:
@@ -94,7 +99,8 @@ def plan_sequence(seed: int, stores: Sequence[str], members: Sequence[str], clie
             group.append(SequenceStep(*second, began, began + chance.uniform(*LASTS_S)))
         steps += group
         is_starting = any(step.act in _END_ACTS for step in group)
-        t = max(step.until for step in group) + max(chance.uniform(*GAPS_S), START_S * is_starting)
+        least_gap_s = START_S if is_starting else 0.0
+        t = max(step.until for step in group) + max(chance.uniform(*GAPS_S), least_gap_s)
     return steps
 
 

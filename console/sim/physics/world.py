@@ -146,9 +146,14 @@ class World:
         return container
 
     def register_container(
-        self, name: str, image: Image, labels: dict[str, str], limits: ContainerLimits,
-        process: StoreNode | PdMember | LoadProcess | HelperProcess, kind: str,
-    ) -> SimContainer:  # fmt: skip
+        self,
+        name: str,
+        image: Image,
+        labels: dict[str, str],
+        limits: ContainerLimits,
+        process: StoreNode | PdMember | LoadProcess | HelperProcess,
+        kind: str,
+    ) -> SimContainer:
         """Add a container to the engine."""
         container = SimContainer(
             id=self.engine.new_id(),
@@ -321,9 +326,7 @@ def _add_networks(world: World) -> Network:
         "com.docker.compose.project": spec.project,
         "com.docker.compose.version": "2.29.0",
     }
-    network = Network(
-        world.engine.new_id(), name, "bridge", world.now, spec.subnet, f"{spec.subnet}.1", labels
-    )  # fmt: skip
+    network = Network(world.engine.new_id(), name, "bridge", world.now, spec.subnet, f"{spec.subnet}.1", labels)
     world.engine.networks[name] = network
     return network
 
@@ -372,10 +375,14 @@ def _add_members(world: World, network: Network, next_address: Callable[[], str]
             "pd",
         )
         container.command = (
-            f"--name={name}", f"--data-dir=/data/{name}", "--client-urls=http://0.0.0.0:2379",
-            f"--advertise-client-urls=http://{name}:2379", "--peer-urls=http://0.0.0.0:2380",
-            f"--advertise-peer-urls=http://{name}:2380", f"--initial-cluster={cluster}",
-        )  # fmt: skip
+            f"--name={name}",
+            f"--data-dir=/data/{name}",
+            "--client-urls=http://0.0.0.0:2379",
+            f"--advertise-client-urls=http://{name}:2379",
+            "--peer-urls=http://0.0.0.0:2380",
+            f"--advertise-peer-urls=http://{name}:2380",
+            f"--initial-cluster={cluster}",
+        )
         container.ports[PD_PORT] = 0
         _mount_volume(world, container, name)
         container.stop_grace = 30.0
@@ -405,10 +412,14 @@ def _add_stores(world: World, network: Network, next_address: Callable[[], str])
             "store",
         )
         container.command = (
-            "--addr=0.0.0.0:20160", f"--advertise-addr={name}:20160", "--status-addr=0.0.0.0:20180",
-            f"--advertise-status-addr={name}:20180", "--data-dir=/data", f"--pd-endpoints={endpoints}",
+            "--addr=0.0.0.0:20160",
+            f"--advertise-addr={name}:20160",
+            "--status-addr=0.0.0.0:20180",
+            f"--advertise-status-addr={name}:20180",
+            "--data-dir=/data",
+            f"--pd-endpoints={endpoints}",
             f"--labels=host={name}",
-        )  # fmt: skip
+        )
         container.ports[STATUS_PORT] = container.ports[STORE_PORT] = 0
         _mount_volume(world, container, name)
         container.stop_grace = 30.0
@@ -441,7 +452,8 @@ def _add_regions(world: World) -> None:
         region.weight = 1.0 / spec.regions
         region.version = spec.regions + 1
         region.keys = max(1, spec.records // spec.regions)
-        world.raft.add_region(region, chosen[0] if spec.balanced else ids[0] if ids[0] in chosen else chosen[0])
+        is_first_leading = not spec.balanced and ids[0] in chosen
+        world.raft.add_region(region, ids[0] if is_first_leading else chosen[0])
         world.pd.stores.add_region(region)
 
 
@@ -458,9 +470,19 @@ def _add_load(world: World, network: Network, next_address: Callable[[], str]) -
     )
     pd = ",".join(f"pd{i}:2379" for i in range(world.spec.members))
     container.command = (
-        "run", "tikv", "-P", "/workloads/workloada", "-p", f"tikv.pd={pd}", "-p", f"tikv.type={world.spec.mode}",
-        "-p", f"threadcount={world.spec.threads}", "-p", "measurement.interval=1",
-    )  # fmt: skip
+        "run",
+        "tikv",
+        "-P",
+        "/workloads/workloada",
+        "-p",
+        f"tikv.pd={pd}",
+        "-p",
+        f"tikv.type={world.spec.mode}",
+        "-p",
+        f"threadcount={world.spec.threads}",
+        "-p",
+        "measurement.interval=1",
+    )
     process.container = container
     _mark_running(world, network, container, name, next_address())
 

@@ -81,8 +81,12 @@ class CommandPrompt(Prompt):
         return "Command"
 
     def build_footer(self) -> Line:
-        parts = [line(("enter", "key"), (" run", "dim")), line(("tab", "key"), (" complete", "dim")),
-                 line(("↑↓", "key"), (" choose, history", "dim")), line(("esc", "key"), (" close", "dim"))]  # fmt: skip
+        parts = [
+            line(("enter", "key"), (" run", "dim")),
+            line(("tab", "key"), (" complete", "dim")),
+            line(("↑↓", "key"), (" choose, history", "dim")),
+            line(("esc", "key"), (" close", "dim")),
+        ]
         return join_parts(parts, 60)
 
     def build_rows(self, columns: int) -> list[Row]:

@@ -159,8 +159,11 @@ class PreviewForm(Overlay):
 
     def build_footer(self) -> Line:
         parts = [line(("enter", "key"), (" inject", "dim"))] if not self.problem else []
-        parts += [line(("←/→", "key"), (" change", "dim")), line(("0-9", "key"), (" type", "dim")),
-                  line(("esc", "key"), (" back", "dim"))]  # fmt: skip
+        parts += [
+            line(("←/→", "key"), (" change", "dim")),
+            line(("0-9", "key"), (" type", "dim")),
+            line(("esc", "key"), (" back", "dim")),
+        ]
         return join_parts(parts, 60)
 
     # changing values
@@ -209,7 +212,8 @@ class PreviewForm(Overlay):
                 self._typed_digits.removeprefix("-") if "-" in self._typed_digits else f"-{self._typed_digits}"
             )
         elif event.character is not None and event.character in "0123456789." and len(self._typed_digits) < MAX_DIGITS:
-            self._typed_digits += event.character if event.character != "." or "." not in self._typed_digits else ""
+            if event.character != "." or "." not in self._typed_digits:
+                self._typed_digits += event.character
         elif event.key == "backspace":
             self._typed_digits = self._typed_digits[:-1]
         else:

@@ -45,8 +45,12 @@ class ArmPrompt(Prompt):
 def build_result_rows(revert: Revert, columns: int) -> list[Row]:
     """Return the rows for one revert: its outcome and the checks that verified it."""
     glyph, style = OUTCOME_GLYPHS[revert.outcome]
-    head = line((f"{glyph} {revert.outcome.value:<8} ", style), (f"{revert.component} ", "strong"), (revert.kind, "t"),
-                (f"  {format_seconds(revert.seconds)}", "dim"))  # fmt: skip
+    head = line(
+        (f"{glyph} {revert.outcome.value:<8} ", style),
+        (f"{revert.component} ", "strong"),
+        (revert.kind, "t"),
+        (f"  {format_seconds(revert.seconds)}", "dim"),
+    )
     rows = [Row(head)]
     tone = "dim" if revert.outcome is Outcome.COMPLETE else "warn"
     lines = [(t, "dim") for t in revert.verified] + ([(revert.detail, tone)] if revert.detail else [])

@@ -176,7 +176,8 @@ class DiagnosisView(Pane):
             [] if diagnosis is None else build_action(diagnosis, self.view.causes.get(run.incident), self.view, columns)
         )
         if is_model and is_of_rules and run.text:  # the pane follows its end, where the model writes
-            rows += action if self.streaming else []
+            if self.streaming:
+                rows += action
             rows += [EMPTY_LINE, *_wrap_paragraph(run.text.rstrip(), columns, "dim", line(("model", "head")), 7)]
             action = [] if self.streaming else action
         rows += action + self._build_contest(run, columns)

@@ -80,7 +80,7 @@ class RegionTable(Listing):
         listed = cluster.region_list
         has_list = _has_list(self.view)
         total = cluster.regions.total if not has_list else listed.total
-        parts = [] if total is None else [line((f"{total:,} region{'' if total == 1 else 's'}", "dim"))]
+        parts = [] if total is None else [line((pluralize(total, "region"), "dim"))]
         if has_list and listed.at is not None and (listed.error or self.view.now - listed.at > STALE_LIST_S):
             parts.insert(0, line((f"as of {format_age(self.view.now - listed.at)} ago", "warn")))
         if has_list and listed.is_whole:
@@ -171,7 +171,8 @@ def _build_search_text(health: RegionHealth) -> str:
     """Return what the filter looks at: `/tikv1 leader` finds the regions that a store leads."""
     region = health.region
     peers = " ".join(f"{name} {state.value}" for name, state in health.peers.items())
-    return f"{region.id} {health.state.value} {'hot' * region.is_hot} {peers} {format_key(region.start)}"
+    heat = "hot" if region.is_hot else ""
+    return f"{region.id} {health.state.value} {heat} {peers} {format_key(region.start)}"
 
 
 def _list_stores(cluster: Cluster) -> list[str]:
@@ -261,7 +262,14 @@ def _build_change(region: PdRegion, view: View) -> Line:
     if change is None:
         return EMPTY_LINE
     stores = " → ".join(name_store(view.cluster, s) for s in (change.left, change.reached) if s is not None)
-    mark = "★" if change.of_leader else "+" if change.left is None else "−" if change.reached is None else "·"
+    if change.of_leader:
+        mark = "★"
+    elif change.left is None:
+        mark = "+"
+    elif change.reached is None:
+        mark = "−"
+    else:
+        mark = "·"
     age_s = max(0.0, view.now - change.t)
     return line((f"{mark} {stores}", "accent" if age_s < FRESH_CHANGE_S else "t"), (f" {format_age(age_s)}", "dim"))
 
@@ -287,9 +295,8 @@ class RegionText(Listing, can_focus=False):
         if self._health is None:
             return EMPTY_LINE
         region = self._health.region
-        return line(
-            _build_state(self._health), (" · hot" * region.is_hot, "warn"), (f" · {region.size_mb:,} MiB", "dim")
-        )
+        heat = " · hot" if region.is_hot else ""
+        return line(_build_state(self._health), (heat, "warn"), (f" · {region.size_mb:,} MiB", "dim"))
 
     def build_rows(self, columns: int) -> list[Row]:
         if self._health is None:

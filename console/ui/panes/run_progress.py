@@ -28,8 +28,12 @@ GAUGE_COLUMNS = (
 _FINAL_MARKS = {True: ("PASS", "ok"), False: ("FAIL", "bad"), None: ("?   ", "warn")}
 _INTERIM_MARKS = {True: ("✓", "ok"), False: ("✗", "bad"), None: ("·", "dim")}
 _STEP_WORDS = {"putting back": "reverting", "put back": "reverted"}  # stored runs have the words at the left
-_PHASE_MESSAGES = {"": "starting", "baseline": "measuring the steady state", "fault": "the fault is active",
-           "recovery": "reverted; waiting for recovery"}  # fmt: skip
+_PHASE_MESSAGES = {
+    "": "starting",
+    "baseline": "measuring the steady state",
+    "fault": "the fault is active",
+    "recovery": "reverted; waiting for recovery",
+}
 
 
 class Course(Listing):
@@ -107,15 +111,17 @@ def _build_progress(run: ExperimentRun, columns: int) -> list[Line]:
         rows += [
             line(*(head if n == 0 else pad(EMPTY_LINE, measure_width(head))), (p, "t")) for n, p in enumerate(parts)
         ]
-    rows += [line((p, "dim")) for p in wrap(f"report: {run.report}", columns)] if run.report else []
+    if run.report:
+        rows += [line((p, "dim")) for p in wrap(f"report: {run.report}", columns)]
     return rows
 
 
 def _build_judgements(run: ExperimentRun, judged: Sequence[tuple[str, str, bool | None]], columns: int) -> list[Line]:
     """Return criteria or gates; while the run lasts, with the verdicts that they would get now."""
     words = _FINAL_MARKS if run.status else _INTERIM_MARKS
-    return [one for name, measured, passed in judged
-            for one in _build_judgement(*words[passed], name, measured, columns)]  # fmt: skip
+    return [
+        one for name, measured, passed in judged for one in _build_judgement(*words[passed], name, measured, columns)
+    ]
 
 
 def _build_gauges(gauges: tuple[Gauge, ...], columns: int) -> list[Line]:
@@ -139,7 +145,9 @@ def _build_gauge(gauge: Gauge) -> dict[str, Cell]:
 
 
 def _format_figure(value: float | None, signed: bool = False) -> str:
-    return "—" if value is None else "0" if round(value, 2) == 0 else format_number(value, signed)
+    if value is None:
+        return "—"
+    return "0" if round(value, 2) == 0 else format_number(value, signed)
 
 
 def _build_result(run: ExperimentRun, columns: int) -> list[Line]:

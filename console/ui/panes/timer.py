@@ -33,8 +33,16 @@ PD_DATA = "pd data"  # the name of PD's lane while its time is that of a sign in
 
 def find_stop_time(timer: Timer) -> float:
     """Return the time when a timer stopped: its latest known event."""
-    times = [timer.zero, timer.returned, *(t for _, t in timer.lanes), timer.first_token, timer.diagnosed,
-             timer.pd_noticed, timer.reverted, timer.recovered]  # fmt: skip
+    times = [
+        timer.zero,
+        timer.returned,
+        *(t for _, t in timer.lanes),
+        timer.first_token,
+        timer.diagnosed,
+        timer.pd_noticed,
+        timer.reverted,
+        timer.recovered,
+    ]
     return max(t for t in times if t is not None)
 
 
@@ -52,8 +60,12 @@ def list_lanes(timer: Timer) -> list[tuple[str, float | None]]:
 
 def list_milestones(timer: Timer) -> list[tuple[str, float | None]]:
     """Return the events after detection, in seconds since the injection."""
-    points = (("first token", timer.first_token), ("diagnosed", timer.diagnosed), ("reverted", timer.reverted),
-              ("recovered", timer.recovered))  # fmt: skip
+    points = (
+        ("first token", timer.first_token),
+        ("diagnosed", timer.diagnosed),
+        ("reverted", timer.reverted),
+        ("recovered", timer.recovered),
+    )
     shown = points if timer.first_token is not None else points[1:]  # only a model has tokens
     return [(name, None if t is None else max(0.0, t - timer.zero)) for name, t in shown]
 

@@ -98,12 +98,22 @@ def _build_name_column(names: tuple[str, ...]) -> Column:
 
 
 def _build_count(value: int | None, *, zero: str = "t") -> Span:
-    return (format_optional(value), "dim" if value is None else zero if value == 0 else "t")
+    if value is None:
+        return (format_optional(value), "dim")
+    return (format_optional(value), zero if value == 0 else "t")
+
+
+def _build_slow_score(score: int | None) -> Span:
+    if score is None:
+        return (format_optional(score), "dim")
+    if score >= 80:
+        return (format_optional(score), "bad")
+    return (format_optional(score), "warn" if score > 1 else "t")
 
 
 def draw_share_bar(value: int, maximum: int, size: int = BAR_WIDTH) -> str:
     """Draw a value as its share of the maximum, in halves of a cell; a value above zero always shows."""
-    halves = max(1 if value else 0, round(2 * size * value / maximum)) if maximum else 0
+    halves = max(1, round(2 * size * value / maximum)) if value and maximum else 0
     return "━" * (halves // 2) + "╸" * (halves % 2)
 
 
@@ -276,10 +286,7 @@ class Topology(Pane):
             "lead": _build_count(pd.leaders if pd else None, zero="dim" if pd is not None and pd.engine else "warn"),
             "balance": (draw_share_bar(pd.leaders or 0, self._most_leaders) if pd else "", "area"),
             "regions": _build_count(pd.regions if pd else None),
-            "slow": (
-                format_optional(slow),
-                "dim" if slow is None else "bad" if slow >= 80 else "warn" if slow > 1 else "t",
-            ),
+            "slow": _build_slow_score(slow),
             "address": (pd.address if pd else "—", "dim"),
             **self._build_usage(container),
         }
@@ -312,8 +319,10 @@ class Topology(Pane):
         stats = container.stats if container is not None else None
         if container is None or stats is None:
             return {"cpu": ("—", "dim"), "mem": ("—", "dim")}
-        flows = [None if rate is None else self._steady((container.service, way), rate, stats.at, FLOW_NOISE)
-                 for way, rate in (("in", stats.rx_rate), ("out", stats.tx_rate))]  # fmt: skip
+        flows = [
+            None if rate is None else self._steady((container.service, way), rate, stats.at, FLOW_NOISE)
+            for way, rate in (("in", stats.rx_rate), ("out", stats.tx_rate))
+        ]
         flow = "  ".join(("—" if rate is None else format_bytes(rate)).rjust(4) for rate in flows)
         cpu = "—"
         memory = self._steady((container.service, "memory"), stats.mem, stats.at, MEMORY_NOISE)
@@ -388,7 +397,12 @@ class Topology(Pane):
         parts: list[Line] = [line(("regions ", "head"), (total, "strong"))]
         for word, kind in zip(words, REGION_KINDS, strict=True):
             n = regions.counts.get(kind)
-            tone = "dim" if not n else "bad" if kind in ("down-peer", "miss-peer") else "warn"
+            if not n:
+                tone = "dim"
+            elif kind in ("down-peer", "miss-peer"):
+                tone = "bad"
+            else:
+                tone = "warn"
             parts.append(line((f"{word} ", "dim"), ("—" if n is None else format_count(n), tone)))
         return parts
 

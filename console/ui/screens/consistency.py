@@ -136,7 +136,12 @@ def _describe_operation(op: Operation) -> str:
     value = op.found[0] if op.found else op.value
     if op.function == "cas" and not op.found and isinstance(value, list | tuple):
         value = " → ".join("nothing" if part is None else str(part) for part in value)
-    shown = f"{len(value)} elements" if isinstance(value, list | tuple) else "nothing" if value is None else value
+    if isinstance(value, list | tuple):
+        shown = f"{len(value)} elements"
+    elif value is None:
+        shown = "nothing"
+    else:
+        shown = value
     ending = {Ending.DONE: "", Ending.NOT_DONE: ", not done", Ending.UNKNOWN: ", unknown"}[op.ending]
     what = f"{op.function} found {shown}" if op.found else f"{op.function} {shown}"
     return f"{what}{f' at {op.node}' if op.node else ''}{ending}, {op.began:.3f} to {op.ended:.3f} s"
@@ -163,9 +168,11 @@ class Lanes(Listing):
             return [Row(line(("No consistency check has run.", "dim")))]
         judgement = check.judgement
         rows = [*draw_lanes(self.view, check, SECONDS_PER_CELL[self.zoom], columns), EMPTY_LINE]
-        rows += draw_evidence(judgement.evidence, columns) if judgement.evidence else ()
+        if judgement.evidence:
+            rows += draw_evidence(judgement.evidence, columns)
         rows += (line((part, "bad" if judgement.evidence else "t")) for part in wrap(judgement.reason, columns) if part)
-        rows += [EMPTY_LINE] if judgement.reason else ()
+        if judgement.reason:
+            rows.append(EMPTY_LINE)
         facts = (
             ("result", f"{format_counts(judgement)}; {check.not_done:,} not done"),
             ("writes", f"stalled for {check.longest_gap_s:.1f} s at the longest, in one of the key ranges"),

@@ -137,14 +137,12 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
 
     def list_places(self) -> tuple[Where, ...]:
         own = {0: Where.TOPOLOGY, 2: Where.FAULTS, 4: Where.DIAGNOSIS}.get(self.open_pane) if not self.folded else None
-        return (
-            *self.list_playing_places(),
-            *((own,) if own is not None else ()),
-            *((Where.FAILED,) if self.console.failure else ()),
-            Where.DASHBOARD,
-            Where.SCREEN,
-            Where.LIST,
-        )
+        places = list(self.list_playing_places())
+        if own is not None:
+            places.append(own)
+        if self.console.failure:
+            places.append(Where.FAILED)
+        return (*places, Where.DASHBOARD, Where.SCREEN, Where.LIST)
 
     def footer_keys(self) -> list[tuple[Key, bool]]:
         """Return the keys for the footer. In a drill the key for the next chapter buys a hint, and says so."""

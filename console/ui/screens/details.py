@@ -229,7 +229,9 @@ class LogTail(LogListing):
 
 def _choose_log_style(text: str) -> str:
     head = text[:120].upper()
-    return "bad" if "[ERROR]" in head or "[FATAL]" in head else "warn" if "[WARN" in head else "t"
+    if "[ERROR]" in head or "[FATAL]" in head:
+        return "bad"
+    return "warn" if "[WARN" in head else "t"
 
 
 class DetailsScreen(ConsoleScreen):

@@ -78,11 +78,12 @@ def _awaits_confirmation(view: View) -> bool:
 
 def _build_cells(entry: ExperimentEntry, run: ExperimentRun | None) -> dict[str, Cell]:
     is_own_run = run is not None and run.name == entry.name
-    tone = (
-        "strong"
-        if not is_own_run or run is None
-        else ("act" if run.running else STATUS_TONES.get(run.status, "strong"))
-    )
+    if not is_own_run or run is None:
+        tone = "strong"
+    elif run.running:
+        tone = "act"
+    else:
+        tone = STATUS_TONES.get(run.status, "strong")
     return {
         "name": (entry.name, tone),
         "type": (entry.type, "dim"),

@@ -135,7 +135,12 @@ class Findings(Listing):
         ticket = self.ticket
         if not shown and ticket is not None:
             return line((f"Ticket {ticket.id} {ticket.component}", "title"))
-        name = f" {shown[0].id} {shown[0].component}" if len(shown) == 1 else " of withdrawn incidents" if shown else ""
+        if len(shown) == 1:
+            name = f" {shown[0].id} {shown[0].component}"
+        elif shown:
+            name = " of withdrawn incidents"
+        else:
+            name = ""
         return line((f"Findings{name}", "title"))
 
     def build_rows(self, columns: int) -> list[Row]:
@@ -154,8 +159,11 @@ class Findings(Listing):
 
 def _build_finding(finding: Finding, vantage: str, columns: int) -> list[Line]:
     end = "open" if finding.cleared is None else f"until {format_clock(finding.cleared)}"
-    head = line((f"{format_clock_tenths(finding.seen)} ", "dim"), (f"{vantage:<9}", "info"),
-                (f"{finding.symptom:<18} ", "strong"))  # fmt: skip
+    head = line(
+        (f"{format_clock_tenths(finding.seen)} ", "dim"),
+        (f"{vantage:<9}", "info"),
+        (f"{finding.symptom:<18} ", "strong"),
+    )
     rows = wrap(f"{finding.text} ({end})", columns - measure_width(head))
     return [line(*(head if n == 0 else pad(EMPTY_LINE, measure_width(head))), (r, "t")) for n, r in enumerate(rows)]
 

@@ -38,10 +38,12 @@ class PlayableScreen(ConsoleScreen):
 
     def list_playing_places(self) -> tuple[Where, ...]:
         """Return the places of demo and replay, where one is playing."""
-        return (
-            *((Where.DEMO,) if self.view.chapter is not None else ()),
-            *((Where.REPLAY,) if self.view.playback is not None else ()),
-        )
+        places = []
+        if self.view.chapter is not None:
+            places.append(Where.DEMO)
+        if self.view.playback is not None:
+            places.append(Where.REPLAY)
+        return tuple(places)
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         if action in _TRANSPORT_ACTIONS:

@@ -57,7 +57,9 @@ def _draw_plots(comparison: Comparison, columns: int) -> list[Line]:
 
 
 def _choose_block(value: float | None, top: float) -> str:
-    return "·" if value is None else BLOCK_GLYPHS[max(1, round(8 * value / top))] if top and value > 0 else "_"
+    if value is None:
+        return "·"
+    return BLOCK_GLYPHS[max(1, round(8 * value / top))] if top and value > 0 else "_"
 
 
 def shrink_series(series: Sequence[float | None], room: int) -> list[float | None]:
@@ -73,9 +75,15 @@ def _build_table(rows: Sequence[ComparisonRow], columns: int) -> list[Line]:
     names = fit_column(Column("name", "", 16, 100), [r.name for r in rows], MAX_NAME_WIDTH)
     room = max(12, (columns - names.width - 4) // 3 - 1)
     table = fit_grid(
-        (names, Column("first", "FIRST", room, 95), Column("second", "SECOND", room, 95),
-         Column("difference", "SECOND - FIRST", min(room, 22), 90)), columns, 2,
-    )  # fmt: skip
+        (
+            names,
+            Column("first", "FIRST", room, 95),
+            Column("second", "SECOND", room, 95),
+            Column("difference", "SECOND - FIRST", min(room, 22), 90),
+        ),
+        columns,
+        2,
+    )
     return [table.build_header(), *(one for row in rows for one in _build_row(row, table))]
 
 

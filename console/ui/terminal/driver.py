@@ -277,9 +277,12 @@ class TerminalDriver(LinuxDriver):
             selector.register(self.fileno, selectors.EVENT_READ)
             selector.register(self.exit_event.descriptor, selectors.EVENT_READ)
             while not self.exit_event.is_set():
-                if selector.select(
-                    ESCAPE_TIMEOUT_S if keys.waiting else INPUT_CHECK_PERIOD_S if keys.pasting else None
-                ):
+                timeout_s = None
+                if keys.waiting:
+                    timeout_s = ESCAPE_TIMEOUT_S
+                elif keys.pasting:
+                    timeout_s = INPUT_CHECK_PERIOD_S
+                if selector.select(timeout_s):
                     if self.exit_event.is_set():
                         return
                     try:

@@ -75,11 +75,8 @@ class TerminalImage:
             if not text:
                 continue
             if not _can_draw(self._pen, pen):
-                wanted = (
-                    pen
-                    if pen.foreground
-                    else pen._replace(foreground=self._pen.foreground if self._pen else PLAIN_PEN.foreground)
-                )
+                present = self._pen or PLAIN_PEN
+                wanted = pen if pen.foreground else pen._replace(foreground=present.foreground)
                 yield _build_pen_change(self._pen, wanted)
                 self._pen = wanted
             yield text

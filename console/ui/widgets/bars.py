@@ -113,22 +113,29 @@ def build_check_bar(check: CheckState, columns: int) -> list[Line]:
     parts = [
         line((format_counts(judgement), "bad" if tone == "bad" else "strong")),
         line(("longest without a write " if columns >= 100 else "max gap ", "dim"), gap),
-        *([line(("stale reads", "warn"))] if check.stale_reads and check.is_running else ()),
     ]
+    if check.stale_reads and check.is_running:
+        parts.append(line(("stale reads", "warn")))
     shown = join_parts(parts if check.history else (), columns - measure_width(head))
     is_roomy = measure_width(head) + measure_width(shown) + measure_width(tail) < columns
     has_reason = judgement.checked or not check.is_running
     reason = check.trouble or (judgement.reason if has_reason else "")
     if not reason and check.is_running:
         reason = check.describe_unled()
-    under = [line(" ", *fit_words(reason, columns - 2, "bad" if tone == "bad" else "warn"))] if reason else []
+    reason_tone = "bad" if tone == "bad" else "warn"
+    under = [line(" ", *fit_words(reason, columns - 2, reason_tone))] if reason else []
     return [join_ends(line(*head, *shown), tail if is_roomy else EMPTY_LINE, columns), *under]
 
 
 def build_chapter_bar(chapter: Chapter, columns: int, now: float = 0.0) -> list[Line]:
     """Return the chapter, as `3/7 Fault`, with its caption: beside it in up to two lines, otherwise under it."""
     goes_on = f" {chapter.following.lower()} " if chapter.following and columns >= 100 else " continues "
-    goes_on = " skips " if chapter.passes else " ends it " if chapter.number == chapter.total else goes_on
+    if chapter.passes:
+        goes_on = " skips "
+    elif chapter.number == chapter.total:
+        goes_on = " ends it "
+    else:
+        goes_on = goes_on
     tail = line(("space", "key"), (goes_on, "dim")) if chapter.waiting else _build_countdown(chapter, now)
     head = line((f" {chapter.number}/{chapter.total} {chapter.title} ", "chip-act"), " ")
     if chapter.figure:
@@ -160,8 +167,10 @@ def _build_large_caption(chapter: Chapter, head: Line, tail: Line, columns: int)
     rows = [*caption_lines[:MAX_CAPTION_ROWS], *[""] * (MAX_CAPTION_ROWS - len(caption_lines))]
     if len(caption_lines) > MAX_CAPTION_ROWS:
         rows[-1] = get_plain_text(fit_words(" ".join(caption_lines[MAX_CAPTION_ROWS - 1 :]), columns - left - 2))
-    beside = [line(" ", *figure, (f" {'s' if n == 2 else ' '}  ", "strong"), (row, "strong"))
-              for n, (figure, row) in enumerate(zip(big, rows, strict=True))]  # fmt: skip
+    beside = [
+        line(" ", *figure, (f" {'s' if n == 2 else ' '}  ", "strong"), (row, "strong"))
+        for n, (figure, row) in enumerate(zip(big, rows, strict=True))
+    ]
     return [join_ends(head, tail, columns), *beside]
 
 

@@ -62,9 +62,12 @@ def draw_sparkline(values: Sequence[float | None]) -> str:
         return ""
     low = min(known)
     span = max(known) - min(known)
-    level = [
-        " " if v is None else BLOCK_GLYPHS[1 + round(7 * (v - low) / span)] if span else BLOCK_GLYPHS[4] for v in values
-    ]
+    level = []
+    for value in values:
+        if value is None:
+            level.append(" ")
+        else:
+            level.append(BLOCK_GLYPHS[1 + round(7 * (value - low) / span)] if span else BLOCK_GLYPHS[4])
     return "".join(level)
 
 
@@ -72,10 +75,14 @@ def draw_throughput_line(intervals: Sequence[Interval], now: float, columns: int
     """Draw the last throughput in one row, from zero; a column in which nothing was served has another colour."""
     values = fill_columns(intervals, now, columns, SPARKLINE_STEP_S)
     top = max((v for v in values if v is not None), default=0.0)
-    cells: list[Span] = [
-        ("·", "faint") if v is None else (BLOCK_GLYPHS[1 + round(5 * v / top)], "area") if v else ("_", "area-zero")
-        for v in values
-    ]
+    cells: list[Span] = []
+    for value in values:
+        if value is None:
+            cells.append(("·", "faint"))
+        elif value:
+            cells.append((BLOCK_GLYPHS[1 + round(5 * value / top)], "area"))
+        else:
+            cells.append(("_", "area-zero"))
     return _merge_spans(cells)
 
 
@@ -192,7 +199,12 @@ def _find_point_levels(points: Points, end: int, wide: int, step: int) -> list[f
             here = last[1] if here is None else max(here, last[1])
             n += 1
         held = last is not None and until - last[0] <= POINT_LIFETIME_S
-        out[column] = here if here is not None and held else last[1] if held and last is not None else None
+        if here is not None and held:
+            out[column] = here
+        elif held and last is not None:
+            out[column] = last[1]
+        else:
+            out[column] = None
     return out
 
 
@@ -254,9 +266,12 @@ def _draw_scale(y: int, high: int, top: float) -> Line:
 
 def _draw_axis(values: Sequence[float | None], stems: Sequence[tuple[int, str]]) -> Line:
     """Return the zero line: thin for data, heavy for zero throughput, dotted where data are missing."""
-    row: list[Span] = [
-        ("╌", "faint") if v is None else ("━", "area-zero") if v < 0.5 else ("─", "faint") for v in values
-    ]
+    row: list[Span] = []
+    for value in values:
+        if value is None:
+            row.append(("╌", "faint"))
+        else:
+            row.append(("━", "area-zero") if value < 0.5 else ("─", "faint"))
     for column, label in stems:
         row[column] = ("┴", MARK_STYLES.get(label, "info"))
     return (("0".rjust(AXIS_WIDTH - 2), "dim"), (" └", "faint"), *_merge_spans(row))

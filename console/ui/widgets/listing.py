@@ -54,8 +54,12 @@ def _draw_edge(left: Line, right: Line, columns: int, glyphs: tuple[str, str, st
     room = columns - 4
     left = pad(left, room - 3) if measure_width(left) > room - 3 else left
     right = _fit_spans(right, room - measure_width(left) - (4 if left else 2))
-    head: Line = ((start + fill, style), *(((" ", "t"), *left, (" ", "t")) if left else ()))
-    tail: Line = (*(((" ", "t"), *right, (" ", "t")) if right else ()), (fill + end, style))
+    head: Line = ((start + fill, style),)
+    if left:
+        head = (*head, (" ", "t"), *left, (" ", "t"))
+    tail: Line = ((fill + end, style),)
+    if right:
+        tail = ((" ", "t"), *right, (" ", "t"), *tail)
     gap = columns - measure_width(head) - measure_width(tail)
     return (*head, (fill * max(0, gap), style), *tail)
 
@@ -275,7 +279,12 @@ class Listing(Board, can_focus=True):
 
     def _scroll_to_row(self, index: int, stops: list[int]) -> None:
         """Scroll to the selected row; at the first or the last stop also to the rows beyond it, if they fit."""
-        edge = 0 if index == stops[0] else len(self._all_rows) - 1 if index == stops[-1] else index
+        if index == stops[0]:
+            edge = 0
+        elif index == stops[-1]:
+            edge = len(self._all_rows) - 1
+        else:
+            edge = index
         for row in (edge, index):
             self._bring_into_sight(row)
 
@@ -355,5 +364,6 @@ class Listing(Board, can_focus=True):
             again = self._all_rows[at].key == self.cursor
             self.cursor = self._all_rows[at].key
             self.redraw_for_cursor()
-            self.post_message(self.Chosen(self, self.cursor) if again and event.chain > 1
-                              else self.Moved(self, self.cursor))  # fmt: skip
+            self.post_message(
+                self.Chosen(self, self.cursor) if again and event.chain > 1 else self.Moved(self, self.cursor)
+            )

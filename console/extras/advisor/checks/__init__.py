@@ -49,4 +49,7 @@ def _format_rows(found: Sequence[Weakness], limit: int) -> list[str]:
     distinct = list(dict.fromkeys(found))
     left_out = Counter(w.gravity for w in distinct[limit:])
     more = ", ".join(f"{count:,} {gravity}" for gravity, count in left_out.items())
-    return [*map(str, distinct[:limit]), *([f"- and {left_out.total():,} more ({more})"] if left_out else [])]
+    lines = [str(finding) for finding in distinct[:limit]]
+    if left_out:
+        lines.append(f"- and {left_out.total():,} more ({more})")
+    return lines

@@ -116,7 +116,12 @@ def check_port(where: str, port: Any, *, is_member: bool = False) -> Iterator[We
         return
     is_tcp = protocol.lower() in ("", "tcp")
     known = [n for n in KNOWN_PORTS if is_tcp and int(ports[1]) <= n <= int(ports[2] or ports[1])]
-    names = f" ({', '.join(KNOWN_PORTS[n] for n in known)})" if known else "" if is_tcp else f"/{protocol}"
+    if known:
+        names = f" ({', '.join(KNOWN_PORTS[n] for n in known)})"
+    elif is_tcp:
+        names = ""
+    else:
+        names = f"/{protocol}"
     yield Weakness(
         CRITICAL if (is_member and is_tcp) or CRITICAL_PORTS.keys() & known else WARNING,
         where,
@@ -319,8 +324,12 @@ def _check_labels(where: str, service: ComposeService) -> Iterator[Weakness]:
     labels = {name: interpolate(value).lower() for name, value in read_pairs(service.get("labels")).items()}
     production = any(value in ("production", "prod") for name, value in labels.items() if "env" in name.lower())
     if labels.get(ALLOW_LABEL) == "true" and production:
-        yield Weakness(CRITICAL, f"{where}.labels", f"it is labelled production, and {ALLOW_LABEL}=true allows faults",
-                       "The guard refuses them; remove the label.")  # fmt: skip
+        yield Weakness(
+            CRITICAL,
+            f"{where}.labels",
+            f"it is labelled production, and {ALLOW_LABEL}=true allows faults",
+            "The guard refuses them; remove the label.",
+        )
 
 
 def _check_image_and_memory(where: str, service: ComposeService) -> Iterator[Weakness]:

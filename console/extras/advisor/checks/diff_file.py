@@ -105,7 +105,12 @@ def parse_changes(text: str) -> Iterator[ChangedLine]:
     key = ""
     for line in text.splitlines():
         is_item = line[1:].lstrip().startswith("- ")
-        key = key if is_item else line[1:].strip() if line.endswith(":") else ""
+        if is_item:
+            key = key
+        elif line.endswith(":"):
+            key = line[1:].strip()
+        else:
+            key = ""
         if (named := _FILE_LINE.match(line)) is not None:
             file = named[1]
         elif (hunk := _HUNK_LINE.match(line)) is not None:

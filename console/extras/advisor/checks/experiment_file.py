@@ -32,8 +32,12 @@ def find_weaknesses(text: str, name: str) -> list[Weakness]:
 
 def _check_experiment(experiment: Experiment) -> Iterator[Weakness]:
     if not _MEASURABLE_TEXT.search(experiment.hypothesis) and not experiment.criteria:
-        yield Weakness(WARNING, "hypothesis", "it cannot be refuted: it has no figure, and there are no criteria",
-                       "Say how much, and within what time.")  # fmt: skip
+        yield Weakness(
+            WARNING,
+            "hypothesis",
+            "it cannot be refuted: it has no figure, and there are no criteria",
+            "Say how much, and within what time.",
+        )
     if experiment.max_targets > 1 and not experiment.widens:
         yield Weakness(
             WARNING,

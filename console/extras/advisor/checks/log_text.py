@@ -156,7 +156,12 @@ def is_panic(entry: ParsedLogLine) -> bool:
 def get_message_kind(entry: ParsedLogLine) -> str:
     """Return the message without its values: the same text for all repeats of a message."""
     text = entry.message[:MAX_HEAD_LENGTH].lstrip()
-    match = _UNIFIED_MESSAGE.match(text) if text[:1] == "[" else _MESSAGE_FIELD.search(text) if "=" in text else None
+    if text[:1] == "[":
+        match = _UNIFIED_MESSAGE.match(text)
+    elif "=" in text:
+        match = _MESSAGE_FIELD.search(text)
+    else:
+        match = None
     if match and (match[1] or match[2]) and (match[1] or text[:1] != "[" or text[match.end() :][:2] in ("", " [")):
         text = match[1] or match[2]
     return _remove_values(text)
@@ -285,7 +290,7 @@ class LogSummary:
         counted = f": {', '.join(counts)}." if counts else ", none with a level that is known, so none was judged."
         head = " ".join((f"{pluralize(self._line_count, 'line')}{counted}", *gaps, *self._gaps))
         rows = [*self._list_rows(FATAL), *self._list_restarts(), *self._list_rows(ERROR), *self._list_rows(WARN)]
-        return "\n".join([head, *(["", "The gravest first:", "", *rows] if rows else [])])
+        return "\n".join([head, "", "The gravest first:", "", *rows]) if rows else head
 
     def _list_rows(self, gravity: str) -> list[str]:
         """Return fatal messages in their order, with the last of them; of other ones the most frequent."""

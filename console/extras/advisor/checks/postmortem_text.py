@@ -53,8 +53,12 @@ def _check_timeline(text: str) -> Iterator[Weakness]:
         yield Weakness(WARNING, "timeline", "it has fewer than three times", "Add onset, detection, action and end.")
     back = next((n for n in range(1, len(times)) if times[n] < times[n - 1]), None)
     if back is not None:
-        yield Weakness(CRITICAL, "timeline", f"entry {back + 1} is earlier than the one before it",
-                       "An effect cannot come before its cause: check the clocks.")  # fmt: skip
+        yield Weakness(
+            CRITICAL,
+            "timeline",
+            f"entry {back + 1} is earlier than the one before it",
+            "An effect cannot come before its cause: check the clocks.",
+        )
     if body and not re.search(r"detect|notic|alert|page|saw", body, re.I):
         yield Weakness(WARNING, "timeline", "it does not mention the detection", "When was it detected, and by what?")
 

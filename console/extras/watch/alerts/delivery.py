@@ -126,7 +126,12 @@ def _send_by_apprise(address: str, alert: Alert) -> None:
 
     good = apprise.NotifyType.SUCCESS
     bad = apprise.NotifyType.FAILURE
-    kind = good if alert.phase is Phase.OVER else bad if alert.severity == "critical" else apprise.NotifyType.WARNING
+    if alert.phase is Phase.OVER:
+        kind = good
+    elif alert.severity == "critical":
+        kind = bad
+    else:
+        kind = apprise.NotifyType.WARNING
     _send_notification(address, alert.title, alert.text, kind, apprise.NotifyFormat.TEXT)
 
 
@@ -164,9 +169,15 @@ def _send_notification(
         logged: list[tuple[str, str]] = []
         # apprise may wait for a service's rate limit; the timeout limits how long the next alert has to wait.
         if notifier.notify(
-            text, title, kind, body_format=form, attach=attached, timeout=3 * DEADLINE_S, log_level=logging.DEBUG,
+            text,
+            title,
+            kind,
+            body_format=form,
+            attach=attached,
+            timeout=3 * DEADLINE_S,
+            log_level=logging.DEBUG,
             log_callback=partial(_keep_line, logged),
-        ):  # fmt: skip
+        ):
             return
         reason = describe_refusal(logged)
         if not any(f"error={status}" in reason for status in (307, 308)):

@@ -16,7 +16,7 @@ from console.boundary import caps, json_text
 from console.boundary.shapes import read_list, read_mapping
 from console.boundary.signed_request import Forbidden, Reply, check_hmac, lower_header_names
 from console.model.session_events import RepositoryEvent
-from console.model.text import clean_line
+from console.model.text import clean_line, pluralize
 
 from .pull_review import PullRequest, find_pull_request
 
@@ -113,7 +113,7 @@ def _read_push(body: Mapping[str, Any]) -> EventDetails | None:
     head = read_mapping(body.get("head_commit"))
     commits = read_list(body.get("commits"))
     first = (str(head.get("message") or "").splitlines() or [""])[0]
-    many = f"{len(commits)} commit{'s' * (len(commits) != 1)}"
+    many = pluralize(len(commits), "commit")
     # GitHub does not say when a push happened, and its commits may be old: assume that it happened now.
     return f"{many} to {branch}: {first}", None, body.get("compare")
 

@@ -125,7 +125,11 @@ class Histogram:
         masses = _spread_over_bins(spread, int((place - base) * 8))
         for offset, mass in masses:
             at = base + offset
-            counts[0 if at < 0 else top if at > top else at] += n * mass
+            if at < 0:
+                at = 0
+            elif at > top:
+                at = top
+            counts[at] += n * mass
         self.low = max(0, min(self.low, base + masses[0][0]))
         self.high = min(top, max(self.high, base + masses[-1][0]))
         self.count += n

@@ -87,9 +87,11 @@ def format_pd_switch(new: str, old: str) -> str:
 def format_pd_member_error(name: str, silent: bool) -> str:
     """Format the line for a PD member that does not answer: its name does not resolve, or it is silent."""
     lookup = f"lookup {name} on 127.0.0.11:53: no such host"
-    error = DEADLINE_EXCEEDED if silent else format_unavailable(
-        f'connection error: desc = \\"transport: Error while dialing: dial tcp: {lookup}\\"'
-    )  # fmt: skip
+    error = (
+        DEADLINE_EXCEEDED
+        if silent
+        else format_unavailable(f'connection error: desc = \\"transport: Error while dialing: dial tcp: {lookup}\\"')
+    )
     return (
         f'[INFO] [base_client.go:275] ["[pd] cannot update member from this address"] [address=http://{name}:2379] '
         f'[error="[PD:client:ErrClientGetMember]error:{error} target:{name}:2379 status:TRANSIENT_FAILURE"]'

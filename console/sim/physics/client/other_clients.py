@@ -90,7 +90,10 @@ class ForeignLoads:
         total = 0.0
         for load in self.by_container.values():
             part = ops * load.demand / demand
-            total += (part if region == hot else 0.0) if load.hot else part * self.raft.regions[region].weight
+            if not load.hot:
+                total += part * self.raft.regions[region].weight
+            elif region == hot:
+                total += part
         return total
 
     def _list_shares(self, hot: bool) -> Iterable[tuple[int, float]]:

@@ -134,9 +134,14 @@ class PdConfig:
             "replication-mode": {"replication-mode": "majority"},
         }
         default = {
-            "group_id": "pd", "id": "default", "start_key": "", "end_key": "", "role": "voter", "is_witness": False,
+            "group_id": "pd",
+            "id": "default",
+            "start_key": "",
+            "end_key": "",
+            "role": "voter",
+            "is_witness": False,
             "count": replicas,
-        }  # fmt: skip
+        }
         self.rules: dict[tuple[str, str], Json] = {("pd", "default"): default}
         self._temporary_values: dict[str, tuple[Any, float]] = {}  # key -> value, and the time when it expires
 

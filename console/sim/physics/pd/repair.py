@@ -82,10 +82,12 @@ class ReplicaRepair:
     def move_peer(self, region: Region, source: StoreMeta, target: StoreMeta, desc: str, kind: str) -> None:
         """Start an operator that moves a follower from one store to another."""
         op = self.schedule.open_operator(
-            region, desc, kind,
+            region,
+            desc,
+            kind,
             f"mv peer: store [{source.id}] to [{target.id}]",
             f"add learner peer on store {target.id}",
-        )  # fmt: skip
+        )
         self._added.setdefault(target.id, []).append(self.kernel.now)
 
         def finish_move() -> None:

@@ -256,18 +256,30 @@ class Scheduling:
     def transfer_leader(self, region: Region, to: int, desc: str) -> PdOperator:
         """Start an operator that moves the region's leader."""
         source = region.reported
-        op = self.open_operator(region, desc, "leader" if desc != "admin-transfer-leader" else "leader,admin",
-                       f"transfer leader: store {source} to {to}",
-                       f"transfer leader from store {source} to store {to}")  # fmt: skip
+        op = self.open_operator(
+            region,
+            desc,
+            "leader" if desc != "admin-transfer-leader" else "leader,admin",
+            f"transfer leader: store {source} to {to}",
+            f"transfer leader from store {source} to store {to}",
+        )
         self.raft.transfer_leader(region, to, lambda ok: self.close_operator(op, ok))
         return op
 
     def open_operator(self, region: Region, desc: str, kind: str, brief: str, step: str) -> PdOperator:
         """Add an operator; the caller closes it."""
         op = PdOperator(
-            desc, kind, brief, step, region.id, region.version, region.conf_ver, region.size,
-            self.kernel.get_wall_time(), self.get_leader_uptime() or 0.0,
-        )  # fmt: skip
+            desc,
+            kind,
+            brief,
+            step,
+            region.id,
+            region.version,
+            region.conf_ver,
+            region.size,
+            self.kernel.get_wall_time(),
+            self.get_leader_uptime() or 0.0,
+        )
         self.operators[region.id] = op
         self._count_event(op, "create")
         return op

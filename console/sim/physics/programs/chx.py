@@ -191,7 +191,9 @@ def _rule_text(id_: str, rule: Rule) -> str:
 
 def _list_marks(machine: Machine, container: SimContainer, _words: Sequence[str]) -> Result:
     netns = machine.fabric.find_netns(container)
-    lines = [*sorted(netns.chains), *(["qdisc"] if netns.qdisc else [])]
+    lines = sorted(netns.chains)
+    if netns.qdisc:
+        lines.append("qdisc")
     ours = FILL_FILE_PREFIX.removeprefix("/fill/")
     lines += [f"file {n.removeprefix(ours)}" for n in machine.list_files(container, "/fill") if n.startswith(ours)]
     return Result(out="".join(f"{line}\n" for line in lines), duration_s=0.05)

@@ -194,9 +194,11 @@ def _run_df(machine: Machine, container: SimContainer, argv: Sequence[str]) -> R
     total = disk.capacity if disk else machine.kernel.spec.store_disk
     free = disk.available if disk else total // 2
     used = total - free
-    head = "Filesystem     1B-blocks Used Available Use% Mounted on" if unit == 1 else (
-        "Filesystem     1K-blocks Used Available Use% Mounted on"
-    )  # fmt: skip
+    head = (
+        "Filesystem     1B-blocks Used Available Use% Mounted on"
+        if unit == 1
+        else ("Filesystem     1K-blocks Used Available Use% Mounted on")
+    )
     percent = round(100 * used / total)
     return Result(out=f"{head}\n/dev/vdb {total // unit} {used // unit} {free // unit} {percent}% /data\n")
 

@@ -32,8 +32,13 @@ class DockerApi:
         self._profile = profile
         self.clock = clock
         output = OutputApi(world, clock)
-        parts = (SystemApi(world, clock), ContainerApi(world, clock, output), output, ExecApi(world, clock),
-                 NetworkApi(world, clock))  # fmt: skip
+        parts = (
+            SystemApi(world, clock),
+            ContainerApi(world, clock, output),
+            output,
+            ExecApi(world, clock),
+            NetworkApi(world, clock),
+        )
         for part in parts:
             part.host = host
         routes: list[Route] = [route for part in parts for route in part.list_routes()]

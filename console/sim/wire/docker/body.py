@@ -34,7 +34,12 @@ def decode_object(body: bytes) -> dict[str, Any]:
         )
         raise EngineRefusal(500, f"invalid character '{at}' {where}") from None
     if not isinstance(value, dict):
-        kind = "array" if isinstance(value, list) else "string" if isinstance(value, str) else "number"
+        if isinstance(value, list):
+            kind = "array"
+        elif isinstance(value, str):
+            kind = "string"
+        else:
+            kind = "number"
         raise EngineRefusal(500, f"json: cannot unmarshal {kind} into Go value of type map")
     return value
 

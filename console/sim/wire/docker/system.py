@@ -82,8 +82,12 @@ def build_info(world: World) -> dict[str, Any]:
         "Images": len(world.engine.images),
         "Driver": "overlay2",
         "DriverStatus": [["Backing Filesystem", "extfs"]],
-        "Plugins": {"Volume": ["local"], "Network": ["bridge", "host", "null"], "Authorization": None,
-                    "Log": ["json-file"]},
+        "Plugins": {
+            "Volume": ["local"],
+            "Network": ["bridge", "host", "null"],
+            "Authorization": None,
+            "Log": ["json-file"],
+        },
         **dict.fromkeys(flags, True),
         "Debug": False,
         "NFd": 27,
@@ -113,8 +117,14 @@ def build_info(world: World) -> dict[str, Any]:
         "ServerVersion": ENGINE_VERSION,
         "Runtimes": {"runc": {"path": "runc"}},
         "DefaultRuntime": "runc",
-        "Swarm": {"NodeID": "", "NodeAddr": "", "LocalNodeState": "inactive", "ControlAvailable": False, "Error": "",
-                  "RemoteManagers": None},
+        "Swarm": {
+            "NodeID": "",
+            "NodeAddr": "",
+            "LocalNodeState": "inactive",
+            "ControlAvailable": False,
+            "Error": "",
+            "RemoteManagers": None,
+        },
         "LiveRestoreEnabled": False,
         "Isolation": "",
         "InitBinary": "docker-init",
@@ -123,7 +133,7 @@ def build_info(world: World) -> dict[str, Any]:
         "InitCommit": {"ID": "", "Expected": ""},
         "SecurityOptions": ["name=seccomp,profile=default"],
         "Warnings": None,
-    }  # fmt: skip
+    }
 
 
 class SystemApi(ApiPart):

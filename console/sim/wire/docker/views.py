@@ -156,8 +156,9 @@ def build_state(world: World, c: SimContainer) -> Json:
 def _build_endpoint(world: World, c: SimContainer, e: NetworkEndpoint, listed: bool) -> Json:
     network = world.engine.networks.get(e.network)
     up = bool(e.address)
+    address_config = {"IPv4Address": e.asked_address} if e.asked_address else {}
     return {
-        "IPAMConfig": None if e.asked_address is None else {"IPv4Address": e.asked_address} if e.asked_address else {},
+        "IPAMConfig": None if e.asked_address is None else address_config,
         "Links": None,
         "Aliases": None if listed else list(dict.fromkeys([*e.aliases, c.id[:12]])),
         "NetworkID": network.id if network else "",

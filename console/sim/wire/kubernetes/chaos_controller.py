@@ -174,11 +174,23 @@ class ChaosController:
             kind = "Failed" if message else "Succeeded"
             events.append({"type": kind, "operation": operation, "message": message, "timestamp": stamp})
         pods = [c.service for c in self._select_pods(value["spec"])]
-        records = [{"id": f"{NAMESPACE}/{p}", "selectorKey": ".", "phase": record, "events": events,
-                    "injectedCount": int(record.startswith("Injected")), "recoveredCount": int(phase == "Stop")}
-                   for p in pods]  # fmt: skip
-        flags = {"Selected": bool(pods), "AllInjected": record == "Injected", "AllRecovered": record == "Not Injected",
-                 "Paused": phase == "Stop"}  # fmt: skip
+        records = [
+            {
+                "id": f"{NAMESPACE}/{p}",
+                "selectorKey": ".",
+                "phase": record,
+                "events": events,
+                "injectedCount": int(record.startswith("Injected")),
+                "recoveredCount": int(phase == "Stop"),
+            }
+            for p in pods
+        ]
+        flags = {
+            "Selected": bool(pods),
+            "AllInjected": record == "Injected",
+            "AllRecovered": record == "Not Injected",
+            "Paused": phase == "Stop",
+        }
         conditions = [{"type": t, "status": "True" if v else "False"} for t, v in flags.items()]
         status = {"conditions": conditions, "experiment": {"desiredPhase": phase, "containerRecords": records}}
         self._state.put(resource, {**value, "status": status})

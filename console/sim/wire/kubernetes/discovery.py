@@ -43,8 +43,10 @@ def describe_api(path: str) -> dict[str, Any]:
 def describe_schema(path: str) -> dict[str, Any]:
     """Return the OpenAPI document at a path. It says only that the server itself checks the fields of an object, so
     that `kubectl apply` asks for no schema."""
-    versions = {"apis/" + RIGHTS_VERSION: (RIGHTS_VERSION, RIGHTS_KINDS),
-                "apis/" + CHAOS_VERSION: (CHAOS_VERSION, KIND_BY_RESOURCE)}  # fmt: skip
+    versions = {
+        "apis/" + RIGHTS_VERSION: (RIGHTS_VERSION, RIGHTS_KINDS),
+        "apis/" + CHAOS_VERSION: (CHAOS_VERSION, KIND_BY_RESOURCE),
+    }
     wanted = path.removeprefix("/openapi/v3").strip("/")
     if wanted not in versions:
         return {"paths": {name: {"serverRelativeURL": f"/openapi/v3/{name}"} for name in versions}}
@@ -70,8 +72,14 @@ def _describe_group(group: str, group_version: str) -> dict[str, Any]:
 
 
 def _describe_resource(name: str, kind: str, verbs: tuple[str, ...], short: tuple[str, ...] = ()) -> dict[str, Any]:
-    return {"name": name, "singularName": kind.lower(), "namespaced": True, "kind": kind, "verbs": list(verbs),
-            "shortNames": list(short)}  # fmt: skip
+    return {
+        "name": name,
+        "singularName": kind.lower(),
+        "namespaced": True,
+        "kind": kind,
+        "verbs": list(verbs),
+        "shortNames": list(short),
+    }
 
 
 PROTOBUF_PREFIX = b"k8s\0"

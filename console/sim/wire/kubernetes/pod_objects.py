@@ -44,31 +44,53 @@ def build_pod(world: World, container: SimContainer, uid: str, *, is_replaced: b
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": {
-            "name": name, "namespace": NAMESPACE, "uid": uid, "labels": labels, "creationTimestamp": created,
-            "ownerReferences": [{"apiVersion": "apps/v1", "kind": "StatefulSet", "name": group, "uid": f"set-{group}",
-                                 "controller": True}],
+            "name": name,
+            "namespace": NAMESPACE,
+            "uid": uid,
+            "labels": labels,
+            "creationTimestamp": created,
+            "ownerReferences": [
+                {
+                    "apiVersion": "apps/v1",
+                    "kind": "StatefulSet",
+                    "name": group,
+                    "uid": f"set-{group}",
+                    "controller": True,
+                }
+            ],
         },
         "spec": {
-            "nodeName": f"node{number % NODE_COUNT + 1}", "hostname": name, "subdomain": f"{group}-peer",
+            "nodeName": f"node{number % NODE_COUNT + 1}",
+            "hostname": name,
+            "subdomain": f"{group}-peer",
             "restartPolicy": "Always",
-            "containers": [{
-                "name": component, "image": PAUSE_IMAGE if is_replaced else container.image.tag, "command": command,
-                "ports": [{"containerPort": port, "protocol": "TCP"}] if port else [],
-                "volumeMounts": [{"name": component, "mountPath": MOUNT_PATH.format(component)}] if port else [],
-            }],
+            "containers": [
+                {
+                    "name": component,
+                    "image": PAUSE_IMAGE if is_replaced else container.image.tag,
+                    "command": command,
+                    "ports": [{"containerPort": port, "protocol": "TCP"}] if port else [],
+                    "volumeMounts": [{"name": component, "mountPath": MOUNT_PATH.format(component)}] if port else [],
+                }
+            ],
         },
         "status": {
             "phase": "Running" if container.alive or is_replaced else "Pending",
             "podIP": container.address,
             "conditions": [{"type": t, "status": "True" if ready else "False"} for t in ("Ready", "ContainersReady")],
-            "containerStatuses": [{
-                "name": component, "image": PAUSE_IMAGE if is_replaced else container.image.tag, "ready": ready,
-                "restartCount": container.restart_count, "containerID": f"containerd://{container.id}",
-                "state": _build_state(world, container, is_replaced),
-                "lastState": _build_last_state(container, is_replaced),
-            }],
+            "containerStatuses": [
+                {
+                    "name": component,
+                    "image": PAUSE_IMAGE if is_replaced else container.image.tag,
+                    "ready": ready,
+                    "restartCount": container.restart_count,
+                    "containerID": f"containerd://{container.id}",
+                    "state": _build_state(world, container, is_replaced),
+                    "lastState": _build_last_state(container, is_replaced),
+                }
+            ],
         },
-    }  # fmt: skip
+    }
 
 
 def _build_last_state(container: SimContainer, is_replaced: bool) -> dict[str, Any]:
@@ -86,7 +108,12 @@ def _build_state(world: World, container: SimContainer, is_replaced: bool) -> di
         return {"waiting": {"reason": "CrashLoopBackOff"}}
     if container.alive:
         return {"running": {"startedAt": since}}
-    reason = "OOMKilled" if container.oom_killed else "Error" if container.exit_code else "Completed"
+    if container.oom_killed:
+        reason = "OOMKilled"
+    elif container.exit_code:
+        reason = "Error"
+    else:
+        reason = "Completed"
     return {"terminated": {"exitCode": container.exit_code, "reason": reason, "startedAt": since, "finishedAt": since}}
 
 
@@ -94,14 +121,18 @@ def build_nodes(processor: str) -> list[dict[str, Any]]:
     """Build the nodes, each in a zone of its own."""
     labels = {n: {"topology.kubernetes.io/zone": z, "kubernetes.io/arch": processor} for n, z in ZONE_BY_NODE.items()}
     status = {"nodeInfo": {"containerRuntimeVersion": "containerd://2.1.0"}}
-    return [{"apiVersion": "v1", "kind": "Node", "metadata": {"name": node, "labels": labels[node]}, "status": status}
-            for node in ZONE_BY_NODE]  # fmt: skip
+    return [
+        {"apiVersion": "v1", "kind": "Node", "metadata": {"name": node, "labels": labels[node]}, "status": status}
+        for node in ZONE_BY_NODE
+    ]
 
 
 def build_table(pods: list[dict[str, Any]], version: str) -> dict[str, Any]:
     """Build the table that `kubectl get pods` prints."""
-    columns = [{"name": n, "type": "string", "format": "", "description": "", "priority": 0}
-               for n in ("Name", "Ready", "Status", "Restarts", "Node")]  # fmt: skip
+    columns = [
+        {"name": n, "type": "string", "format": "", "description": "", "priority": 0}
+        for n in ("Name", "Ready", "Status", "Restarts", "Node")
+    ]
     rows = []
     for pod in pods:
         status = pod["status"]["containerStatuses"][0]
@@ -114,7 +145,20 @@ def build_table(pods: list[dict[str, Any]], version: str) -> dict[str, Any]:
             str(status["restartCount"]),
             pod["spec"]["nodeName"],
         ]
-        rows.append({"cells": cells, "object": {"apiVersion": "meta.k8s.io/v1", "kind": "PartialObjectMetadata",
-                                                "metadata": pod["metadata"]}})  # fmt: skip
-    return {"kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": {"resourceVersion": version},
-            "columnDefinitions": columns, "rows": rows}  # fmt: skip
+        rows.append(
+            {
+                "cells": cells,
+                "object": {
+                    "apiVersion": "meta.k8s.io/v1",
+                    "kind": "PartialObjectMetadata",
+                    "metadata": pod["metadata"],
+                },
+            }
+        )
+    return {
+        "kind": "Table",
+        "apiVersion": "meta.k8s.io/v1",
+        "metadata": {"resourceVersion": version},
+        "columnDefinitions": columns,
+        "rows": rows,
+    }

@@ -382,7 +382,12 @@ def _find_right(asked: WireRequest) -> str:
     if not found:
         return ""
     _, resource, name, subresource = (*rest.split("/"), "", "", "")[:4]
-    reading = "watch" if "watch" in asked.query else "get" if name or not resource else "list"
+    if "watch" in asked.query:
+        reading = "watch"
+    elif name or not resource:
+        reading = "get"
+    else:
+        reading = "list"
     verb = _VERB_BY_METHOD.get(asked.method, reading)
     return f"{verb} {resource or 'namespaces'}{'/' if subresource else ''}{subresource}"
 
@@ -390,11 +395,17 @@ def _find_right(asked: WireRequest) -> str:
 def format_kubeconfig(url: str) -> str:
     """Format the kubeconfig of this server, as JSON, which is YAML too."""
     context = {"cluster": "simulated", "user": "", "namespace": NAMESPACE}
-    return json.dumps({
-        "apiVersion": "v1", "kind": "Config", "current-context": "simulated", "users": [],
-        "clusters": [{"name": "simulated", "cluster": {"server": url}}],
-        "contexts": [{"name": "simulated", "context": context}],
-    }, indent=1)  # fmt: skip
+    return json.dumps(
+        {
+            "apiVersion": "v1",
+            "kind": "Config",
+            "current-context": "simulated",
+            "users": [],
+            "clusters": [{"name": "simulated", "cluster": {"server": url}}],
+            "contexts": [{"name": "simulated", "context": context}],
+        },
+        indent=1,
+    )
 
 
 def _merge_labels(labels: dict[str, str], change: dict[str, str | None]) -> dict[str, str]:

@@ -26,7 +26,12 @@ def parse_body(asked: WireRequest) -> dict[str, Any] | WireAnswer:
             return answer_pretty("EOF", 400)
         return answer_pretty(f"invalid character '{text[0]}' looking for beginning of value", 400)
     if not isinstance(value, dict):
-        kind = "array" if isinstance(value, list) else "string" if isinstance(value, str) else "number"
+        if isinstance(value, list):
+            kind = "array"
+        elif isinstance(value, str):
+            kind = "string"
+        else:
+            kind = "number"
         return answer_pretty(f"json: cannot unmarshal {kind} into Go value of type map[string]interface {{}}", 400)
     return value
 
@@ -126,8 +131,11 @@ def pause_scheduler(world: World, name: str, asked: WireRequest) -> WireAnswer:
     if not world.pd.schedule.pause_scheduler(name, float(seconds)):
         return answer_pretty("[PD:scheduler:ErrSchedulerNotFound]scheduler not found", 500)
     world.kernel.note_change()
-    return answer_pretty("Pause or resume the scheduler successfully." if "scheduler" in name or name == "all"
-                  else "Pause or resume the checker successfully.")  # fmt: skip
+    return answer_pretty(
+        "Pause or resume the scheduler successfully."
+        if "scheduler" in name or name == "all"
+        else "Pause or resume the checker successfully."
+    )
 
 
 # -- operators -------------------------------------------------------------------------------------------------------
@@ -245,7 +253,7 @@ def remove_store(world: World, store: int, force: bool) -> WireAnswer:
         return answer_pretty(f"[PD:core:ErrStoreNotFound]store {store} not found", 404)
     if meta.state is StoreState.TOMBSTONE:
         return answer_pretty(f"[PD:core:StoreTombstone]the store [{store}] is tombstone", 410)
-    up = sum(m.state is StoreState.UP for m in world.pd.stores.metas.values()) - (meta.state is StoreState.UP)
+    up = sum(other.state is StoreState.UP for other in world.pd.stores.metas.values() if other is not meta)
     need = world.pd.config.parts["replication"]["max-replicas"]
     if up < need:
         text = (

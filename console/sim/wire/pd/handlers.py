@@ -132,7 +132,12 @@ def answer_diagnostic(q: PdCall) -> WireAnswer:
     schedule = q.world.pd.schedule
     if name not in schedule.schedulers:
         return answer_pretty(f"[PD:scheduler:ErrSchedulerUndiagnosable]scheduler {name} is undiagnosable", 400)
-    status = "paused" if schedule.is_paused(name) else "scheduling" if schedule.operators else "normal"
+    if schedule.is_paused(name):
+        status = "paused"
+    elif schedule.operators:
+        status = "scheduling"
+    else:
+        status = "normal"
     count = len(q.world.pd.stores.metas)
     summary = f"{count} store(s) StoreScoreDisallowed; " if status == "normal" else ""
     return answer_pretty(

@@ -23,30 +23,32 @@ from console.sim.wire.clock import SimClock
 from console.sim.wire.listener import PortListener
 
 _ERRORS = "1 region_error Error, 2 error string"
-MESSAGES = build_messages({
-    "Empty": "",
-    "Epoch": "1 conf_ver uint64, 2 version uint64",
-    "Peer": "1 id uint64, 2 store_id uint64",
-    "NotLeader": "1 region_id uint64, 2 leader Peer",
-    "Error": "1 message string, 2 not_leader NotLeader, 3 region_not_found Empty, 4 key_not_in_region Empty,"
-             "5 epoch_not_match Empty, 7 stale_command Empty, 8 store_not_match Empty, 15 disk_full Empty",
-    "Pair": "1 error Empty, 2 key bytes, 3 value bytes",
-    "Context": "1 region_id uint64, 2 region_epoch Epoch, 3 peer Peer, 12 replica_read bool, 17 stale_read bool",
-    "RawGet": "1 context Context, 2 key bytes",
-    "RawGetResponse": f"{_ERRORS}, 3 value bytes, 4 not_found bool",
-    "RawPut": "1 context Context, 2 key bytes, 3 value bytes",
-    "RawPutResponse": _ERRORS,
-    "RawCompareAndSwap": "1 context Context, 2 key bytes, 3 value bytes, 4 previous_not_exist bool,"
-                         "5 previous_value bytes",
-    "RawCompareAndSwapResponse": f"{_ERRORS}, 3 succeed bool, 4 previous_not_exist bool, 5 previous_value bytes",
-    "RawScan": "1 context Context, 2 start_key bytes, 3 limit uint64, 4 key_only bool, 7 end_key bytes",
-    "RawScanResponse": "1 region_error Error, 2 kvs Pair[]",
-    "RawBatchDelete": "1 context Context, 2 keys bytes[]",
-    "RawBatchDeleteResponse": _ERRORS,
-    "KeyRange": "1 start_key bytes, 2 end_key bytes",
-    "RawChecksum": "1 context Context, 3 ranges KeyRange[]",
-    "RawChecksumResponse": f"{_ERRORS}, 4 total_kvs uint64",
-})  # fmt: skip
+MESSAGES = build_messages(
+    {
+        "Empty": "",
+        "Epoch": "1 conf_ver uint64, 2 version uint64",
+        "Peer": "1 id uint64, 2 store_id uint64",
+        "NotLeader": "1 region_id uint64, 2 leader Peer",
+        "Error": "1 message string, 2 not_leader NotLeader, 3 region_not_found Empty, 4 key_not_in_region Empty,"
+        "5 epoch_not_match Empty, 7 stale_command Empty, 8 store_not_match Empty, 15 disk_full Empty",
+        "Pair": "1 error Empty, 2 key bytes, 3 value bytes",
+        "Context": "1 region_id uint64, 2 region_epoch Epoch, 3 peer Peer, 12 replica_read bool, 17 stale_read bool",
+        "RawGet": "1 context Context, 2 key bytes",
+        "RawGetResponse": f"{_ERRORS}, 3 value bytes, 4 not_found bool",
+        "RawPut": "1 context Context, 2 key bytes, 3 value bytes",
+        "RawPutResponse": _ERRORS,
+        "RawCompareAndSwap": "1 context Context, 2 key bytes, 3 value bytes, 4 previous_not_exist bool,"
+        "5 previous_value bytes",
+        "RawCompareAndSwapResponse": f"{_ERRORS}, 3 succeed bool, 4 previous_not_exist bool, 5 previous_value bytes",
+        "RawScan": "1 context Context, 2 start_key bytes, 3 limit uint64, 4 key_only bool, 7 end_key bytes",
+        "RawScanResponse": "1 region_error Error, 2 kvs Pair[]",
+        "RawBatchDelete": "1 context Context, 2 keys bytes[]",
+        "RawBatchDeleteResponse": _ERRORS,
+        "KeyRange": "1 start_key bytes, 2 end_key bytes",
+        "RawChecksum": "1 context Context, 3 ranges KeyRange[]",
+        "RawChecksumResponse": f"{_ERRORS}, 4 total_kvs uint64",
+    }
+)
 
 
 def _get_expected(asked: Any) -> bytes | None:

@@ -145,7 +145,12 @@ class StatusPort:
         mine = region.peers[self.node.id]
         leads = region.leader == self.node.id
         heard = leads or (bool(region.leader) and self.world.raft.is_linked(self.node.id, region.leader))
-        role = "Leader" if leads else "Follower" if heard else "PreCandidate"
+        if leads:
+            role = "Leader"
+        elif heard:
+            role = "Follower"
+        else:
+            role = "PreCandidate"
         return {
             "id": region.id,
             "group_state": "Idle" if not region.is_awake(self.world.now) and region.healthy else "Ordered",
