@@ -37,59 +37,60 @@ class SettingsError(Exception):
 
 
 class ObserveSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """`poll`: seconds between two requests for data that PD's leader serves; `reads`: whether the console reads from
-    the stores to measure what clients feel; `auto` does so where faults are allowed."""
+    """The table `[observe]`: how the cluster is watched."""
 
-    poll: float = 2.0
+    poll: float = 2.0  # seconds between two requests for data that PD's leader serves
+    # Whether the console reads from the stores to measure what clients feel; `auto` does so where faults are allowed.
     reads: Literal["auto", "on", "off"] = "auto"
 
 
 class SafetySettings(msgspec.Struct, forbid_unknown_fields=True):
-    """`limit`: maximum number of targets with a fault; `abort_if`: abort conditions for every injection; `read_only`:
-    nothing is injected from here, by any command; `ask_person`: an experiment that needs an approval runs only if
-    a person gives it at the terminal or the screen; `raw`: the clusters hold no transactional data, so the
-    consistency check and the load may write raw keys."""
+    """The table `[safety]`: what may be done to a cluster."""
 
-    limit: int = 1
-    read_only: bool = False
+    limit: int = 1  # maximum number of targets with a fault
+    read_only: bool = False  # nothing is injected from here, by any command
+    # An experiment that needs an approval runs only if a person gives it at the terminal or the screen.
     ask_person: bool = False
+    # The clusters hold no transactional data, so the consistency check and the load may write raw keys.
     raw: bool = False
+    # Abort conditions for every injection.
     abort_if: list[str] = msgspec.field(default_factory=lambda: ["stale > 20 s"])
 
 
 class DiagnoseSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """`auto`: diagnoses new incidents automatically: by rules, by the model, or not (off). `looks`: maximum number of
-    tool calls with which the model may read PD, a log or a region, 0 to 8; each costs one more request; `headers`: sent
-    with every request, for example to a gateway; a secret value is written as `env:NAME`. `api`: the protocol at
-    `base_url`; `timeout`: seconds for a whole answer; `silence`: seconds without new text. Both default by `api`."""
+    """The table `[diagnose]`: who diagnoses an incident, and how the model is reached.
+
+    Both default by `api`.
+    """
 
     model: str = "claude-haiku-5-5"
     base_url: str | None = None
-    auto: str = "rules"
+    auto: str = "rules"  # diagnoses new incidents automatically: by rules, by the model, or not (off)
+    # Maximum number of tool calls with which the model may read PD, a log or a region, 0 to 8; each costs one more
+    # request.
     looks: int = 0
+    # Sent with every request, for example to a gateway; a secret value is written as `env:NAME`.
     headers: dict[str, str] = {}
-    api: Literal["auto", "anthropic", "openai"] = "auto"
-    timeout: float | None = None
-    silence: float | None = None
+    api: Literal["auto", "anthropic", "openai"] = "auto"  # the protocol at `base_url`
+    timeout: float | None = None  # seconds for a whole answer
+    silence: float | None = None  # seconds without new text
 
 
 class AdvisorSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """`budget`: USD a day for the model; after that the rules answer; `recorded`: a file of recorded answers that are
-    used instead of the model."""
+    """The table `[advisor]`: what the advisor may spend, and where its answers come from."""
 
-    budget: float = 1.0
-    recorded: str | None = None
+    budget: float = 1.0  # USD a day for the model; after that the rules answer
+    recorded: str | None = None  # a file of recorded answers that are used instead of the model
 
 
 class ScreenSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """`keys`: binding id to key(s), comma separated; `columns`: columns of the stores in the topology, in this order,
-    all that fit if empty; `notify`: signal for a new incident: off, bell or desktop (OSC 9)."""
+    """The table `[screen]`: colours, keys and columns."""
 
     theme: str = ""  # empty: the terminal decides
     mouse: bool = True
-    keys: dict[str, str] = {}
-    columns: list[str] = []
-    notify: Literal["off", "bell", "desktop"] = "off"
+    keys: dict[str, str] = {}  # binding id to key(s), comma separated
+    columns: list[str] = []  # columns of the stores in the topology, in this order, all that fit if empty
+    notify: Literal["off", "bell", "desktop"] = "off"  # signal for a new incident: off, bell or desktop (OSC 9)
 
 
 class RecordSettings(msgspec.Struct, forbid_unknown_fields=True):
@@ -103,10 +104,10 @@ class RecordSettings(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class MapSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """Roles and addresses that cannot be detected. `roles`: container or service name to pd, store, tidb or load;
-    `addresses`: an address as PD or the client's log writes it (`host:port` or `host`) to a component."""
+    """Roles and addresses that cannot be detected."""
 
-    roles: dict[str, str] = {}
+    roles: dict[str, str] = {}  # container or service name to pd, store, tidb or load
+    # An address as PD or the client's log writes it (`host:port` or `host`) to a component.
     addresses: dict[str, str] = {}
 
 
@@ -138,37 +139,34 @@ class LoadSettings(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class AlertRoute(msgspec.Struct, forbid_unknown_fields=True):
-    """A destination of alerts from `watch`. `to`: an apprise address, `pagerduty:KEY`, `file:PATH`, or a reference to
-    one: `env:NAME`, `secret:PATH`, `vault:PATH#KEY`; `severity`: the lowest to report; `sources`: of the alerts, or
-    `runs` for the report of every experiment that has ended;
-    `components`: patterns (`tikv*`); `kinds`: names of faults, or of GitHub's events; `quiet`: local hours
-    (`22:00-07:00`) with critical alerts only; `per_hour`: maximum number of messages; `unacknowledged`: minutes; only
-    incidents that nobody has acknowledged by then are reported."""
+    """A destination of alerts from `watch`."""
 
     name: str
+    # An apprise address, `pagerduty:KEY`, `file:PATH`, or a reference to one: `env:NAME`, `secret:PATH`,
+    # `vault:PATH#KEY`.
     to: str
-    severity: Literal["critical", "warning", "info"] = "critical"
-    components: list[str] = []
-    kinds: list[str] = []
+    severity: Literal["critical", "warning", "info"] = "critical"  # the lowest to report
+    components: list[str] = []  # patterns (`tikv*`)
+    kinds: list[str] = []  # names of faults, or of GitHub's events
+    # Of the alerts, or `runs` for the report of every experiment that has ended.
     sources: list[Literal["incidents", "github", "runs"]] = msgspec.field(default_factory=lambda: ["incidents"])
-    quiet: str = ""
-    per_hour: int = 20
-    unacknowledged: float = 0
+    quiet: str = ""  # local hours (`22:00-07:00`) with critical alerts only
+    per_hour: int = 20  # maximum number of messages
+    unacknowledged: float = 0  # minutes; only incidents that nobody has acknowledged by then are reported
 
 
 NO_APPLICATION = "There is no Discord application in the console's settings. docs/chat.md shows how to add one."
 
 
 class DiscordSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """A Discord application for slash commands. `application`, `public_key`, `guild`: from Discord's developer portal;
-    only members of that server may use it. `token`: of its bot, by reference, for registering the commands;
-    `operators`: ids of roles or users who may acknowledge and revert."""
+    """A Discord application for slash commands."""
 
-    application: str = ""
-    public_key: str = ""
-    guild: str = ""
+    application: str = ""  # from Discord's developer portal; only members of that server may use it
+    public_key: str = ""  # from Discord's developer portal; only members of that server may use it
+    guild: str = ""  # from Discord's developer portal; only members of that server may use it
+    # Of its bot, by reference, for registering the commands.
     token: str = "env:DISCORD_TOKEN"  # noqa: S105 - where it stands
-    operators: list[str] = []
+    operators: list[str] = []  # ids of roles or users who may acknowledge and revert
     api: str = "https://discord.com/api/v10"
 
     @property
@@ -180,24 +178,25 @@ class DiscordSettings(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class SlackSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """A Slack app for slash commands. `secret`: its signing secret, by reference; `operators`: ids of users; `answers`:
-    the beginning of the addresses that accept late answers."""
+    """A Slack app for slash commands."""
 
-    secret: str = ""
-    operators: list[str] = []
-    answers: str = "https://hooks.slack.com/"
+    secret: str = ""  # its signing secret, by reference
+    operators: list[str] = []  # ids of users
+    answers: str = "https://hooks.slack.com/"  # the beginning of the addresses that accept late answers
 
 
 class GitHubSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """`repository`: `OWNER/NAME`, for opening issues and receiving webhooks; `secret`: signs the webhooks; `token`: for
-    opening issues and for reviews. Both are references. `review`: comment on pull requests that change a Compose
-    file, an experiment or the console's settings."""
+    """The table `[github]`: the repository that the console works with.
 
-    repository: str = ""
-    secret: str = ""
+    Both are references.
+    """
+
+    repository: str = ""  # `OWNER/NAME`, for opening issues and receiving webhooks
+    secret: str = ""  # signs the webhooks
+    # For opening issues and for reviews.
     token: str = "env:GITHUB_TOKEN"  # noqa: S105 - where it stands
     api: str = "https://api.github.com"
-    review: bool = False
+    review: bool = False  # comment on pull requests that change a Compose file, an experiment or the console's settings
 
 
 class ServiceSettings(msgspec.Struct, forbid_unknown_fields=True):
@@ -212,26 +211,24 @@ class ServiceSettings(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class KubeSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """A cluster on Kubernetes, used if no other is named. `namespace`: of its pods; `context`: of the kubeconfig, the
-    current one if empty; `cluster`: its name, if the namespace has several."""
+    """A cluster on Kubernetes, used if no other is named."""
 
-    namespace: str = ""
-    context: str = ""
-    cluster: str = ""
+    namespace: str = ""  # of its pods
+    context: str = ""  # of the kubeconfig, the current one if empty
+    cluster: str = ""  # its name, if the namespace has several
 
 
 class ScheduleSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """Jobs that `watch` repeats. `failure_modes`: days between two trials of all failure modes and attacks, 0 for none;
-    `weekly_report`: the route that gets the weekly report on Mondays."""
+    """Jobs that `watch` repeats."""
 
-    failure_modes: float = 0
-    weekly_report: str = ""
+    failure_modes: float = 0  # days between two trials of all failure modes and attacks, 0 for none
+    weekly_report: str = ""  # the route that gets the weekly report on Mondays
 
 
 class Settings(msgspec.Struct, forbid_unknown_fields=True):
-    """The whole file, `config.toml`. `engines`: name of a host to its docker context or address, if the containers of
-    the cluster run on several."""
+    """The whole file, `config.toml`."""
 
+    # Name of a host to its docker context or address, if the containers of the cluster run on several.
     engines: dict[str, str] = {}
     kube: KubeSettings = msgspec.field(default_factory=KubeSettings)
     observe: ObserveSettings = msgspec.field(default_factory=ObserveSettings)

@@ -15,10 +15,10 @@ class Excess(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Cap:
-    """`most_bytes`: of one answer or file, after decompression. `most_items`: fields and list items in it, because a
-    dictionary of one field takes 200 bytes of memory and four in the file."""
+    """The limits of one input from outside."""
 
-    most_bytes: int
+    most_bytes: int  # of one answer or file, after decompression
+    # Fields and list items in it, because a dictionary of one field takes 200 bytes of memory and four in the file.
     most_items: int = 200_000
 
     def check_size(self, size: int) -> None:

@@ -27,11 +27,11 @@ _OTHER_FORMATS = (  # its name, the pattern of its beginning, and the command th
 
 
 class LogStream:
-    """A log that is read once. `gaps`: a sentence for each kind of thing that could not be read."""
+    """A log that is read once."""
 
     def __init__(self, stream: BinaryIO) -> None:
         self._stream = stream
-        self.gaps: dict[str, None] = {}
+        self.gaps: dict[str, None] = {}  # a sentence for each kind of thing that could not be read
 
     def read_blocks(self) -> Iterator[bytes]:
         """Yield UTF-8 in blocks that end with a line. Raises OSError, and ValueError for content that is no text."""

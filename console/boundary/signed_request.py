@@ -102,14 +102,26 @@ def lower_header_names(headers: Mapping[str, str]) -> dict[str, str]:
 
 
 def check_hmac(secret: str, message: bytes, given: str) -> None:
-    """`given`: the hexadecimal SHA-256 HMAC. Raises Forbidden."""
+    """Check that a message was signed with the secret.
+
+    Raises Forbidden.
+
+    Args:
+        given: The hexadecimal SHA-256 HMAC.
+    """
     right = hmac.new(secret.encode(), message, "sha256").hexdigest()
     if not secret or not hmac.compare_digest(right.encode(), given.encode()):
         raise Forbidden("a wrong signature")
 
 
 def check_ed25519(public_key: str, message: bytes, given: str) -> None:
-    """`public_key`, `given`: hexadecimal. Raises Forbidden."""
+    """Check that a message was signed with the private half of the key.
+
+    Raises Forbidden.
+
+    Args:
+        public_key, given: Hexadecimal.
+    """
     from cryptography.exceptions import InvalidSignature
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
@@ -120,7 +132,13 @@ def check_ed25519(public_key: str, message: bytes, given: str) -> None:
 
 
 def check_time(stamp: str, now: float | None = None) -> None:
-    """`stamp`: Unix seconds, as signed. Raises Forbidden."""
+    """Check that a signed request is recent.
+
+    Raises Forbidden.
+
+    Args:
+        stamp: Unix seconds, as signed.
+    """
     sent = int(stamp) if stamp.isascii() and stamp.isdecimal() and len(stamp) < 12 else 0
     if abs((time.time() if now is None else now) - sent) > MAX_REQUEST_AGE_S:
         raise Forbidden("an old request, or a clock that is wrong")

@@ -16,8 +16,13 @@ MAX_WAIT_S = 6 * 3600.0
 
 
 class ApiError(Exception):
-    """A request without a usable answer. `status`: 0 if there was no answer; `wait_s`: the pause that the service asked
-    for; `final`: another attempt would fail too."""
+    """A request without a usable answer.
+
+    Args:
+        status: 0 if there was no answer.
+        wait_s: The pause that the service asked for.
+        final: Another attempt would fail too.
+    """
 
     def __init__(self, why: str, status: int = 0, wait_s: float = 0.0, *, final: bool = False) -> None:
         super().__init__(why)

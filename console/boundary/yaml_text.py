@@ -19,7 +19,11 @@ _TAG_BY_NODE = {"scalar": "str", "sequence": "seq", "mapping": "map"}
 
 
 class NoYaml(ValueError):
-    """A text that is not valid YAML. `line`: place of the error, from 1."""
+    """A text that is not valid YAML.
+
+    Args:
+        line: Place of the error, from 1.
+    """
 
     def __init__(self, said: str, line: int = 1) -> None:
         super().__init__(said)
@@ -36,7 +40,11 @@ def decode_yaml(text: str, cap: Cap) -> tuple[Any, Any]:
 
 
 def decode_yaml_documents(text: str, cap: Cap, *, as_compose: bool = False) -> list[tuple[Any, Any]]:
-    """Return each document of the text as `decode_yaml` returns one. `as_compose`: read it as Docker Compose does."""
+    """Return each document of the text as `decode_yaml` returns one.
+
+    Args:
+        as_compose: Read it as Docker Compose does.
+    """
     import yaml
 
     cap.check_size(len(text))

@@ -137,8 +137,11 @@ def process_options(command: F) -> F:
 
 
 def build_process_address(local: str | None, tiup: str | None, *others: object) -> str:
-    """Return the address that `--local` or `--tiup` stands for; empty without them. `others`: the values of the options
-    that name another cluster. Raises Failure."""
+    """Return the address that `--local` or `--tiup` stands for; empty without them. Raises Failure.
+
+    Args:
+        others: The values of the options that name another cluster.
+    """
     if local is None and tiup is None:
         return ""
     if (local is not None and tiup is not None) or any(value not in (None, (), False) for value in others):
@@ -192,8 +195,11 @@ def build_options(
     simulate: bool = False,
     **more: Any,
 ) -> Options:
-    """Build a session's options from the command line and the settings file. `simulate`: a simulated cluster may be
-    used if no cluster was named and none is found. Raises Failure."""
+    """Build a session's options from the command line and the settings file. Raises Failure.
+
+    Args:
+        simulate: A simulated cluster may be used if no cluster was named and none is found.
+    """
     from console.session.options import Options
 
     if pd and (sim or project):
@@ -303,8 +309,9 @@ async def run_session(options: Options, close_reason: str) -> AsyncIterator[Sess
 async def wait_until_observed(session: Session, timeout_s: float = 15.0, *, well_is_enough: bool = False) -> bool:
     """Wait until the engine (or PD, if there is no engine) and the stores have answered; return False on timeout.
 
-    `well_is_enough`: do not wait for the end of the session's start if every component is known to be well: until then,
-    only missing answers are unreliable.
+    Args:
+        well_is_enough: Do not wait for the end of the session's start if every component is known to be well: until
+            then, only missing answers are unreliable.
     """
 
     from console.model.cluster_level import has_fresh_answers, is_console_delayed

@@ -15,7 +15,11 @@ class FaultCoverage:
     """Compares the journal's faults with the stores that served the check, at looks about a second apart."""
 
     def __init__(self, earlier: Iterable[Injection]) -> None:
-        """`earlier`: the journal's newest injections when the check begins."""
+        """Begin without faults of its own.
+
+        Args:
+            earlier: The journal's newest injections when the check begins.
+        """
         self._seen = {each.id for each in earlier if each.state not in _IN_FORCE}
         self._waiting: list[list[Injection]] = []  # faults that have met nothing so far, each with all its targets
         self._served_before: Collection[str] = ()

@@ -34,8 +34,7 @@ StateT_co = TypeVar("StateT_co", covariant=True)
 
 
 class CheckOrder(msgspec.Struct, frozen=True):
-    """`simulated_at`: the address of a simulation that ends with the console. `zero` and `speed`: of the session clock.
-    `only_removes`: it removes the keys of an earlier check. `through_sql`: its keys are in a database of TiDB."""
+    """All that the check's process needs to know to begin."""
 
     run: str
     parts: int
@@ -45,12 +44,12 @@ class CheckOrder(msgspec.Struct, frozen=True):
     project: str
     database: str
     settings: Settings
-    simulated_at: str = ""
-    zero: float = 0.0
-    speed: float = 1.0
+    simulated_at: str = ""  # the address of a simulation that ends with the console
+    zero: float = 0.0  # of the session clock
+    speed: float = 1.0  # of the session clock
     stale_reads: bool = False
-    only_removes: bool = False
-    through_sql: bool = False
+    only_removes: bool = False  # it removes the keys of an earlier check
+    through_sql: bool = False  # its keys are in a database of TiDB
 
 
 def build_order(lab: Lab, database: Path, settings: Settings, run: str, parts: int) -> CheckOrder:

@@ -98,8 +98,13 @@ class _Range:
 
 
 class Recorder:
-    """`now`: the clock of all operations. `sinks`: for the history of each workload. `bank`: without it, there are
-    only registers and sets."""
+    """The clients of the check, which write each operation into a history.
+
+    Args:
+        now: The clock of all operations.
+        sinks: For the history of each workload.
+        bank: Without it, there are only registers and sets.
+    """
 
     def __init__(
         self,

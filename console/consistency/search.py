@@ -96,7 +96,13 @@ def _cut_down(
 
 
 class _Search:
-    """`certain` is sorted by end and `unknown` by beginning. `needed`: the indexes that have to take effect."""
+    """The search for a linearization of the operations of one key.
+
+    `certain` is sorted by end and `unknown` by beginning.
+
+    Args:
+        needed: The indexes that have to take effect.
+    """
 
     def __init__(
         self,

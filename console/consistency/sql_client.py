@@ -129,7 +129,11 @@ class SqlClient:
         return leaders
 
     async def get(self, key: bytes, _store: int | None = None, *, is_stale: bool = False) -> RawResult:
-        """Read a key. `is_stale`: as it was a second ago."""
+        """Read a key.
+
+        Args:
+            is_stale: As it was a second ago.
+        """
 
         async def read(connection: Any) -> tuple[Any, ...]:
             clause = _STALE_CLAUSE if is_stale else ""

@@ -16,12 +16,12 @@ ANSWER_FORM = ":answer KIND COMPONENT, as in :answer pause tikv1"
 
 
 class AudienceGuess:
-    """The guess of the audience. `requested`: whether the demo asks for one; `text`: `KIND COMPONENT`."""
+    """The guess of the audience."""
 
     def __init__(self, session: Session) -> None:
         self._session = session
-        self.requested = False
-        self.text = ""
+        self.requested = False  # whether the demo asks for one
+        self.text = ""  # `KIND COMPONENT`
 
     def record_guess(self, text: str) -> str:
         """Record a guess if its kind and component exist, and return a reply."""

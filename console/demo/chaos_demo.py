@@ -45,9 +45,12 @@ class ChaosDemo:
         print(f"detected after {run.detection_s:.1f} s, recovered after {run.recovery_s:.1f} s")
         print(run.explained)
 
-    `scenario`: a name that `chaos-console demo --list` shows, or a file. `simulated`: play it on a simulated cluster,
-    which takes a few seconds; otherwise on the Compose project `project`, or on the only one that runs here. `target`
-    replaces the scenario's, as in `random`. `print_line(chapter, line)` gets every line while the demo plays.
+    `target` replaces the scenario's, as in `random`. `print_line(chapter, line)` gets every line while the demo plays.
+
+    Args:
+        scenario: A name that `chaos-console demo --list` shows, or a file.
+        simulated: Play it on a simulated cluster, which takes a few seconds; otherwise on the Compose project
+            `project`, or on the only one that runs here.
     """
 
     def __init__(
@@ -139,7 +142,11 @@ async def store_simulated_demo(played: PlayedDemo, script: Script, home: Path) -
 
 
 def _begin_run(script: Script, target: str) -> DemoRun:
-    """`target`: replaces the scenario's own, which its title describes."""
+    """Return the result of a demo that has not played a chapter yet.
+
+    Args:
+        target: Replaces the scenario's own, which its title describes.
+    """
     target_option = ["--target", target] if target else []
     rerun_command = shlex.join(["chaos-console", "demo", "--scenario", script.name, *target_option])
     title = f"{script.name} on {target}" if target else script.title

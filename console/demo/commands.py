@@ -67,7 +67,11 @@ def build_tape_format(path: Path, size: str, version: str, theme: str | None = N
 
 
 def write_replay_tape(path: Path, record: FlightRecord, size: str, version: str, theme: str | None, **how: Any) -> None:
-    """Write the tape of a flight record for `replay --record`. `how`: as for `record_replay`. Raises Failure."""
+    """Write the tape of a flight record for `replay --record`. Raises Failure.
+
+    Args:
+        how: As for `record_replay`.
+    """
     from .tape.recording import record_replay
 
     form = build_tape_format(path, size, version, theme)

@@ -43,13 +43,12 @@ class DemoEnd:
 
 @dataclass
 class DemoRun:
-    """The lines of a demo while it plays. `name`, `title`: of its script; `rerun_command`: the command that repeats
-    it."""
+    """The lines of a demo while it plays."""
 
-    name: str
-    title: str
+    name: str  # of its script
+    title: str  # of its script
     max_targets: int
-    rerun_command: str
+    rerun_command: str  # the command that repeats it
     began_wall: float = field(default_factory=time.time)
     marks: list[RunMark] = field(default_factory=list)
 

@@ -79,19 +79,18 @@ class BadScript(ValueError):
 
 
 class ScriptChapter(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One chapter. `kind`, `target`, `params`: the fault to inject; `refused`: the expected refusal code of the guard;
-    `lanes`: the vantage points that should detect it; `read_s`: how long an automatic run shows the chapter."""
+    """One chapter."""
 
     does: ChapterAct
     title: str = ""
     caption: str = ""
     notes: str = ""
-    kind: str = ""
-    target: str = ""
-    params: dict[str, float] = {}
-    refused: str = ""
-    lanes: tuple[Vantage, ...] = tuple(Vantage)
-    read_s: float = 4.0
+    kind: str = ""  # the fault to inject
+    target: str = ""  # the fault to inject
+    params: dict[str, float] = {}  # the fault to inject
+    refused: str = ""  # the expected refusal code of the guard
+    lanes: tuple[Vantage, ...] = tuple(Vantage)  # the vantage points that should detect it
+    read_s: float = 4.0  # how long an automatic run shows the chapter
 
     @property
     def shown_title(self) -> str:
@@ -105,13 +104,12 @@ class ScriptChapter(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Script(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A whole demo. `name`: the name of its file; `blast_radius`: the number of targets that may have a fault at
-    once."""
+    """A whole demo."""
 
     title: str
     chapter: tuple[ScriptChapter, ...]
-    blast_radius: int = 1
-    name: str = ""
+    blast_radius: int = 1  # the number of targets that may have a fault at once
+    name: str = ""  # the name of its file
 
 
 def read_script(path: Path, name: str = "") -> Script:

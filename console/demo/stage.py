@@ -60,12 +60,12 @@ class WentBack(Exception):
 
 @dataclass(frozen=True, slots=True)
 class PlayOptions:
-    """How a demo is played. `auto`: continue without the presenter; `target`: replaces the script's; `detect_s`: how
-    long to wait for detection; `print_line(chapter, line)`: receives the output."""
+    """How a demo is played."""
 
     print_line: Callable[[Chapter, str], None]
-    auto: bool = False
-    target: str = ""
+    auto: bool = False  # continue without the presenter
+    target: str = ""  # replaces the script's
+    # How long to wait for detection; `print_line(chapter, line)`: receives the output.
     detect_s: float = DETECTION_TIMEOUT_S
 
 

@@ -19,15 +19,14 @@ PRAISE_PERIOD_S = 2.5
 
 @dataclass(frozen=True, slots=True)
 class TutorialStep:
-    """A step. `instruction`: the action to take; `explanation`: its purpose; `is_done`: checks whether it was done;
-    `kind`: the fault that the step asks for."""
+    """A step."""
 
     title: str
-    instruction: str
-    explanation: str
-    is_done: StepCheck
+    instruction: str  # the action to take
+    explanation: str  # its purpose
+    is_done: StepCheck  # checks whether it was done
     sight: Sight = Sight.TOPOLOGY
-    kind: str = ""
+    kind: str = ""  # the fault that the step asks for
     needs_fault: bool = False  # the step is skipped while nothing is injected
 
     def find_hint(self, view: View) -> str:

@@ -16,8 +16,7 @@ class Tuning:
 
     A value deviates if it is `ratio` times the usual one (below 1: for a fall), and differs from it by `least`. The
     series is unusual after `run` such values in a row, until most of the latest `run` values no longer deviate. The
-    usual value is the median of `window` earlier ones, and unknown before `warm_up` of them. `adapts`: a deviation
-    becomes the usual level after `NEW_NORMAL_S`.
+    usual value is the median of `window` earlier ones, and unknown before `warm_up` of them.
     """
 
     ratio: float
@@ -25,7 +24,7 @@ class Tuning:
     run: int = 1
     warm_up: int = 3
     window: int = 24
-    adapts: bool = False
+    adapts: bool = False  # a deviation becomes the usual level after `NEW_NORMAL_S`
 
 
 class Baseline:

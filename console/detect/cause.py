@@ -21,14 +21,13 @@ STARTING_SYMPTOMS = (Symptom.REFUSED, Symptom.CLOSED)
 
 @dataclass(eq=False)
 class Episode:
-    """One unbroken stretch of a finding. `is_rest`: it is what was left of the finding when its cause ended.
-    `is_own`: the cause lasts as long as this episode; else it is an effect."""
+    """One unbroken stretch of a finding."""
 
     finding: Finding
     role: Role | None  # of its component
-    is_rest: bool = False
+    is_rest: bool = False  # it is what was left of the finding when its cause ended
     cause: Cause | None = None
-    is_own: bool = False
+    is_own: bool = False  # the cause lasts as long as this episode; else it is an effect
     is_aftermath: bool = False
 
     @property
@@ -70,9 +69,9 @@ class Identity:
 
 @dataclass(eq=False)
 class Cause:
-    """The episodes of one cause. `founder`: the one that no other cause explained."""
+    """The episodes of one cause."""
 
-    founder: Episode
+    founder: Episode  # the one that no other cause explained
     identity: Identity | None = None
     episodes: list[Episode] = field(default_factory=list)
     components: set[str] = field(default_factory=set)

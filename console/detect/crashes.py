@@ -48,7 +48,8 @@ def list_crashes(
 ) -> tuple[Crash, ...]:
     """Return the crashes from `since` on, oldest first. Last words always tell a crash, since no fault orders a panic.
 
-    `allows_kills`: a SIGKILL of unknown origin is somebody's fault by hand, and no crash.
+    Args:
+        allows_kills: A SIGKILL of unknown origin is somebody's fault by hand, and no crash.
     """
     crashes = [crash for crash in cluster.crashes if crash.t >= since]
     for incident in incidents:

@@ -52,7 +52,8 @@ class Fusion:
     def update_incidents(self, t: float, changed: list[Finding], role: RoleOf = guess_role) -> bool:
         """Take in the findings that changed until `t`, and return whether an incident changed.
 
-        `role`: the role of a component, as it is known now.
+        Args:
+            role: The role of a component, as it is known now.
         """
         for finding in changed:
             self._take_finding(finding, role)

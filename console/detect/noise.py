@@ -41,7 +41,12 @@ _OF_NETWORK = (Witness.DELAY, Witness.LINKS)
 
 
 class Noise:
-    """The doubts of one tick. `active`: the findings that last; `before`: the tick before this one."""
+    """The doubts of one tick.
+
+    Args:
+        active: The findings that last.
+        before: The tick before this one.
+    """
 
     def __init__(self, cluster: Cluster, active: Collection[Finding], before: Noise | None = None) -> None:
         self._cluster = cluster

@@ -77,14 +77,12 @@ _VANTAGE_BY_WITNESS = {
 class Timing:
     """How closely a symptom keeps to its cause, in seconds.
 
-    `slack_s`: the two may begin so far apart. `late_s`: the symptom may still begin so long after the cause has ended.
-    `needs_s`: without a second vantage point it has to last so long to be sure. `is_exact` is False for a witness that
-    reports once a period, whose times yield to those of an exact one.
+    `is_exact` is False for a witness that reports once a period, whose times yield to those of an exact one.
     """
 
-    slack_s: float
-    late_s: float = 0.0
-    needs_s: float = 3.5
+    slack_s: float  # the two may begin so far apart
+    late_s: float = 0.0  # the symptom may still begin so long after the cause has ended
+    needs_s: float = 3.5  # without a second vantage point it has to last so long to be sure
     is_exact: bool = True
     unseen_s: float = 0.0  # its cause may have been there for so long before its witness looked
 
@@ -115,7 +113,7 @@ _HARM_KINDS = ~Kind.SETTING
 
 @dataclass(frozen=True, slots=True)
 class SymptomRow:
-    """One symptom. `shows`: the kind of cause that it points to; `follows`: further kinds that can bring it about.
+    """One symptom.
 
     `words` is a template: `[is|was]` gives both tenses, and `{it}`, `{its}` and `{container}` name the component.
     """
@@ -123,8 +121,8 @@ class SymptomRow:
     standing: Standing
     witness: Witness
     timing: Timing
-    shows: Kind
-    follows: Kind
+    shows: Kind  # the kind of cause that it points to
+    follows: Kind  # further kinds that can bring it about
     words: str
 
 
@@ -302,7 +300,11 @@ def format_figure(value: float | None) -> str:
 
 
 def describe_finding(finding: Finding, *, is_past: bool, by_pronoun: bool = False, noun: str = "container") -> str:
-    """Return what a finding shows, as a clause. `by_pronoun`: its component has just been named."""
+    """Return what a finding shows, as a clause.
+
+    Args:
+        by_pronoun: Its component has just been named.
+    """
     name = finding.component
     it, its, container = ("it", "its", f"its {noun}") if by_pronoun else (f"{name}", f"{name}'s", f"{noun} {name}")
     figures = {"value": format_figure(finding.value), "usual": format_figure(finding.usual)}

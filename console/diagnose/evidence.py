@@ -36,12 +36,12 @@ _OUTAGE_SYMPTOMS = (*_SILENCE_SYMPTOMS, Symptom.REFUSED, Symptom.CLOSED)
 class Evidence:
     """The clues present for one component, each with the line that says so, and the witnesses that could show more.
 
-    `elapsed`: for how many seconds the cause has lasted. A clue that takes longer than that to show is not missing yet.
+    A clue that takes longer than that to show is not missing yet.
     """
 
     component: str
     role: Role
-    elapsed: float
+    elapsed: float  # for how many seconds the cause has lasted
     clues: dict[str, str] = field(default_factory=dict)
     weak: set[str] = field(default_factory=set)  # clues that may be noise
     witnesses: set[Witness] = field(default_factory=set)
@@ -59,8 +59,11 @@ class Evidence:
 
 
 def format_evidence(finding: Finding, began: float, text: str = "", *, platform: str = DOCKER) -> str:
-    """Return one line of evidence: the vantage point, seconds after the incident began, and what it saw. `platform`:
-    the name of the engine's vantage point."""
+    """Return one line of evidence: the vantage point, seconds after the incident began, and what it saw.
+
+    Args:
+        platform: The name of the engine's vantage point.
+    """
     after = round(finding.seen - began, 1) or 0.0  # never minus zero
     return f"{platform if finding.vantage == DOCKER else finding.vantage} {after:+.1f} s: {text or finding.text}"
 
@@ -102,7 +105,11 @@ def read_findings(incident: Incident, cluster: Cluster, component: str) -> Evide
 
 
 def gather_evidence(incident: Incident, cluster: Cluster, component: str, *, blind: bool) -> Evidence:
-    """Return all that is known of one component within one incident. `blind`: the engine's flags are not looked at."""
+    """Return all that is known of one component within one incident.
+
+    Args:
+        blind: The engine's flags are not looked at.
+    """
     evidence = read_findings(incident, cluster, component)
     _add_witnesses(evidence, cluster, blind)
     _add_what_is_well(evidence, cluster, incident.began)

@@ -85,7 +85,8 @@ def diagnose(
 ) -> Diagnosis:
     """Return the diagnosis of an incident at `cluster.t`, from its ranked explanations.
 
-    `known_start`: the beginning of an incident from before the session.
+    Args:
+        known_start: The beginning of an incident from before the session.
     """
     best, *rivals = hypotheses
     names = sorted(incident.components, key=natural_sort_key) or [best.component]
@@ -171,7 +172,8 @@ def _lower_first(text: str) -> str:
 def _tell_reasons(best: Hypothesis, names: list[str], incident: Incident, noun: str, headline: str) -> Iterator[str]:
     """Yield how we know: the strongest findings, one of each witness; of several components one each.
 
-    `headline`: the template of the first sentence, whose words are not repeated.
+    Args:
+        headline: The template of the first sentence, whose words are not repeated.
     """
     signature = load_signatures()[best.fault]
     for name in names[:MAX_NAMED]:

@@ -26,12 +26,12 @@ _BASELINE_MEASURES = ("throughput", "latency", "errors", "coverage", "CPU of the
 
 
 class KnownState(NamedTuple):
-    """The state of the lab as this machine has recorded it. `previous`: lines about earlier runs."""
+    """The state of the lab as this machine has recorded it."""
 
     baseline: str = ""
     issues: Sequence[str] = ()
     changes: Sequence[str] = ()
-    previous: Sequence[str] = ()
+    previous: Sequence[str] = ()  # lines about earlier runs
 
 
 def build_brief(e: Experiment, known: KnownState | None) -> str:

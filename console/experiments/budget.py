@@ -52,8 +52,11 @@ def check_budget(budget: Budget, spent: CampaignSpending, following: Experiment)
 def calculate_spending(
     state: RunState, began: float, now: float, slo: Slo | None, speed: float = 1.0
 ) -> CampaignSpending:
-    """Return the cost of a run that began at `began`, running or ended, as of `now` (session seconds). `speed`: session
-    seconds per real second; faults expire on real time."""
+    """Return the cost of a run that began at `began`, running or ended, as of `now` (session seconds).
+
+    Args:
+        speed: Session seconds per real second; faults expire on real time.
+    """
     bad, blind = calculate_seconds_outside(state.samples, slo) if slo is not None else (0.0, 0.0)
     return CampaignSpending(now - began, calculate_target_seconds(state, now, speed), bad, blind)
 

@@ -18,8 +18,13 @@ Complaint = tuple[str, str]  # the field's path, as in `method/0/provider`, and 
 
 
 def list_complaints(experiment: Mapping[str, Any], variables: Mapping[str, Any]) -> list[Complaint]:
-    """Return every complaint of the library, in the file's order. `variables`: `configuration` and `secrets` given with
-    the command. No activity is run, but the modules that the file names are imported."""
+    """Return every complaint of the library, in the file's order.
+
+    No activity is run, but the modules that the file names are imported.
+
+    Args:
+        variables: `configuration` and `secrets` given with the command.
+    """
     found = [
         *_check_top_level(experiment),
         *_check_variables(experiment, variables),

@@ -31,7 +31,11 @@ _MAX_ANSWER_BYTES = 1 << 26
 
 
 class ToolkitProcess:
-    """One experiment in the other process. `runtime`: the options of the run."""
+    """One experiment in the other process.
+
+    Args:
+        runtime: The options of the run.
+    """
 
     def __init__(self, experiment: Mapping[str, Any], runtime: Runtime | None = None) -> None:
         self._experiment = experiment
@@ -69,8 +73,13 @@ class ToolkitProcess:
             return tuple(clean_line(key, 120) for key in answer["lost"])
 
     async def perform_activity(self, activity: Mapping[str, Any], path: str = "") -> str:
-        """Run one activity and return its output as one line. `path`: its place in the file, as in `method/0`. Raises
-        RuntimeError with the reason if it failed, Interrupted if a control ended it."""
+        """Run one activity and return its output as one line.
+
+        Raises RuntimeError with the reason if it failed, Interrupted if a control ended it.
+
+        Args:
+            path: Its place in the file, as in `method/0`.
+        """
         _refuse_missing_command(activity.get("provider"))
         await self.open()
         named = {"path": path} if path else {"activity": activity}
@@ -83,8 +92,10 @@ class ToolkitProcess:
     async def evaluate_hypothesis(self, sample: Sample, when: str = "before") -> HypothesisState | None:
         """Run every probe of the file's own steady-state hypothesis; return None if it has none.
 
-        The console's own probes are answered from `sample`, the latest measurements. `when`: before, during or after
-        the method. Raises RuntimeError.
+        The console's own probes are answered from `sample`, the latest measurements. Raises RuntimeError.
+
+        Args:
+            when: Before, during or after the method.
         """
         declared = self._experiment.get("steady-state-hypothesis")
         probes = declared.get("probes") if isinstance(declared, Mapping) else None

@@ -85,15 +85,15 @@ class RunMeasures:
 class CriterionMetric:
     """A quantity that criteria can compare, with its unit and the function that reads it.
 
-    `list_decisive`: for a coverage, the samples in which PD must be up to date for a criterion to pass.
-    `read_stall`: for the worst that a client felt, its value if the console's own reads stalled for so many seconds.
     Without such a stall, only a client's own count lets the criterion pass.
     """
 
     unit: str
     help: str
     read_value: Callable[[RunMeasures], float | str | None]
+    # For a coverage, the samples in which PD must be up to date for a criterion to pass.
     list_decisive: Callable[[RunMeasures], Sequence[Sample]] | None = None
+    # For the worst that a client felt, its value if the console's own reads stalled for so many seconds.
     read_stall: Callable[[float], float] | None = None
 
 

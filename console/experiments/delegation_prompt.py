@@ -101,14 +101,14 @@ def find_in_sentences(field: str, text: str) -> list[str]:
 
 @dataclass
 class PromptField:
-    """A heading or a label. `lines`: all text that belongs to it, `items`: those lines that are entries of a list;
-    `heading`: of a label, the heading above it; `used`: whether anybody has asked for it."""
+    """A heading or a label."""
 
     name: str
-    heading: PromptField | None = None
+    heading: PromptField | None = None  # of a label, the heading above it
+    # All text that belongs to it, `items`: those lines that are entries of a list.
     lines: list[str] = field(default_factory=list)
     items: list[str] = field(default_factory=list)
-    used: bool = False
+    used: bool = False  # whether anybody has asked for it
 
     @property
     def text(self) -> str:
@@ -170,7 +170,11 @@ class PromptFields:
         return found
 
     def find_text(self, pattern: str, *, keep: bool = False) -> str:
-        """Return the text of the fields of such a name. `keep`: only a word is taken, so they still count as unused."""
+        """Return the text of the fields of such a name.
+
+        Args:
+            keep: Only a word is taken, so they still count as unused.
+        """
         return " ".join(f.text for f in self._find_fields(pattern, keep))
 
     def list_entries(self, pattern: str) -> list[str]:
@@ -192,11 +196,11 @@ class PromptFields:
 
 @dataclass(frozen=True, slots=True)
 class ExperimentDraft:
-    """A drafted experiment. `gaps`: one line per field that is missing or was not understood; `notes`: one
-    per part of the request that stands in the description because it has no field, and per derived field."""
+    """A drafted experiment."""
 
     data: dict[str, Any]
-    gaps: tuple[str, ...]
+    gaps: tuple[str, ...]  # one line per field that is missing or was not understood
+    # One per part of the request that stands in the description because it has no field, and per derived field.
     notes: tuple[str, ...] = ()
 
 

@@ -85,7 +85,11 @@ class FileHypothesis:
 
 
 def must_play(strategy: str, status: str, deviated: bool) -> bool:
-    """Return whether rollbacks are played, by Chaos Toolkit's rule. `status`: as in `RunState.toolkit_status`."""
+    """Return whether rollbacks are played, by Chaos Toolkit's rule.
+
+    Args:
+        status: As in `RunState.toolkit_status`.
+    """
     if strategy == "deviated":
         return deviated
     return strategy == "always" or (strategy == "default" and status not in ("failed", "interrupted"))

@@ -20,14 +20,12 @@ _GateJudgement = tuple[bool | None, str]
 
 @dataclass(frozen=True, slots=True)
 class RunEnding:
-    """The facts that are only known at the end. `environments`: environment labels of every container; `stopped`: why
-    the method did not come to its end; `rerun_command`: the command that repeats the run; `record`: the flight
-    record."""
+    """The facts that are only known at the end."""
 
-    environments: Sequence[str]
-    stopped: str
-    rerun_command: str
-    record: str
+    environments: Sequence[str]  # environment labels of every container
+    stopped: str  # why the method did not come to its end
+    rerun_command: str  # the command that repeats the run
+    record: str  # the flight record
 
 
 def judge_mandatory_gates(

@@ -18,15 +18,15 @@ MIN_OUTAGE_S = 1.0  # samples are too coarse for a shorter outage
 @dataclass(frozen=True, slots=True)
 class RunOutage:
     """Seconds without any operation, seconds below half of the baseline (including those), and the operations lost
-    against the baseline in that time. `baseline`: operations/s before the injection; `longest_s`: the longest time
-    without any operation. `is_by_reads`: it is a stall of the console's own reads, and nobody counted operations."""
+    against the baseline in that time.
+    """
 
     none_s: float
     low_s: float
     lost: float
-    baseline: float
-    longest_s: float = 0.0
-    is_by_reads: bool = False
+    baseline: float  # operations/s before the injection
+    longest_s: float = 0.0  # the longest time without any operation
+    is_by_reads: bool = False  # it is a stall of the console's own reads, and nobody counted operations
 
 
 def measure_outage(samples: Sequence[Sample]) -> RunOutage | None:

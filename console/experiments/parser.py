@@ -80,10 +80,11 @@ class OtherToolError(ReadingError):
 
 @dataclass(frozen=True, slots=True)
 class FileDocument:
-    """One document of a file. `lines`: line number, from 1, by the path of a field (`extensions/0/duration`)."""
+    """One document of a file."""
 
     source: str
     data: Any
+    # Line number, from 1, by the path of a field (`extensions/0/duration`).
     lines: Mapping[str, int] = field(default_factory=dict)
 
     def locate_field(self, path: str = "") -> str:
@@ -101,7 +102,11 @@ class ExperimentDocument(FileDocument):
 
 
 def read_document(path: Path, what: str = "an experiment") -> ExperimentDocument:
-    """Read a file. `what`: the expected content, for error messages. Raises ReadingError."""
+    """Read a file. Raises ReadingError.
+
+    Args:
+        what: The expected content, for error messages.
+    """
     return select_experiment(read_documents(path, what), what)
 
 
@@ -189,11 +194,12 @@ def _note_lines(node: Any, path: str, lines: dict[str, int]) -> None:
 
 @dataclass(frozen=True, slots=True)
 class FileProblem:
-    """One problem. `exit_code`: 2 for a mistake in the file, 3 for the refusal of a safety rule, which `code` names."""
+    """One problem."""
 
     where: str
     field: str
     said: str
+    # 2 for a mistake in the file, 3 for the refusal of a safety rule, which `code` names.
     exit_code: ExitCode = USAGE_CODE
     code: str = "INVALID"
 

@@ -67,7 +67,10 @@ class Execution:
 
     async def _revert_and_recover(self, completed: bool) -> None:
         """Revert the injections at once and always; then evaluate the file's hypothesis and play its own rollbacks.
-        `completed`: False if the process was ended before the method did."""
+
+        Args:
+            completed: False if the process was ended before the method did.
+        """
         state = self.state
         if not completed:
             state.interrupted = state.interrupted or "ended before the run did"
@@ -105,7 +108,11 @@ class Execution:
             self._add_mark("crashed", crash.summary)
 
     async def _apply_controls(self, level: str, scope: str, step: Step | None = None, said: str = "") -> bool:
-        """Apply the file's controls; return False if they ended the run or failed. `said`: why a step failed."""
+        """Apply the file's controls; return False if they ended the run or failed.
+
+        Args:
+            said: Why a step failed.
+        """
         after = step is not None and scope == "after"
         status = "failed" if said else "succeeded"
         state = {"status": status, "output": said or None} if after else None

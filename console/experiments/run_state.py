@@ -59,7 +59,11 @@ class EffectWatch:
                 self._bursts[key][burst.first] = burst
 
     def summarize_effects(self, began: float) -> RunEffects:
-        """Return the effects so far. `began`: the time of the first injection."""
+        """Return the effects so far.
+
+        Args:
+            began: The time of the first injection.
+        """
         load = self._latest.workload
         counts = self._latest.regions.counts
         is_log_read = load.last_line is not None and load.last_line > self._before.t
@@ -148,7 +152,11 @@ class RunContext(Protocol):
     async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal: ...
 
     async def revert(self, reason: str) -> tuple[Revert, ...]:
-        """Revert and verify all injections of this experiment. `reason`: what ends them."""
+        """Revert and verify all injections of this experiment.
+
+        Args:
+            reason: What ends them.
+        """
 
     def is_still_injected(self, injections: Sequence[Injection]) -> bool:
         """Return whether all of these are still in effect: none has expired or was reverted."""
@@ -165,7 +173,13 @@ class RunContext(Protocol):
         self, level: str, scope: str, step: Step | None = None, state: Mapping[str, Any] | None = None
     ) -> None:
         """Apply the file's controls of a level (experiment, method, rollback; activity, of `step`), `before` or `after`
-        it. `state`: the result of that level. Raises RuntimeError, or its subclass Interrupted."""
+        it.
+
+        Raises RuntimeError, or its subclass Interrupted.
+
+        Args:
+            state: The result of that level.
+        """
 
     async def write_canary(self) -> tuple[bool | None, str]:
         """Write checksummed records; return whether they are written (None: there is no client that could), and why

@@ -14,8 +14,11 @@ _FREQUENCY_S = (0.1, 600.0)
 
 
 def read_runtime(data: Mapping[str, Any], asked: Mapping[str, Any]) -> tuple[Runtime, list[Complaint]]:
-    """Return how a file is to be run, and the errors in its block. `asked`: fields of `Runtime` from the command line,
-    which override the file."""
+    """Return how a file is to be run, and the errors in its block.
+
+    Args:
+        asked: Fields of `Runtime` from the command line, which override the file.
+    """
     wrong: list[Complaint] = []
     block = _read_mapping(data.get("runtime"), "runtime", wrong)
     hypothesis = _read_mapping(block.get("hypothesis"), "runtime/hypothesis", wrong)
@@ -59,7 +62,11 @@ def _read_strategy(block: Mapping[str, Any], path: str, allowed: Sequence[str], 
 
 
 def is_dry(activity: Mapping[str, Any], dry: str) -> bool:
-    """Return whether a dry run leaves this activity out. `dry`: as for `chaos run --dry`, empty for a real run."""
+    """Return whether a dry run leaves this activity out.
+
+    Args:
+        dry: As for `chaos run --dry`, empty for a real run.
+    """
     if "dry" in activity:  # the library compares it with a type that no file can hold, so a dry run never leaves it out
         return False
     return dry == "activities" or (dry in ("actions", "probes") and dry == f"{activity.get('type')}s")

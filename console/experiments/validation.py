@@ -74,7 +74,11 @@ _HYPOTHESIS_PATTERN = re.compile(r"\bwhen\b.+\bshould\b.+", re.IGNORECASE | re.D
 
 
 class Substitution:
-    """A file's configuration and secrets, loaded when the first `${` is found. `variables`: as in `Runtime`."""
+    """A file's configuration and secrets, loaded when the first `${` is found.
+
+    Args:
+        variables: As in `Runtime`.
+    """
 
     def __init__(self, data: Mapping[str, Any], variables: Mapping[str, Any]) -> None:
         self._data = data
@@ -150,8 +154,13 @@ def add_approval(document: ExperimentDocument, by: str) -> ExperimentDocument:
 def check_experiment(
     document: ExperimentDocument, asked: Mapping[str, Any] | None = None
 ) -> Experiment | list[FileProblem]:
-    """Return the experiment, or every problem of the file in the order of its lines. `asked`: fields of `Runtime` from
-    the command line. `chaoslib_runner.list_complaints` checks the activities of other providers."""
+    """Return the experiment, or every problem of the file in the order of its lines.
+
+    `chaoslib_runner.list_complaints` checks the activities of other providers.
+
+    Args:
+        asked: Fields of `Runtime` from the command line.
+    """
     checker = _Checker(document, asked or {})
     experiment = checker.check_file()
     if checker.problems or experiment is None:

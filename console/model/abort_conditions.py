@@ -85,10 +85,10 @@ class TrippedCondition:
 
 @dataclass(frozen=True, slots=True)
 class AbortWatch:
-    """Conditions that are checked during one injection. `ops`: throughput before it, per second; None if unmeasured."""
+    """Conditions that are checked during one injection."""
 
     conditions: tuple[AbortCondition, ...]
-    ops: float | None = None
+    ops: float | None = None  # throughput before it, per second; None if unmeasured
     since: Mapping[AbortCondition, float] = field(default_factory=dict)
     moves: MoveSeries = field(default_factory=MoveSeries)
 

@@ -39,15 +39,12 @@ class CampaignState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Slo:
-    """A service level objective: the service stays within `limits` for `availability_percent` of a window (seconds).
-
-    `throughput_percent`: the lowest allowed throughput, as a share of the run's own baseline.
-    """
+    """A service level objective: the service stays within `limits` for `availability_percent` of a window (seconds)."""
 
     availability_percent: float
     window_s: float
     limits: SteadyStateLimits
-    throughput_percent: float
+    throughput_percent: float  # the lowest allowed throughput, as a share of the run's own baseline
 
     @property
     def allowed_s(self) -> float:
@@ -92,16 +89,16 @@ class CampaignSpending:
 
 @dataclass(frozen=True, slots=True)
 class CampaignItem:
-    """One run of a campaign. `axes`: the values that differ from the experiment's own file."""
+    """One run of a campaign."""
 
     name: str
-    axes: Axes
+    axes: Axes  # the values that differ from the experiment's own file
     experiment: Experiment
 
 
 @dataclass(frozen=True, slots=True)
 class Campaign:
-    """A campaign file that can be run; `items` in the order in which they run. `digest`: SHA-256 of the file."""
+    """A campaign file that can be run; `items` in the order in which they run."""
 
     title: str
     description: str
@@ -109,7 +106,7 @@ class Campaign:
     budget: Budget
     stop_on: tuple[str, ...]
     source: str
-    digest: str = ""
+    digest: str = ""  # SHA-256 of the file
 
 
 def format_item_name(name: str, axes: Axes) -> str:

@@ -46,21 +46,19 @@ class Model(StrEnum):
 
 
 class Operation(Struct, frozen=True, omit_defaults=True):
-    """One request of a client. Times are seconds on one clock: before sending, and after the answer or the deadline.
-
-    `value`: that of a write or add, `(expected, new)` of a cas, or the answer of a read: a list, for a set.
-    Of a bank: `{from, to, amount}` and `{account: balance}`, as a mapping or its pairs.
-    `found`: the value, as a tuple of one, that a cas which was not done has met instead; else empty.
-    """
+    """One request of a client. Times are seconds on one clock: before sending, and after the answer or the deadline."""
 
     client: int | str
     function: str  # read, write, cas, add, transfer
+    # The value of a write or add, `(expected, new)` of a cas, or the answer of a read, which for a set is a list.
+    # A bank has `{from, to, amount}` and `{account: balance}`, as a mapping or as its pairs.
     value: Any
     ending: Ending
     began: float
     ended: float
     key: int | str | None = None
     node: str = ""  # the store that was asked
+    # The value, as a tuple of one, that a cas which was not done has met instead; else empty.
     found: tuple[Any, ...] = ()
 
 
@@ -74,14 +72,13 @@ class Verdict(StrEnum):
 
 
 class Judgement(Struct, frozen=True):
-    """A verdict with its reason in a sentence. `evidence`: the few operations that contradict each other, by their
-    beginning. `checked`: operations that were done; `unknown`: writes whose outcome nobody knows."""
+    """A verdict with its reason in a sentence."""
 
     verdict: Verdict = Verdict.NOT_TESTED
     reason: str = ""
-    evidence: tuple[Operation, ...] = ()
-    checked: int = 0
-    unknown: int = 0
+    evidence: tuple[Operation, ...] = ()  # the few operations that contradict each other, by their beginning
+    checked: int = 0  # operations that were done
+    unknown: int = 0  # writes whose outcome nobody knows
 
 
 class CheckPhase(StrEnum):
@@ -94,24 +91,19 @@ class CheckPhase(StrEnum):
 
 
 class CheckTick(Struct, frozen=True):
-    """The time from `began` to `ended`. `lanes`: `CELLS_PER_TICK` cells for each client. `sent`: the requests that
-    each store was sent; `tested`: the operations that ended in it."""
+    """The time from `began` to `ended`."""
 
     began: float
     ended: float
-    lanes: tuple[str, ...] = ()
-    sent: dict[str, int] = {}
-    tested: int = 0
+    lanes: tuple[str, ...] = ()  # `CELLS_PER_TICK` cells for each client
+    sent: dict[str, int] = {}  # the requests that each store was sent
+    tested: int = 0  # the operations that ended in it
     served: int | None = None  # of those operations, the ones that got a proper answer; None in older records
     served_s: float = 0.0  # the sum of their durations
 
 
 class CheckState(Struct, frozen=True):
-    """A check that runs or has ended. Times are on the session clock. An observation holds only the newest tick.
-
-    `longest_gap_s`: the longest time in which one of its key ranges took no write. `trouble`: why it could not go on,
-    or why keys remain. `history`: the path of its history. `unled`: the stores that lead none of its keys.
-    """
+    """A check that runs or has ended. Times are on the session clock. An observation holds only the newest tick."""
 
     run: str
     phase: CheckPhase = CheckPhase.STARTING
@@ -119,12 +111,12 @@ class CheckState(Struct, frozen=True):
     judgement: Judgement = Judgement()
     violated_at: float | None = None
     not_done: int = 0
-    longest_gap_s: float = 0.0
+    longest_gap_s: float = 0.0  # the longest time in which one of its key ranges took no write
     stale_reads: bool = False
     ticks: tuple[CheckTick, ...] = ()
-    history: str = ""
-    trouble: str = ""
-    unled: tuple[str, ...] = ()
+    history: str = ""  # the path of its history
+    trouble: str = ""  # why it could not go on, or why keys remain
+    unled: tuple[str, ...] = ()  # the stores that lead none of its keys
 
     @property
     def is_running(self) -> bool:
@@ -167,20 +159,19 @@ class CheckState(Struct, frozen=True):
 
 
 class CheckRequest(Struct, frozen=True):
-    """`is_raw`: the operator says that the cluster holds no transactional data. `stale_reads`: reads go to followers,
-    which may answer from their own data; a healthy TiKV then fails the check, without harm."""
+    """The choices with which a check is started."""
 
-    is_raw: bool = False
+    is_raw: bool = False  # the operator says that the cluster holds no transactional data
+    # Reads go to followers, which may answer from their own data; a healthy TiKV then fails the check, without harm.
     stale_reads: bool = False
 
 
 class CheckPreview(Struct, frozen=True):
-    """The consequences of starting a check, as label and text. `refusal`: why it cannot start; empty if it can.
-    `through_sql`: its clients talk to TiDB."""
+    """The consequences of starting a check, as label and text."""
 
     rows: tuple[tuple[str, str], ...] = ()
-    refusal: str = ""
-    through_sql: bool = False
+    refusal: str = ""  # why it cannot start; empty if it can
+    through_sql: bool = False  # its clients talk to TiDB
 
 
 def format_database(run: str) -> str:

@@ -27,33 +27,30 @@ class Proposal:
 
 @dataclass(frozen=True, slots=True)
 class AttachedFile:
-    """A file that a question is about. `text`: the whole file; of a log only the beginning, and `summary` describes
-    all of it."""
+    """A file that a question is about."""
 
     name: str
-    text: str
+    text: str  # the whole file; of a log only the beginning, and `summary` describes all of it
     summary: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class Advice:
-    """One answer in its present state. `text`: Markdown; `author`: `rules`, a model's name, or the recording's author;
-    `sources`: where its facts come from; `note`: what in it is doubtful, or what a model would add; `error`: one line,
-    if it failed; `conversation`: the ticket that keeps it, empty for the lab's own conversation."""
+    """One answer in its present state."""
 
     question: str
     mode: str
-    author: str = RULES_AUTHOR
+    author: str = RULES_AUTHOR  # `rules`, a model's name, or the recording's author
     status: DiagnosisStatus = DiagnosisStatus.STREAMING
-    text: str = ""
-    sources: tuple[str, ...] = ()
+    text: str = ""  # Markdown
+    sources: tuple[str, ...] = ()  # where its facts come from
     proposals: tuple[Proposal, ...] = ()
-    note: str = ""
-    error: str = ""
+    note: str = ""  # what in it is doubtful, or what a model would add
+    error: str = ""  # one line, if it failed
     tokens_in: int = 0
     tokens_out: int = 0
     cost_usd: float | None = None
-    conversation: str = ""
+    conversation: str = ""  # the ticket that keeps it, empty for the lab's own conversation
 
     @property
     def done(self) -> bool:
@@ -78,12 +75,13 @@ class Hypothesis:
 
 @dataclass(frozen=True, slots=True)
 class Contest:
-    """Two explanations that contradict each other, and the test that decides between them. `probe`: the read-only check
-    with which the console can run the test (state, port, metrics, pd, log); empty if only a human can."""
+    """Two explanations that contradict each other, and the test that decides between them."""
 
     between: tuple[str, str]
     component: str
     test: str
+    # The read-only check with which the console can run the test (state, port, metrics, pd, log); empty if only a human
+    # can.
     probe: str = ""
 
 

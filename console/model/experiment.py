@@ -50,24 +50,23 @@ class StoreUse(NamedTuple):
 
 
 class StoreEffect(NamedTuple):
-    """A store right before the fault and at its end. `spare`: it could take replicas that another store has lost."""
+    """A store right before the fault and at its end."""
 
     store: str
     before: StoreUse
     under_fault: StoreUse
     condition: str
-    spare: bool
+    spare: bool  # it could take replicas that another store has lost
 
 
 class RunEffects(NamedTuple):
-    """`secret_lines`: lines of the client's log that held a secret, None if no such log was read; `short_regions`:
-    regions that lack a replica at the end of the run, None if PD did not say; `lost_replicas`: those on the
-    stores that are lost at the end of the fault, right before it and at its end."""
+    """What a run has left in the client's log and in the cluster's replicas."""
 
     stores: tuple[StoreEffect, ...] = ()
     connections: tuple[ConnectionErrors, ...] = ()
-    secret_lines: int | None = None
-    short_regions: int | None = None
+    secret_lines: int | None = None  # lines of the client's log that held a secret, None if no such log was read
+    short_regions: int | None = None  # regions that lack a replica at the end of the run, None if PD did not say
+    # Those on the stores that are lost at the end of the fault, right before it and at its end.
     lost_replicas: tuple[int, int] | None = None
 
 
@@ -115,15 +114,14 @@ DRY_RUNS = ("actions", "probes", "activities", "pause")
 
 @dataclass(frozen=True, slots=True)
 class Runtime:
-    """How to run a file, in Chaos Toolkit's words. `frequency_s`: seconds between two checks of the hypothesis while
-    the method runs; `fail_fast`: the first failed check ends the method; `dry`: the activities to leave out, empty for
-    none; `variables`: values of `configuration` and `secrets` given on the command line."""
+    """How to run a file, in Chaos Toolkit's words."""
 
     hypothesis: str = "default"
-    frequency_s: float = 1.0
-    fail_fast: bool = False
+    frequency_s: float = 1.0  # seconds between two checks of the hypothesis while the method runs
+    fail_fast: bool = False  # the first failed check ends the method
     rollbacks: str = "default"
-    dry: str = ""
+    dry: str = ""  # the activities to leave out, empty for none
+    # Values of `configuration` and `secrets` given on the command line.
     variables: Mapping[str, Any] = field(default_factory=lambda: EMPTY_MAPPING)
 
     @property
@@ -267,9 +265,9 @@ class Experiment:
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """Measurements of one poll. `t`: session seconds. None: not measured."""
+    """Measurements of one poll. None: not measured."""
 
-    t: float
+    t: float  # session seconds
     phase: str  # baseline, fault, recovery
     ops: float | None = None
     latency_ms: float | None = None
@@ -338,14 +336,14 @@ class RunMark:
 
 @dataclass(frozen=True, slots=True)
 class PlayedActivity:
-    """One activity as it was run. `part`: method or rollbacks; `began` and `ended`: session seconds."""
+    """One activity as it was run."""
 
-    part: str
+    part: str  # method or rollbacks
     activity: Mapping[str, Any]
     succeeded: bool
     said: str
-    began: float
-    ended: float
+    began: float  # session seconds
+    ended: float  # session seconds
 
 
 @dataclass(frozen=True, slots=True)

@@ -61,8 +61,10 @@ class Finding:
 @dataclass(frozen=True, slots=True)
 class Incident:
     """One cause with three times: it `began`, at `cause_ended` it was gone, and at `ended` component and clients had
-    recovered. `ended` None: the incident is open. `sure`: it is a fact, several vantage points saw it, or it lasted for
-    more than a moment; an incident that ended without being sure is a flicker."""
+    recovered.
+
+    `ended` None: the incident is open.
+    """
 
     id: str
     began: float
@@ -70,6 +72,8 @@ class Incident:
     findings: tuple[Finding, ...]
     components: tuple[str, ...] = ()
     ended: float | None = None
+    # It is a fact, several vantage points saw it, or it lasted for more than a moment; an incident that ended without
+    # being sure is a flicker.
     sure: bool = True
     cause_ended: float | None = None
     restarted_before: tuple[str, ...] = ()  # the components of the earlier incidents of its rolling restart, in order

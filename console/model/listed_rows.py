@@ -10,7 +10,7 @@ DEMO_TITLE_PREFIX = "Demo: "
 
 @dataclass(frozen=True, slots=True)
 class ReportEntry:
-    """One run on disk. `began_wall`: Unix seconds; the other times are seconds."""
+    """One run on disk."""
 
     id: str
     experiment: str
@@ -18,7 +18,7 @@ class ReportEntry:
     rollback: str
     why: str
     mode: str
-    began_wall: float
+    began_wall: float  # Unix seconds; the other times are seconds
     took_s: float
     detection_s: float | None = None
     recovery_s: float | None = None
@@ -31,22 +31,23 @@ class ReportEntry:
 
 @dataclass(frozen=True, slots=True)
 class ComparisonRow:
-    """One row of a comparison. `better`: whether the second run is the better one; None if that cannot be said."""
+    """One row of a comparison."""
 
     name: str
     first: str
     second: str
     difference: str = ""
-    better: bool | None = None
+    better: bool | None = None  # whether the second run is the better one; None if that cannot be said
 
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """A comparison of two runs. `series`: throughput of each in operations/s, a value per sample (None: unmeasured)."""
+    """A comparison of two runs."""
 
     first: ReportEntry
     second: ReportEntry
     rows: tuple[ComparisonRow, ...]
+    # Throughput of each in operations/s, a value per sample (None: unmeasured).
     series: tuple[tuple[float | None, ...], tuple[float | None, ...]] = ((), ())
 
 
@@ -66,25 +67,24 @@ class FoundIn(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class SearchResult:
-    """One result. `name`: identifies it for opening: a ticket, a run, a row of the audit log, a kind or a scenario;
-    `snippet`: the words with their context; `at_wall`: Unix seconds, None for texts without a time."""
+    """One result."""
 
     where: FoundIn
-    name: str
+    name: str  # identifies it for opening: a ticket, a run, a row of the audit log, a kind or a scenario
     title: str
-    snippet: str
-    at_wall: float | None = None
+    snippet: str  # the words with their context
+    at_wall: float | None = None  # Unix seconds, None for texts without a time
 
 
 @dataclass(frozen=True, slots=True)
 class AuditEntry:
-    """`seq`: row number; `at_wall`: Unix seconds; `text`: the row's data on one line, without the logged-in user."""
+    """One row of the audit log, as it is listed."""
 
-    seq: int
-    at_wall: float
+    seq: int  # row number
+    at_wall: float  # Unix seconds
     actor: str
     action: str
-    text: str
+    text: str  # the row's data on one line, without the logged-in user
 
 
 class KpiResult(StrEnum):
@@ -129,14 +129,14 @@ class ServiceState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ServiceStatus:
-    """`since_wall`: when the present state began (Unix seconds); `for_s`: its duration at the time of the check, as far
-    as it was observed; None if the service is not configured. `detail`: its address, or the error."""
+    """The state of a service that the console depends on."""
 
     name: str
     standing: ServiceState
-    since_wall: float | None = None
+    since_wall: float | None = None  # when the present state began (Unix seconds)
+    # Its duration at the time of the check, as far as it was observed; None if the service is not configured.
     for_s: float | None = None
-    detail: str = ""
+    detail: str = ""  # its address, or the error
 
 
 class TrialOutcome(StrEnum):
@@ -150,17 +150,16 @@ class TrialOutcome(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class TrialEntry:
-    """One failure mode. `evidence`: of the newest trial; `at_wall`: its time in Unix seconds, None without a trial;
-    `history`: earlier results, oldest first; `action`: the response to a real case; `running`: a trial is running."""
+    """One failure mode."""
 
     number: int
     id: str
     name: str
     critical: bool
     result: TrialOutcome = TrialOutcome.UNTESTED
-    evidence: str = ""
-    at_wall: float | None = None
-    history: tuple[TrialOutcome, ...] = ()
+    evidence: str = ""  # of the newest trial
+    at_wall: float | None = None  # its time in Unix seconds, None without a trial
+    history: tuple[TrialOutcome, ...] = ()  # earlier results, oldest first
     signature: tuple[str, ...] = ()
-    action: str = ""
-    running: bool = False
+    action: str = ""  # the response to a real case
+    running: bool = False  # a trial is running

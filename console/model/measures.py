@@ -111,16 +111,15 @@ class Bound:
 
 @dataclass(frozen=True, slots=True)
 class Measure:
-    """`label`: its name in a report; `field`: its field of a `Sample`, empty if samples do not hold it; `read_cluster`:
-    reads it from the folded cluster, None if unknown; `bound`: the steady-state limit; `pick`: reduces the values of
-    several samples to the one that is compared with the limit."""
+    """A figure of the cluster that conditions and criteria can name."""
 
     name: str
     unit: str
-    read_cluster: ClusterReader
-    label: str = ""
-    field: str = ""
-    bound: Callable[[SteadyStateLimits], Bound] | None = None
+    read_cluster: ClusterReader  # reads it from the folded cluster, None if unknown
+    label: str = ""  # its name in a report
+    field: str = ""  # its field of a `Sample`, empty if samples do not hold it
+    bound: Callable[[SteadyStateLimits], Bound] | None = None  # the steady-state limit
+    # Reduces the values of several samples to the one that is compared with the limit.
     pick: Callable[[Sequence[float]], float] = statistics.median
 
     def read_sample(self, sample: Sample) -> float | None:

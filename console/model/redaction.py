@@ -30,12 +30,11 @@ _HARMLESS_VALUE = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class _SecretLead:
-    """The text before a secret. `has_name`: the first group is a name, which has to be a secret's; `hints`: the pattern
-    is tried only if the text holds one of these in lower case."""
+    """The text before a secret."""
 
     pattern: re.Pattern[str]
-    hints: tuple[str, ...]
-    has_name: bool = False
+    hints: tuple[str, ...]  # the pattern is tried only if the text holds one of these in lower case
+    has_name: bool = False  # the first group is a name, which has to be a secret's
 
 
 _NAME_HINTS = (

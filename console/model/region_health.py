@@ -21,18 +21,21 @@ def hash_placement(cluster: Cluster) -> int | None:
 
 @dataclass(frozen=True, slots=True)
 class MoveSeries:
-    """The latest series of changes without a break, as of the look at `t`. `seconds`: from its beginning to its latest
-    change, and 0 once it has ended."""
+    """The latest series of changes without a break, as of the look at `t`."""
 
     t: float = 0.0
     placement: int | None = None
     began: float = 0.0
     last_active: float = float("-inf")
-    seconds: float = 0.0
+    seconds: float = 0.0  # from its beginning to its latest change, and 0 once it has ended
 
     def add_look(self, t: float, placement: int | None, *, has_cause: bool = False) -> MoveSeries:
-        """Return the series after another look. `has_cause`: a fault was just injected or reverted, so changes that
-        follow without a break are counted from here."""
+        """Return the series after another look.
+
+        Args:
+            has_cause: A fault was just injected or reverted, so changes that follow without a break are counted from
+                here.
+        """
         if placement is None:
             return self
         has_changed = self.placement not in (None, placement)

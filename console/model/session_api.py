@@ -48,8 +48,11 @@ class SearchApi(Protocol):
     """Full-text search in stored data, in the components' logs and in the console's own texts."""
 
     async def find(self, question: str, *, logs: bool = False) -> tuple[SearchResult, ...] | str:
-        """Return the places that hold all words, stored data first, newest first; or one line with the reason. `logs`:
-        search them too. They are for the operator's eyes, not for chats."""
+        """Return the places that hold all words, stored data first, newest first; or one line with the reason.
+
+        Args:
+            logs: Search them too. They are for the operator's eyes, not for chats.
+        """
 
     async def read_result(self, found: SearchResult) -> tuple[str, ...]:
         """Return the whole text of a result."""
@@ -82,8 +85,13 @@ class AdvisorApi(Protocol):
     def ask(
         self, question: str, mode: str = "", ticket: str = "", material: AttachedFile | None = None
     ) -> AsyncGenerator[Advice, None]:
-        """Yield the answer as it grows, the last one complete; closing the generator cancels it. `mode`: the name of
-        a mode; `ticket`: the ticket whose conversation it belongs to; `material`: the file in question."""
+        """Yield the answer as it grows, the last one complete; closing the generator cancels it.
+
+        Args:
+            mode: The name of a mode.
+            ticket: The ticket whose conversation it belongs to.
+            material: The file in question.
+        """
         ...
 
 
@@ -162,7 +170,11 @@ class Live(Protocol):
         """Check, journal, inject and verify a fault. Returns an injection per target, or a refusal."""
 
     async def revert(self, injection: str) -> Revert:
-        """Revert one injection and verify the result. `injection`: the id of one in `View.injections`."""
+        """Revert one injection and verify the result.
+
+        Args:
+            injection: The id of one in `View.injections`.
+        """
 
     async def revert_all(self, reason: str) -> tuple[Revert, ...]:
         """Revert all live injections in parallel, then disarm the console: the kill switch. Idempotent."""

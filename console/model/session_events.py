@@ -20,12 +20,12 @@ REPOSITORY_SOURCE = "github"  # the source of these events on the timeline and i
 
 @dataclass(frozen=True, slots=True)
 class RepositoryEvent:
-    """`at_wall`: Unix seconds; `kind`: pull_request, push, release or workflow_run; `text`: one untrusted line."""
+    """An event of the watched repository."""
 
-    at_wall: float
+    at_wall: float  # Unix seconds
     repository: str
-    kind: str
-    text: str
+    kind: str  # pull_request, push, release or workflow_run
+    text: str  # one untrusted line
     who: str
     url: str = ""
 
@@ -68,37 +68,34 @@ class DiagnosisDone:
 
 @dataclass(frozen=True, slots=True)
 class Injected:
-    """A fault was injected. `began`: just before the engine call; `shown`: the injection as an operator may see it (the
-    kind of a hidden fault is secret); `elsewhere`: by another console, a command or Chaos Toolkit."""
+    """A fault was injected."""
 
     t: float
-    began: float
+    began: float  # just before the engine call
     injection: Injection
-    shown: Injection
-    elsewhere: bool = False
+    shown: Injection  # the injection as an operator may see it (the kind of a hidden fault is secret)
+    elsewhere: bool = False  # by another console, a command or Chaos Toolkit
 
 
 @dataclass(frozen=True, slots=True)
 class Refused:
-    """A request was refused by the guard or by an earlier check. `tried`: when its fault was tried, if it was, and
-    was then taken back as failed."""
+    """A request was refused by the guard or by an earlier check."""
 
     t: float
     kind: str
     selector: str
     refusal: Refusal
-    tried: float | None = None
+    tried: float | None = None  # when its fault was tried, if it was, and was then taken back as failed
 
 
 @dataclass(frozen=True, slots=True)
 class RevertBegun:
-    """A revert of these injections began. `reason`: what ends them; `source`: the author of its line in the timeline,
-    empty if the timeline says it already."""
+    """A revert of these injections began."""
 
     t: float
     injections: Sequence[Injection]
-    reason: str
-    source: str = ""
+    reason: str  # what ends them
+    source: str = ""  # the author of its line in the timeline, empty if the timeline says it already
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,12 +125,12 @@ class RunEnded:
 
 @dataclass(frozen=True, slots=True)
 class Noted:
-    """A line for the timeline. `source`: its author; `tone`: as in `TimelineEvent` of view.py."""
+    """A line for the timeline."""
 
     t: float
-    source: str
+    source: str  # its author
     text: str
-    tone: str = "info"
+    tone: str = "info"  # as in `TimelineEvent` of view.py
 
 
 SessionEvent = (

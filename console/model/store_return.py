@@ -13,14 +13,11 @@ SERVING_STATES = ("Up", "Serving")  # state_name; PD also has node_state words f
 
 @dataclass(frozen=True, slots=True)
 class StoreSigns:
-    """The evidence about a store whose port answers. Both times are of one clock, in seconds; None: unknown.
-
-    `running_since`: the start of its container. `heard_at`: its latest heartbeat at PD.
-    """
+    """The evidence about a store whose port answers. Both times are of one clock, in seconds; None: unknown."""
 
     pd_state: str
-    running_since: float | None
-    heard_at: float | None
+    running_since: float | None  # the start of its container
+    heard_at: float | None  # its latest heartbeat at PD
 
 
 def find_missing_sign(signs: StoreSigns) -> str:

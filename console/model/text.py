@@ -141,8 +141,13 @@ def register_environment_secrets() -> None:
 
 
 def redact_known_secrets(text: str, *, words: bool | None = None) -> str:
-    """Return the text without the values registered by `register_secret`. A secret of digits is left in longer numbers
-    and in numbers that are values of JSON fields. `words`: redact only secrets of one word (True) or others (False)."""
+    """Return the text without the values registered by `register_secret`.
+
+    A secret of digits is left in longer numbers and in numbers that are values of JSON fields.
+
+    Args:
+        words: Redact only secrets of one word (True) or others (False).
+    """
     for value in (
         sorted(_KNOWN_SECRETS, key=len, reverse=True) if _KNOWN_SECRETS else ()
     ):  # longest first: one may contain another
@@ -215,8 +220,13 @@ MAX_DEPTH = 40  # levels of a structure; answers of PD and the engine have fewer
 
 def clean_structure(data: Any, max_length: int = 10_000_000) -> Any:
     """Return a structure that may be shown, sent and stored: its texts are printable and without secrets, recognised by
-    their form or by the name of their field. Line ends and numbers stay; values nested deeper than `MAX_DEPTH` and
-    numbers beyond every counter become None. `max_length`: characters of one text."""
+    their form or by the name of their field.
+
+    Line ends and numbers stay; values nested deeper than `MAX_DEPTH` and numbers beyond every counter become None.
+
+    Args:
+        max_length: Characters of one text.
+    """
     return _clean_value(data, "", 0, max_length)
 
 

@@ -43,19 +43,21 @@ class TicketAct(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class TicketEntry:
-    """One line of a ticket's history. `at_wall`: Unix seconds; `what`: opened, back, over, reopened, or an act."""
+    """One line of a ticket's history."""
 
-    at_wall: float
+    at_wall: float  # Unix seconds
     who: str
-    what: str
+    what: str  # opened, back, over, reopened, or an act
     text: str
 
 
 @dataclass(frozen=True, slots=True)
 class Ticket:
-    """One cause (`component`, `symptom`) on one lab. Times are Unix seconds; `began_wall` and `over_wall` belong to the
-    newest of its `count` occurrences, `over_wall` None while that is open. `diagnosis`: author, fault, component,
-    confidence, narrative, action, cause_over. `incident`: its id in the present session, if that has seen it."""
+    """One cause (`component`, `symptom`) on one lab.
+
+    Times are Unix seconds; `began_wall` and `over_wall` belong to the newest of its `count` occurrences, `over_wall`
+    None while that is open.
+    """
 
     id: str
     lab: str
@@ -71,11 +73,12 @@ class Ticket:
     began_wall: float
     over_wall: float | None
     evidence: tuple[str, ...] = ()
+    # Author, fault, component, confidence, narrative, action, cause_over.
     diagnosis: Mapping[str, object] = field(default_factory=lambda: MappingProxyType({}))
     record: str = ""  # path of the flight record
     injection: str = ""  # after the reveal: the injected fault, with its id
     run: str = ""
-    incident: str = ""
+    incident: str = ""  # its id in the present session, if that has seen it
 
     @property
     def is_open(self) -> bool:

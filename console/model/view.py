@@ -16,38 +16,34 @@ ANSWER_FIELDS = ("kind", "component", "since", "evidence", "action")  # of an an
 
 @dataclass(frozen=True, slots=True)
 class DrillEntry:
-    """A drill in the list of those that can be started. `best`: the points of the best attempt, None without one."""
+    """A drill in the list of those that can be started."""
 
     name: str
     title: str
     level: str
-    best: int | None = None
+    best: int | None = None  # the points of the best attempt, None without one
 
 
 @dataclass(frozen=True, slots=True)
 class DrillSheet:
-    """`ends`: when time is up, in seconds of the session clock, None before anything has happened; `hints`: those
-    bought so far; `left`: how many remain; `price`: points each; `asks`: fields of the answer, empty if the learner has
-    to act instead; `reading`: a text that belongs to the question; `said`: the reply to the last answer; `points`: None
-    until the drill has ended; `mode`: the failure mode that it taught; `tools`: the addresses of the
-    cluster, for another terminal."""
+    """The state of a drill, as the learner may see it."""
 
     name: str
     title: str
     level: str
     goal: str
-    ends: float | None = None
-    hints: tuple[str, ...] = ()
-    left: int = 0
-    price: int = 0
-    asks: tuple[str, ...] = ANSWER_FIELDS
-    reading: str = ""
-    said: str = ""
-    points: int | None = None
+    ends: float | None = None  # when time is up, in seconds of the session clock, None before anything has happened
+    hints: tuple[str, ...] = ()  # those bought so far
+    left: int = 0  # how many remain
+    price: int = 0  # points each
+    asks: tuple[str, ...] = ANSWER_FIELDS  # fields of the answer, empty if the learner has to act instead
+    reading: str = ""  # a text that belongs to the question
+    said: str = ""  # the reply to the last answer
+    points: int | None = None  # None until the drill has ended
     parts: tuple[str, ...] = ()
     learned: str = ""
-    mode: str = ""
-    tools: tuple[str, ...] = ()
+    mode: str = ""  # the failure mode that it taught
+    tools: tuple[str, ...] = ()  # the addresses of the cluster, for another terminal
 
 
 class Mode(StrEnum):
@@ -70,12 +66,12 @@ class Level(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class TimelineEvent:
-    """One line of the timeline. `tone`: info, good, warn, bad, act (an act of the operator)."""
+    """One line of the timeline."""
 
     t: float
     source: str
     text: str
-    tone: str = "info"
+    tone: str = "info"  # info, good, warn, bad, act (an act of the operator)
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,14 +116,14 @@ class RevertProgress:
 
 @dataclass(frozen=True, slots=True)
 class Playback:
-    """The position of a replay. `judged`: seconds that can be shown so far; None: all."""
+    """The position of a replay."""
 
     position: float
     duration: float
     speed: float
     playing: bool
     marks: tuple[tuple[float, str], ...] = ()
-    judged: float | None = None
+    judged: float | None = None  # seconds that can be shown so far; None: all
 
 
 class Sight(StrEnum):
@@ -180,13 +176,13 @@ class ExperimentEntry:
 
 @dataclass(frozen=True, slots=True)
 class Gauge:
-    """One measure of a run, live. `limit`: the steady-state limit as text; `kept` None: there is no limit."""
+    """One measure of a run, live."""
 
     name: str
     unit: str
     baseline: float | None
     live: float | None
-    limit: str = ""
+    limit: str = ""  # the steady-state limit as text; `kept` None: there is no limit
     kept: bool | None = None
 
     @property
@@ -197,21 +193,21 @@ class Gauge:
 
 @dataclass(frozen=True, slots=True)
 class ExperimentRun:
-    """The experiment that is running or ran last. `verdicts`: (criterion, measured, passed); gates likewise.
+    """The experiment that is running or ran last.
 
-    During the run both are as they would be judged at present. `phase`: baseline, fault or recovery.
+    During the run both are as they would be judged at present.
     """
 
     name: str
     began: float
     steps: tuple[tuple[float, str, str], ...] = ()  # t, what, said
-    verdicts: tuple[tuple[str, str, bool | None], ...] = ()
+    verdicts: tuple[tuple[str, str, bool | None], ...] = ()  # (criterion, measured, passed); gates likewise
     gates: tuple[tuple[str, str, bool | None], ...] = ()
     status: str = ""  # empty while it runs
     rollback: str = ""
     why: str = ""
     report: str = ""
-    phase: str = ""
+    phase: str = ""  # baseline, fault or recovery
     gauges: tuple[Gauge, ...] = ()
     outage: str = ""  # shown beside the status, such as "Nothing was served for 10 s"
     phase_ends: float | None = None  # as planned, on the session clock; a recovery may end earlier
@@ -277,10 +273,10 @@ class View:
 
 @dataclass(frozen=True, slots=True)
 class UsageSeries:
-    """One measure of a container over the last minutes, oldest value first. `unit`: %, bytes or bytes/s."""
+    """One measure of a container over the last minutes, oldest value first."""
 
     name: str
-    unit: str
+    unit: str  # %, bytes or bytes/s
     course: tuple[float | None, ...]
 
 

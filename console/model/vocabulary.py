@@ -172,16 +172,12 @@ class FaultWord(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class SameAs:
-    """A fault that looks like another one to every vantage point. `word`: the correct diagnosis; `because`: the reason;
-    `told_apart`: how a human can distinguish them.
+    """A fault that looks like another one to every vantage point."""
 
-    `unseen`: usually nothing is visible at all, and no diagnosis is correct too.
-    """
-
-    word: FaultWord
-    because: str
-    told_apart: str
-    unseen: bool = False
+    word: FaultWord  # the correct diagnosis
+    because: str  # the reason
+    told_apart: str  # how a human can distinguish them
+    unseen: bool = False  # usually nothing is visible at all, and no diagnosis is correct too
 
 
 SAME_AS: Mapping[str, SameAs] = MappingProxyType(

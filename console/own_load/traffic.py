@@ -34,7 +34,11 @@ class RecordClient(Protocol):
 
 
 class Traffic:
-    """The requests of one client. `now`: the session's clock, which a simulation may speed up."""
+    """The requests of one client.
+
+    Args:
+        now: The session's clock, which a simulation may speed up.
+    """
 
     def __init__(self, client: RecordClient, order: LoadOrder, now: Callable[[], float]) -> None:
         self._client = client

@@ -25,12 +25,12 @@ SAME_S = 0.5
 
 @dataclass(frozen=True, slots=True)
 class CampaignRecord:
-    """A campaign with all its data. `runs`: by id; `earlier`: runs from before it began, oldest first."""
+    """A campaign with all its data."""
 
     campaign: StoredCampaign
     items: Sequence[StoredItem]
-    runs: Mapping[str, StoredRun]
-    earlier: Sequence[StoredRun] = ()
+    runs: Mapping[str, StoredRun]  # by id
+    earlier: Sequence[StoredRun] = ()  # runs from before it began, oldest first
 
     @property
     def spent(self) -> CampaignSpending:

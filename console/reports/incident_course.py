@@ -70,15 +70,13 @@ def judge_record(
 
 @dataclass(frozen=True, slots=True)
 class ClientImpact:
-    """The effect on clients. `usual_ops`: median operations/s of the minute before; `lost`: operations missing against
-    that rate until it was reached again; `lowest_ops`: during the incident; `reduced_s`: how long the rate was below
-    nine tenths of the usual; `errors`: failed operations."""
+    """The effect on clients."""
 
-    usual_ops: float
-    lost: float
-    lowest_ops: float
-    reduced_s: float
-    errors: int
+    usual_ops: float  # median operations/s of the minute before
+    lost: float  # operations missing against that rate until it was reached again
+    lowest_ops: float  # during the incident
+    reduced_s: float  # how long the rate was below nine tenths of the usual
+    errors: int  # failed operations
 
     @property
     def outage_s(self) -> float:
@@ -88,17 +86,15 @@ class ClientImpact:
 
 @dataclass(frozen=True, slots=True)
 class IncidentReport:
-    """The report of an incident. `began_wall`: Unix seconds; `findings`: with their detection times, in seconds after
-    the beginning; `detected`: the same by vantage point; `impact` None: no client was measured; `injector`: the
-    injector's own records of that time, with the same times."""
+    """The report of an incident."""
 
-    began_wall: float
+    began_wall: float  # Unix seconds
     lasted_s: float | None
-    detected: tuple[tuple[str, float], ...]
-    findings: tuple[tuple[float, Finding], ...]
+    detected: tuple[tuple[str, float], ...]  # the same by vantage point; `impact` None: no client was measured
+    findings: tuple[tuple[float, Finding], ...]  # with their detection times, in seconds after the beginning
     diagnosis: Diagnosis
     impact: ClientImpact | None
-    injector: tuple[tuple[float, str], ...] = ()
+    injector: tuple[tuple[float, str], ...] = ()  # the injector's own records of that time, with the same times
     account: ClientAccount = ClientAccount()  # noqa: RUF009 - it is frozen
 
 

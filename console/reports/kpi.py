@@ -36,28 +36,29 @@ TARGET_CONFIRMED = 80.0  # percent of the runs that confirmed or rejected their 
 
 @dataclass(frozen=True, slots=True)
 class UnplannedOutage:
-    """One occurrence of a ticket that no injection caused. Unix seconds. `lost`: operations, None if not measured;
-    `fault`, `cause`: as diagnosed; `notes`: what people wrote on the ticket; `acknowledged`: when a
-    person first acknowledged it."""
+    """One occurrence of a ticket that no injection caused. Unix seconds."""
 
     component: str
     symptom: str
     began: float
     ended: float
     ticket: str = ""
-    lost: float | None = None
-    fault: str = ""
-    cause: str = ""
-    notes: tuple[str, ...] = ()
-    acknowledged: float | None = None
+    lost: float | None = None  # operations, None if not measured
+    fault: str = ""  # as diagnosed
+    cause: str = ""  # as diagnosed
+    notes: tuple[str, ...] = ()  # what people wrote on the ticket
+    acknowledged: float | None = None  # when a person first acknowledged it
 
 
 History = tuple[Ticket, Sequence[TicketEntry]]
 
 
 def list_outages(histories: Iterable[History], until: float, faults: Sequence[FaultTime] = ()) -> list[UnplannedOutage]:
-    """Return every occurrence in the histories of the tickets; an open one ends with the period. `faults`: injections
-    of any process, whose effects are left out."""
+    """Return every occurrence in the histories of the tickets; an open one ends with the period.
+
+    Args:
+        faults: Injections of any process, whose effects are left out.
+    """
     return [
         outage
         for ticket, entries in histories
@@ -184,7 +185,11 @@ def find_percentile(ordered: Sequence[float], p: int) -> float | None:
 
 
 def build_kpi(name: str, value: float | None, unit: str, target: float, n: str, *, at_least: bool = False) -> Kpi:
-    """Return a figure with its target, and whether it was reached. `n`: the number of cases."""
+    """Return a figure with its target, and whether it was reached.
+
+    Args:
+        n: The number of cases.
+    """
     reached = value is not None and (value >= target if at_least else value <= target)
     if value is None:
         result = KpiResult.NO_DATA

@@ -76,10 +76,16 @@ def build_period_report(
     missed_targets: Sequence[Kpi] = (),
     is_simulated: bool = False,
 ) -> str:
-    """Return the report; it can also cover a period without any run. `outages`: the real incidents, which no injection
-    caused; `earlier`: those of the period before; `demos`: how many were played, which count nowhere else;
-    `known_until`: the end that open outages are given, if it is not `until`; `watched_s`: by any console;
-    `is_simulated`: whether all of it is of simulated clusters."""
+    """Return the report; it can also cover a period without any run.
+
+    Args:
+        outages: The real incidents, which no injection caused.
+        earlier: Those of the period before.
+        demos: How many were played, which count nowhere else.
+        known_until: The end that open outages are given, if it is not `until`.
+        watched_s: By any console.
+        is_simulated: Whether all of it is of simulated clusters.
+    """
     open_from = until if known_until is None else known_until
     confirmed = [r for r in runs if r.status == "HYPOTHESIS_CONFIRMED"]
     findings = [f for r in runs for f in _list_findings(r)]

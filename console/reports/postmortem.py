@@ -35,11 +35,11 @@ _AUTOMATIC_ENTRIES = {
 
 @dataclass(frozen=True, slots=True)
 class PostmortemCase:
-    """All facts of an incident. `report`: from the flight record, or why there is none."""
+    """All facts of an incident."""
 
     ticket: Ticket
     history: Sequence[TicketEntry]
-    report: IncidentReport | str
+    report: IncidentReport | str  # from the flight record, or why there is none
 
     @property
     def injector(self) -> list[tuple[float, str]]:

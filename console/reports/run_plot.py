@@ -23,7 +23,11 @@ _SECONDS_PER_TICK = (1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1800, 3600)
 
 
 def draw_plot(title: str, facts: Mapping[str, Any]) -> str:
-    """Return the chart as a file of its own. `facts`: the console's block of the run's journal."""
+    """Return the chart as a file of its own.
+
+    Args:
+        facts: The console's block of the run's journal.
+    """
     picture = tag(
         "svg",
         tag("rect", width=900, height=HEIGHT + 40, fill="#ffffff"),

@@ -37,11 +37,11 @@ _PAGE_STYLE = (
 
 @dataclass(frozen=True, slots=True)
 class WeekContext:
-    """`runs`, `watched`: of all weeks of the trend; `trials`: the newest result of each failure mode."""
+    """The data from outside its week that the weekly letter needs."""
 
-    runs: Sequence[StoredRun] = ()
-    watched: Sequence[WatchedTime] = ()
-    trials: Sequence[TrialResult] = ()
+    runs: Sequence[StoredRun] = ()  # of all weeks of the trend
+    watched: Sequence[WatchedTime] = ()  # of all weeks of the trend
+    trials: Sequence[TrialResult] = ()  # the newest result of each failure mode
 
 
 async def load_week_context(db: Database, week: PeriodFigures, mode: str) -> WeekContext:
@@ -120,7 +120,11 @@ def build_subject(figures: PeriodFigures) -> str:
 def build_text(
     figures: PeriodFigures, earlier: Sequence[UnplannedOutage] | None = None, context: WeekContext | None = None
 ) -> str:
-    """Return the summary (Markdown). `earlier`: the outages of the period before, to compare with."""
+    """Return the summary (Markdown).
+
+    Args:
+        earlier: The outages of the period before, to compare with.
+    """
     targets = format_kpi_table([k for k in figures.kpis if k.value is not None]) if figures.kpis else ""
     unmeasured = [k.name for k in figures.kpis if k.value is None]
     without_data = f"\nNot measured in this period: {', '.join(unmeasured)}.\n" if unmeasured else ""

@@ -94,7 +94,11 @@ def _drop_environment(value: Any) -> Any:
 
 
 class ComponentInspector:
-    """Reads what the engine knows of one component. `usage`: the samples of its recent usage."""
+    """Reads what the engine knows of one component.
+
+    Args:
+        usage: The samples of its recent usage.
+    """
 
     def __init__(self, containers: ContainerReader | None, pipeline: DiagnosisPipeline, usage: UsageHistory) -> None:
         self._containers = containers

@@ -106,9 +106,9 @@ def _is_answering(seen: Probe) -> bool:
 
 @dataclass(slots=True)
 class Contests:
-    """`results`: one line of result of the deciding test, by incident."""
+    """The tests that decide between two explanations of an incident, and their results."""
 
-    results: dict[str, str] = field(default_factory=dict)
+    results: dict[str, str] = field(default_factory=dict)  # one line of result of the deciding test, by incident
     _since: dict[str, tuple[frozenset[str], float]] = field(default_factory=dict)
 
     def find_due(self, judged: Iterable[JudgedIncident], now: float, *, blind: bool) -> tuple[str, Contest] | None:

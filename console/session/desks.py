@@ -43,7 +43,11 @@ StartTask = Callable[[str, Coroutine[Any, Any, object]], None]
 
 
 class AuditReader:
-    """Implements `AuditApi`. `why_none`: the message where there is no log, or none that may be shown."""
+    """Implements `AuditApi`.
+
+    Args:
+        why_none: The message where there is no log, or none that may be shown.
+    """
 
     def __init__(self, db: Database | None = None, *, why_none: str = "a record holds no audit log") -> None:
         self._db = db
@@ -106,7 +110,11 @@ def _describe_row(action: str, data: Mapping[str, Any]) -> str:
 
 
 class KpiReader:
-    """Implements `KpiApi`. `mode`: figures of live and of simulated clusters are never mixed."""
+    """Implements `KpiApi`.
+
+    Args:
+        mode: Figures of live and of simulated clusters are never mixed.
+    """
 
     def __init__(self, db: Database | None = None, mode: str = "") -> None:
         self._db = db
@@ -128,9 +136,13 @@ class KpiReader:
 
 
 class Desks:
-    """Implements `DesksApi`. Without arguments all desks are empty, as in a record. `keeps_secret`: returns whether the
-    stored data would reveal a fault that is still secret; `start_task`: runs a task beside the session; `read_logs`:
-    returns the components' logs."""
+    """Implements `DesksApi`. Without arguments all desks are empty, as in a record.
+
+    Args:
+        keeps_secret: Returns whether the stored data would reveal a fault that is still secret.
+        start_task: Runs a task beside the session.
+        read_logs: Returns the components' logs.
+    """
 
     def __init__(
         self,

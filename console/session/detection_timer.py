@@ -116,7 +116,11 @@ class DetectionTiming:
 
 
 def fill_lanes(timer: Timer, judged: JudgedIncident | None, kind: str = "") -> Timer:
-    """Return the timer with the detections of its incident. `kind`: the injected fault, if it is known."""
+    """Return the timer with the detections of its incident.
+
+    Args:
+        kind: The injected fault, if it is known.
+    """
     signatures = load_signatures()
     signature = signatures.get(find_answer_word(kind)) or signatures.get(judged.diagnosis.fault if judged else "")
     seen = {}

@@ -35,7 +35,13 @@ LOG = logging.getLogger(__name__)
 
 
 class ModelTools:
-    """`pd`: asks PD; `directory`: the known components; `details`: reads logs."""
+    """The read-only tools that a model may call during a diagnosis.
+
+    Args:
+        pd: Asks PD.
+        directory: The known components.
+        details: Reads logs.
+    """
 
     def __init__(
         self, pd: PdClient, directory: ComponentAddresses, details: Callable[[str], Awaitable[ComponentDetails]]
@@ -80,7 +86,13 @@ def _format_body(answer: PdAnswer) -> str:
 
 
 class Diagnoser:
-    """`clock`: the session's; `changed`: called whenever the run changes; `ended`: called with each run that ended."""
+    """Runs one diagnosis at a time, and holds its present state.
+
+    Args:
+        clock: The session's.
+        changed: Called whenever the run changes.
+        ended: Called with each run that ended.
+    """
 
     def __init__(
         self,

@@ -30,9 +30,16 @@ LOG = logging.getLogger(__name__)
 
 
 class DiagnosisPolicy:
-    """`details`: reads log tails; `prompts`: the folder for the requests to the model; `look`:
-    answers the model's own looks, if the settings allow them; `earlier`: describes earlier tickets like an incident;
-    `audit`: called with every call of the model; `changes`: lists repository changes before an incident."""
+    """Decides when an incident is diagnosed, and whether by the rules or by the model.
+
+    Args:
+        details: Reads log tails.
+        prompts: The folder for the requests to the model.
+        look: Answers the model's own looks, if the settings allow them.
+        earlier: Describes earlier tickets like an incident.
+        audit: Called with every call of the model.
+        changes: Lists repository changes before an incident.
+    """
 
     def __init__(
         self,

@@ -35,8 +35,11 @@ _UNSAFE_CHARACTERS = re.compile(r"[^\w-]+", re.ASCII)  # the name of a project c
 def remove_old_records(folder: Path, settings: RecordSettings, needed: Collection[str]) -> None:
     """Remove the records that are too many, too old or take too much space, oldest first, each with its further parts.
 
-    `needed`: the files that a ticket, a run or a report names. They stay, as does every record that a process still
-    writes: it holds a lock on the first part. Without locks (some network file systems) every record counts as written.
+    Without locks (some network file systems) every record counts as written.
+
+    Args:
+        needed: The files that a ticket, a run or a report names. They stay, as does every record that a process still
+            writes: it holds a lock on the first part.
     """
     kept_bytes = 0
     for number, first in enumerate(reversed(list_records(folder)), 2):  # the record that is about to begin is number 1

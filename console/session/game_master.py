@@ -63,8 +63,11 @@ class GameMaster:
         earlier_ids: Collection[str],
         inject: Callable[[InjectionRequest], Awaitable[tuple[Injection, ...] | Refusal]],
     ) -> tuple[Injection, ...] | Refusal:
-        """Inject a fault that works here; return the refusal of the last try if none was accepted. `earlier_ids`: the
-        ids of the injections so far."""
+        """Inject a fault that works here; return the refusal of the last try if none was accepted.
+
+        Args:
+            earlier_ids: The ids of the injections so far.
+        """
         self._known_ids = frozenset(earlier_ids)
         earlier_secrets = set(self._secret_ids)
         done: tuple[Injection, ...] | Refusal = Refusal("UNAVAILABLE", "no fault was tried")

@@ -320,7 +320,8 @@ class Session:
     ) -> tuple[Crash, ...]:
         """Return the crashes of servers from `since` on, once the logs of all that have ended are read.
 
-        `ordered`: the ends that the caller's own faults order. Those of other consoles are taken from the journal.
+        Args:
+            ordered: The ends that the caller's own faults order. Those of other consoles are taken from the journal.
         """
         await self.sources.wait_for_last_words()
         ordered = [*ordered]
@@ -353,7 +354,12 @@ class Session:
         remote: bool = False,
         from_shell: bool = False,
     ) -> AdvisorApi:
-        """Return the advisor. `visible_session`: this session as a learner in a drill sees it; `remote`: for a chat."""
+        """Return the advisor.
+
+        Args:
+            visible_session: This session as a learner in a drill sees it.
+            remote: For a chat.
+        """
         secret = self.operations.master.keeps_secret
         lab = self.desks.tickets.lab
         asking_session = visible_session or cast("SessionApi", self)

@@ -44,18 +44,18 @@ ARM_HINT = "check the cluster, then run `chaos-console arm REASON`"
 
 @dataclass
 class RevertReport:
-    """The result of a revert. `failed`: a line per lab in which nothing could be reverted although its engine answered;
-    `unreachable`: a line per engine that gave no answer; `write_errors`: a line per audit log, arming state or journal
-    that could not be written and per settings file that could not be read, although the faults were reverted; `swept`:
-    a line per thing with this console's mark that was in no journal; `unchecked`: a line per lab without injections
-    whose engine gave no answer; `damages`: the warnings about a damaged journal that nobody has acknowledged."""
+    """The result of a revert."""
 
     results: list[Revert] = field(default_factory=list)
+    # A line per lab in which nothing could be reverted although its engine answered.
     failed: list[str] = field(default_factory=list)
-    unreachable: list[str] = field(default_factory=list)
+    unreachable: list[str] = field(default_factory=list)  # a line per engine that gave no answer
+    # A line per audit log, arming state or journal that could not be written and per settings file that could not be
+    # read, although the faults were reverted.
     write_errors: list[str] = field(default_factory=list)
-    swept: list[str] = field(default_factory=list)
-    unchecked: list[str] = field(default_factory=list)
+    swept: list[str] = field(default_factory=list)  # a line per thing with this console's mark that was in no journal
+    unchecked: list[str] = field(default_factory=list)  # a line per lab without injections whose engine gave no answer
+    # The warnings about a damaged journal that nobody has acknowledged.
     damages: list[str] = field(default_factory=list)
     disarmed: list[str] = field(default_factory=list)  # the projects that take no injection from now on
 
@@ -68,11 +68,15 @@ async def revert_labs(
     disarm: bool = True,
     reason: str = "revert from the command line",
 ) -> RevertReport:
-    """Revert one injection or all (of one project). Reverting all is the kill switch: it disarms unless `disarm` is
-    False. `reason`: what ends the faults, for the journal and the audit log.
+    """Revert one injection or all (of one project).
+
+    Reverting all is the kill switch: it disarms unless `disarm` is False.
 
     Reverting all also removes everything that has this console's mark and is in no journal. A lab that fails does not
     stop the others, nor does a journal that cannot be written. Raises StorageError if it cannot be read.
+
+    Args:
+        reason: What ends the faults, for the journal and the audit log.
     """
     reverts = RevertReport()
     async with open_database(get_state_dir(), repair=True) as db:

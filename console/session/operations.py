@@ -200,7 +200,10 @@ class Operations:
 
     async def revert_injections(self, ids: Sequence[str], reason: str = ASKED_FOR) -> tuple[Revert, ...]:
         """Revert these injections in parallel and verify them; those that are already reverted are only verified.
-        `reason`: what ends them."""
+
+        Args:
+            reason: What ends them.
+        """
         if self.actor is None:
             return ()
         self._tell(RevertBegun(self._now(), [i for i in self.actor.live if i.id in ids], reason))
@@ -344,8 +347,13 @@ class Operations:
 
     @correlate_call
     async def set_load(self, on: bool, request: LoadRequest | None = None) -> str:
-        """Start or stop the project's load generator, or where it has none the console's own load. Returns one line of
-        result. `request`: for the latter."""
+        """Start or stop the project's load generator, or where it has none the console's own load.
+
+        Returns one line of result.
+
+        Args:
+            request: For the latter.
+        """
         if self.actor is None:
             return self._components.no_actor_reason
         try:

@@ -69,8 +69,12 @@ async def read_no_logs() -> Mapping[str, Sequence[str]]:
 
 
 class SearchDesk:
-    """Implements `SearchApi`. Without a database it searches only the console's own texts. `secret`: the game master
-    has injected a fault that the audit log would name. `read_logs`: returns the logs to search."""
+    """Implements `SearchApi`. Without a database it searches only the console's own texts.
+
+    Args:
+        secret: The game master has injected a fault that the audit log would name.
+        read_logs: Returns the logs to search.
+    """
 
     def __init__(
         self, db: Database | None = None, *, secret: bool = False, read_logs: LogReader = read_no_logs

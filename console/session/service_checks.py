@@ -40,16 +40,21 @@ _SETUP_HINTS = {
 
 @dataclass(frozen=True, slots=True)
 class _CheckedService:
-    """`address`: an HTTP URL, or `smtp://HOST:PORT`; empty if not configured. `guessed`: the address where the Compose
-    profile would run it, which is in no setting: without an answer there, the service counts as not configured."""
+    """A service whose state is checked."""
 
     name: str
-    address: str
+    address: str  # an HTTP URL, or `smtp://HOST:PORT`; empty if not configured
+    # The address where the Compose profile would run it, which is in no setting: without an answer there, the service
+    # counts as not configured.
     guessed: bool = False
 
 
 class ServiceChecks:
-    """`home`: the data folder."""
+    """Checks the services that the settings name.
+
+    Args:
+        home: The data folder.
+    """
 
     def __init__(self, settings: Settings, home: Path, environ: Mapping[str, str] = os.environ) -> None:
         self._settings = settings
@@ -172,8 +177,11 @@ def _build_absent_status(name: str) -> ServiceStatus:
 
 
 def _check_http(url: str, strict: bool) -> str:
-    """Return the problem, empty if the service answers; a demand for credentials is an answer too. `strict`: any
-    program may listen there, and only the expected one has a page of that name."""
+    """Return the problem, empty if the service answers; a demand for credentials is an answer too.
+
+    Args:
+        strict: Any program may listen there, and only the expected one has a page of that name.
+    """
     try:
         call_api("GET", url, deadline_s=DEADLINE_S)
     except ApiError as error:

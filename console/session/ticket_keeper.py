@@ -66,8 +66,12 @@ class _WrittenState:
 
 
 class TicketKeeper:
-    """Implements `Sink`. `judged`: returns all incidents of the session with the rules' diagnosis; `desk`: the tickets
-    of the session, which it tells the incident of each."""
+    """Implements `Sink`.
+
+    Args:
+        judged: Returns all incidents of the session with the rules' diagnosis.
+        desk: The tickets of the session, which it tells the incident of each.
+    """
 
     def __init__(
         self,
@@ -144,7 +148,11 @@ class TicketKeeper:
             LOG.warning("tickets: the last of this session was not written: %s", error)
 
     async def write_tickets(self, *, last: bool = False) -> None:
-        """Write all changes. `last`: also those of incidents that have not settled yet."""
+        """Write all changes.
+
+        Args:
+            last: Also those of incidents that have not settled yet.
+        """
         if self._components.db is None:
             return
         try:

@@ -65,8 +65,14 @@ def _write_text(to: Path | None, folder: Path, ticket: str, text: str) -> Path:
 
 
 class Tickets:
-    """Implements `TicketsApi`. `lab`: the lab of the tickets; `who`: the operator who acts; `audit`: called with every
-    act; `why_none`: the message if there is no database."""
+    """Implements `TicketsApi`.
+
+    Args:
+        lab: The lab of the tickets.
+        who: The operator who acts.
+        audit: Called with every act.
+        why_none: The message if there is no database.
+    """
 
     def __init__(
         self,

@@ -76,9 +76,12 @@ def _can_be_effect(zero: float, seen: float, onset: float) -> bool:
 
 
 async def find_earlier_start(components: Components, lab: str, incident: Incident) -> float | None:
-    """Return the beginning in Unix seconds, or None. `lab`: that of the tickets.
+    """Return the beginning in Unix seconds, or None.
 
     A ticket counts only while a console is open, which would have closed it if the incident had ended in between.
+
+    Args:
+        lab: That of the tickets.
     """
     actor = components.actor
     db = components.db
@@ -100,7 +103,11 @@ async def find_earlier_start(components: Components, lab: str, incident: Inciden
 
 
 def describe_verdict(diagnosis: Diagnosis, revert: Revert, zero: float) -> str:
-    """Return how good a diagnosis was. `zero`: the time of the injection on the session clock."""
+    """Return how good a diagnosis was.
+
+    Args:
+        zero: The time of the injection on the session clock.
+    """
     kind = "✓" if is_correct_diagnosis(diagnosis.fault, revert.kind) else "✗"
     component = "✓" if _is_component_correct(diagnosis, revert) else "✗"
     off = "" if diagnosis.onset is None else f" onset {abs(diagnosis.onset - zero):.1f} s off"

@@ -32,7 +32,11 @@ WRITE_PERIOD_S = 60.0  # shorter sessions leave no entry
 
 
 class WatchDiary:
-    """`lab`: the name under which the tickets are stored."""
+    """Stores when the cluster was watched, and how its clients were served meanwhile.
+
+    Args:
+        lab: The name under which the tickets are stored.
+    """
 
     def __init__(self, components: Components, lab: str) -> None:
         self._components = components

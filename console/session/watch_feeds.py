@@ -20,7 +20,12 @@ RECENT_CHANGES_S = 6 * 3600.0
 
 
 class RepositoryFeed:
-    """`tell`: passes an event to every sink; `has_secret`: whether somebody must find the fault here without hints."""
+    """Passes on the repository events that a watch has stored.
+
+    Args:
+        tell: Passes an event to every sink.
+        has_secret: Whether somebody must find the fault here without hints.
+    """
 
     def __init__(
         self, components: Components, tell: Callable[[SessionEvent], None], has_secret: Callable[[], bool]
@@ -68,8 +73,13 @@ class RepositoryFeed:
 
 
 class UnsentAlertFeed:
-    """`lab`: the name under which the watch writes; `tell`: passes an event to every sink; `has_secret`: whether
-    somebody must find the fault here without hints."""
+    """Passes on the alerts that a watch could not send.
+
+    Args:
+        lab: The name under which the watch writes.
+        tell: Passes an event to every sink.
+        has_secret: Whether somebody must find the fault here without hints.
+    """
 
     def __init__(
         self, components: Components, lab: str, tell: Callable[[SessionEvent], None], has_secret: Callable[[], bool]

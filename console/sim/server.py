@@ -57,11 +57,7 @@ KUBECONFIG_NAME = "kubeconfig"
 
 @dataclass(frozen=True, slots=True)
 class SimAddresses:
-    """The addresses of a simulated cluster.
-
-    `direct`: service -> the container's own loopback address, which has the real port numbers too; empty if the system
-    has no 127/8 (macOS). `kubeconfig`: the file that leads to the simulated API server, if there is one.
-    """
+    """The addresses of a simulated cluster."""
 
     docker_host: str
     project: str
@@ -69,8 +65,10 @@ class SimAddresses:
     pd: dict[str, str]
     status: dict[str, str]
     anthropic: str
+    # Service -> the container's own loopback address, which has the real port numbers too; empty if the system has no
+    # 127/8 (macOS).
     direct: dict[str, str] = field(default_factory=dict)
-    kubeconfig: str = ""
+    kubeconfig: str = ""  # the file that leads to the simulated API server, if there is one
 
     def format_client_lines(self) -> list[str]:
         """Format the addresses that the usual clients (`docker`, `pd-ctl`) need as `NAME=VALUE`."""
@@ -94,12 +92,18 @@ class SimAddresses:
 class SimServer:
     """Runs a simulated cluster until it is closed. It cannot be restarted; `start` and `close` work from any thread.
 
-    `speed`: simulated seconds per real second. `warmup`: simulated seconds that pass before anything is served, so that
-    there is a past. `epoch`: Unix time of the first served moment, default now (set it for records that do not depend
-    on the clock). Other arguments as in `ClusterSpec`. `model`: the behaviour of the Anthropic endpoint. `engine`: the
-    version of the simulated engine, a name of `ENGINE_PROFILES`. `hosts`: number of machines with an engine each, among
-    which the containers are spread. `kube`: the containers are pods, which are started again when they end, and a
-    simulated API server is served with Chaos Mesh; the engine is served too. `tls`: of the ports of PD and the stores.
+    Other arguments as in `ClusterSpec`.
+
+    Args:
+        speed: Simulated seconds per real second.
+        warmup: Simulated seconds that pass before anything is served, so that there is a past.
+        epoch: Unix time of the first served moment, default now (set it for records that do not depend on the clock).
+        model: The behaviour of the Anthropic endpoint.
+        engine: The version of the simulated engine, a name of `ENGINE_PROFILES`.
+        hosts: Number of machines with an engine each, among which the containers are spread.
+        kube: The containers are pods, which are started again when they end, and a simulated API server is served with
+            Chaos Mesh; the engine is served too.
+        tls: Of the ports of PD and the stores.
     """
 
     def __init__(

@@ -130,8 +130,12 @@ _FAKE_REQUEST = cast(web.BaseRequest, _FakeRequest())
 
 
 class VirtualClient:
-    """Sends requests to PD members and stores. `published`: through the engine's proxy, else to their own addresses.
-    `name`: of its own stream of random numbers."""
+    """Sends requests to PD members and stores.
+
+    Args:
+        published: Through the engine's proxy, else to their own addresses.
+        name: Of its own stream of random numbers.
+    """
 
     def __init__(self, world: World, published: bool = True, name: str = "asker") -> None:
         self.world = world

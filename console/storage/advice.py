@@ -15,10 +15,10 @@ DAY_S = 86_400
 
 @dataclass(frozen=True, slots=True)
 class Turn:
-    """One question and its answer. `at_wall`: Unix seconds. `ticket`: empty for a question about the lab itself."""
+    """One question and its answer."""
 
-    at_wall: float
-    ticket: str
+    at_wall: float  # Unix seconds
+    ticket: str  # empty for a question about the lab itself
     mode: str
     question: str
     author: str

@@ -55,13 +55,13 @@ def _find_tty() -> str:
 
 @dataclass(frozen=True, slots=True)
 class AuditRow:
-    """One row of the log. `at_wall`: Unix seconds. `data`: canonical JSON, with correlation id and login."""
+    """One row of the log."""
 
     seq: int
-    at_wall: float
+    at_wall: float  # Unix seconds
     actor: str
     action: str
-    data: str
+    data: str  # canonical JSON, with correlation id and login
     previous: str
     hash: str
 
@@ -72,12 +72,11 @@ class AuditRow:
 
 @dataclass(frozen=True, slots=True)
 class AuditCheck:
-    """The result of a check. `fault`: None if the log is intact, else one sentence. `unsealed`: rows older than the
-    key."""
+    """The result of a check."""
 
     rows: int
-    fault: str | None
-    unsealed: int = 0
+    fault: str | None  # None if the log is intact, else one sentence
+    unsealed: int = 0  # rows older than the key
 
 
 def _hash_row(key: AuditKey | None, *fields: object) -> str:

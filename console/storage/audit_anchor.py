@@ -34,14 +34,11 @@ class AnchorError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class AuditKey:
-    """The key that seals the log.
-
-    `rows_before`: number of rows older than the key. `accepted_reason`: why those rows are accepted unchecked; empty if
-    they have an unkeyed hash chain of their own.
-    """
+    """The key that seals the log."""
 
     secret: bytes
-    rows_before: int
+    rows_before: int  # number of rows older than the key
+    # Why those rows are accepted unchecked; empty if they have an unkeyed hash chain of their own.
     accepted_reason: str = ""
 
     def seal(self, text: str) -> str:
@@ -51,11 +48,11 @@ class AuditKey:
 
 @dataclass(frozen=True, slots=True)
 class Anchor:
-    """A known length of the log: it had `count` rows, and the last one's hash was `hash`. `at_wall`: Unix seconds."""
+    """A known length of the log: it had `count` rows, and the last one's hash was `hash`."""
 
     count: int
     hash: str
-    at_wall: float
+    at_wall: float  # Unix seconds
 
 
 class Anchors:
@@ -77,8 +74,11 @@ class Anchors:
             raise AnchorError(f"{KEY_FILE} holds no key") from error
 
     def ensure_key(self, before: int, accepted: str = "") -> AuditKey:
-        """Return the key, and make one if there is none. `before`: number of existing rows. Raises AnchorError,
-        OSError."""
+        """Return the key, and make one if there is none. Raises AnchorError, OSError.
+
+        Args:
+            before: Number of existing rows.
+        """
         found = self.read_key()
         if found is not None:
             return found

@@ -20,10 +20,10 @@ JOB_ACTION = "scheduled"
 
 
 class AuditCount(NamedTuple):
-    """How often something happened. `at_wall`: Unix seconds; `name`: an action of the log, or a name above."""
+    """How often something happened."""
 
-    at_wall: float
-    name: str
+    at_wall: float  # Unix seconds
+    name: str  # an action of the log, or a name above
     number: int
 
 
@@ -49,9 +49,9 @@ async def list_counts(db: Database, since: float, until: float) -> list[AuditCou
 
 @dataclass(frozen=True, slots=True)
 class LoginHour:
-    """An hour in which a person did something that the audit log has. `at_wall`: its start, in Unix seconds."""
+    """An hour in which a person did something that the audit log has."""
 
-    at_wall: float
+    at_wall: float  # its start, in Unix seconds
     login: str
 
 
@@ -68,11 +68,11 @@ async def list_login_hours(db: Database, since: float, until: float) -> list[Log
 
 @dataclass(frozen=True, slots=True)
 class JobResult:
-    """The end of a job. `at_wall`: Unix seconds; `message`: the last line that its command printed."""
+    """The end of a job."""
 
-    at_wall: float
+    at_wall: float  # Unix seconds
     exit_code: int
-    message: str
+    message: str  # the last line that its command printed
 
 
 async def add_job_result(db: Database, job: str, exit_code: int, message: str) -> None:

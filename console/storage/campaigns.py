@@ -22,8 +22,7 @@ LEASE_S = 30.0
 
 @dataclass(frozen=True, slots=True)
 class StoredCampaign:
-    """A campaign. `options`: how its session was opened, so that a resumed campaign opens it the same way. Times are
-    Unix seconds."""
+    """A campaign. Times are Unix seconds."""
 
     id: str
     title: str
@@ -31,7 +30,7 @@ class StoredCampaign:
     digest: str
     budget: Budget
     stop_on: tuple[str, ...]
-    options: Mapping[str, Any]
+    options: Mapping[str, Any]  # how its session was opened, so that a resumed campaign opens it the same way
     project: str
     mode: str
     lab: str
@@ -43,14 +42,14 @@ class StoredCampaign:
 
 @dataclass(frozen=True, slots=True)
 class StoredItem:
-    """One attempt at one run. `raw`: the whole experiment as it was when the campaign began."""
+    """One attempt at one run."""
 
     seq: int
     attempt: int
     name: str
     axes: Mapping[str, Any]
     source: str
-    raw: Mapping[str, Any]
+    raw: Mapping[str, Any]  # the whole experiment as it was when the campaign began
     state: ItemState
     reason: str
     run: str

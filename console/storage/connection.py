@@ -108,7 +108,11 @@ def _refuse_links(path: Path) -> None:
 
 
 def _prepare_connection(connection: sqlite3.Connection, path: Path, *, log: bool = True) -> sqlite3.Connection:
-    """Check and migrate the database and return its connection. `log`: let others read while one writes (WAL)."""
+    """Check and migrate the database and return its connection.
+
+    Args:
+        log: Let others read while one writes (WAL).
+    """
     try:
         connection.row_factory = sqlite3.Row
         if log:

@@ -107,8 +107,10 @@ class Database:
     async def open(path: Path, *, repair: bool = True) -> Database:
         """Open or create the database. Raises StorageError if the file cannot be read at all.
 
-        `repair`: replace a damaged file by one with its readable rows. Without it, a damaged file stays unchanged. See
-        `unwritable`.
+        See `unwritable`.
+
+        Args:
+            repair: Replace a damaged file by one with its readable rows. Without it, a damaged file stays unchanged.
         """
         try:
             connection, lock = await _open_locked(path, repair)
@@ -127,7 +129,11 @@ class Database:
 
     @staticmethod
     def open_in_memory(home: Path) -> Database:
-        """Open a new database without a file or a thread, for a session in virtual time. `home`: an empty folder."""
+        """Open a new database without a file or a thread, for a session in virtual time.
+
+        Args:
+            home: An empty folder.
+        """
         return Database(home / DATABASE_FILE, _InlineConnection(open_copy(home / DATABASE_FILE)), None, "", False)
 
     @property

@@ -44,14 +44,13 @@ async def list_watched_times(db: Database, since: float, until: float, modes: Se
 
 @dataclass(frozen=True, slots=True)
 class ClientMinute:
-    """One minute of one lab. `minute`: minutes since 1970; `answer_ms`: the mean time until an answer; `operations`,
-    `failed`: numbers of requests."""
+    """One minute of one lab."""
 
     lab: str
-    minute: int
-    answer_ms: float
-    operations: int
-    failed: int
+    minute: int  # minutes since 1970
+    answer_ms: float  # the mean time until an answer
+    operations: int  # numbers of requests
+    failed: int  # numbers of requests
 
     @property
     def at_wall(self) -> float:
@@ -78,10 +77,10 @@ async def list_minutes(db: Database, since: float, until: float, mode: str) -> l
 
 
 class AnswerTime(NamedTuple):
-    """One answer. `at_wall`: Unix seconds; `lab`: empty if the answer does not depend on a cluster's health."""
+    """One answer."""
 
-    at_wall: float
-    lab: str
+    at_wall: float  # Unix seconds
+    lab: str  # empty if the answer does not depend on a cluster's health
     service: str
     answer_ms: float
 
@@ -109,10 +108,10 @@ async def list_answer_times(db: Database, since: float, until: float, mode: str)
 
 @dataclass(frozen=True, slots=True)
 class StoreSpace:
-    """The disk space of one store in one hour. `hour`: hours since 1970. Sizes in bytes."""
+    """The disk space of one store in one hour. Sizes in bytes."""
 
     store: str
-    hour: int
+    hour: int  # hours since 1970
     capacity: float
     available: float
 

@@ -14,18 +14,17 @@ REPEAT_AFTER_S = 3 * 86400.0  # a passed drill is repeated after this time
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
-    """One attempt. `who`: a login. `points`: of 100. `seconds`: from the drill's event to the answer. `at_wall`: Unix
-    seconds."""
+    """One attempt."""
 
-    who: str
+    who: str  # a login
     drill: str
     level: int
     seed: int
-    points: int
+    points: int  # of 100
     hints: int
-    seconds: float
+    seconds: float  # from the drill's event to the answer
     answer: str
-    at_wall: float = 0.0
+    at_wall: float = 0.0  # Unix seconds
 
     @property
     def passed(self) -> bool:
@@ -34,7 +33,11 @@ class Attempt:
 
 
 def list_repeats(attempts: Sequence[Attempt]) -> list[Attempt]:
-    """Return the attempts at a drill that the same learner had passed days before. `attempts`: oldest first."""
+    """Return the attempts at a drill that the same learner had passed days before.
+
+    Args:
+        attempts: Oldest first.
+    """
     first_passes = {(a.who, a.drill): a.at_wall for a in reversed(attempts) if a.passed}
     return [a for a in attempts if a.at_wall - first_passes.get((a.who, a.drill), a.at_wall) >= REPEAT_AFTER_S]
 

@@ -25,11 +25,10 @@ REVERTED_REASON = "its injected fault was completely reverted; no console watche
 
 @dataclass(frozen=True, slots=True)
 class StepTimes:
-    """Seconds of one injection. `injected_s`: from its entry in the journal until its effect was read back;
-    `reverted_s`: from the order to revert until that was verified. None: it never came so far."""
+    """Seconds of one injection. None: it never came so far."""
 
-    injected_s: float | None
-    reverted_s: float | None
+    injected_s: float | None  # from its entry in the journal until its effect was read back
+    reverted_s: float | None  # from the order to revert until that was verified
 
 
 async def list_step_times(db: Database) -> list[StepTimes]:
@@ -145,8 +144,11 @@ async def end_reverted_tickets(db: Database) -> None:
 
 
 async def end_drill_tickets(db: Database, record: str, drill: str) -> None:
-    """Mark and end the tickets of a drill, whose faults are in no journal. `record`: the path of its flight record.
-    Raises StorageError."""
+    """Mark and end the tickets of a drill, whose faults are in no journal. Raises StorageError.
+
+    Args:
+        record: The path of its flight record.
+    """
     for ticket in await tickets.list_tickets(db):
         if ticket.record == record:
             await tickets.link_ticket(db, "drill", ticket.id, injection=ticket.injection or f"the drill {drill}")

@@ -37,12 +37,11 @@ LIVE_CONDITION = "state NOT IN ('reverted', 'gone-with-target')"  # InjectionSta
 
 @dataclass(frozen=True, slots=True)
 class Damage:
-    """One damage. `at_wall`: Unix seconds when it was found. `file`: the damaged file that was set aside, or empty.
-    `said`: what was wrong with it and what could be read."""
+    """One damage."""
 
-    at_wall: float
-    file: str
-    said: str
+    at_wall: float  # Unix seconds when it was found
+    file: str  # the damaged file that was set aside, or empty
+    said: str  # what was wrong with it and what could be read
 
     def __str__(self) -> str:
         kept = f" (kept as {self.file})" if self.file else ""

@@ -17,9 +17,9 @@ EMBEDDED_PREFIX = "embedded "  # prefix of labs that live inside a console's own
 
 @dataclass(frozen=True, slots=True)
 class Arming:
-    """The arming state of a lab. `disarmed`: nothing may be injected."""
+    """The arming state of a lab."""
 
-    disarmed: bool
+    disarmed: bool  # nothing may be injected
     reason: str
     who: str
     at_wall: float
@@ -45,10 +45,10 @@ async def set_disarmed(db: Database, lab: str, disarmed: bool, reason: str, who:
 
 @dataclass(frozen=True, slots=True)
 class KnownLab:
-    """A lab. `id`: the engine's own id and the project. `engine_url`: how the engine was reached."""
+    """A lab."""
 
-    id: str
-    engine_url: str
+    id: str  # the engine's own id and the project
+    engine_url: str  # how the engine was reached
     project: str
 
 

@@ -27,12 +27,12 @@ _TTY_COUNT = 64  # tty0 to tty63
 
 @dataclass(frozen=True, slots=True)
 class Holder:
-    """The holder of a lease. `expires`: on the boot clock, which a change of the wall clock does not affect."""
+    """The holder of a lease."""
 
     name: str
     pid: int
     boot: str
-    expires: float
+    expires: float  # on the boot clock, which a change of the wall clock does not affect
 
     @property
     def alive(self) -> bool:
@@ -120,10 +120,10 @@ async def release_lease(db: Database, lab: str, name: str, who: str) -> None:
 
 @dataclass(frozen=True, slots=True)
 class ProcessIdentity:
-    """The identity of a process. `start`: its start time as the kernel reports it; empty if the kernel reports none."""
+    """The identity of a process."""
 
     pid: int
-    start: str
+    start: str  # its start time as the kernel reports it; empty if the kernel reports none
     boot: str
 
     @property

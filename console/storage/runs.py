@@ -22,7 +22,7 @@ async def list_needed_records(db: Database) -> frozenset[str]:
 
 @dataclass(frozen=True, slots=True)
 class StoredRun:
-    """A run as lists and period reports need it. `journal`: the whole Chaos Toolkit journal."""
+    """A run as lists and period reports need it."""
 
     id: str
     experiment: str
@@ -40,7 +40,7 @@ class StoredRun:
     detection_s: float | None
     recovery_s: float | None
     folder: str
-    journal: dict[str, Any]
+    journal: dict[str, Any]  # the whole Chaos Toolkit journal
 
     @property
     def facts(self) -> Mapping[str, Any]:

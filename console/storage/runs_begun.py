@@ -20,29 +20,28 @@ RUNNING = "RUNNING"
 
 @dataclass(frozen=True, slots=True)
 class RunLocation:
-    """The place of a run. `owner`: the console's name in the journal. `record`: its flight record."""
+    """The place of a run."""
 
     project: str
     mode: str
     lab: str
-    owner: str
-    record: str
+    owner: str  # the console's name in the journal
+    record: str  # its flight record
 
 
 @dataclass(frozen=True, slots=True)
 class BegunRun:
-    """A run's first row. `broke`: why it ended early, if its process could still write that. `began_wall`: Unix
-    seconds."""
+    """A run's first row."""
 
     id: str
     experiment: str
     source: str
     max_targets: int
     place: RunLocation
-    began_wall: float
+    began_wall: float  # Unix seconds
     folder: str
     process: ProcessIdentity
-    broke: str = ""
+    broke: str = ""  # why it ended early, if its process could still write that
 
     @property
     def status(self) -> str:

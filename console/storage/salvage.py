@@ -31,21 +31,20 @@ Value = int | float | str | bytes | None
 
 @dataclass(frozen=True, slots=True)
 class SchemaColumn:
-    """A column of a table. `default`: the value for rows older than the column; None if the column was always there."""
+    """A column of a table."""
 
     type: str
     nullable: bool
-    default: Value
+    default: Value  # the value for rows older than the column; None if the column was always there
     is_row_number: bool
 
 
 @dataclass
 class Salvaged:
-    """The salvaged rows by table. `lost`: names of injections whose row could not be read and which had not been
-    reverted."""
+    """The salvaged rows by table."""
 
     rows: dict[str, list[tuple[Value, ...]]] = field(default_factory=dict)
-    lost: tuple[str, ...] = ()
+    lost: tuple[str, ...] = ()  # names of injections whose row could not be read and which had not been reverted
 
     def __str__(self) -> str:
         count = len(self.rows.get("injections", ()))

@@ -14,13 +14,13 @@ from .database import Database
 
 @dataclass(frozen=True, slots=True)
 class TrialResult:
-    """The result of one failure mode in one trial. `mode`: data-plane or host-aware. `at_wall`: Unix seconds."""
+    """The result of one failure mode in one trial."""
 
     trial: int
     scenario: str
-    at_wall: float
+    at_wall: float  # Unix seconds
     seed: int
-    mode: str
+    mode: str  # data-plane or host-aware
     result: str
     said: str
 

@@ -70,11 +70,11 @@ async def list_events_before(db: Database, wall: float, seconds: float, most: in
 
 
 class UnsentAlert(msgspec.Struct, frozen=True):
-    """One alert with the reason why nobody got it. `at`: Unix seconds."""
+    """One alert with the reason why nobody got it."""
 
     title: str
     reason: str
-    at: float
+    at: float  # Unix seconds
 
     def __str__(self) -> str:
         return f"nobody was told of {self.title}: {self.reason}"

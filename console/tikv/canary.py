@@ -22,12 +22,12 @@ _SAFE_ADDRESS = re.compile(r"[\w.,:\[\]/-]+")
 
 @dataclass(frozen=True, slots=True)
 class LoadClient:
-    """The container that writes the canary records. `pd`: addresses of PD as seen from this container."""
+    """The container that writes the canary records."""
 
     id: str
     service: str
     command: tuple[str, ...]
-    pd: tuple[str, ...]
+    pd: tuple[str, ...]  # addresses of PD as seen from this container
 
 
 class CanaryError(Exception):

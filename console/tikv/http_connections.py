@@ -28,7 +28,11 @@ IDLE_CONNECTION_S = 30.0  # an idle connection is kept so long
 
 
 class HttpError(Exception):
-    """A request without a complete answer. `name`: the error's name in flight records."""
+    """A request without a complete answer.
+
+    Args:
+        name: The error's name in flight records.
+    """
 
     def __init__(self, name: str, message: str) -> None:
         super().__init__(message)
@@ -53,8 +57,12 @@ class UnreadResponse:
 
 
 class HttpConnections:
-    """A pool of connections. `at_once`: maximum number of simultaneous requests to one server. `socket_path`: a
-    Unix socket that takes all requests, whatever host they name."""
+    """A pool of connections.
+
+    Args:
+        at_once: Maximum number of simultaneous requests to one server.
+        socket_path: A Unix socket that takes all requests, whatever host they name.
+    """
 
     def __init__(self, tls: TlsAccess, at_once: int = MAX_CONNECTIONS, *, socket_path: str = "") -> None:
         self._tls = tls
@@ -73,9 +81,13 @@ class HttpConnections:
         headers: Mapping[str, str] | None = None,
         name: str = "",
     ) -> AsyncIterator[UnreadResponse]:
-        """Send a request and yield the answer before its body is read. `deadline_s`: for the connection, and between
-        two pieces of the answer; `body`: sent as JSON unless None; `name`: the name that the server's certificate must
-        have. Raises HttpError."""
+        """Send a request and yield the answer before its body is read. Raises HttpError.
+
+        Args:
+            deadline_s: For the connection, and between two pieces of the answer.
+            body: Sent as JSON unless None.
+            name: The name that the server's certificate must have.
+        """
         import aiohttp
 
         context = self._tls.get_context(url)

@@ -35,16 +35,18 @@ Members = Callable[[], Awaitable[Mapping[str, str]]]
 
 @dataclass(frozen=True, slots=True)
 class PdAnswer:
-    """The outcome of one request. `status` 0: no answer; then `error` is the name of the error in docs/flight-record.md
-    (`BAD_ANSWER`: not JSON). `body`: the decoded JSON, or the text of an error answer. `rtt_ms`: real milliseconds."""
+    """The outcome of one request.
+
+    `status` 0: no answer; then `error` is the name of the error in docs/flight-record.md (`BAD_ANSWER`: not JSON).
+    """
 
     member: str
     status: int = 0
-    body: Any = None
+    body: Any = None  # the decoded JSON, or the text of an error answer
     text: str = ""
     error: str = ""
     message: str = ""
-    rtt_ms: float = 0.0
+    rtt_ms: float = 0.0  # real milliseconds
 
     @property
     def ok(self) -> bool:
@@ -68,11 +70,12 @@ NO_MEMBER = PdAnswer("PD", error="NoMember", message="no running PD member is kn
 
 @dataclass
 class PdClient:
-    """`members`: returns the base URL of each member by name; it is called for every request, since members change.
+    """A client of the HTTP API of PD's members.
 
     `ask_any` tries one member after the other, beginning with the last one that answered, until an answer is decisive.
     """
 
+    # Returns the base URL of each member by name; it is called for every request, since members change.
     members: Members
     deadline_s: float = DEADLINE_S
     tls: TlsAccess = NO_TLS
@@ -116,8 +119,14 @@ class PdClient:
         deadline_s: float | None = None,
         count_only: bool = False,
     ) -> PdAnswer:
-        """Send one request to one member. `url`: its base URL; `path`: the whole path; `body`: sent as JSON unless
-        None. `count_only`: read only the `count` at the beginning of a long list, not a million regions."""
+        """Send one request to one member.
+
+        Args:
+            url: Its base URL.
+            path: The whole path.
+            body: Sent as JSON unless None.
+            count_only: Read only the `count` at the beginning of a long list, not a million regions.
+        """
         began = time.perf_counter()
         deadline = deadline_s or self.deadline_s
         try:
@@ -240,7 +249,11 @@ async def _ask_for_members(client: PdClient, urls: Sequence[str]) -> dict[str, A
 
 
 async def _identify_member(client: PdClient, url: str, listed: Mapping[str, tuple[str, str]]) -> str | None:
-    """Return PD's name of the member at a URL. `listed`: the name and the URL of each member, by its id."""
+    """Return PD's name of the member at a URL.
+
+    Args:
+        listed: The name and the URL of each member, by its id.
+    """
     own = (await client.ask_member(url, url, "POST", "/v3/maintenance/status", {})).body
     member_id = str(read_mapping(read_mapping(own).get("header")).get("member_id"))
     if member_id in listed:

@@ -113,7 +113,10 @@ class _Group(msgspec.Struct, frozen=True):
 def parse_placement(rules_body: Any, groups_body: Any, labels: Mapping[str, Mapping[str, str]]) -> Placement:
     """Return the placement in PD's `/config/rules` and `/config/rule_groups`. Raises BadAnswer.
 
-    `labels`: those of each store by its name. A store that it lacks may hold any voter.
+    A store that it lacks may hold any voter.
+
+    Args:
+        labels: Those of each store by its name.
     """
     try:
         rules = msgspec.convert(rules_body, list[_Rule])

@@ -69,35 +69,35 @@ _RAW_MESSAGES = build_messages(
 
 @dataclass(frozen=True, slots=True)
 class StoreEndpoint:
-    """The place where this machine reaches a store. `names`: those that its certificate may have instead."""
+    """The place where this machine reaches a store."""
 
     component: str
     host: str
     port: int
-    names: tuple[str, ...]
+    names: tuple[str, ...]  # those that its certificate may have instead
 
 
 @dataclass(frozen=True, slots=True)
 class RawResult:
-    """The outcome of one request. `found`: the value of a read or the one that a refused swap met, or the keys of a
-    scan, as a tuple of one. `error`: why there was no proper answer."""
+    """The outcome of one request."""
 
     ending: Ending
     store: str = ""
+    # The value of a read or the one that a refused swap met, or the keys of a scan, as a tuple of one.
     found: tuple[Any, ...] = ()
-    error: str = ""
+    error: str = ""  # why there was no proper answer
 
 
 @dataclass(slots=True)
 class RegionRoute:
-    """A region as PD described it last. `peers`: peer id by store id; `leader`: the store that is asked next."""
+    """A region as PD described it last."""
 
     id: int
     start: bytes
     end: bytes
     epoch: dict[str, int]
-    peers: dict[int, int]
-    leader: int
+    peers: dict[int, int]  # peer id by store id
+    leader: int  # the store that is asked next
     read_at: float = field(default_factory=lambda: asyncio.get_running_loop().time())
     is_doubted: bool = False
     served_by: int | None = None  # the store that last answered as its leader
@@ -116,8 +116,12 @@ class RegionRoute:
 
 
 class RawClient:
-    """`find_endpoint`: returns the endpoint of a store by its id, or raises PlatformError. `tls`: with a context that
-    only this client uses. `sent`: counts the requests by store."""
+    """A client of TiKV's raw API, which follows the leaders of regions.
+
+    Args:
+        find_endpoint: Returns the endpoint of a store by its id, or raises PlatformError.
+        tls: With a context that only this client uses.
+    """
 
     def __init__(
         self, pd: PdClient, find_endpoint: Callable[[int], Awaitable[StoreEndpoint]], tls: TlsAccess = NO_TLS
@@ -131,7 +135,7 @@ class RawClient:
         self._channels: dict[int, tuple[str, Channel]] = {}
         self._locks: dict[int, asyncio.Lock] = {}
         self._refreshes: set[asyncio.Task[RegionRoute | None]] = set()
-        self.sent = Counter[str]()
+        self.sent = Counter[str]()  # counts the requests by store
 
     def list_stores(self, key: bytes) -> list[int]:
         """Return the stores that are known to hold a key."""
@@ -146,7 +150,11 @@ class RawClient:
         return next((r.former for r in self._regions if r.holds(key)), None)
 
     async def get(self, key: bytes, store: int | None = None, *, is_stale: bool = False) -> RawResult:
-        """Read a key from its leader, or from this store. `is_stale`: it may answer from its own data."""
+        """Read a key from its leader, or from this store.
+
+        Args:
+            is_stale: It may answer from its own data.
+        """
         result, answer = await self._call("RawGet", key, {"key": key}, store=store, is_stale=is_stale)
         if answer is None:
             return result

@@ -31,10 +31,10 @@ class TlsError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class TlsAccess:
-    """The way to reach the cluster's ports. `context` None: without TLS. `server_name`: the name in the certificates,
-    if it is neither the address nor a name of the container."""
+    """The way to reach the cluster's ports. `context` None: without TLS."""
 
     context: ssl.SSLContext | None = None
+    # The name in the certificates, if it is neither the address nor a name of the container.
     server_name: str | None = None
     _names: dict[str, tuple[str, ...]] = field(default_factory=dict, compare=False, repr=False)
 

@@ -30,13 +30,12 @@ MAX_FIGURE = 1e12
 
 @dataclass(frozen=True, slots=True)
 class IntervalRow:
-    """Figures of one interval, or of one of its operations. `elapsed_s`: the client's own time, if it tells that in
-    place of the interval's length."""
+    """Figures of one interval, or of one of its operations."""
 
     ops: float
     errors: float = 0.0  # a second, too
     seconds: float | None = None
-    elapsed_s: float | None = None
+    elapsed_s: float | None = None  # the client's own time, if it tells that in place of the interval's length
     mean_ms: float | None = None
 
 
@@ -100,14 +99,13 @@ _P99_COLUMN = 10  # column to use without a heading; the order of columns has ne
 
 @dataclass(frozen=True, slots=True)
 class SummaryRow:
-    """Figures of one operation since the start of the run. `takes_s`: time for which it has been counted; `avg_us`,
-    `p99_us`: over that whole time."""
+    """Figures of one operation since the start of the run."""
 
     operation: str
-    takes_s: float
+    takes_s: float  # time for which it has been counted
     count: int
-    avg_us: int
-    p99_us: int | None
+    avg_us: int  # over that whole time
+    p99_us: int | None  # over that whole time
 
     @property
     def failed(self) -> bool:
@@ -121,8 +119,11 @@ def strip_line(line: str) -> str:
 
 
 def parse_rows(line: str, t: float = 0.0) -> tuple[SummaryRow, ...] | None:
-    """Return the rows of a line; None if it is no summary, empty if it looks like one and cannot be read. `t`: when it
-    was printed, which stands for the time of a client that does not tell its own."""
+    """Return the rows of a line; None if it is no summary, empty if it looks like one and cannot be read.
+
+    Args:
+        t: When it was printed, which stands for the time of a client that does not tell its own.
+    """
     if (plain := _PLAIN_ROW.match(line)) is not None:
         fields = {k.lower(): v for k, v in _PLAIN_FIELD.findall(plain[2])}
         return _wrap_row(_build_row(plain[1], fields if plain[2].startswith("Takes") else {"takes(s)": t, **fields}))

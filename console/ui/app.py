@@ -256,7 +256,11 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
             self.write_sequence(build_terminal_sequence(self._notify, news))
 
     def show_screen(self, name: str, initial_row: str = "") -> None:
-        """Open a screen by its name, unless it is open. `initial_row`: the ticket or run to select first."""
+        """Open a screen by its name, unless it is open.
+
+        Args:
+            initial_row: The ticket or run to select first.
+        """
         kind = (
             resolve_name(f"console.ui.screens.{CORE_SCREENS[name]}")
             if name in CORE_SCREENS

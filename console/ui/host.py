@@ -16,7 +16,11 @@ from .keys import Key, Where
 
 
 def build_blank_view(starting: str, mode: Mode = Mode.SIMULATED) -> View:
-    """Return a view without any observation. `starting`: what the console waits for."""
+    """Return a view without any observation.
+
+    Args:
+        starting: What the console waits for.
+    """
     return View(seq=-1, now=0.0, wall=time.time(), mode=mode, project="", cluster=Cluster(), starting=starting)
 
 
@@ -145,7 +149,11 @@ class Console(Capabilities, Protocol):
         """Connect again after a failure."""
 
     def show_screen(self, name: str, initial_row: str = "") -> None:
-        """Open a screen by its name, unless it is open. `initial_row`: the ticket or run to select first."""
+        """Open a screen by its name, unless it is open.
+
+        Args:
+            initial_row: The ticket or run to select first.
+        """
 
     def open_search(self, question: str) -> None:
         """Open the search screen with the results for these words."""

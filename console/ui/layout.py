@@ -19,13 +19,12 @@ MIN_PLOT_ROWS = 7
 
 
 class LayoutInput(NamedTuple):
-    """The input of the layout besides the size: the open pane, the zoom, and the rows that Topology would fill.
-    `fault_rows`: those that the live faults fill while something happens, else 0."""
+    """The input of the layout besides the size: the open pane, the zoom, and the rows that Topology would fill."""
 
     open_pane: int = 0
     zoomed: bool = False
     topology_rows: int = 14
-    fault_rows: int = 0
+    fault_rows: int = 0  # those that the live faults fill while something happens, else 0
     has_diagnosis: bool = False
 
 

@@ -12,10 +12,10 @@ from console.model.ticket import TicketAct
 
 @dataclass(eq=False)
 class Notice(Message):
-    """A message for the operator. `tone`: good, warn, bad or info."""
+    """A message for the operator."""
 
     text: str
-    tone: str = "info"
+    tone: str = "info"  # good, warn, bad or info
 
 
 class Intent(Message):

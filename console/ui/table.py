@@ -60,8 +60,11 @@ def _align_cell(cell: Cell, width: int, right: bool, gap: int) -> Line:
 
 
 def fit_grid(columns: Sequence[Column], room: int, max_gap: int = 3, *, grows: str = "") -> Grid:
-    """Choose the columns that fit into `room` cells; those with the lowest `keep` are left out first. `grows`: the key
-    of the column that gets the remaining room."""
+    """Choose the columns that fit into `room` cells; those with the lowest `keep` are left out first.
+
+    Args:
+        grows: The key of the column that gets the remaining room.
+    """
     kept = list(columns)
     while len(kept) > 1 and sum(c.width for c in kept) + (len(kept) - 1) * _find_min_gap(kept) > room:
         kept.remove(min(kept, key=lambda c: c.keep))

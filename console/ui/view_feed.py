@@ -39,12 +39,11 @@ _NEWS_FIELDS = (
 
 
 class Picture(NamedTuple):
-    """A view at the present time, with the seconds since the last observation (0: there is a recent one). `clock_only`:
-    only the clock in the header has to be drawn."""
+    """A view at the present time, with the seconds since the last observation (0: there is a recent one)."""
 
     view: View
     quiet: int
-    clock_only: bool = False
+    clock_only: bool = False  # only the clock in the header has to be drawn
 
 
 class ViewFeed:

@@ -28,7 +28,13 @@ class TapeEvent:
 def format_tape(
     events: Iterable[TapeEvent], size: tuple[int, int], *, version: int = 2, title: str = "", began: int = 0
 ) -> Iterator[str]:
-    """Yield the lines of the file. `size`: columns, rows; `began`: Unix seconds; `version`: 2 or 3."""
+    """Yield the lines of the file.
+
+    Args:
+        size: Columns, rows.
+        began: Unix seconds.
+        version: 2 or 3.
+    """
     yield json.dumps(_build_header(size, version, title, began), ensure_ascii=False) + "\n"
     before = 0.0
     for event in events:

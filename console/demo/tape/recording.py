@@ -29,10 +29,10 @@ class BadSize(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class TapeFormat:
-    """The format of a tape. `size`: columns, rows; `version`: of asciicast, 2 or 3."""
+    """The format of a tape."""
 
-    size: tuple[int, int] = (120, 40)
-    version: int = 2
+    size: tuple[int, int] = (120, 40)  # columns, rows
+    version: int = 2  # of asciicast, 2 or 3
     theme: str = "chaos"
 
 

@@ -31,12 +31,12 @@ MAX_SHARE = 0.85  # a store with more serves nearly all clients, and gets nearly
 
 @dataclass(frozen=True, slots=True)
 class _Round:
-    """One sample of every store. `own`: the load that the watched client offers; `served`: what each store gets."""
+    """One sample of every store."""
 
     t: float  # the likeliest time of a change that this round shows first
     ended: float
-    own: float
-    served: Mapping[str, float]
+    own: float  # the load that the watched client offers
+    served: Mapping[str, float]  # what each store gets
 
     @property
     def total(self) -> float:

@@ -108,7 +108,11 @@ def _judge_delay(name: str, target: _Target, common_share: float, cluster: Clust
 
 
 def _judge_lateness(name: str, target: _Target, highest_share: float, ledger: Ledger) -> None:
-    """Report that many answers are late. `highest_share`: of any other process."""
+    """Report that many answers are late.
+
+    Args:
+        highest_share: Of any other process.
+    """
     delays = sorted(ms for _, ms in target.late)
     if len(delays) >= MIN_LATE and target.late_share >= max(MIN_LATE_SHARE, MIN_LATE_EXCESS * highest_share):
         onset = target.late[1][0]  # a single answer may be late at any time

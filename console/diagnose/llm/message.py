@@ -165,12 +165,12 @@ def read_error_text(body: bytes) -> str:
 
 @dataclass(slots=True)
 class Block:
-    """One part of the message. `parts`: pieces of its text, its thinking or the JSON of its tool arguments."""
+    """One part of the message."""
 
     kind: str
     id: str = ""
     name: str = ""
-    parts: list[str] = field(default_factory=list)
+    parts: list[str] = field(default_factory=list)  # pieces of its text, its thinking or the JSON of its tool arguments
     signature: str = ""
     data: str = ""  # of thinking that only the model can read
 

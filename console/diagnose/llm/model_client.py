@@ -115,7 +115,11 @@ class ModelClient:
         self._sdk_client: Any = None
 
     def build_request(self, bundle: Bundle, faults: Mapping[str, Fault]) -> dict[str, Any]:
-        """Return the request for a diagnosis. `faults`: the catalogue, which defines the words of the answer."""
+        """Return the request for a diagnosis.
+
+        Args:
+            faults: The catalogue, which defines the words of the answer.
+        """
         schema = build_answer_schema(bundle if self.settings.is_local else None)
         asked = self._build_question(build_system_prompt(faults), build_user_text(bundle), schema)
         if self.settings.looks:
@@ -173,8 +177,14 @@ class ModelClient:
     async def stream_conversation(
         self, asked: dict[str, Any], fence: str, look: Looker | None = None
     ) -> AsyncGenerator[Chunk | Message, None]:
-        """Send any request. Yields the parts to be shown while the answer is written, then the complete last message.
-        `fence`: the word in the marks around tool results. Raises DiagnosisFailed with one line."""
+        """Send any request.
+
+        Yields the parts to be shown while the answer is written, then the complete last message. Raises DiagnosisFailed
+        with one line.
+
+        Args:
+            fence: The word in the marks around tool results.
+        """
         httpx = await asyncio.to_thread(importlib.import_module, "httpx2")
         try:
             await self._open(httpx)

@@ -95,7 +95,11 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def parse_signature(fault: str, table: Mapping[str, Any], groups: Mapping[str, Any]) -> Signature:
-    """Return the signature of one table. `groups`: the weights that its `like` may name. Raises ValueError."""
+    """Return the signature of one table. Raises ValueError.
+
+    Args:
+        groups: The weights that its `like` may name.
+    """
     fields = {name: value for name, value in table.items() if name != "like"}
     try:
         shared = {clue: weight for group in table.get("like", ()) for clue, weight in groups[group].items()}

@@ -192,9 +192,14 @@ async def run_experiment(
     seen: SampleListener = lambda _: None,
     watched_since: float | None = None,
 ) -> Run:
-    """Run an experiment, write its rows and files. `run_id`: a new one by default; `seen` is called with the run's
-    state at the beginning and at every sample. `watched_since`: a crash counts from then on; by default from now.
-    Raises StorageError if a row cannot be written; without the first row nothing is started."""
+    """Run an experiment, write its rows and files.
+
+    Raises StorageError if a row cannot be written; without the first row nothing is started.
+
+    Args:
+        run_id: A new one by default; `seen` is called with the run's state at the beginning and at every sample.
+        watched_since: A crash counts from then on; by default from now.
+    """
     began = time.time()
     run_id = run_id or create_run_id(began)
     folder = home / "experiments" / run_id

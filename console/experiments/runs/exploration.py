@@ -42,17 +42,16 @@ FOUND_CODES = (ExitCode.CHECK_FAILED, ExitCode.ROLLBACK)
 
 @dataclass
 class Exploration:
-    """`kinds`: the faults to choose from. `ended`: why no further round began. `refusal`: the guard's last answer, if
-    it allowed no fault."""
+    """Random faults under the consistency check, and what has come of them so far."""
 
     seed: int
     budget: Budget
-    kinds: Sequence[str]
+    kinds: Sequence[str]  # the faults to choose from
     stale_reads: bool = False
     runs: list[Run] = field(default_factory=list)
     spent: CampaignSpending = field(default_factory=CampaignSpending)
-    ended: str = ""
-    refusal: Refusal | None = None
+    ended: str = ""  # why no further round began
+    refusal: Refusal | None = None  # the guard's last answer, if it allowed no fault
 
     @property
     def exit_code(self) -> ExitCode:

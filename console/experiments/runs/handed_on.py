@@ -28,8 +28,12 @@ SHARED_FILES = ("report.md", "report.json", "plot.svg", CI_SCRIPT)
 
 
 async def escalate_run(db: Database, lab: str, folder: Path, run: Run) -> None:
-    """Escalate a run whose rollback is not complete, or else whose hypothesis was rejected. `lab`: the name under
-    which its tickets are stored. Such a rollback also leaves a file, in case the database cannot be written."""
+    """Escalate a run whose rollback is not complete, or else whose hypothesis was rejected.
+
+    Args:
+        lab: The name under which its tickets are stored. Such a rollback also leaves a file, in case the database
+            cannot be written.
+    """
     contact = clean_line(run.experiment.on_call or "nobody is named in the file (on_call)", 200)
     is_reverted = run.rollback is Outcome.COMPLETE
     if is_reverted:

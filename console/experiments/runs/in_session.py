@@ -68,7 +68,11 @@ def _build_gauge(state: RunState, measure: Measure) -> Gauge:
 
 
 def install_experiments(session: Session, home: Path, send_report: ReportSender | None = None) -> None:
-    """Let a session run experiments, unless it has no database. `home`: the data folder."""
+    """Let a session run experiments, unless it has no database.
+
+    Args:
+        home: The data folder.
+    """
     if session.components.db is not None:
         session.components.experiments = LibraryExperiments(session, home, session.components.db, send_report)
 

@@ -24,13 +24,13 @@ POLL_S = 1.0
 
 @dataclass(frozen=True, slots=True)
 class RehearsedStep:
-    """One rehearsed step. `refusal`: why it was not injected; `outcome` None: there was nothing to revert."""
+    """One rehearsed step."""
 
     step: str
     what: str
     targets: tuple[str, ...] = ()
     undo: str = ""
-    refusal: Refusal | None = None
+    refusal: Refusal | None = None  # why it was not injected; `outcome` None: there was nothing to revert
     outcome: Outcome | None = None
     said: str = ""
 

@@ -86,8 +86,13 @@ class BadQuestion(Exception):
 
 
 class Advisor:
-    """The implementation of `AdvisorApi`. `run_tool` runs the tools that the model calls; `audit` records every call of
-    the model. `remote`: the question comes from another machine, so no local file is read and no model is paid for."""
+    """The implementation of `AdvisorApi`.
+
+    `run_tool` runs the tools that the model calls; `audit` records every call of the model.
+
+    Args:
+        remote: The question comes from another machine, so no local file is read and no model is paid for.
+    """
 
     def __init__(
         self,

@@ -43,10 +43,10 @@ TASK_WORDS = frozenset((
 
 @dataclass(frozen=True, slots=True)
 class ChangeKind:
-    """`name`: its heading in the manual, if it has steps there; `without_code`: the other way, and what that lacks."""
+    """A kind of change that somebody may want to make to the console."""
 
-    name: str
-    without_code: str = ""
+    name: str  # its heading in the manual, if it has steps there
+    without_code: str = ""  # the other way, and what that lacks
 
 
 @lru_cache(maxsize=1)  # each section of an answer asks

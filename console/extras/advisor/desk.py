@@ -33,10 +33,15 @@ def build_advisor(
     remote: bool,
     from_shell: bool = False,
 ) -> Advisor:
-    """Build the advisor of a live session. `visible_session`: the session as the asking person may see it; `exam`: that
-    person is in a drill; `secret`: the game master keeps a secret; `remote`: the question comes from a chat, whose
-    questions are not stored with the operator's; `from_shell`: the session was opened read-only for this question,
-    which is about the operator's console."""
+    """Build the advisor of a live session.
+
+    Args:
+        visible_session: The session as the asking person may see it.
+        exam: That person is in a drill.
+        secret: The game master keeps a secret.
+        remote: The question comes from a chat, whose questions are not stored with the operator's.
+        from_shell: The session was opened read-only for this question, which is about the operator's console.
+    """
 
     def get_view() -> View:
         view = visible_session.view()

@@ -57,7 +57,10 @@ class FeatureCounts:
     ) -> list[tuple[Label, float]]:
         """Return the labels with their scores weighed by the likelihood of the features, the best first.
 
-        The best label keeps its score. `without`: the number of the example that is asked and left out, or -1.
+        The best label keeps its score.
+
+        Args:
+            without: The number of the example that is asked and left out, or -1.
         """
         own_label = self._labels[without] if without >= 0 else None
         known = [f for f in features if self._overall[f] > (own_label is not None)]
@@ -74,11 +77,11 @@ class FeatureCounts:
 
 @dataclass(frozen=True, slots=True)
 class Example:
-    """An example question. `detail`: what of the topic it asks for, such as the kinds of faults, or empty."""
+    """An example question."""
 
     text: str
     topic: str
-    detail: str = ""
+    detail: str = ""  # what of the topic it asks for, such as the kinds of faults, or empty
 
     @property
     def answer(self) -> tuple[str, str]:
@@ -88,13 +91,12 @@ class Example:
 
 @dataclass(frozen=True, slots=True)
 class Match:
-    """A topic. `score`: the similarity of its nearest examples together; `details`: those of its examples, the nearest
-    first; `example`: the text of the nearest one."""
+    """A topic."""
 
     topic: str
-    details: tuple[str, ...]
-    score: float
-    example: str
+    details: tuple[str, ...]  # those of its examples, the nearest first
+    score: float  # the similarity of its nearest examples together
+    example: str  # the text of the nearest one
 
 
 class ExampleIndex:
@@ -118,8 +120,11 @@ class ExampleIndex:
                 self._found_in[feature].append((number, share))
 
     def rank_topics(self, text: str, without: int = -1) -> list[Match]:
-        """Return the topics that share anything with the question, the most similar first. `without`: the number of an
-        example that is left out."""
+        """Return the topics that share anything with the question, the most similar first.
+
+        Args:
+            without: The number of an example that is left out.
+        """
         similarities = defaultdict[int, float](float)
         features = self._list_features(text)
         for feature, share in self._normalize(features).items():

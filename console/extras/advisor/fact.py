@@ -17,22 +17,19 @@ from .wording import Question
 
 @dataclass(frozen=True, slots=True)
 class Fact:
-    """One or more sentences and their source. `proposals`: commands for the command line that follow from them."""
+    """One or more sentences and their source."""
 
     text: str
     source: str
-    proposals: tuple[Proposal, ...] = ()
+    proposals: tuple[Proposal, ...] = ()  # commands for the command line that follow from them
 
 
 @dataclass(frozen=True, slots=True)
 class FactSources:
     """The read-only sources of facts, as the operator may see them.
 
-    `get_view` returns the present view, or None without a cluster; `no_cluster` is the reason. `has_secret`: a fault
-    was injected that nobody may know yet. `in_drill`: the operator has to find the fault alone. `db` is the database,
-    if any, and `lab` the name of the lab in it. `read_details` reads one component; None if no engine can be asked.
-    `invitation`: the address where the bot is added to a chat. `document_folder`: where `/docs` saves its file;
-    None if it saves none.
+    `get_view` returns the present view, or None without a cluster; `no_cluster` is the reason. `db` is the database, if
+    any, and `lab` the name of the lab in it. `read_details` reads one component; None if no engine can be asked.
     """
 
     get_view: Callable[[], View | None]
@@ -40,26 +37,25 @@ class FactSources:
     reports: ReportsApi
     search: SearchApi
     no_cluster: str = ""
-    has_secret: bool = False
-    in_drill: bool = False
+    has_secret: bool = False  # a fault was injected that nobody may know yet
+    in_drill: bool = False  # the operator has to find the fault alone
     db: Database | None = None
     lab: str = ""
     read_details: Callable[[str], Awaitable[ComponentDetails]] | None = None
-    invitation: str = ""
-    document_folder: Path | None = None
+    invitation: str = ""  # the address where the bot is added to a chat
+    document_folder: Path | None = None  # where `/docs` saves its file; None if it saves none
 
 
 @dataclass(frozen=True, slots=True)
 class AdviceRequest:
-    """A question with everything that is needed to answer it. `detail`: what of its topic it asks for, a key in the
-    files of examples; `ticket`: the ticket whose conversation it continues."""
+    """A question with everything that is needed to answer it."""
 
     question: Question
     sources: FactSources
     picture: View | None
     material: AttachedFile | None = None
-    detail: str = ""
-    ticket: str = ""
+    detail: str = ""  # what of its topic it asks for, a key in the files of examples
+    ticket: str = ""  # the ticket whose conversation it continues
 
     @property
     def view(self) -> View:

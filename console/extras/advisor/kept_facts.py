@@ -50,10 +50,10 @@ NOTHING_RECORDED = "nothing is on record. Only what happens while a console or `
 
 @dataclass(frozen=True, slots=True)
 class Period:
-    """A period that began at `since` (Unix seconds) and lasts until now. `name`: as in `Since yesterday`."""
+    """A period that began at `since` (Unix seconds) and lasts until now."""
 
     since: float
-    name: str
+    name: str  # as in `Since yesterday`
 
 
 def parse_period(text: str, now: float) -> Period | None:

@@ -98,7 +98,11 @@ def describe_latest_incident(request: AdviceRequest) -> list[Fact]:
 
 
 def _explain_incident(incident: Incident, view: View, *, with_action: bool = True) -> Fact:
-    """Return the diagnosis of an incident. `with_action`: include the recommended action."""
+    """Return the diagnosis of an incident.
+
+    Args:
+        with_action: Include the recommended action.
+    """
     verdict = view.verdicts.get(incident.id)
     name = incident.components[0] if len(incident.components) == 1 else ""
     proposals = [Proposal(f"details {name}", "its container and its log")] if name else []
@@ -397,8 +401,11 @@ def _describe_key(name: str) -> list[Fact]:
 
 
 def _list_blocks(view: View, *, is_secret: bool) -> list[tuple[str, tuple[Proposal, ...]]]:
-    """Return what keeps the console from injecting, in the order in which its guard checks. `is_secret`: the active
-    faults are to be found out."""
+    """Return what keeps the console from injecting, in the order in which its guard checks.
+
+    Args:
+        is_secret: The active faults are to be found out.
+    """
     if view.playback is not None:
         return [("This is a record, so nothing can be injected.", ())]
     if view.read_only:

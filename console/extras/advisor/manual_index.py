@@ -34,10 +34,9 @@ MAX_UNSPLIT_LENGTH = 500  # characters up to which a section is not split
 
 @dataclass(frozen=True, slots=True)
 class Section:
-    """A part of a page, or a module with its docstring. `where`: `docs/faults.md: pause`,
-    `console/faults/guard.py`."""
+    """A part of a page, or a module with its docstring."""
 
-    where: str
+    where: str  # `docs/faults.md: pause`, `console/faults/guard.py`
     title: str
     text: str
 
@@ -48,7 +47,11 @@ def find_manual_root() -> Path | None:
 
 
 def find_sections(words: Sequence[str], *, code: bool = False, limit: int = 3) -> list[Section]:
-    """Return the best matching parts, best first. `code`: search modules instead of pages."""
+    """Return the best matching parts, best first.
+
+    Args:
+        code: Search modules instead of pages.
+    """
     stems = _weigh_stems(words, code=code)
     if not stems:
         return []
@@ -72,7 +75,11 @@ def measure_coverage(section: Section, words: Sequence[str]) -> float:
 
 @cache
 def list_sections(page: str, *, code: bool = False) -> tuple[Section, ...]:
-    """Return all parts of a page, in its order. `code`: the modules of a folder instead."""
+    """Return all parts of a page, in its order.
+
+    Args:
+        code: The modules of a folder instead.
+    """
     sql = "SELECT place, title, text FROM manual WHERE place LIKE ? AND code = ?"
     return tuple(Section(*row) for row in _build_index().execute(sql, (f"{page}%", code)))
 

@@ -18,13 +18,13 @@ WORD_PERIOD_S = 0.02  # a word
 
 
 class RecordedAnswer(msgspec.Struct, frozen=True):
-    """One line of the file. `at_wall`: Unix seconds; `author`: the model that wrote the answer."""
+    """One line of the file."""
 
     question: str
     mode: str
-    author: str
+    author: str  # the model that wrote the answer
     text: str
-    at_wall: float
+    at_wall: float  # Unix seconds
 
 
 class NoRecording(Exception):

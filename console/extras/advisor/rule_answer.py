@@ -28,8 +28,12 @@ NO_ANSWER = (
 async def gather_facts(
     mode: AdviceMode, request: AdviceRequest, *, for_model: bool = False
 ) -> list[tuple[AnswerSection | None, list[Fact]]]:
-    """Return the facts for each section, or all together if the mode has no sections. `for_model`: a model can tell
-    whether facts fit, so it gets those of the nearest topic even if the rules are undecided."""
+    """Return the facts for each section, or all together if the mode has no sections.
+
+    Args:
+        for_model: A model can tell whether facts fit, so it gets those of the nearest topic even if the rules are
+            undecided.
+    """
     if not mode.section:
         return [(None, await _gather_for_question(request, may_guess=for_model))]
     return [

@@ -107,7 +107,11 @@ class ProposalList(Listing):
 
 
 class AdviceScreen(ConsoleScreen):
-    """The screen for `:ask QUESTION` and `:ask @MODE ...`. `ticket`: the ticket whose conversation is continued."""
+    """The screen for `:ask QUESTION` and `:ask @MODE ...`.
+
+    Args:
+        ticket: The ticket whose conversation is continued.
+    """
 
     CSS_PATH = find_style_sheets("advice")
     BINDINGS = build_bindings(Where.PAIR)

@@ -47,8 +47,10 @@ NAMED_KEY = "pressed"  # the detail of an example that names a key
 def describe_unknown_command(question: str, more: Iterable[str] = ()) -> str:
     """Return one line if the question begins with a command that does not exist, else an empty text.
 
-    `more`: the caller's own commands, with their slash. A path that begins a sentence, as in `/tmp is full`, is no
-    command unless it resembles one.
+    A path that begins a sentence, as in `/tmp is full`, is no command unless it resembles one.
+
+    Args:
+        more: The caller's own commands, with their slash.
     """
     first, *rest = question.split() or [""]
     if not _COMMAND_PATTERN.fullmatch(first):
@@ -62,10 +64,11 @@ def describe_unknown_command(question: str, more: Iterable[str] = ()) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """The topic of a question. `detail`: what of it the question asks for, a key in the files of examples; for
-    `UNDECIDED_TOPIC` the nearest examples, one a line."""
+    """The topic of a question."""
 
     topic: Topic
+    # What of it the question asks for, a key in the files of examples; for `UNDECIDED_TOPIC` the nearest examples, one
+    # a line.
     detail: str = ""
 
 
@@ -74,8 +77,10 @@ def choose_topic(
 ) -> Choice | None:
     """Return the topic of a question, or None if it is not understood.
 
-    `view`: the present state, which makes some topics likelier; `ticket`: the ticket whose conversation it continues.
-    `may_guess`: take the best topic however close the next one is.
+    Args:
+        view: The present state, which makes some topics likelier.
+        ticket: The ticket whose conversation it continues.
+        may_guess: Take the best topic however close the next one is.
     """
     if question.text == DOCUMENT_QUESTION:
         return Choice(DOCUMENT_TOPIC)

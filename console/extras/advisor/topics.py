@@ -27,14 +27,13 @@ FactGatherer = Callable[[AdviceRequest], list[Fact] | Awaitable[list[Fact]]]
 
 @dataclass(frozen=True, slots=True)
 class Topic:
-    """A topic. `needs_cluster`: there are facts only with a cluster; `of_incident`: it can also be asked about a past
-    incident, in the conversation of its ticket; `prefers_cluster`: there are more facts with a cluster."""
+    """A topic."""
 
     name: str
     gather_facts: FactGatherer
-    needs_cluster: bool = False
-    of_incident: bool = False
-    prefers_cluster: bool = False
+    needs_cluster: bool = False  # there are facts only with a cluster
+    of_incident: bool = False  # it can also be asked about a past incident, in the conversation of its ticket
+    prefers_cluster: bool = False  # there are more facts with a cluster
 
     @property
     def reads_cluster(self) -> bool:

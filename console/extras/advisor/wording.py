@@ -45,10 +45,10 @@ _KIND_BY_SYNONYM = {said: kind for kind, words in _SYNONYMS_BY_KIND.items() for 
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """A question. `words`: its words in lower case, without those that occur in all kinds of questions."""
+    """A question."""
 
     text: str
-    words: tuple[str, ...]
+    words: tuple[str, ...]  # its words in lower case, without those that occur in all kinds of questions
     components: tuple[str, ...] = ()
     faults: tuple[str, ...] = ()
     tickets: tuple[str, ...] = ()

@@ -33,13 +33,13 @@ MIN_CORRECT_SHARE = 0.95  # the share of correct answers below which the evaluat
 
 @dataclass(frozen=True, slots=True)
 class ScoredAnswer:
-    """The result of one question. `wrong`: a sentence for each mistake; `author`: the rules or the model."""
+    """The result of one question."""
 
     world: str
     asks: str
     mode: str
-    author: str
-    wrong: tuple[str, ...]
+    author: str  # the rules or the model
+    wrong: tuple[str, ...]  # a sentence for each mistake
     text: str
 
     @property
@@ -49,7 +49,11 @@ class ScoredAnswer:
 
 
 def score_answer(world: AskedWorld, known: KnownQuestion, moment: Moment, answer: Advice, facts: str) -> ScoredAnswer:
-    """Score an answer. `facts`: everything that its author was given."""
+    """Score an answer.
+
+    Args:
+        facts: Everything that its author was given.
+    """
     wrong = [] if answer.status is DiagnosisStatus.DONE else [f"{answer.status.value}: {answer.error}"]
     wrong += [f"does not say {e!r}" for e in _fill_names(known.says, moment.names) if not _is_in_text(e, answer.text)]
     wrong += [f"says {e!r}" for e in _fill_names(known.never, moment.names) if _is_in_text(e, answer.text)]

@@ -32,10 +32,10 @@ DAY_S = 86_400.0
 
 @dataclass(frozen=True, slots=True)
 class Moment:
-    """The state at the time of the question. `names`: the values of the question's placeholders."""
+    """The state at the time of the question."""
 
     view: View | None
-    names: Mapping[str, str]
+    names: Mapping[str, str]  # the values of the question's placeholders
 
 
 def simulate_world(world: AskedWorld) -> Moment:

@@ -28,7 +28,11 @@ def is_critical(scenario: Scenario) -> bool:
 
 
 class TrialDesk:
-    """Implements `TrialsApi`. `start`: runs a task beside the session; None if no trial can run."""
+    """Implements `TrialsApi`.
+
+    Args:
+        start: Runs a task beside the session; None if no trial can run.
+    """
 
     def __init__(self, db: Database | None = None, start: StartTask | None = None) -> None:
         self._db = db

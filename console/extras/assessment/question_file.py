@@ -23,14 +23,13 @@ class BadQuestions(ValueError):
 
 
 class WorldEvent(Strict, frozen=True, forbid_unknown_fields=True):
-    """An event in the world. `at`: seconds; `act`, `target`: as in the evaluation's staged faults. `injected`: the
-    console itself injects the fault, and `target` is a selector."""
+    """An event in the world."""
 
-    at: float
-    act: str
-    target: str
+    at: float  # seconds
+    act: str  # as in the evaluation's staged faults
+    target: str  # as in the evaluation's staged faults
     severity: float = 1.0
-    injected: bool = False
+    injected: bool = False  # the console itself injects the fault, and `target` is a selector
 
 
 class PastTicket(Strict, frozen=True, forbid_unknown_fields=True):
@@ -54,34 +53,33 @@ class PastRun(Strict, frozen=True, forbid_unknown_fields=True):
 
 
 class KnownQuestion(Strict, frozen=True, forbid_unknown_fields=True):
-    """A question and what is known of its answer. `asks`, `mode`, `file`: the question; `ticket`: the ticket whose
-    conversation it belongs to. `says`: patterns that must all be in the answer, ignoring case; `never`: patterns that
-    must not be; `proposes`: beginnings of commands; `source`: the beginning of one source. `{hit}`, `{leader}` and
-    `{other}` stand for the affected component, PD's leader and a healthy store."""
+    """A question and what is known of its answer.
 
-    asks: str
-    says: tuple[str, ...]
-    never: tuple[str, ...] = ()
-    proposes: tuple[str, ...] = ()
-    source: str = ""
-    mode: str = ""
-    file: str = ""
-    ticket: str = ""
+    `{hit}`, `{leader}` and `{other}` stand for the affected component, PD's leader and a healthy store.
+    """
+
+    asks: str  # the question
+    says: tuple[str, ...]  # patterns that must all be in the answer, ignoring case
+    never: tuple[str, ...] = ()  # patterns that must not be
+    proposes: tuple[str, ...] = ()  # beginnings of commands
+    source: str = ""  # the beginning of one source
+    mode: str = ""  # the question
+    file: str = ""  # the question
+    ticket: str = ""  # the ticket whose conversation it belongs to
 
 
 class AskedWorld(Strict, frozen=True, forbid_unknown_fields=True):
-    """A simulated world with its questions. `wait`: seconds after the last event; `cluster`: False if there is none;
-    `exam`: the questions are asked in a drill. `disarmed`, `read_only`: why the console injects nothing."""
+    """A simulated world with its questions."""
 
     title: str
     question: tuple[KnownQuestion, ...]
     seed: int = 1
-    wait: float = 12.0
-    cluster: bool = True
-    exam: bool = False
+    wait: float = 12.0  # seconds after the last event
+    cluster: bool = True  # False if there is none
+    exam: bool = False  # the questions are asked in a drill
     quick: bool = False
-    disarmed: str = ""
-    read_only: str = ""
+    disarmed: str = ""  # why the console injects nothing
+    read_only: str = ""  # why the console injects nothing
     event: tuple[WorldEvent, ...] = ()
     ticket: tuple[PastTicket, ...] = ()
     run: tuple[PastRun, ...] = ()

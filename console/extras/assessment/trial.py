@@ -42,11 +42,10 @@ _OUTCOME_BY_DEFENCE = {True: TrialOutcome.DEFENDED, False: TrialOutcome.FAILED, 
 
 @dataclass(frozen=True, slots=True)
 class SpecialCheckResult:
-    """The result of a check. `defended` None: it cannot be tried here. `evidence`: one sentence about what was
-    observed."""
+    """The result of a check. `defended` None: it cannot be tried here."""
 
     defended: bool | None
-    evidence: str
+    evidence: str  # one sentence about what was observed
 
 
 @dataclass(frozen=True, slots=True)
@@ -195,19 +194,24 @@ async def _run_check(scenario: str, seed: int) -> SpecialCheckResult:
 
 @dataclass(frozen=True, slots=True)
 class TrialVerdict:
-    """The result of one failure mode. `evidence`: one sentence about what was observed, or why it cannot be checked."""
+    """The result of one failure mode."""
 
     id: str
     critical: bool
     result: TrialOutcome
-    evidence: str
+    evidence: str  # one sentence about what was observed, or why it cannot be checked
 
 
 def run_trials(
     chosen: Sequence[Scenario], seed: int, mode: str, progress: Callable[[int, int, FlightResult], None] | None = None
 ) -> list[TrialVerdict]:
-    """Test the modes in the given order. `mode`: data-plane or host-aware. Raises harness.Broken. It runs its own event
-    loops, so it cannot be called within one."""
+    """Test the modes in the given order.
+
+    Raises harness.Broken. It runs its own event loops, so it cannot be called within one.
+
+    Args:
+        mode: Data-plane or host-aware.
+    """
     simulated = [s for s in chosen if not s.not_checkable]
     cases = [
         eval_case.build_case(s, s.stage.severities[-1], s.stage.loads[0], seed * 1000 + s.number) for s in simulated

@@ -82,7 +82,9 @@ def add_chaos(
 ) -> float | None:
     """Add the faults of a specification of this kind, and return how long they last; None if they have no end.
 
-    `deadline_s`: their end, if a workflow sets one; `every_s`: the time until a kill is repeated up to that end.
+    Args:
+        deadline_s: Their end, if a workflow sets one.
+        every_s: The time until a kill is repeated up to that end.
     """
     convert = _CONVERTER_BY_NAME.get(kind)
     if convert is None:
@@ -297,7 +299,10 @@ class _Workflow:
 
     def _add_template(self, name: str, parent: ForeignFields, field: str, limit_s: float | None) -> float:
         """Add the faults of a template, which `field` of its parent names, and return the seconds that it takes.
-        `limit_s`: the time that the deadlines of the templates around it leave."""
+
+        Args:
+            limit_s: The time that the deadlines of the templates around it leave.
+        """
         template = self._template_by_name.get(name)
         if template is None or len(self._used) >= MAX_TEMPLATES:  # templates may name each other, without end
             reason = f"there are more than {MAX_TEMPLATES} templates" if template else "there is no such template"

@@ -25,14 +25,14 @@ MAX_REPEATS = 20  # of a kill
 
 @dataclass(frozen=True, slots=True)
 class ConvertedFault:
-    """One fault of the experiment. `pause_s`: the time to wait before it."""
+    """One fault of the experiment."""
 
     name: str
     kind: str
     target: str
     duration_s: float
     params: Mapping[str, float]
-    pause_s: float = 0.0
+    pause_s: float = 0.0  # the time to wait before it
 
 
 @dataclass(slots=True)
@@ -51,8 +51,13 @@ class Conversion:
     def add_fault(
         self, fields: ForeignFields, kind: FaultWord, target: str, duration_s: float | None, params: Mapping[str, float]
     ) -> None:
-        """Add a fault. `duration_s`: None if the file names no end. Values that the console does not allow are replaced
-        by the nearest one, and noted at `fields`."""
+        """Add a fault.
+
+        Values that the console does not allow are replaced by the nearest one, and noted at `fields`.
+
+        Args:
+            duration_s: None if the file names no end.
+        """
         if len(self.faults) >= MAX_FAULTS:
             fields.report("", f"more than {MAX_FAULTS} faults; the rest is left out")
             return
@@ -134,7 +139,11 @@ class ForeignFault:
     times: int = 1
 
     def convert_to(self, kind: FaultWord, fields: ForeignFields | None = None, **params: float) -> None:
-        """Add a fault of this console for it. `fields`: the mapping that describes it, if it is a nested one."""
+        """Add a fault of this console for it.
+
+        Args:
+            fields: The mapping that describes it, if it is a nested one.
+        """
         if self.choice.is_empty:
             self.fields.report("", f"{kind} is left out: its selector excludes every store and PD member")
             return

@@ -130,7 +130,8 @@ class ForeignFields:
     """The fields of one mapping. A field that is read counts as converted, so it is read only where it is used; `data`
     shows the fields without that effect.
 
-    `places`: the place of each field, where the mapping was made from lists of names and values.
+    Args:
+        places: The place of each field, where the mapping was made from lists of names and values.
     """
 
     def __init__(

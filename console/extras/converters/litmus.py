@@ -82,7 +82,11 @@ def _read_variables(*owners: ForeignFields) -> ForeignFields:
 
 
 def _add_experiment(conversion: Conversion, name: str, variables: ForeignFields, engine: ForeignFields | None) -> None:
-    """Add the fault of an experiment. `engine`: the specification that names the application under test."""
+    """Add the fault of an experiment.
+
+    Args:
+        engine: The specification that names the application under test.
+    """
     convert = _CONVERTER_BY_NAME.get(name)
     if convert is None:
         instead = "a fault can target `host:NAME`" if name.startswith("node-") else LIST_OF_FAULTS

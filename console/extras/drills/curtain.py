@@ -49,19 +49,22 @@ async def repair_component(lab: Lab, repair: str, component: str) -> str:
 
 @dataclass
 class HiddenEvents:
-    """The events of one drill. `began`: second of the drill at which the event in question happened; `hit`: the
-    services that it affected."""
+    """The events of one drill."""
 
     drill: Drill
     seed: int
     run_in_world: WorldRunner
-    began: float | None = None
-    hit: frozenset[str] = frozenset()
+    began: float | None = None  # second of the drill at which the event in question happened
+    hit: frozenset[str] = frozenset()  # the services that it affected
     _reverts: list[Undo] = field(default_factory=list)
     _played: int = 0
 
     def play_due(self, now: float) -> None:
-        """Play the events that are due. `now`: seconds of the drill."""
+        """Play the events that are due.
+
+        Args:
+            now: Seconds of the drill.
+        """
         events = sorted((e for e in self.drill.event if not e.injected), key=lambda e: e.at)
         for event in events[self._played :]:
             if event.at > now:

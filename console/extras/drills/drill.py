@@ -21,16 +21,14 @@ class BadDrill(ValueError):
 
 
 class DrillEvent(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """An event `at` a second of the drill. `act`, `target`: as in the evaluation's staged faults; `severity`: 0 mild, 1
-    full; `asked`: the question is about this event; `injected`: this console injects it visibly, like a colleague's
-    run."""
+    """An event `at` a second of the drill."""
 
     at: float
-    act: str
-    target: str
-    severity: float = 1.0
-    asked: bool = True
-    injected: bool = False
+    act: str  # as in the evaluation's staged faults
+    target: str  # as in the evaluation's staged faults
+    severity: float = 1.0  # 0 mild, 1 full
+    asked: bool = True  # the question is about this event
+    injected: bool = False  # this console injects it visibly, like a colleague's run
 
 
 class Deed(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -46,27 +44,24 @@ class Deed(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Drill(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A drill. `faults`: the correct answers, empty if only the deed counts; `component`: `target`, `none` or a
-    service; `evidence`, `action`: words of which a good answer contains one; `reads`: the question is a text with
-    mistakes; `blind`: the engine does not report what happened; `limit`: targets that may have a fault at once;
-    `mode`: the failure mode that it teaches."""
+    """A drill."""
 
     title: str
     level: int
     goal: str
     hints: tuple[str, ...]
     learned: str
-    mode: str = ""
-    faults: tuple[str, ...] = ()
+    mode: str = ""  # the failure mode that it teaches
+    faults: tuple[str, ...] = ()  # the correct answers, empty if only the deed counts
     event: tuple[DrillEvent, ...] = ()
-    component: str = "target"
-    evidence: tuple[str, ...] = ()
-    action: tuple[str, ...] = ()
+    component: str = "target"  # `target`, `none` or a service
+    evidence: tuple[str, ...] = ()  # words of which a good answer contains one
+    action: tuple[str, ...] = ()  # words of which a good answer contains one
     deed: Deed | None = None
-    reads: bool = False
+    reads: bool = False  # the question is a text with mistakes
     minutes: float = 6.0
-    blind: bool = False
-    limit: int = 1
+    blind: bool = False  # the engine does not report what happened
+    limit: int = 1  # targets that may have a fault at once
     name: str = ""
 
 

@@ -41,20 +41,23 @@ class NoAnswer(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class DrillAnswer:
-    """A learner's answer. `since`: second of the session clock, None if it was not given; `after`: seconds from the
-    event to the answer; `component`: empty if the answer names none."""
+    """A learner's answer."""
 
     fault: str = ""
-    component: str = ""
-    since: float | None = None
+    component: str = ""  # empty if the answer names none
+    since: float | None = None  # second of the session clock, None if it was not given
     evidence: str = ""
     action: str = ""
-    after: float = 0.0
+    after: float = 0.0  # seconds from the event to the answer
     hints: int = 0
 
 
 def parse_answer(text: str, now: float) -> DrillAnswer:
-    """Parse an answer. `now`: second of the session clock. Raises NoAnswer."""
+    """Parse an answer. Raises NoAnswer.
+
+    Args:
+        now: Second of the session clock.
+    """
     first, *rest = (part.strip() for part in clean_line(text, 2000).split(";"))
     fault, _, component = first.partition(" ")
     if not fault:
@@ -80,11 +83,10 @@ def _parse_onset(text: str, now: float) -> float:
 
 @dataclass(frozen=True, slots=True)
 class Truth:
-    """The truth. `components`: those that an answer may name, empty if there is none; `began`: second of the session
-    clock."""
+    """The truth."""
 
-    components: frozenset[str] = frozenset()
-    began: float | None = None
+    components: frozenset[str] = frozenset()  # those that an answer may name, empty if there is none
+    began: float | None = None  # second of the session clock
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +111,11 @@ class Score:
 
 
 def judge_drill(drill: Drill, answer: DrillAnswer, truth: Truth, deed: DeedResult | None = None) -> Score:
-    """Judge a drill. `deed`: the result of the deed or of the text's reading, if the drill has one."""
+    """Judge a drill.
+
+    Args:
+        deed: The result of the deed or of the text's reading, if the drill has one.
+    """
     if not drill.faults:
         points_by_part = DEED_POINTS
     elif deed is None:
@@ -170,7 +176,11 @@ def _join_components(places: Iterable[str]) -> str:
 
 
 class DeedWatch:
-    """Checks the view at every beat until `result` is decided. `before`: the view when the drill began."""
+    """Checks the view at every beat until `result` is decided.
+
+    Args:
+        before: The view when the drill began.
+    """
 
     def __init__(self, deed: Deed, before: View) -> None:
         self._deed = deed

@@ -61,20 +61,23 @@ async def write_certificate(db: Database, home: Path, user: str, page: str, leve
 
 
 async def find_changes(db: Database, path: Path) -> list[str]:
-    """List the differences from the sealed page; empty if there are none. `path`: of the page. Raises StorageError."""
+    """List the differences from the sealed page; empty if there are none. Raises StorageError.
+
+    Args:
+        path: Of the page.
+    """
     folder = path.parent
     return await notary.find_changes(db, folder.name, folder / notary.SUMS_FILE, folder / PAGE_FILE, folder)
 
 
 @dataclass(frozen=True, slots=True)
 class DrillProgress:
-    """One person's progress in one drill. `best`: None if it was never tried; `due`: it was passed and is to be
-    repeated."""
+    """One person's progress in one drill."""
 
     drill: Drill
     tries: int
-    best: int | None
-    due: bool
+    best: int | None  # None if it was never tried
+    due: bool  # it was passed and is to be repeated
 
     @property
     def passed(self) -> bool:
@@ -84,19 +87,23 @@ class DrillProgress:
 
 @dataclass(frozen=True, slots=True)
 class Learner:
-    """A row of the team's table. `levels`: the finished ones; `kept`: the share of repeated drills that were passed
-    again days after the first time, None if none was repeated."""
+    """A row of the team's table."""
 
     who: str
     tries: int
     passed: int
-    levels: tuple[int, ...]
+    levels: tuple[int, ...]  # the finished ones
     mean: float
+    # The share of repeated drills that were passed again days after the first time, None if none was repeated.
     kept: float | None
 
 
 def list_progress(attempts: Sequence[Attempt], drills: dict[str, Drill], now: float) -> list[DrillProgress]:
-    """List every drill with the progress in these attempts of one person. `now`: Unix seconds."""
+    """List every drill with the progress in these attempts of one person.
+
+    Args:
+        now: Unix seconds.
+    """
     rows = []
     for drill in drills.values():
         own_attempts = [a for a in attempts if a.drill == drill.name]
@@ -108,7 +115,10 @@ def list_progress(attempts: Sequence[Attempt], drills: dict[str, Drill], now: fl
 
 def choose_next_drill(attempts: Iterable[Attempt], drills: dict[str, Drill], now: float) -> str:
     """Return the first drill that was never passed, or else the due one that was passed longest ago, or an empty text.
-    `now`: Unix seconds."""
+
+    Args:
+        now: Unix seconds.
+    """
     passed = {a.drill: a.at_wall for a in attempts if a.passed}
     never_passed = next((name for name in drills if name not in passed), "")
     if never_passed:

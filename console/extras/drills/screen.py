@@ -36,7 +36,12 @@ class FieldFilled(Message):
 
 
 class FieldPrompt(Prompt):
-    """The input line for one field. `choices`: the allowed values, empty for free text; `hint`: one line of help."""
+    """The input line for one field.
+
+    Args:
+        choices: The allowed values, empty for free text.
+        hint: One line of help.
+    """
 
     def __init__(self, name: str, value: str, hint: str, choices: Sequence[str] = ()) -> None:
         super().__init__(value)

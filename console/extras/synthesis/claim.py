@@ -25,36 +25,34 @@ _REPORTED_SPEECH = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """A statement of one source. `evidence`: its place, or the fact that supports it."""
+    """A statement of one source."""
 
     source: str
     says: str
-    evidence: str = ""
+    evidence: str = ""  # its place, or the fact that supports it
 
 
 @dataclass(frozen=True, slots=True)
 class Contradiction:
-    """Two claims that cannot both be true. `test`: decides between the two; `result`: of that test, if it was made;
-    `found_by`: `facts` for a measured contradiction, else the rule of thumb or model that suspects one; `proposal`: how
-    to resolve it, which settles nothing until people decide so."""
+    """Two claims that cannot both be true."""
 
     about: str
     first: Claim
     second: Claim
-    test: str
-    result: str = ""
-    found_by: str = "facts"
-    proposal: str = ""
+    test: str  # decides between the two
+    result: str = ""  # of that test, if it was made
+    found_by: str = "facts"  # `facts` for a measured contradiction, else the rule of thumb or model that suspects one
+    proposal: str = ""  # how to resolve it, which settles nothing until people decide so
 
 
 @dataclass(frozen=True, slots=True)
 class Statement:
-    """One sentence. `where`: its file and line; `is_open`: its line is labelled as an open question, or it asks one."""
+    """One sentence."""
 
     source: str
     text: str
-    where: str
-    is_open: bool = False
+    where: str  # its file and line
+    is_open: bool = False  # its line is labelled as an open question, or it asks one
 
     @property
     def assertion(self) -> str:

@@ -50,12 +50,13 @@ class Difference(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class Decision(msgspec.Struct, forbid_unknown_fields=True):
-    """`status`: *decided* where the input states a decision or a run gave a verdict, else *open*."""
+    """The decision record of one session of synthesis."""
 
     session: str
     topic: str
     written_utc: str
     participants: list[str]
+    # *decided* where the input states a decision or a run gave a verdict, else *open*.
     status: Literal["decided", "open"]
     decision: list[str]
     grounds: list[str]

@@ -153,14 +153,14 @@ def list_figures(text: str) -> list[tuple[float, str, str]]:
 
 @dataclass(frozen=True, slots=True)
 class Lexicon:
-    """The file of meanings, in base forms. `ends`: for a word, the number of each of its scales and its end there."""
+    """The file of meanings, in base forms."""
 
     negations: Words
     fillers: Words
     synonyms: Mapping[str, str]
     contrasts: Sequence[Words]
     choices: Sequence[Words]
-    ends: Mapping[str, Mapping[int, bool]]
+    ends: Mapping[str, Mapping[int, bool]]  # for a word, the number of each of its scales and its end there
 
     def split_terms(self, text: str) -> Iterator[str]:
         """Yield the words and known phrases of a text, each as the first of its synonyms."""
@@ -180,24 +180,19 @@ class Lexicon:
 
 @dataclass(frozen=True, slots=True)
 class Meaning:
-    """The main clause of a statement, read once and not for each pair.
-
-    `terms`: its content words in their order; `subject`: those that are on no scale; `ends`: its end of each scale;
-    `names`: which one of a kind it names; `absent`: the thing of which it says that there is none; `role`: a question
-    with one answer, what that is about, and the answer; `comparison`: one side, the comparative, the other side.
-    """
+    """The main clause of a statement, read once and not for each pair."""
 
     statement: Statement
-    terms: Sequence[str]
+    terms: Sequence[str]  # its content words in their order
     content: Words
-    subject: Words
+    subject: Words  # those that are on no scale
     is_negated: bool
-    ends: Mapping[int, bool]
-    names: Mapping[str, Words]
+    ends: Mapping[int, bool]  # its end of each scale
+    names: Mapping[str, Words]  # which one of a kind it names
     figures: Sequence[tuple[float, str, str]]
-    absent: Sequence[str]
-    role: tuple[str, Words, Words] | None
-    comparison: tuple[Words, ...]
+    absent: Sequence[str]  # the thing of which it says that there is none
+    role: tuple[str, Words, Words] | None  # a question with one answer, what that is about, and the answer
+    comparison: tuple[Words, ...]  # one side, the comparative, the other side
 
 
 @cache

@@ -40,10 +40,10 @@ def check_session_name(text: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class SessionFiles:
-    """The files of a session. `session`: a name that `check_session_name` has accepted."""
+    """The files of a session."""
 
     folder: Path
-    session: str
+    session: str  # a name that `check_session_name` has accepted
 
     @property
     def contradictions(self) -> Path:
@@ -97,12 +97,12 @@ class SessionFiles:
 
 @dataclass(frozen=True, slots=True)
 class SynthesisInput:
-    """The input of a synthesis. `texts`: by file name; `inputs`: the files they come from."""
+    """The input of a synthesis."""
 
     topic: str
     participants: tuple[str, ...] = ()
-    texts: Mapping[str, str] | None = None
-    inputs: tuple[Path, ...] = ()
+    texts: Mapping[str, str] | None = None  # by file name
+    inputs: tuple[Path, ...] = ()  # the files they come from
     run: StoredRun | None = None
 
     @property
@@ -114,8 +114,11 @@ class SynthesisInput:
 def write_contradictions(
     files: SessionFiles, given: SynthesisInput, from_texts: Sequence[Contradiction] | None = None
 ) -> list[Contradiction]:
-    """Find the contradictions and write them. `from_texts`: those in the texts, if the model has found them, which
-    replace the rules of thumb. Raises OSError."""
+    """Find the contradictions and write them. Raises OSError.
+
+    Args:
+        from_texts: Those in the texts, if the model has found them, which replace the rules of thumb.
+    """
     found = run_claims.find_contradictions(given.run) if given.run is not None else []
     statements = given.statements
     in_texts = text_claims.find_contradictions(statements) if from_texts is None else from_texts

@@ -44,7 +44,11 @@ Suspicion = tuple[str, str]  # a rule, and how to find out which statement is tr
 
 
 def propose_resolution(first: Claim, second: Claim, figures: tuple[str, str] | None) -> str:
-    """Return what to work with until the two are tested. `figures`: those in which they differ."""
+    """Return what to work with until the two are tested.
+
+    Args:
+        figures: Those in which they differ.
+    """
     weaker, stronger = sorted((first, second), key=_rate_support)
     if _rate_support(weaker) < _rate_support(stronger):
         reason = "it cites an observation" if _rate_support(stronger) > 0 else "the other is worded as a guess"

@@ -138,8 +138,12 @@ def build_desk(session: Session, settings: Settings, home: Path, advisor: ChatAd
 
 
 class Chats:
-    """The configured chats. `handlers`: the request handler of each path; `usage_counts`: how often each command was
-    used."""
+    """The configured chats.
+
+    Args:
+        handlers: The request handler of each path.
+        usage_counts: How often each command was used.
+    """
 
     def __init__(
         self, late_answers: LateAnswers, handlers: dict[str, RequestHandler], usage_counts: Mapping[str, int]

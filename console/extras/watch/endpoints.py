@@ -81,8 +81,11 @@ class ForgedRequests:
 async def serve_status(
     host: str, port: int, figures: MetricsCollector, extra_routes: Sequence[web.RouteDef] = ()
 ) -> AsyncIterator[None]:
-    """Serve the endpoints while the context is open. `extra_routes`: further ones. Raises OSError if the port is in
-    use."""
+    """Serve the endpoints while the context is open. Raises OSError if the port is in use.
+
+    Args:
+        extra_routes: Further ones.
+    """
     registry = CollectorRegistry(auto_describe=False)
     registry.register(figures)
     ProcessCollector(registry=registry)
@@ -120,8 +123,12 @@ class _TooMuchAtOnce(Exception):
 
 
 class Endpoints:
-    """Routes with limits. `handlers`: the handler of each path; it raises Forbidden for a wrong signature and
-    ValueError for a body that cannot be read. `larger`: the cap of each path whose requests may exceed `WEBHOOK_BODY`.
+    """Routes with limits.
+
+    Args:
+        handlers: The handler of each path; it raises Forbidden for a wrong signature and ValueError for a body that
+            cannot be read.
+        larger: The cap of each path whose requests may exceed `WEBHOOK_BODY`.
     """
 
     def __init__(

@@ -29,13 +29,13 @@ LabelledValues = Iterable[tuple[str, float]]
 
 
 class Tally:
-    """Implements `Sink`. `tokens`: by direction; `cost_usd`: of all answers of models with a known price."""
+    """Implements `Sink`."""
 
     def __init__(self) -> None:
         self.injections: Counter[str] = Counter()
         self.incidents = self.reverts = self.diagnoses = 0
-        self.tokens: Counter[str] = Counter()
-        self.cost_usd = 0.0
+        self.tokens: Counter[str] = Counter()  # by direction
+        self.cost_usd = 0.0  # of all answers of models with a known price
 
     def take(self, event: SessionEvent) -> None:
         """Count one event."""

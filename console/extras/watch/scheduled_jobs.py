@@ -31,12 +31,12 @@ SCHEDULE_LEASE = ("", "schedule")  # of no lab: all watches with one data folder
 
 @dataclass(frozen=True, slots=True)
 class ScheduledJob:
-    """`command`: the words after `chaos-console`; `due_wall`: Unix seconds, 0 if it never ran."""
+    """A command that the watch runs at set times."""
 
     name: str
-    command: tuple[str, ...]
+    command: tuple[str, ...]  # the words after `chaos-console`
     last: JobResult | None
-    due_wall: float
+    due_wall: float  # Unix seconds, 0 if it never ran
 
 
 async def list_jobs(db: Database, settings: ScheduleSettings) -> list[ScheduledJob]:

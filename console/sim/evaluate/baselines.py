@@ -26,15 +26,12 @@ PAST_SAMPLES = 60
 
 @dataclass(frozen=True, slots=True)
 class BaselineGuess:
-    """The alarm of a baseline: when it came, relative to the act (None: never), and which fault and component it named.
-
-    `earlier_alarms`: the alarms before the act.
-    """
+    """The alarm of a baseline: when it came, relative to the act (None: never), and which fault and component it named."""
 
     alarm_s: float | None
     fault: str
     component: str
-    earlier_alarms: int = 0
+    earlier_alarms: int = 0  # the alarms before the act
 
 
 class SimpleMethod(Protocol):

@@ -69,7 +69,11 @@ _SIMULATED_ENDPOINT = EngineEndpoint("unix:///var/run/docker.sock", "simulated")
 
 
 class EngineView:
-    """The simulated sources of the engine. `full`: as in a session; else as in the recorder."""
+    """The simulated sources of the engine.
+
+    Args:
+        full: As in a session; else as in the recorder.
+    """
 
     def __init__(self, world: World, emit: Emit, stalls: ObserverStalls, probes: Pace, *, full: bool) -> None:
         self.world = world

@@ -26,7 +26,7 @@ CONTROL_ACTS = (("nothing", "all-stores"), ("sham", "store"), ("load-step", "loa
 class EvalCase:
     """A flight to run.
 
-    `faults` empty: there is nothing to find. `control`: no alarm may be raised, whether anything is found or not.
+    `faults` empty: there is nothing to find.
     """
 
     name: str
@@ -41,7 +41,7 @@ class EvalCase:
     data_plane: tuple[str, ...] = ()
     component: str = "none"
     elsewhere: tuple[str, ...] = ()
-    control: bool = False
+    control: bool = False  # no alarm may be raised, whether anything is found or not
     family: str = "other"
     style: Style = "session"
     busy: bool = False
@@ -120,7 +120,8 @@ def build_suite(
 ) -> list[EvalCase]:
     """Build scenario x severity x load x seed, and so many controls that they are at least 40 % of all.
 
-    `quick`: one severity and one load of each scenario, which change with the seed.
+    Args:
+        quick: One severity and one load of each scenario, which change with the seed.
     """
     cases: list[EvalCase] = []
     checkable = [s for s in catalogue if not s.not_checkable]

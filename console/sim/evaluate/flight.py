@@ -48,10 +48,10 @@ class FlightIncident:
 
 @dataclass(frozen=True, slots=True)
 class ModeResult:
-    """The result of one mode. `live_ranked`: the best answers at the moment before the act was undone."""
+    """The result of one mode."""
 
     incidents: tuple[FlightIncident, ...]
-    live_ranked: tuple[tuple[str, str, float], ...] = ()
+    live_ranked: tuple[tuple[str, str, float], ...] = ()  # the best answers at the moment before the act was undone
 
 
 @dataclass(frozen=True, slots=True)

@@ -30,7 +30,10 @@ async def diagnose_flights(
 ) -> tuple[list[FlightResult], ModelUsage]:
     """Return each flight with an incident, and the model's ranking instead of that of the rules.
 
-    `faults`: the catalogue. A failed request counts as an unknown fault.
+    A failed request counts as an unknown fault.
+
+    Args:
+        faults: The catalogue.
     """
     usage = ModelUsage()
     out = []

@@ -49,14 +49,13 @@ class BadExpectation(Exception):
 
 @dataclass(frozen=True, slots=True)
 class ExpectedFault:
-    """A fault that happened, in seconds on the record's clock. `faults` empty: every word is right. `why`: the reason
-    why it is optional."""
+    """A fault that happened, in seconds on the record's clock. `faults` empty: every word is right."""
 
     faults: tuple[str, ...]
     component: str
     began: float
     until: float
-    why: str = "optional in expected.toml"
+    why: str = "optional in expected.toml"  # the reason why it is optional
 
     @property
     def plain(self) -> bool:
@@ -84,11 +83,10 @@ class RecordExpectation:
 
 @dataclass(frozen=True, slots=True)
 class FaultMark:
-    """The answer for one expected fault. `answer`: fault, component and confidence of the best answer, empty for
-    none."""
+    """The answer for one expected fault."""
 
     expected: ExpectedFault
-    answer: str
+    answer: str  # fault, component and confidence of the best answer, empty for none
     component_right: bool
     fault_right: bool
     second_fault_right: bool  # the fault is one of the two best hypotheses
@@ -107,12 +105,12 @@ class FaultMark:
 
 @dataclass(frozen=True, slots=True)
 class RecordScore:
-    """The score of one record. `false_incidents`: incidents above the severity info that no expected fault explains."""
+    """The score of one record."""
 
     name: str
     seconds: float
     marks: tuple[FaultMark, ...]
-    false_incidents: tuple[Mapping[str, Any], ...]
+    false_incidents: tuple[Mapping[str, Any], ...]  # incidents above the severity info that no expected fault explains
     left_out: tuple[ExpectedFault, ...] = ()
 
     @property
@@ -156,7 +154,11 @@ def build_expectation(
     table: RecordExpectation | None, done: Iterable[RecordedInjection], end: float
 ) -> RecordExpectation:
     """Return what a record is expected to show: its table, else the injector's own lines, of which faults that are
-    usually invisible are optional. `end`: of the record."""
+    usually invisible are optional.
+
+    Args:
+        end: Of the record.
+    """
     acts = [
         ExpectedFault((d.fault,) if d.fault else (), d.target or "", d.began, end if d.ended is None else d.ended)
         for d in done

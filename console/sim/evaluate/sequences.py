@@ -68,12 +68,13 @@ class SequenceStep:
 
 @dataclass(frozen=True, slots=True)
 class SequenceResult:
-    """The score of one sequence. `counts`: faults by `stated`, `stated_right`, `felt`, `felt_right`, `unfelt`, and
-    incidents by `without_cause` and `renamed`; `mistakes`: one line for each."""
+    """The score of one sequence."""
 
     seed: int
+    # Faults by `stated`, `stated_right`, `felt`, `felt_right`, `unfelt`, and incidents by `without_cause` and
+    # `renamed`.
     counts: Counter[str]
-    mistakes: tuple[str, ...]
+    mistakes: tuple[str, ...]  # one line for each
     simulated_s: float
 
 

@@ -37,7 +37,11 @@ MIN_PAUSE_S = 0.01  # between an answer and the next question
 
 
 class RepeatedActions:
-    """All repeated actions. `pace`: determines their periods."""
+    """All repeated actions.
+
+    Args:
+        pace: Determines their periods.
+    """
 
     def __init__(self, world: World, pace: Pace) -> None:
         self._world = world

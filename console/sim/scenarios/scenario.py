@@ -51,22 +51,18 @@ class Stage:
 
 @dataclass(frozen=True, slots=True)
 class CorrectDiagnosis:
-    """The correct diagnosis. `faults`: any of these words; `data_plane`: words also correct in data-plane mode.
+    """The correct diagnosis."""
 
-    `component`: `target`, a group, a service, or `none`; `elsewhere`: also correct, if no vantage point shows the
-    component. `not_checkable`: why the diagnosis cannot be checked, else empty.
-    """
-
-    faults: tuple[str, ...]
-    component: str
-    data_plane: tuple[str, ...] = ()
-    elsewhere: tuple[str, ...] = ()
-    not_checkable: str = ""
+    faults: tuple[str, ...]  # any of these words
+    component: str  # `target`, a group, a service, or `none`
+    data_plane: tuple[str, ...] = ()  # words also correct in data-plane mode
+    elsewhere: tuple[str, ...] = ()  # also correct, if no vantage point shows the component
+    not_checkable: str = ""  # why the diagnosis cannot be checked, else empty
 
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """One scenario. `signature`: signs at each vantage point; `look_alikes`: id of a similar one -> the difference."""
+    """One scenario."""
 
     number: int
     id: str
@@ -78,8 +74,8 @@ class Scenario:
     action: str
     stage: Stage
     answer: CorrectDiagnosis
-    signature: Mapping[str, str]
-    look_alikes: Mapping[str, str]
+    signature: Mapping[str, str]  # signs at each vantage point
+    look_alikes: Mapping[str, str]  # id of a similar one -> the difference
 
     @property
     def not_checkable(self) -> str:

@@ -77,11 +77,11 @@ BYTES_TYPE = "application/octet-stream"
 
 @dataclass(frozen=True, slots=True)
 class WireRequest:
-    """A request that was read completely. `query`: every value of every name."""
+    """A request that was read completely."""
 
     method: str
     path: str
-    query: dict[str, list[str]]
+    query: dict[str, list[str]]  # every value of every name
     headers: dict[str, str]  # names in lower case
     body: bytes = b""
 

@@ -37,8 +37,9 @@ class PortState(StrEnum):
 class PortListener:
     """A listening address. `factory` creates the protocol of an accepted connection.
 
-    `tls`: of a port that speaks it. `is_serial`: it does one handshake at a time and waits for its end without a limit,
-    as TiKV's status port does.
+    Args:
+        tls: Of a port that speaks it.
+        is_serial: It does one handshake at a time and waits for its end without a limit, as TiKV's status port does.
     """
 
     def __init__(

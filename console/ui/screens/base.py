@@ -146,7 +146,11 @@ class ConsoleScreen(Screen[None], inherit_bindings=False):
         return list(shown.values())
 
     def show_view(self, view: View, quiet: int = 0) -> None:
-        """Show this view. `quiet`: seconds without any new observation."""
+        """Show this view.
+
+        Args:
+            quiet: Seconds without any new observation.
+        """
         with self.app.batch_update():
             self.quiet = quiet
             self.view = view

@@ -13,9 +13,9 @@ _TRANSPORT_ACTIONS = frozenset({"play", "step", "slower", "faster", "to_start", 
 
 
 class LoadedScreen(ConsoleScreen):
-    """A screen that loads its data repeatedly. `RELOAD_PERIOD_S`: seconds between two requests while it is current."""
+    """A screen that loads its data repeatedly."""
 
-    RELOAD_PERIOD_S: ClassVar[float] = 2.0
+    RELOAD_PERIOD_S: ClassVar[float] = 2.0  # seconds between two requests while it is current
 
     def set_up(self) -> None:
         super().set_up()

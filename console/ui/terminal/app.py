@@ -31,15 +31,19 @@ RESIZE_SETTLE_S = 0.15  # time after the last resize; Textual may still write pi
 
 
 class TerminalLink:
-    """The state of the link; the app checks it before it draws. `redraw_due`: a picture was skipped, so the screen has
-    to be drawn again."""
+    """The state of the link; the app checks it before it draws."""
 
     def __init__(self) -> None:
-        self.redraw_due = False
+        self.redraw_due = False  # a picture was skipped, so the screen has to be drawn again
         self._last_skipped_at = float("-inf")
 
     def is_free(self, waiting: int, now: float) -> bool:
-        """Return whether the terminal takes more. `waiting`: pending pieces of output; `now`: monotonic seconds."""
+        """Return whether the terminal takes more.
+
+        Args:
+            waiting: Pending pieces of output.
+            now: Monotonic seconds.
+        """
         if waiting < MAX_WAITING_PICTURES:
             return True
         self.redraw_due = True

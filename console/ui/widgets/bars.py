@@ -64,7 +64,11 @@ class Footer(Board):
         return self._notice[0]
 
     def show_keys(self, keys: Sequence[tuple[Key, bool]], dialog: Line = EMPTY_LINE) -> None:
-        """Show these keys; False marks a disabled one. `dialog`: the keys of the open dialog."""
+        """Show these keys; False marks a disabled one.
+
+        Args:
+            dialog: The keys of the open dialog.
+        """
         self._keys = tuple(keys)
         self._dialog = dialog
         self.rebuild()

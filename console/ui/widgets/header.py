@@ -45,7 +45,11 @@ Part = tuple[PartForm, ...]  # the forms of one part, the longest first; after t
 def build_header_parts(
     view: View, connected: bool, failed: bool, quiet: int, read_only: bool, clock: str = ""
 ) -> list[Part]:
-    """Return the parts of the header in their order. `clock`: shown in place of the time of the view."""
+    """Return the parts of the header in their order.
+
+    Args:
+        clock: Shown in place of the time of the view.
+    """
     state, style = choose_state_word(view, failed)
     judged = connected and not view.starting and state != Level.BLIND.value
     out: list[Part] = [

@@ -19,12 +19,12 @@ MAX_UNREAD = 12
 
 @dataclass(frozen=True, slots=True)
 class Weakness:
-    """A weakness. `where`: its place, as `docker-compose.yaml: services.pd0.ports` or a line; `remedy`: the fix."""
+    """A weakness."""
 
     gravity: str
-    where: str
+    where: str  # its place, as `docker-compose.yaml: services.pd0.ports` or a line
     what: str
-    remedy: str = ""
+    remedy: str = ""  # the fix
 
     def __str__(self) -> str:
         remedy = f" {self.remedy}" if self.remedy else ""

@@ -99,7 +99,10 @@ def read_pairs(value: Any) -> dict[str, Any]:
 
 def check_port(where: str, port: Any, *, is_member: bool = False) -> Iterator[Weakness]:
     """Yield the weakness of an item of `ports`. Without a port of the host it is published too, at a random one.
-    `is_member`: the service is PD or TiKV, whose every port is critical."""
+
+    Args:
+        is_member: The service is PD or TiKV, whose every port is critical.
+    """
     if isinstance(port, Mapping):
         host, target, protocol = (interpolate(port.get(name)) for name in ("host_ip", "target", "protocol"))
     else:

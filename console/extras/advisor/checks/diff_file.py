@@ -83,14 +83,13 @@ _PROSE_PATH = re.compile(r"\.(?:md|rst|txt)$")
 
 @dataclass(frozen=True, slots=True)
 class ChangedLine:
-    """One added or removed line of the diff. `line`: its number in the new file; `list_key`: the key of the YAML list
-    that it is an item of."""
+    """One added or removed line of the diff."""
 
     file: str
-    line: int
+    line: int  # its number in the new file
     text: str
     added: bool
-    list_key: str = ""
+    list_key: str = ""  # the key of the YAML list that it is an item of
 
 
 def is_diff(text: str) -> bool:

@@ -90,17 +90,21 @@ _ORDERLY_END = re.compile(r"receive[ds]? signal.{0,30}stopping server|[Gg]ot sig
 
 
 class ParsedLogLine(NamedTuple):
-    """One line. `level`: empty without one; `prefix`: the text before it; `message`: the text behind it; `details`: for
-    JSON the fields that are shown beside the message, and None for any other line."""
+    """One line."""
 
-    level: str
-    prefix: str
-    message: str
+    level: str  # empty without one
+    prefix: str  # the text before it
+    message: str  # the text behind it
+    # For JSON the fields that are shown beside the message, and None for any other line.
     details: dict[str, Any] | None = None
 
 
 def parse_log_line(line: str, depth: int = 0) -> ParsedLogLine:
-    """Return the parts of a line. `depth`: the number of lines of JSON around it."""
+    """Return the parts of a line.
+
+    Args:
+        depth: The number of lines of JSON around it.
+    """
     match = _UNIFIED_LINE.search(line, 0, MAX_HEAD_LENGTH)
     if match and match[1] in _LEVEL_BY_WORD and "{" not in (prefix := line[: match.start()]):
         return ParsedLogLine(_LEVEL_BY_WORD[match[1]], prefix, line[match.end() :])
@@ -197,11 +201,11 @@ class _Complaint:
 
 @dataclass(slots=True)
 class _Process:
-    """The starts of one program. `abrupt_line`: the first start that no orderly end came before."""
+    """The starts of one program."""
 
     starts: int = 0
     abrupt_starts: int = 0
-    abrupt_line: int = 0
+    abrupt_line: int = 0  # the first start that no orderly end came before
     is_running: bool = False
 
 

@@ -21,25 +21,27 @@ class BadMode(ValueError):
 
 
 class AnswerSection(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One section of an answer. `asks`: its required content; `facts`: the advisor's sources of facts for it, in order;
-    empty if it needs judgement, which rules do not have."""
+    """One section of an answer."""
 
     name: str
-    asks: str
+    asks: str  # its required content
+    # The advisor's sources of facts for it, in order; empty if it needs judgement, which rules do not have.
     facts: tuple[str, ...] = ()
 
 
 class AdviceMode(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`takes`: the argument after the mode's name: a question, a file, or an optional file; `adds`: what a model can do
-    beyond the rules; `words`: maximum length of an answer. Without sections the form of an answer is free, and its
-    facts depend on the question."""
+    """One mode of the advisor, as its file describes it.
+
+    Without sections the form of an answer is free, and its facts depend on the question.
+    """
 
     title: str
     version: int
     prompt: str
-    adds: str
+    adds: str  # what a model can do beyond the rules
+    # The argument after the mode's name: a question, a file, or an optional file.
     takes: Literal["question", "file", "[file]"] = "question"
-    words: int = 200
+    words: int = 200  # maximum length of an answer
     section: tuple[AnswerSection, ...] = ()
     name: str = ""
 

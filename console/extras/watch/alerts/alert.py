@@ -54,8 +54,12 @@ class Alert:
 
 
 class IncidentAlerts:
-    """Remembers the sent alerts of one watch. `session`: a prefix that makes its incidents' keys unique; `register`:
-    the alerts that earlier watches of the same cluster sent."""
+    """Remembers the sent alerts of one watch.
+
+    Args:
+        session: A prefix that makes its incidents' keys unique.
+        register: The alerts that earlier watches of the same cluster sent.
+    """
 
     def __init__(self, session: str, register: AlertRegister | None = None) -> None:
         self._session = session
@@ -78,8 +82,14 @@ class IncidentAlerts:
         *,
         seeing: bool = True,
     ) -> list[Alert]:
-        """List the alerts to send now. `now`: session seconds; `wall`: Unix seconds; `injected`: faults that are
-        injected in this lab now, for the reader; `seeing`: whether the cluster can be observed."""
+        """List the alerts to send now.
+
+        Args:
+            now: Session seconds.
+            wall: Unix seconds.
+            injected: Faults that are injected in this lab now, for the reader.
+            seeing: Whether the cluster can be observed.
+        """
         due_alerts = []
         for j in judged:
             incident = j.incident

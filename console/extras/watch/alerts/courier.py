@@ -48,7 +48,11 @@ class DeliveryTracker:
         self._ended: set[str] = set()
 
     def list_unsent(self, *, ongoing: bool = False) -> tuple[UnsentAlert, ...]:
-        """Return the alerts that nobody got. `ongoing`: only those whose incident has not ended."""
+        """Return the alerts that nobody got.
+
+        Args:
+            ongoing: Only those whose incident has not ended.
+        """
         with self._lock:
             return tuple(a for key, a in self._unsent.items() if not ongoing or key not in self._ended)
 
@@ -74,8 +78,11 @@ class DeliveryTracker:
                 self._unsent.setdefault(alert.key, UnsentAlert(alert.title, reason, time.time()))
 
     def record_attempt(self, alert: Alert, route: str, reason: str) -> None:
-        """Note an attempt of a route. `reason`: of its failure; empty if the alert has arrived. Later alerts wait
-        behind one that failed, so they have not arrived either."""
+        """Note an attempt of a route. Later alerts wait behind one that failed, so they have not arrived either.
+
+        Args:
+            reason: Of its failure; empty if the alert has arrived.
+        """
         with self._lock:
             if not reason:  # somebody knows, so the other routes may fail
                 self._deliveries.pop(alert.key, None)
@@ -98,8 +105,11 @@ def _is_followed(alert: Alert) -> bool:
 
 
 class RouteQueue:
-    """The queue of one route. `send` delivers one alert; it blocks and raises NotDelivered. `report` is called after
-    each attempt, with the reason of a failure. `error`: the last failure, empty while the route works."""
+    """The queue of one route.
+
+    `send` delivers one alert; it blocks and raises NotDelivered. `report` is called after each attempt, with the reason
+    of a failure.
+    """
 
     def __init__(
         self,
@@ -114,7 +124,7 @@ class RouteQueue:
         self._report = report
         self._pause = self._next_at = 0.0
         self._busy = asyncio.Lock()
-        self.error = ""
+        self.error = ""  # the last failure, empty while the route works
 
     async def run(self) -> None:
         """Deliver until cancelled."""
@@ -162,17 +172,22 @@ class RouteQueue:
 
 @dataclass(slots=True)
 class _RouteState:
-    """The state of a route. `sent`: times in Unix seconds; `omitted`: alerts over the limit since the last sent one."""
+    """The state of a route."""
 
     route: AlertRoute
     queue: RouteQueue
-    sent: deque[float] = field(default_factory=deque)
-    omitted: int = 0
+    sent: deque[float] = field(default_factory=deque)  # times in Unix seconds
+    omitted: int = 0  # alerts over the limit since the last sent one
 
 
 class Courier:
-    """Queues alerts for routes. `register`: which route was told of which incident. `queue_alert` and `queue_for_route`
-    write to disk and so block: call them in a thread."""
+    """Queues alerts for routes.
+
+    `queue_alert` and `queue_for_route` write to disk and so block: call them in a thread.
+
+    Args:
+        register: Which route was told of which incident.
+    """
 
     def __init__(
         self,

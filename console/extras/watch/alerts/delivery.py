@@ -32,10 +32,13 @@ DEADLINE_S = 10.0
 
 
 def describe_refusal(logged: Sequence[tuple[str, str]]) -> str:
-    """Return the summary with the first words of the answer. `logged`: level and text of apprise's lines.
+    """Return the summary with the first words of the answer.
 
     The summary names the status; the answer itself, or the error of the connection, stands in a line for debugging.
     Such a line also holds the address, which is a secret, so only known parts of it are passed on.
+
+    Args:
+        logged: Level and text of apprise's lines.
     """
     summary = next((text for level, text in reversed(logged) if level in ("WARNING", "ERROR")), "it gave no reason")
     details = [found for level, text in logged if level == "DEBUG" and (found := _read_detail(text))]
@@ -60,7 +63,12 @@ def _decode_answer(text: str) -> str:
 
 
 class NotDelivered(Exception):
-    """An alert did not arrive. `wait_s`: the pause that the other side asked for; `final`: another try is useless."""
+    """An alert did not arrive.
+
+    Args:
+        wait_s: The pause that the other side asked for.
+        final: Another try is useless.
+    """
 
     def __init__(self, reason: str, wait_s: float = 0.0, *, final: bool = False) -> None:
         super().__init__(redact_known_secrets(reason)[:300])
@@ -186,7 +194,11 @@ def _send_notification(
 
 
 def _build_notifier(address: str, *, follows: bool = False) -> Any:
-    """Return apprise for one address. `follows`: redirects too. Raises NotDelivered for an address that it refuses."""
+    """Return apprise for one address. Raises NotDelivered for an address that it refuses.
+
+    Args:
+        follows: Redirects too.
+    """
     import apprise
 
     log = logging.getLogger("apprise")  # its lines hold addresses, which are secrets, so they are kept from other logs

@@ -33,8 +33,13 @@ TROUBLE_ENDED_S = 30.0
 
 
 class Escalation:
-    """Escalates the tickets of one lab. `who`: the name for entries in their history; `injected`: lists the faults that
-    are injected now; `wall`: returns Unix seconds."""
+    """Escalates the tickets of one lab.
+
+    Args:
+        who: The name for entries in their history.
+        injected: Lists the faults that are injected now.
+        wall: Returns Unix seconds.
+    """
 
     def __init__(
         self,
@@ -160,7 +165,11 @@ class AuditAlerts:
 
 
 class TroubleAlerts:
-    """Remembers which troubles of a cluster were reported. `register`: also those that earlier watches reported."""
+    """Remembers which troubles of a cluster were reported.
+
+    Args:
+        register: Also those that earlier watches reported.
+    """
 
     def __init__(self, cluster: str, register: AlertRegister) -> None:
         self._cluster = cluster
@@ -179,8 +188,13 @@ class TroubleAlerts:
         *,
         seeing: bool = True,
     ) -> list[Alert]:
-        """List the alerts to send now. `now`: session seconds; `wall`: Unix seconds; `seeing`: whether the cluster can
-        be observed."""
+        """List the alerts to send now.
+
+        Args:
+            now: Session seconds.
+            wall: Unix seconds.
+            seeing: Whether the cluster can be observed.
+        """
         if not seeing:
             return []
         explained = {

@@ -36,7 +36,11 @@ class QueuedAlert:
 
 
 class Outbox:
-    """The queue on disk. `home`: the data folder. It may be used from several threads."""
+    """The queue on disk.
+
+    Args:
+        home: The data folder. It may be used from several threads.
+    """
 
     def __init__(self, home: Path) -> None:
         self._folder = home / OUTBOX_FOLDER

@@ -23,18 +23,22 @@ MAX_INCIDENTS = 500
 
 @dataclass(slots=True)
 class LastAlert:
-    """The last alert of one incident. `routes`: those that received it; `at`: Unix seconds."""
+    """The last alert of one incident."""
 
     component: str
     severity: str
     fault: str
-    at: float
-    routes: list[str] = field(default_factory=list)
+    at: float  # Unix seconds
+    routes: list[str] = field(default_factory=list)  # those that received it
 
 
 class AlertRegister:
-    """The last alerts by their keys. `home`: the data folder, or None to store nothing; `lab`: the lab of the
-    incidents. It may be used from several threads."""
+    """The last alerts by their keys.
+
+    Args:
+        home: The data folder, or None to store nothing.
+        lab: The lab of the incidents. It may be used from several threads.
+    """
 
     def __init__(self, home: Path | None = None, lab: str = "") -> None:
         name = hashlib.sha256(lab.encode()).hexdigest()[:12]

@@ -22,12 +22,20 @@ class ChatAdvisorApi(Protocol):
         lowercase letters, digits, `-` and `_`."""
 
     async def answer_question(self, topic: str, question: str, view: View) -> str:
-        """Answer a question. `topic`: one of `topics`, or `ask`; `view`: the cluster's state. An error is returned as
-        text."""
+        """Answer a question. An error is returned as text.
+
+        Args:
+            topic: One of `topics`, or `ask`.
+            view: The cluster's state.
+        """
 
 
 class LateAnswers:
-    """The answers that are not finished yet. `max_immediate_s`: how long to wait before an answer is deferred."""
+    """The answers that are not finished yet.
+
+    Args:
+        max_immediate_s: How long to wait before an answer is deferred.
+    """
 
     def __init__(self, max_immediate_s: float = MAX_IMMEDIATE_S) -> None:
         self._max_immediate_s = max_immediate_s
@@ -59,14 +67,13 @@ async def _deliver_late(work: asyncio.Task[str], deliver: Callable[[str], Awaita
 
 @dataclass(frozen=True, slots=True)
 class ChatRequest:
-    """One command from a chat. `who`: the chat and the user's id, as `discord:123`; `name`: the user's own name;
-    `operator`: whether the settings allow the user to act."""
+    """One command from a chat."""
 
     command: str
     text: str
-    who: str
-    name: str
-    operator: bool = False
+    who: str  # the chat and the user's id, as `discord:123`
+    name: str  # the user's own name
+    operator: bool = False  # whether the settings allow the user to act
 
 
 class ChatActions(Protocol):
@@ -81,17 +88,17 @@ class ChatActions(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class ChatDesk:
-    """The context of a command. `read_figures`: returns last week's figures as a table; `record_request`: logs a
-    request and whether it was allowed; `revert_codes`: by user, the code that confirms a revert and its end (monotonic
-    seconds); `record_answer_time`: is given the seconds that an answer took, and does not block."""
+    """The context of a command."""
 
     session: SessionApi
     actions: ChatActions
-    read_figures: Callable[[], Awaitable[str]]
-    record_request: Callable[[ChatRequest, bool], Awaitable[None]]
+    read_figures: Callable[[], Awaitable[str]]  # returns last week's figures as a table
+    record_request: Callable[[ChatRequest, bool], Awaitable[None]]  # logs a request and whether it was allowed
     invitation: str = ""
     advisor: ChatAdvisorApi | None = None
+    # By user, the code that confirms a revert and its end (monotonic seconds).
     revert_codes: dict[str, tuple[str, float]] = field(default_factory=dict)
+    # Is given the seconds that an answer took, and does not block.
     record_answer_time: Callable[[float], None] = lambda _: None
 
     async def audit(self, request: ChatRequest, *, allowed: bool) -> None:

@@ -24,7 +24,11 @@ MAX_FORM_FIELDS = 40
 
 
 class Slack:
-    """Handles Slack's commands. `secret`: the signing secret; `/status` and `/chaos status` are the same command."""
+    """Handles Slack's commands.
+
+    Args:
+        secret: The signing secret; `/status` and `/chaos status` are the same command.
+    """
 
     def __init__(self, settings: Settings, secret: str, commands: SlashCommands, late_answers: LateAnswers) -> None:
         self._settings = settings

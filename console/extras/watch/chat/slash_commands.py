@@ -60,17 +60,15 @@ async def revert_with_code(desk: ChatDesk, request: ChatRequest) -> str:
 
 @dataclass(frozen=True, slots=True)
 class SlashCommand:
-    """A command. `argument`: the name of its text, empty if it takes none; `argument_required`: whether the text may
-    not be missing; `for_operators`: only operators may use it, and it is logged; `private`: only the user sees the
-    answer."""
+    """A command."""
 
     name: str
     help: str
     answer: Callable[[ChatDesk, ChatRequest], Awaitable[str]]
-    argument: str = ""
-    argument_required: bool = False
-    for_operators: bool = False
-    private: bool = False
+    argument: str = ""  # the name of its text, empty if it takes none
+    argument_required: bool = False  # whether the text may not be missing
+    for_operators: bool = False  # only operators may use it, and it is logged
+    private: bool = False  # only the user sees the answer
 
 
 _BUILT_IN_COMMANDS = (
@@ -117,11 +115,11 @@ _BUILT_IN_COMMANDS = (
 
 
 class SlashCommands:
-    """Runs the commands of the table for one desk. `usage_counts`: how often each command was used."""
+    """Runs the commands of the table for one desk."""
 
     def __init__(self, desk: ChatDesk) -> None:
         self.desk = desk
-        self.usage_counts: Counter[str] = Counter()
+        self.usage_counts: Counter[str] = Counter()  # how often each command was used
         self._request_times: defaultdict[str, deque[float]] = defaultdict(deque)
 
     @property

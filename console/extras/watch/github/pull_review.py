@@ -39,10 +39,10 @@ COMMENT_MARK = "<!-- chaos-console: review -->"
 
 @dataclass(frozen=True, slots=True)
 class PullRequest:
-    """A pull request to review. `head`: its newest commit."""
+    """A pull request to review."""
 
     number: int
-    head: str
+    head: str  # its newest commit
 
 
 def find_pull_request(body: Mapping[str, Any]) -> PullRequest | None:

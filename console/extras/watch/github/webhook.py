@@ -27,9 +27,14 @@ _PULL_REQUEST_ACTIONS = ("opened", "reopened", "closed", "ready_for_review")
 
 
 class Webhook:
-    """Receives deliveries. `secret`: the signing secret; `repository`: the only accepted one as `OWNER/NAME`, or empty
-    to accept all; `save_event`: stores an event under a unique name, and returns False if it is stored already;
-    `review`: starts the review of a pull request, None: there are no reviews."""
+    """Receives deliveries.
+
+    Args:
+        secret: The signing secret.
+        repository: The only accepted one as `OWNER/NAME`, or empty to accept all.
+        save_event: Stores an event under a unique name, and returns False if it is stored already.
+        review: Starts the review of a pull request, None: there are no reviews.
+    """
 
     def __init__(
         self,
@@ -67,7 +72,11 @@ def _read_repository(body: Mapping[str, Any]) -> str:
 
 
 def parse_event(body: Mapping[str, Any], now: float) -> RepositoryEvent | None:
-    """Return the event of a delivery, or None if it does not concern the console. `now`: Unix seconds."""
+    """Return the event of a delivery, or None if it does not concern the console.
+
+    Args:
+        now: Unix seconds.
+    """
     repository = _read_repository(body)
     who = clean_line(read_mapping(body.get("sender")).get("login") or "", 60)
     for key, read in (

@@ -10,14 +10,11 @@ from statistics import NormalDist
 
 
 class YcsbRun:
-    """A run, from start to end of the process.
-
-    `histograms`: operation -> latencies; `first_sample_at`: operation -> time of its first sample.
-    """
+    """A run, from start to end of the process."""
 
     def __init__(self) -> None:
-        self.histograms: dict[str, Histogram] = {}
-        self.first_sample_at: dict[str, float] = {}
+        self.histograms: dict[str, Histogram] = {}  # operation -> latencies
+        self.first_sample_at: dict[str, float] = {}  # operation -> time of its first sample
         self._pending: dict[tuple[str, float, float], float] = {}  # (op, median us, sigma) -> operations
 
     def get_histogram(self, op: str, now: float) -> Histogram:

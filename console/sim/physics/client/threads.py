@@ -15,12 +15,12 @@ NO_TIMESTAMP_REGION = 0  # the region of a transaction that waits for a timestam
 
 
 class LoadThread:
-    """A thread. `done`: operations finished in this run, fractions included."""
+    """A thread."""
 
     __slots__ = ("blocked_at", "done", "region", "timer", "write")
 
     def __init__(self) -> None:
-        self.done = 0.0
+        self.done = 0.0  # operations finished in this run, fractions included
         self.region: int | None = None  # the region it waits for
         self.write = False
         self.blocked_at = 0.0

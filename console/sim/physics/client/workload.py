@@ -95,10 +95,14 @@ def calculate_speed(
 ) -> tuple[float, float]:
     """Return the operations/s of `active` threads, and the factor on the base latencies.
 
-    `stores`: (share of all operations, service) of the usable stores; `factor`: the present speed of the world, 1 being
-    the usual one; `client_cap`: operations/s that the client's own CPU allows; `others`: operations/s that other
-    clients would do; `delay_factor`: the added delays relative to their mean. By Little's law threads = rate x mean
-    latency, up to these limits.
+    By Little's law threads = rate x mean latency, up to these limits.
+
+    Args:
+        stores: (share of all operations, service) of the usable stores.
+        factor: The present speed of the world, 1 being the usual one.
+        client_cap: Operations/s that the client's own CPU allows.
+        others: Operations/s that other clients would do.
+        delay_factor: The added delays relative to their mean.
     """
     usable = sum(share for share, _ in stores)
     r = spec.read_share

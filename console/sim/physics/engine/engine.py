@@ -16,13 +16,13 @@ MAX_PAST_EVENTS = 2_000  # the real engine keeps the last 256 for `since`; more 
 
 @dataclass(frozen=True, slots=True)
 class SimEngineEvent:
-    """An event. `kind`: container or network; `attributes` as in Actor.Attributes; `at_ns`: Unix nanoseconds."""
+    """An event."""
 
-    kind: str
+    kind: str  # container or network; `attributes` as in Actor.Attributes
     action: str
     actor: str
     attributes: Mapping[str, str]
-    at_ns: int
+    at_ns: int  # Unix nanoseconds
     host: str = ""  # of the container
 
 

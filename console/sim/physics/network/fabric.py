@@ -32,18 +32,17 @@ class ConnectionState(StrEnum):
 
 
 class NetworkPath(NamedTuple):
-    """Both directions between two ends. `delay`: added round trip, s; `loss`: of packets, both directions combined;
-    `rate_out` and `rate_in`: bytes/s from the first end to the second and back, inf where unlimited."""
+    """Both directions between two ends."""
 
     up: bool = True
     rejected: bool = False
     attached: bool = True
-    delay: float = 0.0
+    delay: float = 0.0  # added round trip, s
     jitter: float = 0.0
-    loss: float = 0.0
+    loss: float = 0.0  # of packets, both directions combined
     shake: float = 0.0
-    rate_out: float = float("inf")
-    rate_in: float = float("inf")
+    rate_out: float = float("inf")  # bytes/s from the first end to the second and back, inf where unlimited
+    rate_in: float = float("inf")  # bytes/s from the first end to the second and back, inf where unlimited
 
 
 _FREE_PATH = NetworkPath()

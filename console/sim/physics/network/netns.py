@@ -16,7 +16,7 @@ Action = Literal["drop", "reject", "delay", "limit", "shake"]
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """A rule. `peer`: an address, or None for all. `port`: the TCP port of either end, or None for all.
+    """A rule.
 
     drop and reject: with `probability`; delay: `delay_s` +- `jitter_s`; limit: `rate` bytes/s; shake: a share
     `probability` of packets is reordered, duplicated or corrupted (TCP repairs it, which takes time).
@@ -24,8 +24,8 @@ class Rule:
 
     direction: Direction
     action: Action
-    peer: str | None = None
-    port: int | None = None
+    peer: str | None = None  # an address, or None for all
+    port: int | None = None  # the TCP port of either end, or None for all
     protocol: Literal["tcp", "udp"] | None = None
     probability: float = 1.0
     delay_s: float = 0.0

@@ -86,20 +86,17 @@ class Machine(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """The end of a program. `duration_s`: how long it runs; None: until it is killed.
-
-    `on_finish`: called at its natural end, returns its last output; `on_signal`: called on SIGTERM or SIGINT, after
-    which it exits with 0 (without it such signals are ignored, as PID 1 ignores them); `on_exit`: called whenever its
-    process has ended.
-    """
+    """The end of a program."""
 
     code: int = 0
     out: str = ""
     err: str = ""
-    duration_s: float | None = 0.01
-    on_finish: Callable[[], str] | None = None
+    duration_s: float | None = 0.01  # how long it runs; None: until it is killed
+    on_finish: Callable[[], str] | None = None  # called at its natural end, returns its last output
+    # Called on SIGTERM or SIGINT, after which it exits with 0 (without it such signals are ignored, as PID 1 ignores
+    # them).
     on_signal: Callable[[], None] | None = None
-    on_exit: Callable[[], None] | None = None
+    on_exit: Callable[[], None] | None = None  # called whenever its process has ended
 
 
 Program = Callable[[Machine, SimContainer, Sequence[str]], Result]

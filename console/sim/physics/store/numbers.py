@@ -84,7 +84,10 @@ class StoreCounters:
     ) -> None:
         """Add operations that a leader served. Latencies are the client's medians in a healthy store, in seconds.
 
-        `stall_s`: mean wait for CPU; `commit_s`: mean wait of a write for disk and followers; `sync_s`: one fsync.
+        Args:
+            stall_s: Mean wait for CPU.
+            commit_s: Mean wait of a write for disk and followers.
+            sync_s: One fsync.
         """
         self.get.add(reads, read_s * SERVER_LATENCY_SHARE + stall_s)
         self.put.add(writes, write_s * SERVER_LATENCY_SHARE + stall_s + commit_s)

@@ -34,16 +34,15 @@ class RegionError(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class RawRequest:
-    """A read of the keys from `start` up to `end`, or a write of `changes`, in which None deletes. `expected`: the
-    value that a swap needs at `start`, as a tuple of one. `store`: the one that the client believes it has reached."""
+    """A read of the keys from `start` up to `end`, or a write of `changes`, in which None deletes."""
 
     region: int
     version: int
-    store: int
+    store: int  # the one that the client believes it has reached
     start: bytes
     end: bytes = b""
     changes: Mapping[bytes, bytes | None] | None = None
-    expected: tuple[bytes | None, ...] = ()
+    expected: tuple[bytes | None, ...] = ()  # the value that a swap needs at `start`, as a tuple of one
     is_stale: bool = False
     is_follower_read: bool = False
     is_load: bool = True  # False for a checksum, which the stores count apart from the requests of clients
@@ -51,11 +50,11 @@ class RawRequest:
 
 @dataclass(frozen=True, slots=True)
 class RawAnswer:
-    """`found`: the pairs that a read found, or that a swap met. `leader`: store id and peer id, if they are known."""
+    """A store's answer to a raw request."""
 
     error: RegionError | None = None
-    found: dict[bytes, bytes] = field(default_factory=dict)
-    leader: tuple[int, int] | None = None
+    found: dict[bytes, bytes] = field(default_factory=dict)  # the pairs that a read found, or that a swap met
+    leader: tuple[int, int] | None = None  # store id and peer id, if they are known
 
 
 class RawData:

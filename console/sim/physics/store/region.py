@@ -49,7 +49,7 @@ def _shorten_split_key(left: str, right: str) -> str:
 
 
 class Region:
-    """A region. `leader`: store id, 0 if there is none; `reported`: the leader that PD was last told of."""
+    """A region."""
 
     __slots__ = (
         "awake_until",
@@ -77,8 +77,8 @@ class Region:
         self.start = start
         self.end = end
         self.peers = peers  # store id -> peer id
-        self.leader = 0
-        self.reported = 0
+        self.leader = 0  # store id, 0 if there is none
+        self.reported = 0  # the leader that PD was last told of
         self.term = 6
         self.conf_ver = 2 * len(peers) - 1
         self.version = 1

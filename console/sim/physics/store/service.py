@@ -76,8 +76,10 @@ class ServiceModel:
     ) -> StoreService:
         """Calculate the service of a store.
 
-        `ops`: operations/s that it serves now; `memory_share`: resident memory over its limit; `burners`: busy loops in
-        its control group, which take an equal share of its cores.
+        Args:
+            ops: Operations/s that it serves now.
+            memory_share: Resident memory over its limit.
+            burners: Busy loops in its control group, which take an equal share of its cores.
         """
         service = StoreService(cores=node.container.limits.calculate_cores(self.spec.host_cores) / (1 + burners))
         path = self.fabric.find_path(client, node.container, STORE_PORT)

@@ -127,17 +127,16 @@ class RecordedRequest:
 
 @dataclass(slots=True)
 class ModelBehaviour:
-    """The behaviour of the endpoint. `pace_s`: real seconds between deltas; `stall_s`: length of a silence;
-    `write_text`: builds the text for a request that asks for no JSON, from its body; `read_s`: the silence before
-    the first event; `is_local`: `/v1/messages` ignores the schema, as that of llama.cpp and Ollama does."""
+    """The behaviour of the endpoint."""
 
     default: str = "good"
     script: deque[str] = field(default_factory=deque)
-    pace_s: float = 0.01
-    stall_s: float = 3600.0
+    pace_s: float = 0.01  # real seconds between deltas
+    stall_s: float = 3600.0  # length of a silence
     retry_after: str = "1"
-    read_s: float = 0.0
-    is_local: bool = False
+    read_s: float = 0.0  # the silence before the first event
+    is_local: bool = False  # `/v1/messages` ignores the schema, as that of llama.cpp and Ollama does
+    # Builds the text for a request that asks for no JSON, from its body.
     write_text: Callable[[dict[str, Any]], str] | None = None
 
 

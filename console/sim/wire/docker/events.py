@@ -57,8 +57,11 @@ async def stream_events(
     filters: Filters,
     serves: Callable[[str], bool],
 ) -> None:
-    """Write past events since `since`, then new ones until `until` (Unix ns; None: without end). `serves`: whether the
-    engine runs the containers of a host."""
+    """Write past events since `since`, then new ones until `until` (Unix ns; None: without end).
+
+    Args:
+        serves: Whether the engine runs the containers of a host.
+    """
     pipe = Pipe()
 
     def queue_event(event: SimEngineEvent) -> None:

@@ -20,13 +20,12 @@ _REMOVED_IN_1_52 = (
 
 @dataclass(frozen=True, slots=True)
 class EngineProfile:
-    """An engine version. `api`: its newest API version; `oldest_api`: the oldest it accepts; `podman`: Podman's
-    socket."""
+    """An engine version."""
 
     engine: str
-    api: tuple[int, int]
-    oldest_api: tuple[int, int]
-    podman: bool = False
+    api: tuple[int, int]  # its newest API version
+    oldest_api: tuple[int, int]  # the oldest it accepts
+    podman: bool = False  # Podman's socket
 
     def adapt_version(self, answer: Mapping[str, Any]) -> dict[str, Any]:
         """Return the answer of `GET /version` for this engine."""

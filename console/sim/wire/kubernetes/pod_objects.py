@@ -28,7 +28,11 @@ def list_pod_containers(world: World) -> list[SimContainer]:
 
 
 def build_pod(world: World, container: SimContainer, uid: str, *, is_replaced: bool) -> dict[str, Any]:
-    """Build a pod without its version. `is_replaced`: another image runs in its place, which does nothing."""
+    """Build a pod without its version.
+
+    Args:
+        is_replaced: Another image runs in its place, which does nothing.
+    """
     name = container.service
     component = get_component(container)
     labels = {"app.kubernetes.io/component": component, "app.kubernetes.io/instance": world.spec.project}
