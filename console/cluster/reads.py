@@ -40,7 +40,6 @@ def _is_possible(latest: ReadRound) -> bool:
         and 0 < latest.regions <= MAX_SAMPLED_REGIONS
         and len(latest.stalled) <= latest.regions
         and len(latest.served) <= latest.regions
-        and len(latest.links) <= latest.regions
         and 0 <= latest.waited_s < math.inf
         and all(0 <= read.ms < math.inf for read in latest.served)
     )

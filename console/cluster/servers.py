@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Mapping
+from statistics import fmean
 
 from msgspec.structs import replace
 
@@ -114,6 +115,7 @@ def add_served_interval(cluster: Cluster, t: float) -> Cluster:
         return cluster
     if (statements := _count_statements(cluster, t, latest)) is not None:
         load = load if load.by_sql else start_anew(load, by_stores=True, by_sql=True)
+        statements = replace(statements, scraped_at=t)
         return replace(cluster, workload=replace(load, intervals=(*load.intervals, statements)[-MAX_INTERVALS:]))
     if _has_served_sql(load, t):
         return cluster
@@ -121,6 +123,8 @@ def add_served_interval(cluster: Cluster, t: float) -> Cluster:
     if not counted or (t < SCRAPED_S and len(counted) < len(cluster.stores)):
         return cluster
     interval = _sum_up(counted, t, t - latest if latest is not None else max(m.seconds for m in counted))
+    if len(counted) == sum(store.metrics is not None for store in cluster.stores.values()):
+        interval = replace(interval, scraped_at=fmean(metrics.at for metrics in counted))
     if not load.by_stores or load.by_sql:
         if load.last_summary is not None and interval.ops < MIN_SERVED:
             return cluster

@@ -121,7 +121,9 @@ class Cause:
         is_logged = self.founder.row.witness is Witness.CLIENT  # a client complains long after it has stalled
         dating = [e for e in self.episodes if e is self.founder or (e.finding.alone and (is_logged or not e.is_rest))]
         first = min(e.finding.onset for e in dating if e.is_own)
-        exact = min((e.finding.onset for e in dating if e.row.timing.is_exact), default=math.inf)
+        # A leader without a majority answers reads until its lease ends, so their stall may begin long after its cause.
+        exact_ones = [e for e in dating if e.row.timing.is_exact and e.row.witness is not Witness.READS]
+        exact = min((e.finding.onset for e in exact_ones), default=math.inf)
         return exact if exact - first <= SHORT_S else first
 
     def find_end(self) -> float:

@@ -38,14 +38,6 @@ def join_same_moment(episode: Episode, cause: Cause, _t: float) -> Ruling | None
     return Ruling.OWN if is_outage and is_alike and is_together and cause.until > finding.onset else None
 
 
-def join_other_end(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
-    """The two ends of one cut link have one cause."""
-    finding = episode.finding
-    first = cause.founder.finding
-    is_same_link = finding.symptom is first.symptom is Symptom.LINK_CUT and finding.other == first.component
-    return Ruling.OWN if is_same_link and finding.onset == first.onset else None
-
-
 def join_announced_death(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
     """A death is one event with the request to stop, with the memory limit that killed, and with its other reports."""
     finding = episode.finding
@@ -151,7 +143,6 @@ def join_aftermath(episode: Episode, cause: Cause, t: float) -> Ruling | None:
 
 FUSION_RULES: tuple[Callable[[Episode, Cause, float], Ruling | None], ...] = (
     join_same_moment,
-    join_other_end,
     join_announced_death,
     join_crash_loop,
     split_stronger,

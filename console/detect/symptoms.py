@@ -189,9 +189,6 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.PEERS_LOST: _sign(
         Witness.METRICS, _BY_SAMPLE, Kind.PEER_LINK, _PROCESS_KINDS,
         "the other stores [report|reported] no link to {it}"),
-    Symptom.LINK_CUT: _sign(
-        Witness.READS, _BY_ANSWERS, Kind.PEER_LINK, _PROCESS_KINDS,
-        "{it} [cannot|could not] confirm the reads of {other}"),
     Symptom.THROTTLED: _sign(
         Witness.ENGINE, _BY_COUNT, Kind.CPU, _NO_KIND, "{it} [is|was] throttled for {value} % of its working time"),
     Symptom.FEWER_CORES: _sign(
@@ -259,8 +256,6 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
 
     Symptom.HANGS: _hint(Witness.TIMEOUT, _PROCESS_KINDS, "{it} [accepts|accepted] connections at its own address too"),
     Symptom.OUT_OF_REACH: _hint(Witness.TIMEOUT, _PROCESS_KINDS, "packets to {its} own address [are|were] lost"),
-    Symptom.UNCONFIRMED: _hint(
-        Witness.READS, _RAFT_KINDS, "{it} [answers|answered] reads that no follower [can|could] confirm", _AS_FELT),
     Symptom.LONG_TAIL: _hint(Witness.DELAY, _WORK_KINDS | _RAFT_KINDS, "some of {its} answers [take|took] {value} ms"),
     Symptom.ALL_LATE: _hint(Witness.DELAY, _NO_KIND, "most components [answer|answered] late in the same seconds"),
     Symptom.QUEUED: _hint(Witness.PATH, _PROCESS_KINDS, "{its} packets [wait|waited] in a queue for up to {value} ms"),

@@ -3,7 +3,15 @@
 from __future__ import annotations
 
 from console.detect.symptoms import format_figure
-from console.model.client_account import RECENT_INTERVALS, ClientAccount, LoadAccount, ReadAccount, Stall, Waits
+from console.model.client_account import (
+    MIN_STALL_S,
+    RECENT_INTERVALS,
+    ClientAccount,
+    LoadAccount,
+    ReadAccount,
+    Stall,
+    Waits,
+)
 from console.model.text import pluralize
 
 MIN_NORMAL_SHARE = 0.75  # of the usual throughput; below it clients feel something
@@ -22,6 +30,10 @@ def describe_account(account: ClientAccount, *, is_open: bool) -> str:
         sentences = [_describe_client(load, is_open=is_open)]
         if reads is not None and has_reads_stall and not load.stall.has_happened:  # its keys lie in other regions
             sentences.append(_describe_read_stall(reads, is_open=is_open))
+    elif load is not None and account.longer_stall_s is not None:
+        sentences = [_describe_counted_stall(load, account.longer_stall_s)]
+        if reads is not None and has_reads_stall:
+            sentences.append(_describe_read_stall(reads, is_open=is_open))
     elif reads is not None and has_reads_stall:
         sentences = [_describe_read_stall(reads, is_open=is_open)]
     elif reads is not None and reads.is_whole:
@@ -39,10 +51,17 @@ def format_duration(seconds: float) -> str:
     return f"{seconds / 60:.0f} min" if seconds < 7200 else f"{seconds / 3600:.0f} h"
 
 
+def _describe_counted_stall(load: LoadAccount, stall_s: float) -> str:
+    counter = "TiDB's" if load.witness == "tidb" else "the stores'"
+    return f"By {counter} counters, other clients stalled for about {format_duration(stall_s)}."
+
+
 def _describe_read_stall(reads: ReadAccount, *, is_open: bool) -> str:
     where = f"in {reads.most_stalled} of {pluralize(reads.regions, 'region')}"
     if is_open and reads.stall.present_s:
-        return f"{_OWN_READS} have been stalled for {format_duration(reads.stall.present_s)}, {where}."
+        return f"{_OWN_READS} have been stalled for {_format_present_stall(reads.stall)}, {where}."
+    if reads.stall.longest_s - reads.first_return_s > MIN_STALL_S:
+        where += f" (all of them for {format_duration(reads.first_return_s)})"
     again = ", and are served again" if is_open else ""
     return f"{_OWN_READS} stalled for {_format_stall(reads.stall)}, {where}{again}."
 
@@ -75,7 +94,7 @@ def _describe_client(load: LoadAccount, *, is_open: bool) -> str:
     if is_open and load.stall.present_s:
         if not load.usual:
             return f"{who} get nothing done."
-        return f"{who} have been stalled for {format_duration(load.stall.present_s)}."
+        return f"{who} have been stalled for {_format_present_stall(load.stall)}."
     if not load.usual:
         return f"{who} get {latest} ops/s." if is_open else ""
     if load.stall.has_happened or load.lowest < MIN_NORMAL_SHARE * load.usual:
@@ -115,7 +134,13 @@ def _is_slow(ms: float, waits: Waits) -> bool:
 def _format_stall(stall: Stall) -> str:
     longest = format_duration(stall.longest_s)
     total = format_duration(stall.total_s)
-    return total if longest == total else f"{total} in all, {longest} at a stretch"
+    return total if longest == total else f"{longest} ({total} in all)"
+
+
+def _format_present_stall(stall: Stall) -> str:
+    present = format_duration(stall.present_s)
+    total = format_duration(stall.total_s)
+    return total if present == total else f"{present} ({total} in all)"
 
 
 def _format_rate(ops: float) -> str:

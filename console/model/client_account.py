@@ -2,7 +2,8 @@
 
 A client that counts its own operations is the best source. The console's own reads come next: they know which regions
 serve, and how long a read waits. The servers' counters come last. They are means over five seconds or more, and cannot
-know how long a client waits, so they never show that clients felt nothing, nor the worst that they felt.
+know how long a client waits, so they never show that clients felt nothing, nor the worst that they felt. They can only
+show a stall that the reads have missed, wholly or in part.
 """
 
 from __future__ import annotations
@@ -10,13 +11,16 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from itertools import pairwise
+from itertools import groupby, pairwise
 from statistics import fmean, median
 
 from .cluster import Cluster, Interval, Workload
 from .reads import ReadRound
 
 MAX_STALLED_SHARE = 0.02  # of the usual throughput
+MIN_RESUMED_SHARE = 0.3  # of the usual throughput
+EDGE_INTERVALS = 2  # the stores are scraped in turn, so a sudden change shows over so many intervals
+MIN_STEADY_RATE = 10.0  # requests a second; fewer may leave an interval empty by chance
 MIN_STALL_S = 1.5  # a single empty interval is no stall
 USUAL_INTERVALS = 120
 MIN_USUAL_INTERVALS = 8
@@ -67,6 +71,7 @@ class ReadAccount:
     regions: int  # in the sample
     most_stalled: int  # of those, at the same time
     stall: Stall
+    first_return_s: float  # from the beginning of the longest stretch until the first of its regions served again
     waits: Waits  # at the slowest store
     is_whole: bool  # whether its rounds cover the whole time, so that a stall could not have been missed
 
@@ -77,12 +82,18 @@ class ClientAccount:
 
     load: LoadAccount | None = None
     reads: ReadAccount | None = None
+    # The stall of other clients by the servers' counters, if it was longer than that of the console's own reads.
+    # A leader that is cut off answers reads until its lease ends, while writes stall at once. A client may also wait
+    # for that leader long after another one was elected.
+    longer_stall_s: float | None = None
 
     @property
     def stalled_s(self) -> float | None:
         """The longest stall by the best source, 0 if there was none; None if that was not measured."""
         if self.load is not None and self.load.witness == "client":
             return self.load.stall.longest_s if self.load.stall.has_happened else 0.0
+        if self.longer_stall_s is not None:
+            return self.longer_stall_s
         if self.reads is not None and (self.reads.stall.has_happened or self.reads.is_whole):
             return self.reads.stall.longest_s
         return None
@@ -90,10 +101,13 @@ class ClientAccount:
 
 def build_account(cluster: Cluster, began: float, ended: float | None) -> ClientAccount:
     """Return the account from `began` to `ended`, or up to the present if that is None."""
-    return ClientAccount(
-        _build_load_account(cluster.workload, began, ended, cluster.t),
-        build_read_account(cluster.reads.rounds, began, ended, cluster.t),
-    )
+    load = _build_load_account(cluster.workload, began, ended, cluster.t)
+    reads = build_read_account(cluster.reads.rounds, began, ended, cluster.t)
+    if load is None or load.is_by_client or reads is None:
+        return ClientAccount(load, reads)
+    end = cluster.t if ended is None else ended
+    stall_s = _estimate_counted_stall(cluster, began, end)
+    return ClientAccount(load, reads, stall_s if stall_s > reads.stall.total_s + MIN_STALL_S else None)
 
 
 def find_telling_round(cluster: Cluster) -> ReadRound | None:
@@ -131,6 +145,44 @@ def _build_load_account(load: Workload, began: float, ended: float | None, now: 
     )
 
 
+def _estimate_counted_stall(cluster: Cluster, began: float, end: float) -> float:
+    """Return the longest stall that the servers' counters show between two times; 0 if they show none.
+
+    A stall needs an empty interval, which a mere slowdown does not give. A client that has ended leaves empty intervals
+    too, so the requests must have come back, or the console's own reads must have stalled meanwhile. The intervals at
+    both edges count for the time that their missing requests would have taken.
+    """
+    intervals = cluster.workload.intervals
+    usual = median([interval.ops for interval in intervals if interval.t <= began][-USUAL_INTERVALS:] or [0.0])
+    if usual < MIN_STEADY_RATE:
+        return 0.0
+    longest_s = 0.0
+    for is_low, group in groupby(range(len(intervals)), key=lambda n: intervals[n].ops < MIN_RESUMED_SHARE * usual):
+        places = list(group)
+        low = intervals[places[0] : places[-1] + 1]
+        empty = [interval for interval in low if interval.ops <= MAX_STALLED_SHARE * usual]
+        if not is_low or not empty or empty[-1].t <= began or empty[0].t - empty[0].seconds >= end:
+            continue
+        before = intervals[max(0, places[0] - EDGE_INTERVALS) : places[0]]
+        after = intervals[places[-1] + 1 : places[-1] + 1 + EDGE_INTERVALS]
+        first_empty = empty[0]
+        if first_empty.scraped_at is None or any(interval.scraped_at is None for interval in low):
+            continue  # the requests of a store that is not scraped are missing without any stall
+        onset = first_empty.scraped_at - _sum_missing_s((i for i in (*before, *low) if i.t <= first_empty.t), usual)
+        rounds = [result for result in cluster.reads.rounds if onset < result.t <= (*low, *after)[-1].t]
+        stalled_until = [result.t - result.seconds / 2 for result in rounds if result.is_stall]  # their last attempts
+        if after or stalled_until:
+            # A client that catches up hides the end of its stall in the counters, but the reads have seen that end.
+            counted_s = _sum_missing_s((*before, *low, *after), usual)
+            longest_s = max(longest_s, counted_s, max(stalled_until, default=onset) - onset)
+    return longest_s
+
+
+def _sum_missing_s(intervals: Iterable[Interval], usual: float) -> float:
+    """Return the time that the requests which these intervals lack would have taken at the usual rate."""
+    return sum(interval.seconds * max(0.0, 1 - interval.ops / usual) for interval in intervals)
+
+
 def _measure_load_stall(intervals: Iterable[Interval], usual: float) -> Stall:
     stretches = [0.0]
     for interval in intervals:
@@ -157,6 +209,7 @@ def build_read_account(
         regions=since[-1].regions,
         most_stalled=max((len(r.stalled) for r in since if r.is_stall), default=0),
         stall=measure_read_stall(since),
+        first_return_s=_measure_first_return(since),
         waits=_measure_waits(_list_slowest_ms(before), _list_slowest_ms(since)),
         is_whole=longest_gap_s < RECENT_INTERVALS * since[-1].seconds,
     )
@@ -173,6 +226,16 @@ def measure_read_stall(rounds: Iterable[ReadRound]) -> Stall:
         stretches[-1] += min(result.waited_s, result.t - stalled_until)
         stalled_until = result.t
     return Stall(max(stretches), sum(stretches), stretches[-1])
+
+
+def _measure_first_return(rounds: Iterable[ReadRound]) -> float:
+    """Return for how long the longest stretch of a stall kept all the regions that it had hit."""
+    stretches = [list(group) for is_stall, group in groupby(rounds, key=lambda result: result.is_stall) if is_stall]
+    longest = max(stretches, key=len, default=[])
+    for count, (earlier, later) in enumerate(pairwise(longest), start=1):
+        if len(later.stalled) < len(earlier.stalled):
+            return measure_read_stall(longest[:count]).longest_s
+    return measure_read_stall(longest).longest_s
 
 
 def _list_slowest_ms(rounds: Iterable[ReadRound]) -> list[float]:

@@ -230,6 +230,8 @@ class Interval(Struct, frozen=True):
     errors: int
     p99_us: int | None  # go-ycsb's own 99th percentile, which covers its whole run
     spent_us: int = 0  # sum of this interval's latencies; inexact, because go-ycsb rounds Avg
+    # Of the servers' counters: the mean time of the scrapes, which lies before `t`. None if a store was left out.
+    scraped_at: float | None = None
 
 
 class ClientComplaint(Struct, frozen=True):

@@ -17,30 +17,15 @@ class ServedRead(Struct, frozen=True, array_like=True):
     ms: float  # until the leader answered
 
 
-class AskedFollower(Struct, frozen=True, array_like=True):
-    """A follower that was asked first to confirm a read, in a region that then served."""
-
-    leader: int
-    follower: int
-    is_heard: bool  # False if another follower had to confirm the read
-
-
 class ReadRound(Struct, frozen=True, omit_defaults=True):
     """The state of the sampled regions at the end of one round, which lasts a second."""
 
     seconds: float
     regions: int  # in the sample
     served: tuple[ServedRead, ...] = ()
-    unanswered: tuple[int, ...] = ()  # for each region that no leader serves, the store that led it last
-    unconfirmed: tuple[int, ...] = ()  # the same for each region whose leader answers, but has no majority
-    links: tuple[AskedFollower, ...] = ()
+    stalled: tuple[int, ...] = ()  # for each region that no leader serves, the store that led it last
     waited_s: float = 0.0  # for how long the oldest of those reads has been open, in whole rounds
     t: float = 0.0  # the end of the round; the fold takes it from the observation
-
-    @property
-    def stalled(self) -> tuple[int, ...]:
-        """The last leader of each region that does not serve."""
-        return self.unanswered + self.unconfirmed
 
     @property
     def is_stall(self) -> bool:

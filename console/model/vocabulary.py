@@ -97,8 +97,6 @@ class Symptom(StrEnum):
     FALLEN = "fallen"
     CLIENT_SLOW = "client-slow"
     UNSERVED = "unserved"  # regions do not serve the console's own reads
-    UNCONFIRMED = "unconfirmed"  # their leader answers, and its followers cannot reach it
-    LINK_CUT = "link-cut"  # two stores cannot confirm each other's reads, and both reach the others
     READS_SLOW = "reads-slow"
     NO_LINES = "no-lines"  # the client prints nothing: missing data, not a throughput of zero
     VIOLATION = "violation"  # the consistency check has found operations that contradict each other

@@ -1,8 +1,8 @@
 """The rounds of the reading client, without I/O: which requests it sends, and what their answers mean.
 
-A region serves if its leader answers a read, and enough followers for a majority then answer a follower read. The
-second step matters because a leader that is cut off goes on answering reads for the nine seconds of its lease, while
-no write gets through (docs/facts/tikv.md 2.2). A follower answers only after it has asked the leader.
+A region serves if its leader answers a read. The client never sends a follower read, although that would show a
+leader without a majority before its lease ends: a follower of TiKV 8.5.7 panics if the leader's answer to one such read
+is lost and the answer to the next one arrives (https://github.com/tikv/tikv/issues/20000).
 
 A round begins one read for each store that leads a sampled region. In the middle of the round, a read that is still
 open is sent to every store of its region, as a real client looks for a new leader. If a read outlasts its round, the
@@ -13,9 +13,9 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
-from console.model.reads import MAX_SAMPLED_REGIONS, AskedFollower, ReadRound, ServedRead
+from console.model.reads import MAX_SAMPLED_REGIONS, ReadRound, ServedRead
 
 ROUND_S = 1.0
 SAMPLE_PERIOD_S = 20.0  # between two samples
@@ -37,11 +37,7 @@ class OpenRead:
 
     region: SampledRegion
     began: float
-    leader_ms: float | None = None  # None until a leader has answered
-    first_followers: list[int] = field(default_factory=list)  # that were asked before the read was repeated
-    confirmed_by: set[int] = field(default_factory=set)
-    has_asked_all: bool = False  # whether its present step has gone to every store that can answer it
-    is_repeated: bool = False
+    has_asked_all: bool = False  # whether it has gone to every store of its region
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +46,6 @@ class ReadRequest:
 
     read: OpenRead
     store: int
-    is_follower_read: bool
 
     @property
     def key(self) -> bytes:
@@ -90,7 +85,6 @@ class ReadRounds:
         self._sample: dict[bytes, SampledRegion] = {}
         self._open: dict[bytes, OpenRead] = {}
         self._served: list[ServedRead] = []
-        self._links: list[AskedFollower] = []
         self._round = 0
         self.has_served = False  # whether any region has ever served
 
@@ -118,43 +112,30 @@ class ReadRounds:
     def repeat_open_reads(self) -> None:
         """Send each open read to all stores of its region."""
         for read in list(self._open.values()):
-            read.is_repeated = True
             self._ask_all(read)
 
     def end_round(self, seconds: float) -> ReadRound:
         """Return the result of the round, which has lasted so long."""
-        unanswered = tuple(read.region.leader for read in self._open.values() if read.leader_ms is None)
-        unconfirmed = tuple(read.region.leader for read in self._open.values() if read.leader_ms is not None)
         size = len(self._sample)
         result = ReadRound(
             seconds=seconds,
             regions=size,
             served=tuple(self._served[:size]),
-            unanswered=unanswered,
-            unconfirmed=unconfirmed,
-            links=tuple(self._links[:size]),
+            stalled=tuple(read.region.leader for read in self._open.values()),
             waited_s=self._count_rounds_open() * seconds,
         )
         self._served.clear()
-        self._links.clear()
         return result
 
     def take_answer(self, request: ReadRequest, *, is_served: bool) -> None:
-        """Take the outcome of a request. That of an earlier step, or of a read that has ended, changes nothing."""
+        """Take the outcome of a request. That of a read that has ended changes nothing."""
         read = request.read
-        is_of_present_step = request.is_follower_read == (read.leader_ms is not None)
-        if self._open.get(request.key) is not read or not is_of_present_step:
+        if self._open.get(request.key) is not read:
             return
-        if not is_served:
-            if not read.has_asked_all:
-                self._ask_all(read)
-            return
-        if request.is_follower_read:
-            read.confirmed_by.add(request.store)
-        else:
-            self._take_leader_answer(read, request.store)
-        if len(read.confirmed_by) >= self._count_needed_followers(read):
-            self._end_read(read)
+        if is_served:
+            self._end_read(read, request.store)
+        elif not read.has_asked_all:
+            self._ask_all(read)
 
     def _count_rounds_open(self) -> int:
         """Return in how many rounds the oldest open read has been open, with the present one."""
@@ -164,42 +145,15 @@ class ReadRounds:
         region.read_in_round = self._round
         read = OpenRead(region, self._now())
         self._open[region.key] = read
-        self._send(ReadRequest(read, region.leader, is_follower_read=False))
-
-    def _take_leader_answer(self, read: OpenRead, store: int) -> None:
-        read.region.leader = store
-        read.leader_ms = round(1000 * (self._now() - read.began), 1)
-        read.has_asked_all = False
-        self._served.append(ServedRead(store, read.leader_ms))
-        if read.is_repeated:
-            self._ask_all(read)
-            return
-        followers = self._list_followers(read)
-        turns = range(self._round, self._round + self._count_needed_followers(read))
-        read.first_followers = [followers[turn % len(followers)] for turn in turns]
-        for follower in read.first_followers:
-            self._send(ReadRequest(read, follower, is_follower_read=True))
+        self._send(ReadRequest(read, region.leader))
 
     def _ask_all(self, read: OpenRead) -> None:
         read.has_asked_all = True
-        if read.leader_ms is None:
-            for store in self._list_voters(read.region.key) or [read.region.leader]:
-                self._send(ReadRequest(read, store, is_follower_read=False))
-        else:
-            for store in self._list_followers(read):
-                self._send(ReadRequest(read, store, is_follower_read=True))
+        for store in self._list_voters(read.region.key) or [read.region.leader]:
+            self._send(ReadRequest(read, store))
 
-    def _end_read(self, read: OpenRead) -> None:
+    def _end_read(self, read: OpenRead, leader: int) -> None:
         del self._open[read.region.key]
+        read.region.leader = leader
+        self._served.append(ServedRead(leader, ms=round(1000 * (self._now() - read.began), 1)))
         self.has_served = True
-        if read.region.read_in_round == self._round:  # else its leader may have changed meanwhile
-            for follower in read.first_followers:
-                self._links.append(AskedFollower(read.region.leader, follower, follower in read.confirmed_by))
-
-    def _list_followers(self, read: OpenRead) -> list[int]:
-        return [store for store in self._list_voters(read.region.key) if store != read.region.leader]
-
-    def _count_needed_followers(self, read: OpenRead) -> int:
-        """Return how many followers make a majority with the leader."""
-        voters = len(self._list_followers(read)) + 1
-        return voters // 2

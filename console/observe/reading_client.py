@@ -84,7 +84,7 @@ class ReadingClient:
         task.add_done_callback(self._requests.discard)
 
     async def _exchange(self, request: ReadRequest) -> None:
-        result = await self._client.touch(request.key, request.store, is_follower_read=request.is_follower_read)
+        result = await self._client.touch(request.key, request.store)
         self._last_error = result.error or self._last_error
         self._rounds.take_answer(request, is_served=result.ending is Ending.DONE)
 

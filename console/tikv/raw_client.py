@@ -47,7 +47,7 @@ _RAW_MESSAGES = build_messages(
         "Error": "1 message string, 2 not_leader NotLeader, 4 key_not_in_region Empty, 5 epoch_not_match Empty,"
         "8 store_not_match Empty",
         "Pair": "1 error Empty, 2 key bytes, 3 value bytes",
-        "Context": "1 region_id uint64, 2 region_epoch Epoch, 3 peer Peer, 12 replica_read bool, 17 stale_read bool",
+        "Context": "1 region_id uint64, 2 region_epoch Epoch, 3 peer Peer, 17 stale_read bool",
         "RawGet": "1 context Context, 2 key bytes",
         "RawGetAnswer": f"{_ANSWER_FIELDS}, 3 value bytes, 4 not_found bool",
         "RawPut": "1 context Context, 2 key bytes, 3 value bytes, 6 for_cas bool",
@@ -160,8 +160,8 @@ class RawClient:
             return result
         return RawResult(Ending.DONE, result.store, (None if answer.not_found else answer.value,))
 
-    async def touch(self, key: bytes, store: int, *, is_follower_read: bool) -> RawResult:
-        """Let a store read a key, without fetching its value. A follower read is answered after asking the leader.
+    async def touch(self, key: bytes, store: int) -> RawResult:
+        """Let a store read a key without fetching its value. Only the leader of its region does so.
 
         The request is for the key's checksum. It takes the way of every read, and the stores count it under a type
         that no workload uses, so it is never taken for load.
@@ -170,8 +170,8 @@ class RawClient:
         if region is not None and store not in region.peers:
             return RawResult(Ending.NOT_DONE, error=f"store {store} no longer holds the region")
         fields = {"ranges": [{"start_key": key, "end_key": key + b"\0"}]}
-        result, answer = await self._call("RawChecksum", key, fields, region, store, is_follower_read=is_follower_read)
-        if region is not None and answer is not None and not is_follower_read:
+        result, answer = await self._call("RawChecksum", key, fields, region, store)
+        if region is not None and answer is not None:
             region.note_leader(store)
         return result
 
@@ -251,7 +251,6 @@ class RawClient:
         region: RegionRoute | None = None,
         store: int | None = None,
         is_stale: bool = False,
-        is_follower_read: bool = False,
     ) -> tuple[RawResult, Any]:
         """Send one request, once. Returns its outcome, and the answer if it was served."""
         region = region or await self.find_region(key)
@@ -260,8 +259,7 @@ class RawClient:
         is_to_leader = store is None or store not in region.peers
         store = region.leader if store is None or is_to_leader else store
         peer = {"id": region.peers[store], "store_id": store}
-        context = {"region_id": region.id, "region_epoch": region.epoch, "peer": peer}
-        context |= {"stale_read": is_stale, "replica_read": is_follower_read}
+        context = {"region_id": region.id, "region_epoch": region.epoch, "peer": peer, "stale_read": is_stale}
         try:
             name, channel = await self.connect(store)
         except PlatformError as error:
@@ -272,8 +270,7 @@ class RawClient:
             async with asyncio.timeout(DEADLINE_S):
                 answer = await self._exchange(channel, method, _RAW_MESSAGES[method](context=context, **fields))
         except (OSError, GRPCError, ProtocolError, StreamTerminatedError, H2Error, DecodeError) as error:
-            waits_for_leader = is_follower_read and isinstance(error, TimeoutError)  # its connection may be sound
-            if not waits_for_leader and self._channels.get(store, ("", None))[1] is channel:
+            if self._channels.get(store, ("", None))[1] is channel:
                 self._channels.pop(store)[1].close()  # the store may come back at another port
             _try_next_peer(region, store)
             return RawResult(Ending.UNKNOWN, name, error=f"{name}: {_describe_error(error)}"), None

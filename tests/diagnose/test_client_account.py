@@ -65,7 +65,7 @@ def check_stall(act: str, seed: int) -> None:
     (judged,) = (j for j in run.pipeline.judged if j.incident.sure)
     narrative = judged.diagnosis.narrative
     assert abs(judged.diagnosis.stalled_s - true_s) <= MAX_ERROR_S, narrative
-    assert ("own reads stalled" in narrative) == (true_s > 0)
+    assert (" stalled for " in narrative) == (true_s > 0)
     assert not any(claim in narrative for claim in CLAIMS)
 
 
@@ -101,7 +101,7 @@ def fold_rounds(rounds: dict[int, dict]) -> Cluster:
 
 
 def build_stall(first: int, last: int) -> dict[int, dict]:
-    return {t: {"unanswered": [1, 1, 1], "waited_s": t - first + 1} for t in range(first, last + 1)}
+    return {t: {"stalled": [1, 1, 1], "waited_s": t - first + 1} for t in range(first, last + 1)}
 
 
 CALM = {t: {} for t in range(1, 41)}
@@ -115,7 +115,11 @@ CALM = {t: {} for t in range(1, 41)}
         (CALM | build_stall(15, 26), "The console's own reads stalled for 12 s, in 3 of 9 regions."),
         (
             CALM | build_stall(15, 18) | build_stall(25, 27),
-            "The console's own reads stalled for 7 s in all, 4 s at a stretch, in 3 of 9 regions.",
+            "The console's own reads stalled for 4 s (7 s in all), in 3 of 9 regions.",
+        ),
+        (
+            CALM | build_stall(15, 26) | {t: {"stalled": [1], "waited_s": t - 14} for t in range(23, 27)},
+            "The console's own reads stalled for 12 s, in 3 of 9 regions (all of them for 8 s).",
         ),
         (
             CALM | {t: {"served": [[1, 110.0]]} for t in range(15, 25)},
@@ -123,7 +127,7 @@ CALM = {t: {} for t in range(1, 41)}
         ),
         ({t: {} for t in CALM if not 15 <= t <= 25}, NOT_MEASURED),
         ({t: {"regions": 0} for t in CALM}, NOT_MEASURED),
-        ({t: {"unanswered": [1] * 10} for t in CALM}, NOT_MEASURED),
+        ({t: {"stalled": [1] * 10} for t in CALM}, NOT_MEASURED),
         ({t: {"served": "none"} for t in CALM}, NOT_MEASURED),
     ],
 )
@@ -142,12 +146,14 @@ def test_the_clients_of_the_check_count_while_no_other_is_heard() -> None:
     assert fold(cluster, Observation(31, CHECK, "state", {"run": "a", "phase": "ended"})).workload.finished
 
 
-def test_a_cut_between_two_stores_is_found_by_the_followers() -> None:
+def test_a_client_that_has_ended_is_not_said_to_stall() -> None:
     run = UnheardClient(seed=0)
-    assert run.stage("cut-between", "tikv1", after_s=11) == 0
-    (diagnosis,) = (j.diagnosis for j in run.pipeline.judged)
-    assert diagnosis.narrative.startswith("tikv0 and tikv1 were cut off from each other for 2")
-    assert (diagnosis.fault, diagnosis.severity, diagnosis.stalled_s) == ("isolate-peers", "warning", 0)
+    run.world.advance(run.world.now + 20)
+    began = run.observer.t
+    ACT_BY_NAME["kill"](run.world, [next(c for c in run.world.engine.containers.values() if "ycsb" in c.name)], 1.0)
+    run.world.advance(run.world.now + 20)
+    assert run.pipeline.cluster.workload.intervals[-1].ops == 0
+    assert build_account(run.pipeline.cluster, began, None).stalled_s == 0
 
 
 def test_the_header_shows_a_stall_in_place_of_the_counters() -> None:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 
-import pytest
-
 from console.model.reads import MAX_SAMPLED_REGIONS, ReadRound
 from console.observe.read_rounds import MAX_READS_PER_ROUND, ReadRequest, ReadRounds, choose_sample
 
@@ -17,7 +15,6 @@ class Stores:
         self.ids = list(range(1, count + 1))
         self.leaders = {b"%03d" % n: self.ids[n % count] for n in range(regions)}
         self.silent: set[int] = set()
-        self.cut_from_peers: set[int] = set()
         self.sent: list[ReadRequest] = []
         self._answered = 0
         self.rounds = ReadRounds(lambda key: self.ids, self.sent.append, lambda: 0.0)
@@ -40,48 +37,28 @@ class Stores:
             leader = self.leaders[request.key]
             if request.store in self.silent:
                 continue
-            if request.store == leader or not request.is_follower_read:
-                self.rounds.take_answer(request, is_served=request.store == leader)
-            elif not {request.store, leader} & (self.silent | self.cut_from_peers):
-                self.rounds.take_answer(request, is_served=True)
+            self.rounds.take_answer(request, is_served=request.store == leader)
 
 
-def test_a_calm_round_sends_two_requests_for_each_store_and_the_regions_take_turns() -> None:
+def test_a_calm_round_sends_one_request_to_each_store_and_the_regions_take_turns() -> None:
     stores = Stores()
     results = [stores.play_round() for _ in range(3)]
     assert [sorted(read.store for read in result.served) for result in results] == [[1, 2, 3]] * 3
     assert all(result.serving_percent == 100 and not result.waited_s for result in results)
-    assert Counter(request.key for request in stores.sent) == dict.fromkeys(stores.leaders, 2)
+    assert Counter(request.key for request in stores.sent) == dict.fromkeys(stores.leaders, 1)
 
 
 def test_a_silent_store_stalls_its_own_regions_until_they_have_new_leaders() -> None:
     stores = Stores()
     stores.silent = {1}
     results = [stores.play_round() for _ in range(4)]
-    assert [(r.unanswered, r.waited_s) for r in results] == [((1,), 1), *(((1, 1, 1), n) for n in (2, 3, 4))]
+    assert [(r.stalled, r.waited_s) for r in results] == [((1,), 1), *(((1, 1, 1), n) for n in (2, 3, 4))]
     assert [r.is_stall for r in results] == [False, True, True, True]
     stores.elect(1, 2)
     assert [stores.play_round().stalled for _ in range(5)] == [()] * 5
     stores.sent.clear()
     stores.play_round()
-    assert len({request.key for request in stores.sent}) == 2, "a silent follower is no reason to read the whole sample"
-
-
-def test_a_leader_without_followers_does_not_serve_although_it_answers() -> None:
-    stores = Stores()
-    stores.cut_from_peers = {2}
-    stores.play_round()
-    result = stores.play_round()
-    assert (result.unanswered, result.unconfirmed) == ((), (2, 2, 2))
-    stores.elect(2, 3)
-    assert stores.play_round().stalled == ()
-
-
-@pytest.mark.parametrize(("silent", "is_served"), [({4, 5}, True), ({3, 4, 5}, False)])
-def test_five_replicas_need_two_followers(silent: set[int], is_served: bool) -> None:
-    stores = Stores(count=5, regions=1)
-    stores.silent = silent
-    assert [not stores.play_round().stalled for _ in range(4)] == [is_served] * 4
+    assert len({request.key for request in stores.sent}) == 2, "only the two leaders are read"
 
 
 def test_a_moved_leader_is_found_within_the_round_and_remembered() -> None:

@@ -6,7 +6,7 @@ from .clients import ClientLatencyDetector, ClientLogDetector, ThroughputDetecto
 from .containers import ContainerDetector, CrashDetector, LimitDetector
 from .load import CarrierDetector, ForeignLoadDetector
 from .metrics import MetricsDetector
-from .own_reads import LinkCutDetector, OwnReadsDetector
+from .own_reads import OwnReadsDetector
 from .path import EgressDetector, PathDetector
 from .pd_config import PdConfigDetector, SlowHoldDetector
 from .pd_members import PdLeaderDetector, PdMemberDetector
@@ -22,7 +22,7 @@ DETECTORS: tuple[type[Detector], ...] = (
     *(MetricsDetector, StoreLinksDetector, SlowScoreDetector),
     *(PdConfigDetector, PdMemberDetector, PdLeaderDetector, PdStoreDetector, PdPeersDetector),
     *(ThroughputDetector, ClientLatencyDetector, ClientLogDetector, CarrierDetector, ForeignLoadDetector),
-    *(OwnReadsDetector, LinkCutDetector, SlowHoldDetector, ViolationDetector),
+    *(OwnReadsDetector, SlowHoldDetector, ViolationDetector),
 )
 # These do not look at every store, so they run at every tick in a cluster of any size.
 PROMPT_DETECTORS = (

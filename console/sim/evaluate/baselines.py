@@ -26,7 +26,7 @@ PAST_SAMPLES = 60
 
 @dataclass(frozen=True, slots=True)
 class BaselineGuess:
-    """The alarm of a baseline: when it came, relative to the act (None: never), and which fault and component it named."""
+    """The alarm of a baseline: when it came after the act (None: never), and the fault and component that it named."""
 
     alarm_s: float | None
     fault: str

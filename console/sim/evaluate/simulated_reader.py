@@ -75,7 +75,6 @@ class SimReader:
             request.store,
             start=request.key,
             end=request.key + b"\0",
-            is_follower_read=request.is_follower_read,
             is_load=False,
         )
         self._client.send_raw(self._world.stores[request.store], raw_request, DEADLINE_S, take_outcome)

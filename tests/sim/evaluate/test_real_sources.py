@@ -25,7 +25,7 @@ pytestmark = pytest.mark.thorough
 TARGET, DEADLINE_S = "tikv1", 120
 MIN_HEARD_S = 20  # by then every question has been asked
 KERNEL_FIELDS = {"path_ms", "resent"}  # not every system measures them
-ROUND_FIELDS_OF_A_STALL = {"unanswered", "unconfirmed", "waited_s"}  # only a round with an open read has them
+ROUND_FIELDS_OF_A_STALL = {"stalled", "waited_s"}  # only a round with an open read has them
 Shapes = dict[tuple[str, str], set[str]]
 
 

@@ -44,7 +44,6 @@ class RawRequest:
     changes: Mapping[bytes, bytes | None] | None = None
     expected: tuple[bytes | None, ...] = ()  # the value that a swap needs at `start`, as a tuple of one
     is_stale: bool = False
-    is_follower_read: bool = False
     is_load: bool = True  # False for a checksum, which the stores count apart from the requests of clients
 
 
@@ -83,9 +82,6 @@ class RawData:
         region.awake_until = self.kernel.now + AWAKE_S
         if request.changes is None and (request.is_stale or self._reads_as_deposed(region, store)):
             return reply(self._read_own_data(region, store, request))
-        if region.leader != store and request.is_follower_read:
-            has_leader = region.healthy and self.raft.is_linked(store, region.leader)
-            return reply(self._apply(region, request)) if has_leader else None  # else it waits for its leader in vain
         if region.leader != store:
             is_known = bool(region.leader) and self.raft.is_linked(store, region.leader)
             leader = (region.leader, region.peers[region.leader]) if is_known else None

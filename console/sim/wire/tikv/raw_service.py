@@ -32,7 +32,7 @@ MESSAGES = build_messages(
         "Error": "1 message string, 2 not_leader NotLeader, 3 region_not_found Empty, 4 key_not_in_region Empty,"
         "5 epoch_not_match Empty, 7 stale_command Empty, 8 store_not_match Empty, 15 disk_full Empty",
         "Pair": "1 error Empty, 2 key bytes, 3 value bytes",
-        "Context": "1 region_id uint64, 2 region_epoch Epoch, 3 peer Peer, 12 replica_read bool, 17 stale_read bool",
+        "Context": "1 region_id uint64, 2 region_epoch Epoch, 3 peer Peer, 17 stale_read bool",
         "RawGet": "1 context Context, 2 key bytes",
         "RawGetResponse": f"{_ERRORS}, 3 value bytes, 4 not_found bool",
         "RawPut": "1 context Context, 2 key bytes, 3 value bytes",
@@ -96,7 +96,7 @@ def parse_request(call: str, asked: Any) -> RawRequest:
     context = asked.context
     route = context.region_id, context.region_epoch.version, context.peer.store_id
     fields = _CALLS[call][0](asked)
-    return RawRequest(*route, is_stale=context.stale_read, is_follower_read=context.replica_read, **fields)
+    return RawRequest(*route, is_stale=context.stale_read, **fields)
 
 
 def format_response(call: str, asked: Any, answer: RawAnswer) -> Any:
