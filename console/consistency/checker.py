@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
 from itertools import chain
 from math import inf
-from operator import attrgetter, itemgetter
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 from console.model.consistency import Ending, Judgement, Model, Operation, Verdict
@@ -35,14 +35,21 @@ def word_seconds(moments: Collection[float]) -> dict[float, str]:
 
 
 class _Violation(NamedTuple):
-    """`culprit` does not fit, although `witnesses` had ended. `context` is evidence that the sentence leaves out.
-    `objection` follows the witnesses, with `{}` for the beginning of the first context. `act` replaces the usual."""
+    """An operation that does not fit, with all that the sentence about it needs."""
 
     culprit: Operation
-    witnesses: Sequence[Operation] = ()
-    context: Sequence[Operation] = ()
-    objection: str = ""
-    act: str = ""
+    witnesses: Sequence[Operation] = ()  # they had ended, and contradict the culprit
+    context: Sequence[Operation] = ()  # evidence that the sentence leaves out
+    objection: str = ""  # follows the witnesses, with `{}` for the beginning of the first context
+    act: str = ""  # replaces the usual words for what the culprit did
+
+
+class _Zone(NamedTuple):
+    """The times of a chain. It has begun to take effect by `first_end`, and goes on until `last_beginning` or later."""
+
+    first_end: float
+    last_beginning: float
+    head: Any  # the first value of the chain
 
 
 def check_history(
@@ -151,7 +158,9 @@ def _check_set(operations: list[Operation]) -> _Violation | None:
         held = dict.fromkeys([each.value] if each.function == "add" else each.value or ())
         due = elements[: bisect_left(ends, each.began)] if each.function == "read" else []
         if lost := [element for element in due if element not in held]:
-            act = f"read the set without {_show(lost[0])}" + (f" and {len(lost) - 1:,} more" if lost[1:] else "")
+            act = f"read the set without {_show(lost[0])}"
+            if len(lost) > 1:
+                act += f" and {len(lost) - 1:,} more"
             return _Violation(each, [proofs[lost[0]]], act=act)
         for element in [element for element in held if element not in proofs]:
             add = adds.get(element)
@@ -234,7 +243,7 @@ def _check_register(operations: list[Operation], budget: StepBudget) -> _Violati
         elif saw is not NO_VALUE and each.ending is not Ending.UNKNOWN:
             readers.setdefault(saw, []).append(each)
     for each in operations:
-        saw = find_effect(each)[0]
+        saw = find_effect(each).saw
         if saw is not NO_VALUE and saw is not None and saw not in writers and each.ending is not Ending.UNKNOWN:
             return _blame_missing_write(each, operations)
     if is_unique:
@@ -244,14 +253,15 @@ def _check_register(operations: list[Operation], budget: StepBudget) -> _Violati
         return None
     culprit = evidence[0]
     witnesses = sorted(evidence[1:], key=_find_end)
-    objection = f"no write of {_show(find_effect(culprit)[0])} fits {'in between' if witnesses else 'before'}"
-    if len(witnesses) > 1 or any(each.ended >= culprit.began for each in witnesses) or find_effect(culprit)[0] is None:
+    saw = find_effect(culprit).saw
+    objection = f"no write of {_show(saw)} fits {'in between' if witnesses else 'before'}"
+    if len(witnesses) > 1 or any(each.ended >= culprit.began for each in witnesses) or saw is None:
         objection = "no order of the writes explains that"
     return _Violation(culprit, witnesses, objection=objection)
 
 
 def _blame_missing_write(reader: Operation, operations: list[Operation]) -> _Violation:
-    saw = find_effect(reader)[0]
+    saw = find_effect(reader).saw
     writes = (each for each in operations if each.function != "read" and each.ending is Ending.NOT_DONE)
     refused = (each for each in writes if (each.value[1] if each.function == "cas" else each.value) == saw)
     return _blame_source(reader, next(refused, None))
@@ -268,7 +278,7 @@ class _Chains:
         self._readers = readers
         self._heads: list[Any] = [None]
         self._swaps: dict[Any, Operation] = {}  # by the value that each replaced
-        self._zones: list[tuple[float, float, Any]] = []  # the first end, the last beginning and the head of a chain
+        self._zones: list[_Zone] = []
 
     def find_violation(self) -> _Violation | None:
         return self._link_swaps() or self._measure_zones() or self._compare_zones()
@@ -310,6 +320,7 @@ class _Chains:
             yield self._readers.get(value, ())
 
     def _measure_zones(self) -> _Violation | None:
+        """Find the zone of each chain. Return a violation if a step of one ended before an earlier step began."""
         unreached = dict(self._swaps)
         for head in self._heads:
             first_end = -inf if head is None else inf
@@ -327,29 +338,35 @@ class _Chains:
                         latest = each
                     if each.function == "cas" and each.ending is not Ending.NOT_DONE:
                         unreached.pop(each.value[0], None)
-            self._zones.append((first_end, last_beginning, head))
+            self._zones.append(_Zone(first_end, last_beginning, head))
         for value, swap in unreached.items():  # swaps in a circle
             return _Violation(swap, (), [self._writers[value]], "that value can only follow from this very swap")
         return None
 
     def _compare_zones(self) -> _Violation | None:
-        self._zones.sort(key=itemgetter(0))
-        widest: list[tuple[float, float, Any]] = []  # of the zones up to each, the one with the last beginning
+        """Return a violation if each of two chains has to come before the other."""
+        self._zones.sort(key=attrgetter("first_end"))
+        widest: list[_Zone] = []  # of the zones up to each index, the one with the latest beginning
         for index, zone in enumerate(self._zones):
-            before = bisect_left(self._zones, zone[1], 0, index, key=itemgetter(0))
-            if before and (rival := widest[before - 1])[1] > zone[0]:
-                older, newer = (list(chain(*self._list_steps(head))) for head in (rival[2], zone[2]))
-                return _blame_overlap(older, rival[0], newer, self._writers)
-            widest.append(widest[-1] if widest and widest[-1][1] > zone[1] else zone)
+            # These zones have an end before this one's last beginning, so their chains have to come first. Only the
+            # widest of them needs a look: if this chain has to come before any of them, it has to before that one.
+            count = bisect_left(self._zones, zone.last_beginning, 0, index, key=attrgetter("first_end"))
+            rival = widest[count - 1] if count else None
+            if rival is not None and rival.last_beginning > zone.first_end:
+                older = list(chain(*self._list_steps(rival.head)))
+                newer = list(chain(*self._list_steps(zone.head)))
+                return _blame_overlap(older, rival.first_end, newer, self._writers)
+            is_narrower = bool(widest) and widest[-1].last_beginning > zone.last_beginning
+            widest.append(widest[-1] if is_narrower else zone)
         return None
 
 
 def _blame_order(earlier: Operation, later: Operation, writers: dict[Any, Operation]) -> _Violation:
     """Return the violation within a chain: `later` has to follow `earlier`, but ended before that began."""
     saw, left = find_effect(earlier)
-    if saw is NO_VALUE or left == find_effect(later)[0]:
+    if saw is NO_VALUE or left == find_effect(later).saw:
         return _blame_source(later, earlier)
-    sources = (writers.get(find_effect(each)[0]) for each in (earlier, later))
+    sources = (writers.get(find_effect(each).saw) for each in (earlier, later))
     return _Violation(earlier, [later], [each for each in sources if each])
 
 
@@ -363,7 +380,7 @@ def _blame_overlap(
         (each for each in newer if each.began > older_end), key=lambda each: (each is not replacing, each.began)
     )
     preceding = [each for each in older if _find_end(each) < following.began]
-    sources = [writers[saw] for each in (stale, replacing, following) if (saw := find_effect(each)[0]) in writers]
+    sources = [writers[saw] for each in (stale, replacing, following) if (saw := find_effect(each).saw) in writers]
     context = sources if any(each in sources for each in preceding) else sources + preceding[-1:]
     if following.began > stale.ended:
         return _Violation(following, [replacing, stale], context)
@@ -379,7 +396,7 @@ def _describe_violation(violation: _Violation, word_moments: MomentWording) -> s
         if each.ending is Ending.UNKNOWN:
             clauses.append(f"{_name_write(each)} took effect")
         elif each.function == "read" or each.found:
-            saw = "it" if act else _show(find_effect(each)[0])
+            saw = "it" if act else _show(find_effect(each).saw)
             clauses.append(f"client {_show_name(each.client)} had read {saw} {when[each.ended]}")
         else:
             outcome = "acknowledged" if each.ending is Ending.DONE else "refused"

@@ -99,7 +99,7 @@ def _describe_shape_misfit(shape: str, *, has_writes: bool) -> str:
 def list_seen_values(operations: Sequence[Operation]) -> list[Any]:
     """Return the values that these operations certainly saw in a register, each once, in the order of their ends."""
     certain = sorted((each for each in operations if each.ending is not Ending.UNKNOWN), key=lambda each: each.ended)
-    seen = (find_effect(each)[0] for each in certain)
+    seen = (find_effect(each).saw for each in certain)
     return list(dict.fromkeys(value for value in seen if value is not NO_VALUE))
 
 

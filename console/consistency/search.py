@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 from operator import attrgetter
-from typing import Any
+from typing import Any, NamedTuple
 
 from console.model.consistency import Ending, Operation
 
@@ -17,9 +17,32 @@ NO_VALUE: Any = object()  # in place of the value that a write sees, or that a r
 STEPS_PER_STATE = 20  # a remembered state costs memory, so the budget limits that too
 MAX_EVIDENCE = 8
 
-# The first unplaced operation by its end; bits of the later ones that are placed; the register's value; bits of the
-# unknown writes that are used; and whether the last of them still waits for an operation that sees its value.
-_State = tuple[int, int, Any, int, bool]
+
+class Effect(NamedTuple):
+    """The two values by which an operation meets a register. Either may be `NO_VALUE`."""
+
+    saw: Any
+    left: Any  # if the operation took effect
+
+
+class _State(NamedTuple):
+    """A partial order of the operations, reduced to what decides how it can go on."""
+
+    first: int  # the index of the first unplaced operation, by its end
+    placed: int  # bit n is set if the operation `first + n` is placed
+    value: Any  # of the register
+    used: int  # bit n is set if the unknown write n has taken effect
+    is_unseen: bool  # whether the last unknown write still waits for an operation that sees its value
+
+    def has_placed(self, index: int) -> bool:
+        return bool(self.placed >> (index - self.first) & 1)
+
+
+class _UnknownWrite(NamedTuple):
+    """A write that may take effect at any time after it began, or never."""
+
+    bit: int  # of `_State.used`
+    began: float
 
 
 class OutOfBudget(Exception):
@@ -39,16 +62,18 @@ class StepBudget:
             raise OutOfBudget
 
 
-def find_effect(operation: Operation) -> tuple[Any, Any]:
-    """Return the value that an operation saw and the one that it may have left; `NO_VALUE` for either."""
+def find_effect(operation: Operation) -> Effect:
+    """Return the value that an operation saw, and the one that it may have left."""
     if operation.function == "read":
-        return operation.value if operation.ending is Ending.DONE else NO_VALUE, NO_VALUE
+        saw = operation.value if operation.ending is Ending.DONE else NO_VALUE
+        return Effect(saw, NO_VALUE)
     if operation.ending is Ending.NOT_DONE:
-        return operation.found[0] if operation.found else NO_VALUE, NO_VALUE
+        saw = operation.found[0] if operation.found else NO_VALUE
+        return Effect(saw, NO_VALUE)
     if operation.function == "cas":
         expected, new = operation.value
-        return expected, NO_VALUE if new == expected else new
-    return NO_VALUE, operation.value
+        return Effect(expected, NO_VALUE if new == expected else new)
+    return Effect(NO_VALUE, operation.value)
 
 
 def search_contradiction(operations: Sequence[Operation], budget: StepBudget) -> list[Operation]:
@@ -58,6 +83,7 @@ def search_contradiction(operations: Sequence[Operation], budget: StepBudget) ->
     """
     effects = [(operation, *find_effect(operation)) for operation in operations]
     seen = {saw for _, saw, _ in effects}
+    # An unknown write whose value nobody saw explains nothing, so it may as well never have happened.
     unknown = [
         each for each, _, left in effects if each.ending is Ending.UNKNOWN and left is not NO_VALUE and left in seen
     ]
@@ -65,7 +91,7 @@ def search_contradiction(operations: Sequence[Operation], budget: StepBudget) ->
     certain.sort(key=attrgetter("ended"))
     unknown.sort(key=attrgetter("began"))
     # Most violations remain if an unknown write may take effect many times, and that search has far fewer states.
-    for can_repeat in (True, False) if unknown else (False,):
+    for can_repeat in [True, False] if unknown else [False]:
         stuck = _Search(certain, unknown, can_repeat, budget).count_placed()
         if stuck < len(certain):
             return _cut_down(certain, stuck, unknown, can_repeat, budget)
@@ -79,6 +105,7 @@ def _cut_down(
     certain = [each for each in certain if each.began <= certain[stuck].ended]
     needed = list(range(len(certain)))
     size = len(certain)
+    # Chunks of halving size are left out for as long as the rest still has no order, as in delta debugging.
     try:
         while size > 1:
             size = (size + 1) // 2
@@ -92,16 +119,17 @@ def _cut_down(
     except OutOfBudget:
         pass  # the violation is proven; only its evidence stays longer than it has to be
     evidence = [certain[index] for index in needed[-MAX_EVIDENCE:]]
-    return sorted(evidence, key=lambda each: (find_effect(each)[0] is NO_VALUE, -each.began))
+    return sorted(evidence, key=lambda each: (find_effect(each).saw is NO_VALUE, -each.began))
 
 
 class _Search:
     """The search for a linearization of the operations of one key.
 
-    `certain` is sorted by end and `unknown` by beginning.
-
     Args:
-        needed: The indexes that have to take effect.
+        certain: The operations that have taken effect, sorted by their end.
+        unknown: The writes that may have taken effect, sorted by their beginning.
+        can_repeat: Whether an unknown write may take effect more than once.
+        needed: The indexes of `certain` that have to take effect; by default all.
     """
 
     def __init__(
@@ -120,44 +148,51 @@ class _Search:
         self._effects = [find_effect(each) for each in certain]
         self._unbegun = sorted(range(len(certain)), key=lambda index: -certain[index].began)
         self._open: list[list[int]] = []  # for each operation, those that are open at its end
-        self._unknown: dict[tuple[Any, Any], list[tuple[int, float]]] = {}
-        for number, each in enumerate(unknown):
-            self._unknown.setdefault(find_effect(each), []).append((number, each.began))
+        self._unknown: dict[Effect, list[_UnknownWrite]] = {}
+        for number, write in enumerate(unknown):
+            self._unknown.setdefault(find_effect(write), []).append(_UnknownWrite(1 << number, write.began))
 
     def count_placed(self) -> int:
         """Return how many operations, by their end, the best order explains."""
-        visited: dict[tuple[int, int, Any], tuple[int, ...]] = {}
+        visited: dict[tuple[int, int, Any], tuple[int, ...]] = {}  # each `used` with which a position was reached
         stack = [self._place_reads(0, 0, None, 0, False)]
         furthest = 0
         while stack and furthest < len(self._certain):
             state = stack.pop()
-            furthest = max(furthest, state[0])
-            used = state[3]
-            earlier = visited.get(state[:3], ())
+            furthest = max(furthest, state.first)
+            position = (state.first, state.placed, state.value)
+            earlier = visited.get(position, ())
             self._budget.spend(1 + len(earlier))
-            if furthest < len(self._certain) and not any(fewer & used == fewer for fewer in earlier):
-                self._budget.spend(STEPS_PER_STATE + (used.bit_length() + state[1].bit_length()) // 64)
-                visited[state[:3]] = (*earlier, used)
-                stack += reversed(list(self._list_next_states(*state)))
+            # An earlier visit that had used only some of these unknown writes could do all that this one can.
+            is_covered = any(used & state.used == used for used in earlier)
+            if furthest < len(self._certain) and not is_covered:
+                self._budget.spend(STEPS_PER_STATE + (state.used.bit_length() + state.placed.bit_length()) // 64)
+                visited[position] = (*earlier, state.used)
+                stack += reversed(list(self._list_next_states(state)))
         return furthest
 
-    def _list_next_states(self, first: int, placed: int, value: Any, used: int, is_unseen: bool) -> Iterator[_State]:
+    def _list_next_states(self, state: _State) -> Iterator[_State]:
+        """Yield the state after each write that may come next."""
+        first, placed, value, used, is_unseen = state
         if first not in self._needed:
             yield self._place_reads(first, placed | 1, value, used, False)
+        # A plain write would hide an unknown write that nobody has seen, which then need not have been placed.
         fitting = (value,) if is_unseen else (value, NO_VALUE)
         for index in self._open[first]:
             saw, left = self._effects[index]
-            if left is not NO_VALUE and saw in fitting and not placed >> (index - first) & 1:
+            if left is not NO_VALUE and saw in fitting and not state.has_placed(index):
                 yield self._place_reads(first, placed | 1 << (index - first), left, used, False)
         for (saw, left), writes in self._unknown.items():
             self._budget.spend(1)
             if saw in fitting and left != value:
                 self._budget.spend(len(writes) // 4)
-                number, began = next((each for each in writes if not used >> each[0] & 1), (0, float("inf")))
-                if began <= self._certain[first].ended:
-                    yield self._place_reads(first, placed, left, used if self._can_repeat else used | 1 << number, True)
+                oldest = next((write for write in writes if not used & write.bit), None)
+                if oldest is not None and oldest.began <= self._certain[first].ended:
+                    now_used = used if self._can_repeat else used | oldest.bit
+                    yield self._place_reads(first, placed, left, now_used, True)
 
     def _place_reads(self, first: int, placed: int, value: Any, used: int, is_unseen: bool) -> _State:
+        """Return this state with every open read placed that fits. A read changes nothing, so that loses no order."""
         while first < len(self._certain):
             if first == len(self._open):
                 self._open_next()
@@ -165,17 +200,19 @@ class _Search:
                 self._budget.spend(len(self._open[first]))
                 for index in self._open[first]:
                     saw, left = self._effects[index]
+                    bit = 1 << (index - first)
                     fits = left is NO_VALUE and (saw == value or index not in self._needed)
-                    if fits and not placed >> (index - first) & 1:
-                        placed = placed | 1 << (index - first)
+                    if fits and not placed & bit:
+                        placed |= bit
                         is_unseen = False
                 if not placed & 1:
                     break
-            first = first + 1
-            placed = placed >> 1
-        return first, placed, value, used, is_unseen
+            first += 1
+            placed >>= 1
+        return _State(first, placed, value, used, is_unseen)
 
     def _open_next(self) -> None:
+        """Note which operations are open at the end of the next one. Only they can take effect before it."""
         first = len(self._open)
         indexes = self._open[-1][1:] if first else []
         while self._unbegun and self._certain[self._unbegun[-1]].began <= self._certain[first].ended:

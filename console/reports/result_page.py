@@ -47,7 +47,7 @@ def build_page(results: Results) -> str:
 def _build_overview(results: Results) -> Element:
     runs = [run for _, run in results.runs]
     record = results.campaign
-    codes = [get_exit_code(run) for run in runs]
+    codes: list[int] = [get_exit_code(run) for run in runs]
     if results.problem:
         codes.append(results.problem_code)
     confirmed = sum(get_exit_code(run) == ExitCode.OK for run in runs)

@@ -68,6 +68,7 @@ def _parse_column(
 ) -> SchemaColumn:
     _, _, kind, required, default, key = row
     single_key = sum(bool(r[5]) for r in rows) == 1
+    before: str | float | None
     if default is None:
         before = None
     elif kind == "TEXT":

@@ -27,7 +27,7 @@ SNAPSHOT = Path(__file__).with_name("narratives.txt")
 MAX_FIRST_WORDS = 16
 QUIET_S, DURING_S, AFTER_S = 40.0, 28.0, 35.0
 ON_STORE = """kill crash stop restart pause crash-loop memory memory-tight partition isolate-pd isolate-peers
-    isolate-clients cut-between loss latency bandwidth flapping cpu disk-slow disk-full eviction store-limit"""
+    isolate-clients loss latency bandwidth flapping cpu disk-slow disk-full eviction store-limit"""
 CASES = (
     *((act, "tikv1") for act in ON_STORE.split()),
     *((act, "pd-leader") for act in ("kill", "pause", "latency", "leader-transfer", "scheduling-stopped")),

@@ -190,6 +190,7 @@ class Lesson:
         drill = self._drill
         score = self.score
         asked = bool(self.began is not None or not drill.event)
+        asks: tuple[str, ...]
         if self._wants_repair:
             asks = ("repair",)
         elif drill.faults:

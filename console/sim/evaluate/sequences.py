@@ -91,7 +91,7 @@ def plan_sequence(seed: int, stores: Sequence[str], members: Sequence[str], clie
         elif act in _OUTAGE_ACTS:
             allowed = [*stores, *members]
         else:
-            allowed = stores
+            allowed = list(stores)
         name = last if last in allowed and chance.random() < SAME_COMPONENT_SHARE else chance.choice(allowed)
         group = [SequenceStep(act, name, t, t + chance.uniform(*LASTS_S))]
         if chance.random() < PAIR_SHARE:
