@@ -28,7 +28,9 @@ class Applier:
     """The part of an actor that applies injections. The journal has each step before it is taken."""
 
     def __init__(self, lab: Lab, registry: Registry, clock: Callable[[], float]) -> None:
-        self._lab, self._registry, self._clock = lab, registry, clock
+        self._lab = lab
+        self._registry = registry
+        self._clock = clock
 
     async def apply_all(
         self, kind: FaultKind[Any, Any], injections: Sequence[Injection], is_halted: Callable[[], bool]

@@ -45,7 +45,8 @@ async def _ask_members(lab: Lab, containers: Sequence[ContainerFacts]) -> list[L
     answer_by_id = {ids[answer.member]: answer for answer in answers if ids[answer.member]}
     if len(answer_by_id) < 2:
         return []
-    book, clusters = AddressBook(containers), []
+    book = AddressBook(containers)
+    clusters = []
     for cluster_id, answer in answer_by_id.items():
         rows = map(read_mapping, read_list(read_mapping(answer.body).get("members")))
         names = {book.find_component(str(url)) for row in rows for url in read_list(row.get("client_urls"))}

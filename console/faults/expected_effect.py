@@ -43,8 +43,10 @@ class TargetUse:
 
 def read_use(cluster: Cluster, name: str, cores: int | None) -> TargetUse:
     """Return what a component uses, by the engine's statistics and PD."""
-    container, store = cluster.containers.get(name), cluster.stores.get(name)
-    stats, pd = container.stats if container else None, store.pd if store else None
+    container = cluster.containers.get(name)
+    store = cluster.stores.get(name)
+    stats = container.stats if container else None
+    pd = store.pd if store else None
     limits = container.limits if container else {}
     quota = limits.get("CpuQuota", 0) / (limits.get("CpuPeriod") or 100_000)
     return TargetUse(
@@ -96,8 +98,10 @@ def _predict_stress(fault: Fault, params: Mapping[str, float], use: TargetUse) -
     """The scheduler prefers threads that sleep much, so loops hurt only by using up the CPU limit."""
     if use.cores is None:
         return Effect()
-    limit, workers = use.cpu_limit or use.cores, params["workers"]
-    present, needed = f"{use.name} may use {limit:g} of {use.cores} cores", math.ceil(limit * MIN_LOOPS_A_CORE)
+    limit = use.cpu_limit or use.cores
+    workers = params["workers"]
+    present = f"{use.name} may use {limit:g} of {use.cores} cores"
+    needed = math.ceil(limit * MIN_LOOPS_A_CORE)
     if use.cores < needed:
         return Effect(f"{present}, so no value is expected to have an effect; the fault `cpu` has one", False)
     if workers >= needed:
@@ -109,7 +113,8 @@ def _predict_stress(fault: Fault, params: Mapping[str, float], use: TargetUse) -
 def _predict_fill(_fault: Fault, params: Mapping[str, float], use: TargetUse) -> Effect:
     if not use.free_bytes or not use.capacity_bytes:
         return Effect()
-    size, free = params["megabytes"] * BYTES_PER_MIB, use.free_bytes
+    size = params["megabytes"] * BYTES_PER_MIB
+    free = use.free_bytes
     if use.capacity_bytes <= SMALL_VOLUME_BYTES:
         why = f"a store refuses writes only when its disk is full, and {MIN_FREE_MB} MB always stay free"
         return Effect(

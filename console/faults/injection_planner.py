@@ -39,7 +39,8 @@ class InjectionPlanner:
     """The part of an actor that judges requests. It changes nothing in the cluster."""
 
     def __init__(self, control: LabControl) -> None:
-        self._control, self._lab = control, control.lab
+        self._control = control
+        self._lab = control.lab
         seed = control.policy.seed
         self._seed = seed if seed is not None else random.getrandbits(32)
         self._request_count = 0
@@ -217,7 +218,8 @@ class InjectionPlanner:
         undo = await kind.plan(self._lab.at_host(target.host), target, order) | settings
         if kind.slows_store and target.role is not Role.PD:
             undo = {**undo, **await plan_release(self._lab)}
-        wall, lifetime_s = self._lab.read_wall(), _choose_lifetime_s(situation)
+        wall = self._lab.read_wall()
+        lifetime_s = _choose_lifetime_s(situation)
         return Injection(
             id=order.id,
             lab=self._lab.id,

@@ -247,7 +247,8 @@ async def _read_start_on_pd_clock(lab: Lab, facts: ContainerFacts) -> float | No
     PlatformError."""
     if facts.started_s is None or len(lab.hosts) == 1:
         return facts.started_s
-    leader, names = await find_leader(lab), await lab.map_member_names()
+    leader = await find_leader(lab)
+    names = await lab.map_member_names()
     host = next((c.host for c in await lab.list_reachable() if names.get(c.service) == leader), facts.host)
     return facts.started_s - await lab.read_clock_lead(facts.host) + await lab.read_clock_lead(host)
 

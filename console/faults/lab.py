@@ -95,7 +95,9 @@ class Lab(ABC):
     is_embedded = False  # it ends with this process, and needs no watchdog
 
     def __init__(self, lab_id: str, address: str, project: str, tls: TlsAccess = NO_TLS) -> None:
-        self.id, self.address, self.project = lab_id, address, project
+        self.id = lab_id
+        self.address = address
+        self.project = project
         self.pd = PdClient(self._list_members, ASK_TIMEOUT_S, tls)  # asks the members that run
         self.folder: Path | None = None  # the data folder with the journal of this lab
         self._answers: dict[str, tuple[float, asyncio.Task[Any]]] = {}
@@ -261,7 +263,8 @@ class Lab(ABC):
     async def check_health(self, container: ContainerFacts) -> tuple[bool, str]:
         """Return whether the container's own health port answers, and a sentence about it. A port that is not published
         counts as healthy, and the sentence says that it was not checked."""
-        port, path = container.role.health_port, container.role.traits.path
+        port = container.role.health_port
+        path = container.role.traits.path
         base = self.build_url(container, port) if port else None
         if base is None:
             return True, f"{container.service}: no health port that can be reached from here, not checked"
@@ -321,7 +324,8 @@ class Lab(ABC):
         ]
         names: dict[str, str] = {}
         for row in (r for r in rows or () if isinstance(r, dict) and r.get("name")):
-            name, urls = str(row["name"]), row.get("client_urls") or [""]
+            name = str(row["name"])
+            urls = row.get("client_urls") or [""]
             same = next((b.service for b in members if b.service == name), None)
             names[find_component_at(str(urls[0]), members) or same or find_component_at(name, members) or name] = name
         return names

@@ -34,7 +34,8 @@ class Preflights:
     """The availability of each kind. Simultaneous callers share one preflight."""
 
     def __init__(self, lab: Lab) -> None:
-        self._lab, self._kinds = lab, get_platform(lab).kinds
+        self._lab = lab
+        self._kinds = get_platform(lab).kinds
 
     async def check_all(self) -> dict[str, Availability]:
         """Return for each kind whether it works here."""
@@ -86,7 +87,9 @@ class LabControl:
     """One lab with its journal and audit log, under the policy of one console."""
 
     def __init__(self, lab: Lab, db: Database, policy: Policy) -> None:
-        self.lab, self.db, self.policy = lab, db, policy
+        self.lab = lab
+        self.db = db
+        self.policy = policy
         lab.folder = db.path.parent
         self.journal = Journal(db, lab.id)
         self.registry = Registry(self.journal)

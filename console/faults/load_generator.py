@@ -59,7 +59,8 @@ def calculate_usual_rate(summaries: list[Summary]) -> float:
     is stuck or catching up."""
     if not summaries or summaries[-1][0] <= 0:
         return 0.0
-    rate, average = calculate_rate(summaries) or 0.0, summaries[-1][1] / summaries[-1][0]
+    rate = calculate_rate(summaries) or 0.0
+    average = summaries[-1][1] / summaries[-1][0]
     return average if rate < MAX_STUCK_SHARE * average else min(rate, average)
 
 

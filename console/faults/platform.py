@@ -76,7 +76,8 @@ Sweep = list[tuple[Orphan, str]]  # each leftover with the error if it could not
 def describe_sweep(swept: Iterable[tuple[Orphan, str]]) -> list[tuple[str, bool]]:
     """Return one message per leftover, and whether it reports a problem. Containers that could not be scanned for the
     same reason share one message."""
-    found, unseen = [], defaultdict[str, list[str]](list)
+    found = []
+    unseen = defaultdict[str, list[str]](list)
     for orphan, failed in swept:
         if orphan.unchecked_reason:
             unseen[orphan.unchecked_reason].append(orphan.name)

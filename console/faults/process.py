@@ -260,13 +260,15 @@ class CrashLoop(Kill):
     interruptible = True
 
     async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> ProcessUndo:
-        times, every = int(order.params["times"]), order.params["every"]
+        times = int(order.params["times"])
+        every = order.params["every"]
         if times * every > order.duration_s:
             raise PlatformError(f"{times} deaths every {every:g} s do not fit into {order.duration_s:g} s")
         return await super().plan(lab, target, order)
 
     async def send_signal(self, lab: Lab, undo: ProcessUndo) -> None:
-        times, every = int(undo["params"]["times"]), float(undo["params"]["every"])
+        times = int(undo["params"]["times"])
+        every = float(undo["params"]["every"])
         for number in range(times):
             began = read_loop_time()
             await finish_despite_cancel(lab.find_control(undo["container"]).kill(undo["container"]))
@@ -288,7 +290,8 @@ class RollingRestart(Restart):
 
     async def check_effect(self, lab: Lab, undo: ProcessUndo) -> str:
         effect = await super().check_effect(lab, undo)
-        recovery, deadline = _Recovery(lab, undo), read_loop_time() + RECOVERY_TIMEOUT_S
+        recovery = _Recovery(lab, undo)
+        deadline = read_loop_time() + RECOVERY_TIMEOUT_S
         note = ""
         while missing := await recovery.find_missing():
             if read_loop_time() > deadline:
@@ -313,8 +316,10 @@ class _Recovery:
     """The recovery of one restarted target: first the store itself, then its leaders, then the clients."""
 
     def __init__(self, lab: Lab, undo: ProcessUndo) -> None:
-        self._lab, self._undo = lab, undo
-        self._leaders, self._leaders_since = -1, 0.0
+        self._lab = lab
+        self._undo = undo
+        self._leaders = -1
+        self._leaders_since = 0.0
         self._clients_since: float | None = None  # on the client's own clock
         self._stuck_since: float | None = None
 
@@ -334,10 +339,12 @@ class _Recovery:
         before = int(self._undo["leaders"])
         if not before:
             return ""
-        row, now = await self._lab.find_store(self._undo["service"]) or {}, read_loop_time()
+        row = await self._lab.find_store(self._undo["service"]) or {}
+        now = read_loop_time()
         leaders = int(row.get("leaders") or 0)
         if leaders != self._leaders:
-            self._leaders, self._leaders_since = leaders, now
+            self._leaders = leaders
+            self._leaders_since = now
         if leaders >= RECOVERED_SHARE * before or now - self._leaders_since > BALANCED_S:
             return ""
         return f"it leads {leaders} regions, {before} before"

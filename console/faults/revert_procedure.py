@@ -28,7 +28,9 @@ MAX_PAUSE_S = 2.0
 UNDO_TIMEOUT_S = 25.0  # deadline for reverting one injection, all attempts together
 VERIFY_TIMEOUT_S = 40.0  # a store's first heartbeat after a start may take 10 s, and PD's new state a little longer
 STABLE_S = 2.0  # how long a target must stay healthy: one that starts and dies again is PARTIAL
-END_PERIOD_S, END_TIMEOUT_S = 3.0, 3.0  # of the question whether a fault is still in force
+# of the question whether a fault is still in force
+END_PERIOD_S = 3.0
+END_TIMEOUT_S = 3.0
 NOT_BEGUN_REASON = "it had not been begun, so nothing was changed"
 REVERTED_ELSEWHERE = "another process has reverted it"
 Progress = Callable[[Revert], None]
@@ -83,7 +85,8 @@ async def revert_one(
 ) -> Revert:
     """Revert one injection, whatever its state, even a half-applied one. Failures of the cluster or the engine are in
     the result and never raised. A revert that is repeated keeps its first reason."""
-    pace, lab = pace or RevertPace(), lab.at_host(injection.host)
+    pace = pace or RevertPace()
+    lab = lab.at_host(injection.host)
     if injection.state is InjectionState.REVERTING or injection.state.undone or not reason:
         earlier = await journal.find_revert_reason(injection.id)
         reason = earlier if injection.state.undone else earlier or reason
@@ -159,9 +162,12 @@ class _ResultRecorder:
     """The writer of one revert's result, to the journal and for the caller."""
 
     def __init__(self, lab: Lab, journal: Journal, injection: Injection, reason: str) -> None:
-        self.injection, self._reason = injection, reason
+        self.injection = injection
+        self._reason = reason
         self.remains = ""  # see `Revert.remains`
-        self.lab, self.journal, self._began = lab, journal, read_loop_time()
+        self.lab = lab
+        self.journal = journal
+        self._began = read_loop_time()
 
     async def record(self, event: InjectionEvent, detail: str, verified: tuple[str, ...] = ()) -> Revert:
         """Write the result to the journal; the injection stays open while a late call may still take effect. Raises
@@ -187,7 +193,8 @@ class _ResultRecorder:
 
     def build_result(self, outcome: Outcome, detail: str, verified: tuple[str, ...] = ()) -> Revert:
         """Return the result for the caller."""
-        i, seconds = self.injection, read_loop_time() - self._began
+        i = self.injection
+        seconds = read_loop_time() - self._began
         return Revert(i.id, i.kind, i.component, outcome, detail, verified, seconds, self.remains, self._reason)
 
 
@@ -206,7 +213,8 @@ async def _undo_and_verify(
         if on_undone is not None:
             on_undone(recorder.injection)
         raise
-    lab, undo = recorder.lab, read_undo(injection)
+    lab = recorder.lab
+    undo = read_undo(injection)
     try:
         error = await _try_undo(lab, kind, undo, pace)
         if error is not None and error.away:
@@ -234,7 +242,8 @@ async def _undo_and_verify(
 async def is_container_removed(lab: Lab, injection: Injection, *, with_data: bool = False) -> bool:
     """Return whether the injection's container was removed, so that nothing is left of the fault and no call can reach
     it. `with_data`: the volumes were removed too, and with them what PD had stored."""
-    kind, container = find_kind(lab, injection), str(injection.undo.get("container", ""))
+    kind = find_kind(lab, injection)
+    container = str(injection.undo.get("container", ""))
     if kind is None or ((kind.outlives_container or DOWN_TIME in injection.undo) and not with_data) or not container:
         return False
     try:

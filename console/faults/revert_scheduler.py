@@ -53,7 +53,10 @@ class RevertScheduler:
         owner: str,
     ) -> None:
         self._owner = owner  # of the injections that nobody else reverts in time
-        self._lab, self._registry, self._record_result, self._pace = lab, registry, record_result, pace
+        self._lab = lab
+        self._registry = registry
+        self._record_result = record_result
+        self._pace = pace
         self.late: set[asyncio.Task[None]] = set()  # checks of faults, and reverts of calls that may land
         self._retry_at: dict[str, float] = {}  # monotonic time before which an injection is left alone
         self.early_ends: dict[str, str] = {}  # why a fault of this console is no longer in force, by injection

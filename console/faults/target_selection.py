@@ -128,7 +128,8 @@ def select_sides(
         start = stores.index(near[-1]) if near and near[-1] in stores else 0
         far = [c for c in stores[start:] + stores[:start] if c.running and c not in near][:1]
     else:
-        near, far = select(sides["near"]), select(sides["far"])
+        near = select(sides["near"])
+        far = select(sides["far"])
     if near and (not far or any(c in near or c.role is not Role.STORE for c in far)):
         raise SelectorError(f"{selector}: the far side must be other stores, as in tikv0~tikv1 or zone:a~zone:b")
     return near, far

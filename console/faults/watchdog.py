@@ -115,7 +115,8 @@ class WatchdogState:
 
     async def find_landed(self) -> list[Injection]:
         """Return the watched injections whose late call has taken effect."""
-        now, landed = time.monotonic(), []
+        now = time.monotonic()
+        landed = []
         for injection in self.live:
             if (
                 injection.state is InjectionState.WATCHED

@@ -84,7 +84,8 @@ class LeaderTransfer(_ControlPlaneFault[TransferUndo]):
     spec = FAULTS[FaultWord.LEADER_TRANSFER].done_by("POST /leader/transfer/{member}")
 
     async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> TransferUndo:
-        leader, names = await pd_admin.find_leader(lab), await lab.map_member_names()
+        leader = await pd_admin.find_leader(lab)
+        names = await lab.map_member_names()
         if leader != names.get(target.service, target.service):
             raise PlatformError(f"{target.service} does not lead PD, {leader} does; use the selector pd-leader")
         running = [names.get(o.service, o.service) for o in order.others if o.role is Role.PD and o.running]

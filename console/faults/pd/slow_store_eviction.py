@@ -128,7 +128,8 @@ def _list_held_stores(config: dict[str, Any]) -> list[Any]:
 
 async def _find_held_store(lab: Lab, undo: Undo, config: dict[str, Any]) -> dict[str, Any] | None:
     """Return PD's row of the target if it is held; after additional load, that of any held store."""
-    held, is_load = _list_held_stores(config), undo.get("role") == Role.LOAD.value
+    held = _list_held_stores(config)
+    is_load = undo.get("role") == Role.LOAD.value
     rows = await lab.list_stores() if held or _hides_stores(config) else []
     if _hides_stores(config):
         held = [r["id"] for r in rows if may_be_held(parse_whole(r["slow_score"]), parse_whole(r["leaders"]))]
@@ -137,7 +138,8 @@ async def _find_held_store(lab: Lab, undo: Undo, config: dict[str, Any]) -> dict
 
 async def _wait_for_releasable(lab: Lab, undo: Undo, config: dict[str, Any]) -> str:
     """Return the name of the only held store once a new scheduler would not take it again; else an empty string."""
-    is_alone, deadline = len(_list_held_stores(config)) == 1, read_loop_time() + SCORE_TIMEOUT_S
+    is_alone = len(_list_held_stores(config)) == 1
+    deadline = read_loop_time() + SCORE_TIMEOUT_S
     while is_alone and read_loop_time() < deadline and (store := await _find_held_store(lab, undo, config)):
         if (parse_whole(store["slow_score"]) or 0) < SLOW_SCORE:
             return str(store["component"])

@@ -30,7 +30,9 @@ from .engine.compose import DEFAULT_PROJECT, ComposeError, run_compose
 from .engine.project import list_project_containers
 from .faults.helper import HELPER_IMAGE
 
-SQL_PROFILE, SQL_SERVICE, RAW_SERVICE = "tidb", "tidb0", "ycsb"
+SQL_PROFILE = "tidb"
+SQL_SERVICE = "tidb0"
+RAW_SERVICE = "ycsb"
 COMPOSE_PROFILES = ("observability", SQL_PROFILE)  # all of the shipped Compose file
 PROGRESS_PERIOD_S = 5.0
 _FIGURE_PATTERN = re.compile(r"[\d,]")
@@ -89,7 +91,9 @@ async def _wait_until_ready(project: str, timeout_s: float) -> int:
     """Wait until the lab can take a fault. The time limit begins anew with each step forward of the loading."""
     session = await start_session(build_options(project=project, read_only=True, record=False))
     began = progressed = time.monotonic()
-    shown, shown_at, loaded = "", 0.0, 0
+    shown = ""
+    shown_at = 0.0
+    loaded = 0
     try:
         while (now := time.monotonic()) - progressed < timeout_s:
             cluster = session.view().cluster
@@ -97,10 +101,12 @@ async def _wait_until_ready(project: str, timeout_s: float) -> int:
                 click.echo("the lab is healthy; `chaos-console` opens on it")
                 return ExitCode.OK
             if lacking.startswith(LOADING_WORDS) and (count := cluster.workload.counters.count or 0) > loaded:
-                loaded, progressed = count, now
+                loaded = count
+                progressed = now
             is_next_step = _FIGURE_PATTERN.sub("", lacking) != _FIGURE_PATTERN.sub("", shown)
             if is_next_step or (lacking != shown and now - shown_at >= PROGRESS_PERIOD_S):
-                shown, shown_at = lacking, now
+                shown = lacking
+                shown_at = now
                 click.echo(f"  {now - began:5.1f} s  {lacking}")
             await asyncio.sleep(0.5)
         remedy = await _explain_client(session) if shown.startswith("the client") else ""

@@ -158,7 +158,8 @@ class DockerLab(Lab):
         seen: dict[str, Any] = {"helpers": sorted(str(r["Id"]) for r in helpers)}
         for container in await self.list_containers():
             raw = await self.compose.inspect(container.id)
-            state, host = raw.get("State") or {}, raw.get("HostConfig") or {}
+            state = raw.get("State") or {}
+            host = raw.get("HostConfig") or {}
             networks = (raw.get("NetworkSettings") or {}).get("Networks") or {}
             seen[container.service] = {
                 "container": raw.get("Id"),

@@ -39,7 +39,10 @@ class DockerSource:
         probes: Pace = FIXED_PACE,
     ) -> None:
         """Create the source. `probes`: the pace of the cluster's own ports, which tells whether all is calm."""
-        self._project, self._directory, self._clock, self._emit = project, directory, clock, emit
+        self._project = project
+        self._directory = directory
+        self._clock = clock
+        self._emit = emit
         self._away: set[str] = set()  # hosts whose engine does not answer, while others do
         self._watches = [
             _EngineWatch(engine, project, directory, clock, emit, probes, self) for engine in project.engines.values()
@@ -84,13 +87,19 @@ class _EngineWatch:
         probes: Pace,
         source: DockerSource,
     ) -> None:
-        self._engine, self._project, self._directory, self._source = engine, project, directory, source
-        self._clock, self._emit, self._host = clock, emit, engine.where.host
+        self._engine = engine
+        self._project = project
+        self._directory = directory
+        self._source = source
+        self._clock = clock
+        self._emit = emit
+        self._host = engine.where.host
         name = name_engine_source(self._host)
         self._health = HealthReporter(name, emit, clock, PERIODS[RepeatedQuestion.CONTAINERS].full)
         self._events = HealthReporter(f"{name} events", emit, clock, PERIODS[RepeatedQuestion.CONTAINERS].full)
         self._counters = HealthReporter(f"{name} stats", emit, clock, PERIODS[RepeatedQuestion.STATISTICS].full)
-        self._pace, self._probes = Pace(lambda: len(directory.containers)), probes
+        self._pace = Pace(lambda: len(directory.containers))
+        self._probes = probes
         self._gate = asyncio.Semaphore(MAX_PARALLEL_CALLS)
         self._sample_gate = asyncio.Semaphore(MAX_PARALLEL_SAMPLES)
         self._look = asyncio.Event()
@@ -230,8 +239,10 @@ def _qualify_name(container: object, host: str) -> str:
 
 def reduce_stats(sample: Mapping[str, Any]) -> dict[str, int]:
     """Return an engine's statistics as the flight record's counters, all zero for a stopped container."""
-    cpu, memory = read_mapping(sample.get("cpu_stats")), read_mapping(sample.get("memory_stats"))
-    used, kept = _read_count(memory, "usage"), read_mapping(memory.get("stats"))
+    cpu = read_mapping(sample.get("cpu_stats"))
+    memory = read_mapping(sample.get("memory_stats"))
+    used = _read_count(memory, "usage")
+    kept = read_mapping(memory.get("stats"))
     # The page cache that the kernel would give back is not in use: cgroup version 1, then 2, as `docker stats` does it.
     cache = _read_count(kept, "total_inactive_file") or _read_count(kept, "inactive_file")
     throttling = read_mapping(cpu.get("throttling_data"))

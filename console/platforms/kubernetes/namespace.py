@@ -35,7 +35,9 @@ class KubePods:
     clients."""
 
     def __init__(self, api: KubeApi, cluster: str = "") -> None:
-        self.api, self.cluster, self.namespace = api, cluster, api.access.namespace
+        self.api = api
+        self.cluster = cluster
+        self.namespace = api.access.namespace
         self.path = f"/api/v1/namespaces/{self.namespace}/pods"
         self.permissions: dict[str, str] = {}  # the console's own labels on the namespace
         self._labels_by_node: dict[str, Mapping[str, Any]] = {}
@@ -78,7 +80,8 @@ class KubePods:
             except PlatformError as error:
                 if error.away:
                     return {}
-                self._may_list_nodes, answer = False, {}
+                self._may_list_nodes = False
+                answer = {}
             nodes = [read_mapping(read_mapping(n).get("metadata")) for n in read_list(answer.get("items"))]
             self._labels_by_node |= {node: {}} | {str(n.get("name")): read_mapping(n.get("labels")) for n in nodes}
         return self._labels_by_node.get(node, {})

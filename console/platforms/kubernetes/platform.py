@@ -145,7 +145,8 @@ class KubePlatform(Platform[KubeLab]):
 
 async def _require_one_cluster(lab: KubeLab) -> None:
     """Raise OpenError unless the pods of the lab are those of exactly one cluster."""
-    pods, found = lab.pods, await lab.list_containers()
+    pods = lab.pods
+    found = await lab.list_containers()
     if not any(c.role in VOTING_ROLES for c in found):
         of = f" of the cluster {pods.cluster!r}" if pods.cluster else ""
         raise OpenError(

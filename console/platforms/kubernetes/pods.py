@@ -13,7 +13,9 @@ from console.model.text import clean_line
 from console.observe.container_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, ContainerFacts
 from console.tikv.command_line import find_program_role, list_advertised_addresses
 
-CLUSTER_LABEL, COMPONENT_LABEL = "app.kubernetes.io/instance", "app.kubernetes.io/component"  # of both operators
+# of both operators
+CLUSTER_LABEL = "app.kubernetes.io/instance"
+COMPONENT_LABEL = "app.kubernetes.io/component"
 ZONE_LABEL = "topology.kubernetes.io/zone"  # of nodes; newer API servers copy it to their pods
 # Chaos Mesh's pod-failure puts this image in a container's place. It runs if the container has no command of its own.
 _PAUSE_IMAGE = re.compile(r"(^|/)pause([:@]|$)")
@@ -37,7 +39,8 @@ _FACTOR_BY_SUFFIX = {
 
 def parse_pod(pod: Mapping[str, Any], permissions: Mapping[str, str]) -> ContainerFacts:
     """Read one pod. `permissions`: the console's own labels on its namespace, which the pod's own may narrow."""
-    metadata, spec = read_mapping(pod.get("metadata")), read_mapping(pod.get("spec"))
+    metadata = read_mapping(pod.get("metadata"))
+    spec = read_mapping(pod.get("spec"))
     status = read_mapping(pod.get("status"))
     labels = {str(k): str(v) for k, v in read_mapping(metadata.get("labels")).items()}
     name, role, container = (
@@ -50,7 +53,8 @@ def parse_pod(pod: Mapping[str, Any], permissions: Mapping[str, str]) -> Contain
                                ("running", "terminated", "waiting"))  # fmt: skip
     last = ended or read_mapping(read_mapping(state.get("lastState")).get("terminated"))
     if running and _PAUSE_IMAGE.search(str(state.get("image"))):
-        running, ended = {}, last or running
+        ended = last or running
+        running = {}
     reason = "" if running else _find_reason(status, container, waiting, last)
     return ContainerFacts(
         id=str(metadata.get("uid", "")),
@@ -102,7 +106,8 @@ def _find_reason(
 
 def _read_limits(container: Mapping[str, Any]) -> dict[str, int]:
     """Return the limits of a container under the names that Docker gives them."""
-    limits, found = read_mapping(read_mapping(container.get("resources")).get("limits")), {}
+    limits = read_mapping(read_mapping(container.get("resources")).get("limits"))
+    found = {}
     for resource, name, unit in (("cpu", "NanoCpus", 1e9), ("memory", "Memory", 1)):
         if quantity := _QUANTITY_PATTERN.fullmatch(str(limits.get(resource))):
             found[name] = round(float(quantity[1]) * _FACTOR_BY_SUFFIX.get(quantity[2], 1) * unit)
@@ -161,7 +166,9 @@ def _list_addresses(
     name: str, metadata: Mapping[str, Any], spec: Mapping[str, Any], status: Mapping[str, Any], command: Sequence[str]
 ) -> tuple[str, ...]:
     """Return everything that may refer to the pod: PD and TiKV use its name in the headless service."""
-    namespace, host, group = metadata.get("namespace", ""), spec.get("hostname") or name, spec.get("subdomain")
+    namespace = metadata.get("namespace", "")
+    host = spec.get("hostname") or name
+    group = spec.get("subdomain")
     full = [f"{host}.{group}", f"{host}.{group}.{namespace}", f"{host}.{group}.{namespace}.svc",
             f"{host}.{group}.{namespace}.svc.cluster.local"] if group else []  # fmt: skip
     found = (name, *full, str(status.get("podIP", "")), *list_advertised_addresses(command))

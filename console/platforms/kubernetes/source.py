@@ -32,7 +32,8 @@ class PodSource:
     """The source of everything that the API server shows of one cluster's pods."""
 
     def __init__(self, pods: KubePods, outlet: SourceOutlet) -> None:
-        self._pods, self._clock = pods, outlet.clock
+        self._pods = pods
+        self._clock = outlet.clock
         self._publisher = ListPublisher(KUBE, outlet, CHECK_PERIOD_S)
         self._health = self._publisher.health
         self._known: dict[str, Mapping[str, Any]] = {}  # pods by name
@@ -47,7 +48,8 @@ class PodSource:
             group.create_task(self._publish_changes())
 
     async def _list_and_watch(self) -> None:
-        listed, self._first_list = self._first_list, None
+        listed = self._first_list
+        self._first_list = None
         if listed is None:
             await self._pods.read_permissions()
         pods, version = listed or await self._pods.list_pods()
@@ -68,7 +70,8 @@ class PodSource:
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from errors  # its message is shown to the operator
         finally:
-            self._is_watching, self._pods.watched = False, []
+            self._is_watching = False
+            self._pods.watched = []
 
     async def _check_server(self) -> None:
         while True:
@@ -90,7 +93,8 @@ class PodSource:
             "timeoutSeconds": str(WATCH_S),
         }
         async for change in self._read_changes(asked):
-            kind, pod = str(change.get("type")), read_mapping(change.get("object"))
+            kind = str(change.get("type"))
+            pod = read_mapping(change.get("object"))
             if kind == "ERROR":
                 if pod.get("code") == GONE_STATUS:
                     raise Outdated

@@ -64,7 +64,9 @@ def build_response_hook(whole_s: float) -> Any:
 
 def _join_pieces(pieces: Iterable[bytes], cap: caps.Cap, whole_s: float) -> bytes:
     """Join all pieces. Raises Excess for more bytes than the cap allows, or for more than `whole_s` seconds."""
-    parts, size, until = [], 0, time.monotonic() + whole_s
+    parts = []
+    size = 0
+    until = time.monotonic() + whole_s
     for piece in pieces:
         size += len(piece)
         cap.check_size(size)
@@ -85,7 +87,8 @@ def collect_output(pieces: Iterable[bytes], cap: caps.Cap, whole_s: float) -> by
 
 def split_lines(pieces: Iterable[bytes], max_bytes: int = caps.MAX_LINE_LENGTH) -> Iterator[bytes]:
     """Yield the lines of a stream as they end, each cut after `max_bytes`."""
-    kept, rest = b"", b""
+    kept = b""
+    rest = b""
     for piece in pieces:
         *whole, rest = piece.split(b"\n")
         for line in whole:

@@ -23,10 +23,8 @@ def choose_version(version_answer: Mapping[str, Any]) -> str:
     If even the engine's oldest version is newer than the tested ones, that oldest version is used: answers only gain
     fields.
     """
-    newest, least = (
-        _parse_version(version_answer.get("ApiVersion")),
-        _parse_version(version_answer.get("MinAPIVersion")),
-    )
+    newest = _parse_version(version_answer.get("ApiVersion"))
+    least = _parse_version(version_answer.get("MinAPIVersion"))
     if newest is None:
         raise EngineError("this is no Docker engine: it does not say which API version it speaks", 400)
     if newest < OLDEST_API:

@@ -31,9 +31,11 @@ T = TypeVar("T")
 LOG = logging.getLogger(__name__)
 _READ_CALLS = ("inspect ", "network ")
 PLACEHOLDER_VERSION = "1.24"  # the oldest version that the SDK accepts; it is never sent
-ONE_SHOT_API, PROMPT_STATS_API = "1.41", "1.44"
+ONE_SHOT_API = "1.41"
+PROMPT_STATS_API = "1.44"
 BUILD_TIMEOUT_S = 900.0
-EXECUTE_TIMEOUT_S, EXIT_CODE_TIMEOUT_S = 10.0, 2.0
+EXECUTE_TIMEOUT_S = 10.0
+EXIT_CODE_TIMEOUT_S = 2.0
 FREEZE_TRIES = 3
 CREATE_FACTOR = 3  # a busy engine needs longer to create a container
 

@@ -104,10 +104,8 @@ def _describe_cause(tail: Sequence[str]) -> str:
     services: dict[str, list[str]] = {}
     for line in tail:
         if _ERROR_WORDS.search(line) and not _WITHOUT_CAUSE.search(line):
-            where, why = (
-                _SERVICE_PREFIX.match(line.strip()),
-                _ENGINE_PREFIXES.sub("", _SERVICE_PREFIX.sub("", line.strip())),
-            )
+            where = _SERVICE_PREFIX.match(line.strip())
+            why = _ENGINE_PREFIXES.sub("", _SERVICE_PREFIX.sub("", line.strip()))
             services.setdefault(why, []).extend(dict.fromkeys([where[1]] if where and where[1] else []))
     causes = [f"{', '.join(sorted(set(named)))}: {why}" if named else why for why, named in services.items()][
         -MAX_CAUSES:

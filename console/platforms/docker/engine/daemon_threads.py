@@ -26,7 +26,8 @@ async def run_in_thread(name: str, work: Callable[[], T]) -> T:
             done.set_result(result)  # type: ignore[arg-type] # None only where T is None
 
     def run() -> None:
-        result, error = None, None
+        result = None
+        error = None
         try:
             result = work()
         except Exception as caught:  # noqa: BLE001 - it is raised in the caller

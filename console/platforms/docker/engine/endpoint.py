@@ -16,8 +16,10 @@ from console.model.text import register_credentials
 
 from .errors import EngineError
 
-DEFAULT_SOCKET, DEFAULT_URL = "default socket", "unix:///var/run/docker.sock"
-DEADLINE_S, MAX_DEADLINE_S = 5.0, 60.0
+DEFAULT_SOCKET = "default socket"
+DEFAULT_URL = "unix:///var/run/docker.sock"
+DEADLINE_S = 5.0
+MAX_DEADLINE_S = 60.0
 DEADLINE_VARIABLE = "DOCKER_CLIENT_TIMEOUT"  # Compose and other clients of the SDK read it too
 
 
@@ -58,7 +60,8 @@ def find_endpoints(address: str | None = None) -> tuple[EngineEndpoint, ...]:
     for word, match in zip(words, named, strict=True):
         if match is None:
             raise EngineError(f"{word[:80]!r} must have the form NAME=CONTEXT or NAME=ADDRESS, with a short plain name")
-        host, place = match["host"], match["place"]
+        host = match["host"]
+        place = match["place"]
         if host in found:
             raise EngineError(f"two engines have the name {host}")
         endpoint = find_endpoint(place) if "://" in place else _find_in_context(place)
@@ -105,7 +108,8 @@ def _find_in_context(name: str) -> EngineEndpoint:
 
 def _build_context_endpoint(context: Any) -> EngineEndpoint:
     if context is not None and context.Host and context.Name != "default":
-        url, tls = str(context.Host), _read_context_tls(context)
+        url = str(context.Host)
+        tls = _read_context_tls(context)
         if tls is not None and url.startswith("http://"):  # the SDK writes this for a context without verification
             url = url.replace("http://", "https://", 1)
         return EngineEndpoint(url, f"context {context.Name}", _is_remote(url), tls)

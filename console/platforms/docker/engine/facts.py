@@ -52,7 +52,8 @@ def parse_container(inspected: Mapping[str, Any], where: EngineEndpoint) -> Cont
     labels = {str(k): str(v) for k, v in read_mapping(config.get("Labels")).items()}
     name = str(inspected.get("Name", "")).lstrip("/")
     service = labels.get(SERVICE_LABEL) or extract_service_name(name)
-    image, command = str(config.get("Image", "")), _read_command(inspected, config)
+    image = str(config.get("Image", ""))
+    command = _read_command(inspected, config)
     networks = {str(k): dict(read_mapping(v)) for k, v in read_mapping(settings.get("Networks")).items()}
     return ContainerFacts(
         id=str(inspected.get("Id", "")),
@@ -106,7 +107,8 @@ def _find_role(service: str, image: str, command: Sequence[str]) -> Role:
 
 def _read_command(inspected: Mapping[str, Any], config: Mapping[str, Any]) -> tuple[str, ...]:
     environment = dict(str(e).partition("=")[::2] for e in read_list(config.get("Env")))
-    entrypoint, arguments = read_list(config.get("Entrypoint")), read_list(config.get("Cmd"))
+    entrypoint = read_list(config.get("Entrypoint"))
+    arguments = read_list(config.get("Cmd"))
     return tuple(split_command([*entrypoint, *arguments], environment)) or tuple(
         split_command(read_list(inspected.get("Args")))
     )

@@ -62,7 +62,8 @@ class ComposeProject:
     def __init__(self, name: str, engines: Iterable[Engine], mapping: ComponentMap = NO_MAP) -> None:
         self.full_name = name
         self.name, _, members = name.partition(MEMBERS_MARK)
-        self.mapping, self._members = mapping, members.split(",") if members else []
+        self.mapping = mapping
+        self._members = members.split(",") if members else []
         self.hidden: frozenset[str] = frozenset()
         self.engines = {e.where.host: e for e in engines}
         self._containers: dict[str, list[ContainerFacts]] = {}  # of each host, as listed last
@@ -95,7 +96,8 @@ class ComposeProject:
         """Return every container, sorted by component. Raises EngineError if an engine does not answer; with
         `reachable` its containers are left out instead."""
         answers = await asyncio.gather(*(self._list_host(host) for host in self.engines), return_exceptions=True)
-        named, away = [], []
+        named = []
+        away = []
         for host, answer in zip(self.engines, answers, strict=True):
             if isinstance(answer, EngineError):
                 away.append((host, answer))

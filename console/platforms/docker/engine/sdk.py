@@ -49,7 +49,8 @@ class TlsAdapter(HTTPAdapter):
         super().__init__()
         self._context = build_client_context(cafile=verify if isinstance(verify, str) else None)
         if not verify:
-            self._context.check_hostname, self._context.verify_mode = False, ssl.CERT_NONE
+            self._context.check_hostname = False
+            self._context.verify_mode = ssl.CERT_NONE
         if pair:
             self._context.load_cert_chain(*pair)
 

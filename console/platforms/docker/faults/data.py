@@ -25,7 +25,9 @@ from .helper import build_helper_name
 TWIN_ROLE = "twin"
 STORE_MEMORY_BYTES = 1 << 30
 PD_REFUSAL = "duplicated store address"  # PD's words in the last lines of the refused store's log
-REFUSAL_TIMEOUT_S, REFUSAL_POLL_S = 40.0, 0.25  # a store creates its folders and contacts PD before it is refused
+# a store creates its folders and contacts PD before it is refused
+REFUSAL_TIMEOUT_S = 40.0
+REFUSAL_POLL_S = 0.25
 COUNTED_STATES = ("Up", "Disconnected", "Down", "Offline")  # states of a store that PD has not given up
 
 
@@ -107,7 +109,8 @@ class CorruptRecord(FaultKind[DockerLab, MarkedUndo]):
         return {**build_undo(target), "id": order.id}
 
     async def apply(self, lab: DockerLab, undo: MarkedUndo) -> None:
-        canary, access = Canary(undo["id"]), LabCanaryAccess(lab)
+        canary = Canary(undo["id"])
+        access = LabCanaryAccess(lab)
         error = await canary.write(access)
         if not error:
             error = await canary.overwrite_record(access)
@@ -122,7 +125,8 @@ class CorruptRecord(FaultKind[DockerLab, MarkedUndo]):
 
     async def revert(self, lab: DockerLab, undo: MarkedUndo) -> None:
         """Write the records anew before removing them, so that what is read back answers the write and not a delete."""
-        canary, access = Canary(undo["id"]), LabCanaryAccess(lab)
+        canary = Canary(undo["id"])
+        access = LabCanaryAccess(lab)
         if await self._count_records(lab, undo) == 0:
             return
         error = await canary.write(access)

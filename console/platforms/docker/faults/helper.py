@@ -91,7 +91,8 @@ def _build_container_config(spec: HelperSpec, labels: dict[str, str]) -> dict[st
 
 async def start_helper(lab: DockerLab, undo: HelperUndo, spec: HelperSpec) -> None:
     """Start the helper and wait until it has applied its fault. Raises EngineError with the last line of its log."""
-    engine, name = lab.engine, build_helper_name(undo["id"])
+    engine = lab.engine
+    name = build_helper_name(undo["id"])
     labels = build_labels(lab, undo["id"], float(undo["seconds"]))
     await engine.create(name, HELPER_IMAGE, list(spec.command), _build_container_config(spec, labels))
     await engine.start(name)

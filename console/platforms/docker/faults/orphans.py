@@ -37,7 +37,8 @@ async def sweep(lab: DockerLab, live: Collection[str], containers: Collection[st
     """
     swept = await sweep_helpers(lab, live)
     injections, joined_containers = await _find_owned_elsewhere(lab)
-    live, containers = {*live, *injections}, {*containers, *joined_containers}
+    live = {*live, *injections}
+    containers = {*containers, *joined_containers}
     return swept + await _scan_containers(lab, containers, lambda container: _sweep_container(lab, container, live))
 
 
@@ -52,7 +53,8 @@ async def sweep_helpers(lab: DockerLab, live: Collection[str]) -> Sweep:
 async def list_orphans(lab: DockerLab, live: Collection[str], containers: Collection[str]) -> list[Orphan]:
     """Return what `sweep` would remove, without removing it. Raises EngineError."""
     injections, joined_containers = await _find_owned_elsewhere(lab)
-    live, containers = {*live, *injections}, {*containers, *joined_containers}
+    live = {*live, *injections}
+    containers = {*containers, *joined_containers}
 
     async def find_unknown_marks(container: ContainerFacts) -> list[Orphan]:
         return [o for o in await _find_marks(lab, container) if o.injection not in live]
@@ -83,10 +85,12 @@ async def _scan_containers(
 
 async def list_orphaned_helpers(lab: DockerLab, live: Collection[str]) -> list[Orphan]:
     """Return the helper containers in this lab whose injection is unknown. Raises EngineError."""
-    orphans, lead = [], await lab.read_clock_lead(lab.host)
+    orphans = []
+    lead = await lab.read_clock_lead(lab.host)
     for row in await _list_helper_rows(lab):
         labels = row.get("Labels") or {}
-        injection, name = str(labels.get(HELPER_LABEL, "")), str((row.get("Names") or [row["Id"][:12]])[0]).lstrip("/")
+        injection = str(labels.get(HELPER_LABEL, ""))
+        name = str((row.get("Names") or [row["Id"][:12]])[0]).lstrip("/")
         if (
             injection not in live
             and not _may_be_in_use(row, name, lead)

@@ -100,10 +100,12 @@ class CpuQuota(_LimitFault[CpuUndo]):
     async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> CpuUndo:
         share = order.params["percent"] / 100
         if target.limits.get("NanoCpus"):  # the engine accepts only one of the two limits, the one that was set first
-            wanted, before = {"NanoCpus": int(share * NANO_CPUS_PER_CORE)}, {"NanoCpus": target.limits["NanoCpus"]}
+            wanted = {"NanoCpus": int(share * NANO_CPUS_PER_CORE)}
+            before = {"NanoCpus": target.limits["NanoCpus"]}
         else:
             period = target.limits.get("CpuPeriod") or CPU_PERIOD_US
-            wanted, before = {"CpuQuota": int(share * period)}, {"CpuQuota": target.limits.get("CpuQuota") or -1}
+            wanted = {"CpuQuota": int(share * period)}
+            before = {"CpuQuota": target.limits.get("CpuQuota") or -1}
         return {**build_undo(target), "wanted": wanted, "before": before}
 
     async def apply(self, lab: DockerLab, undo: CpuUndo) -> None:
@@ -249,7 +251,8 @@ async def _check_control_groups(lab: DockerLab) -> Availability:
     if not availability.ok:
         return availability
     info = await lab.engine.read_info()
-    driver, remedy = info.get("CgroupDriver"), "use `cpu`, which needs no helper"
+    driver = info.get("CgroupDriver")
+    remedy = "use `cpu`, which needs no helper"
     if "name=rootless" in (info.get("SecurityOptions") or ()):
         return Availability(False, "a rootless engine gives a helper no control groups", remedy)
     if driver != "cgroupfs" and (driver != "systemd" or await lab.engine.is_podman()):
@@ -271,9 +274,11 @@ class CpuStress(_HelperFault[StressUndo]):
         return await _check_control_groups(lab)
 
     async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> StressUndo:
-        info, group = await lab.engine.read_info(), await _find_control_group(lab, target)
+        info = await lab.engine.read_info()
+        group = await _find_control_group(lab, target)
         undo = _plan_helper(target, order)
-        words, is_version_2 = ["burn", f"{int(order.params['workers'])}"], str(info.get("CgroupVersion")) == "2"
+        words = ["burn", f"{int(order.params['workers'])}"]
+        is_version_2 = str(info.get("CgroupVersion")) == "2"
         if not is_version_2 and info.get("CgroupDriver") == "cgroupfs":
             return {**undo, "words": words, "group": group}
         members = f"/cgroup{'' if is_version_2 else '/cpu'}{group}/cgroup.procs"
@@ -419,7 +424,8 @@ class DiskThrottle(_HelperFault[ThrottleUndo]):
 
     def _hold(self, undo: ThrottleUndo) -> HeldFault:
         def list_limits(output: str) -> list[str]:
-            device, rate = undo["device"].split(" ")[0], str(undo["rate"])
+            device = undo["device"].split(" ")[0]
+            rate = str(undo["rate"])
             return [line for line in output.splitlines() if line.startswith(device) and rate in line]
 
         revert = ("off", undo["file"], f"{undo['device']}{undo['none']}")

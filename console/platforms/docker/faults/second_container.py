@@ -34,7 +34,8 @@ async def plan_container(lab: DockerLab, target: ContainerFacts, order: Order) -
     if not target.networks:
         raise EngineError(f"{target.service} has no network of its own, so a second container could not use its ports")
     inspected = await lab.engine.inspect(target.id)
-    config, host = inspected.get("Config") or {}, inspected.get("HostConfig") or {}
+    config = inspected.get("Config") or {}
+    host = inspected.get("HostConfig") or {}
     return {
         **build_undo(target),
         "id": order.id,

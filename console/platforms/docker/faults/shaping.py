@@ -164,7 +164,8 @@ class Latency(NamespaceFault):
     )
 
     async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
-        delay, jitter = order.params["delay"], order.params["jitter"]
+        delay = order.params["delay"]
+        jitter = order.params["jitter"]
         if await _has_netem(lab):
             return ["netem", "delay", f"{delay:g}ms", f"{jitter:g}ms"]
         return ["delay", f"{delay:g}", f"{jitter:g}", "0"]
@@ -179,7 +180,8 @@ class Reorder(NamespaceFault):
     )
 
     async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
-        percent, delay = order.params["percent"], order.params["delay"]
+        percent = order.params["percent"]
+        delay = order.params["delay"]
         if await _has_netem(lab):
             return ["netem", "delay", f"{delay:g}ms", "reorder", f"{percent:g}%", "50%"]
         return ["delay", f"{delay:g}", "0", f"{percent:g}"]

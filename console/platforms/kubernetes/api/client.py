@@ -34,8 +34,13 @@ KEEPALIVE_S = 30.0
 CLOSE_DEADLINE_S = 1.0  # for the other side's answer to the end of a WebSocket
 MAX_WAIT_S = 5.0  # of a server that asks to come back later
 MAX_REFUSAL_BYTES = 20_000
-JSON_TYPE, MERGE_PATCH = "application/json", "application/merge-patch+json"
-SWITCHING_STATUS, UNAUTHORIZED_STATUS, FORBIDDEN_STATUS, NOT_FOUND_STATUS, TOO_MANY_REQUESTS = 101, 401, 403, 404, 429
+JSON_TYPE = "application/json"
+MERGE_PATCH = "application/merge-patch+json"
+SWITCHING_STATUS = 101
+UNAUTHORIZED_STATUS = 401
+FORBIDDEN_STATUS = 403
+NOT_FOUND_STATUS = 404
+TOO_MANY_REQUESTS = 429
 LogIn = Callable[[], Awaitable[Credentials]]
 
 
@@ -44,7 +49,8 @@ class KubeApi:
     cannot be used."""
 
     def __init__(self, access: KubeAccess) -> None:
-        self.access, self._login = access, KubeLogin(access)
+        self.access = access
+        self._login = KubeLogin(access)
         self._is_socks = (access.proxy or "").partition(":")[0] in SOCKS_SCHEMES
         self._session: aiohttp.ClientSession | None = None
 
@@ -60,7 +66,9 @@ class KubeApi:
     ) -> Any:
         """Return the decoded answer. Waits as long as a busy server asks for. The time of a login does not count
         against the deadline. Raises PlatformError."""
-        what, status, loop = f"{method} {path}", None, asyncio.get_running_loop()
+        what = f"{method} {path}"
+        status = None
+        loop = asyncio.get_running_loop()
 
         async def log_in() -> Credentials:
             left_s = (deadline.when() or 0.0) - loop.time()
@@ -228,7 +236,8 @@ class KubeApi:
     async def close(self) -> None:
         """Close all connections, and end a plugin that still runs. Idempotent."""
         await self._login.close()
-        session, self._session = self._session, None
+        session = self._session
+        self._session = None
         if session is not None:
             await session.close()
 

@@ -137,7 +137,8 @@ class _MergedFiles:
     """Several files as one: the first that has a name, or a current context, counts. Raises PlatformError."""
 
     def __init__(self, files: Sequence[Path]) -> None:
-        self.files, self.current_context = tuple(files), ""
+        self.files = tuple(files)
+        self.current_context = ""
         self.entries: dict[tuple[str, str], tuple[Any, Path]] = {}  # by kind and name, each with its folder
         for file in files:
             try:
@@ -194,7 +195,8 @@ def _choose_access(merged: _MergedFiles, chosen: str, namespace: str) -> KubeAcc
         known = ", ".join(sorted(name for kind, name in merged.entries if kind == "context")) or "none"
         raise ValueError(f"there is no context {chosen!r} (there are: {known})")
     context = read_mapping(merged.entries["context", chosen][0])
-    cluster_name, user_name = str(context.get("cluster") or ""), str(context.get("user") or "")
+    cluster_name = str(context.get("cluster") or "")
+    user_name = str(context.get("user") or "")
     cluster, cluster_folder = merged.read_entry("cluster", cluster_name, ClusterEntry)
     user, user_folder = merged.read_entry("user", user_name, UserEntry)
     if not cluster.server:
@@ -230,7 +232,8 @@ def _parse_server(text: str) -> str:
 
 def _find_flaw(user: UserEntry) -> str:
     """Return why kubectl or the console cannot act as this user, or an empty text."""
-    plugin, provider = user.exec, user.auth_provider
+    plugin = user.exec
+    provider = user.auth_provider
     has_certificate = user.client_certificate or user.client_certificate_data
     flaws = (
         ((user.token or user.token_file) and user.username, "token and username exclude each other"),
@@ -254,7 +257,8 @@ def _find_flaw(user: UserEntry) -> str:
 
 
 def _load_service_account(namespace: str) -> KubeAccess | None:
-    host, port = os.environ.get("KUBERNETES_SERVICE_HOST", ""), os.environ.get("KUBERNETES_SERVICE_PORT", "443")
+    host = os.environ.get("KUBERNETES_SERVICE_HOST", "")
+    port = os.environ.get("KUBERNETES_SERVICE_PORT", "443")
     if not host or not text_file.has_file(SERVICE_ACCOUNT / "token"):
         return None
     try:
@@ -263,7 +267,9 @@ def _load_service_account(namespace: str) -> KubeAccess | None:
         namespace = namespace or os.environ.get("POD_NAMESPACE") or read_file(SERVICE_ACCOUNT / "namespace").decode()
     except ValueError as error:
         raise PlatformError(f"the pod's service account: {error}") from error
-    cluster, user = ClusterEntry(server, certificate_authority="ca.crt"), UserEntry(token_file="token")  # noqa: S106
+    # noqa: S106
+    cluster = ClusterEntry(server, certificate_authority="ca.crt")
+    user = UserEntry(token_file="token")  # noqa: S106
     return KubeAccess("in-cluster", server, namespace.strip(), proxy, cluster, SERVICE_ACCOUNT, user, SERVICE_ACCOUNT)
 
 

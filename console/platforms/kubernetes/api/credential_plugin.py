@@ -84,7 +84,8 @@ async def _run_command(words: list[str], environment: dict[str, str], *, is_inte
     The end of the process counts, not that of its pipes: a browser that it opened keeps them.
     """
     has_terminal = (os.isatty(0) or os.isatty(2)) and not is_screen_open()
-    output, said = bytearray(), bytearray()
+    output = bytearray()
+    said = bytearray()
 
     def show(piece: bytes) -> None:
         if len(said) < MAX_SHOWN_BYTES:
@@ -92,7 +93,8 @@ async def _run_command(words: list[str], environment: dict[str, str], *, is_inte
             show_prompt(piece.decode("utf-8", "replace"))
 
     with _start_process(words, environment, is_interactive, has_terminal) as process:
-        began, has_told = time.monotonic(), False
+        began = time.monotonic()
+        has_told = False
         while True:
             code = process.poll()
             _read_waiting(process.stdout, output.extend)

@@ -44,7 +44,8 @@ def find_plugin(access: KubeAccess) -> PluginEntry | None:
 
 def build_credentials(access: KubeAccess, answer: PluginAnswer | None = None) -> Credentials:
     """Return the credentials of the kubeconfig and its files, or of its plugin's answer. Raises PlatformError."""
-    user, folder = access.user, access.user_folder
+    user = access.user
+    folder = access.user_folder
     headers = _list_impersonation(user)
     if not access.server.startswith("https:"):
         return Credentials(headers, None, "a request without credentials (they are sent only to an https:// server)")
@@ -69,7 +70,8 @@ def build_credentials(access: KubeAccess, answer: PluginAnswer | None = None) ->
 
 def read_authority(access: KubeAccess) -> bytes:
     """Return the cluster's authority, or nothing. Raises PlatformError."""
-    data, file = access.cluster.certificate_authority_data, access.cluster.certificate_authority
+    data = access.cluster.certificate_authority_data
+    file = access.cluster.certificate_authority
     return _read_data("certificate-authority", data, file, access.cluster_folder)
 
 
@@ -135,7 +137,8 @@ def _build_tls(authority: bytes, is_insecure: bool, certificate: bytes, key: byt
     except (OSError, ValueError) as error:
         raise PlatformError(f"the kubeconfig's certificate-authority cannot be used: {error}") from error
     if is_insecure:
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
     if certificate:
         try:
             with tempfile.NamedTemporaryFile() as file:  # Python reads a key from a file only; this one has mode 0600

@@ -66,7 +66,8 @@ def describe_connection_error(access: KubeAccess, error: Exception) -> str:
 
     from .proxy import SocksError
 
-    proxy, why = describe_proxy(access.proxy or ""), _describe_cause(error)
+    proxy = describe_proxy(access.proxy or "")
+    why = _describe_cause(error)
     if isinstance(error, aiohttp.ClientHttpProxyError):
         return (
             f"the proxy {proxy} refuses to connect to {access.server}: HTTP {error.status} {clean_line(error.message)}"

@@ -17,7 +17,8 @@ from .config import KubeAccess, list_files, load_access
 from .credential_plugin import run_plugin
 from .credentials import FILE_CACHE_S, Credentials, build_credentials, find_plugin, read_authority
 
-FIRST_PAUSE_S, MAX_PAUSE_S = 1.0, 30.0
+FIRST_PAUSE_S = 1.0
+MAX_PAUSE_S = 30.0
 PROVEN_S = 2.0  # without a refusal for so long credentials are good: one of several servers may refuse them
 LEAD_MARGIN_S = 2.0  # a renewal begins so long before the expiry, and twice the time that the last one took
 LOG = logging.getLogger(__name__)
@@ -51,7 +52,9 @@ class KubeLogin:
         self.reread_failure = ""  # why the kubeconfig could not be read again
         self._renewal: asyncio.Task[None] | None = None
         self._renew_at = 0.0  # Unix time, as an expiry is: it goes on while the machine sleeps
-        self._adopted_at, self._paused_until = 0.0, 0.0  # monotonic
+        # monotonic
+        self._adopted_at = 0.0
+        self._paused_until = 0.0
         self._pause_s = 0.0
         if find_plugin(access) is None:
             self._adopt(build_credentials(access), 0.0)
@@ -83,14 +86,18 @@ class KubeLogin:
     def note_refusal(self, credentials: Credentials) -> None:
         """Record that the server refused these credentials. A late refusal of earlier ones changes nothing."""
         if credentials is self._present:
-            self._present, self._refused = None, credentials
+            self._present = None
+            self._refused = credentials
 
     def note_acceptance(self, credentials: Credentials) -> None:
         """Record that the server accepted these credentials, which ends the growth of the pause."""
         if credentials is self._refused and self._present is None and self._renewal is None:
-            self._present, self._adopted_at = credentials, time.monotonic()
+            self._present = credentials
+            self._adopted_at = time.monotonic()
         if credentials is self._present and self._failure is None and time.monotonic() > self._adopted_at + PROVEN_S:
-            self._refused, self._pause_s, self._paused_until = None, 0.0, 0.0
+            self._refused = None
+            self._pause_s = 0.0
+            self._paused_until = 0.0
 
     def _begin_due_renewal(self) -> None:
         is_due = self._present is None or time.time() >= self._renew_at
@@ -98,7 +105,8 @@ class KubeLogin:
             self._renewal = asyncio.create_task(self._renew(), name="login")
 
     async def _renew(self) -> None:
-        began, is_after_trouble = time.monotonic(), self._refused is not None or self._failure is not None
+        began = time.monotonic()
+        is_after_trouble = self._refused is not None or self._failure is not None
         try:
             if is_after_trouble:
                 self._reread_access()
@@ -125,7 +133,8 @@ class KubeLogin:
             now = load_access(before.context, before.namespace, before.files)
             if (now.server, now.proxy) != (before.server, before.proxy):
                 raise PlatformError(f"the context {before.context!r} leads to another server or proxy now")
-            self.access, self.reread_failure = now, ""
+            self.access = now
+            self.reread_failure = ""
         except PlatformError as error:
             self.reread_failure = str(error)
 
@@ -137,7 +146,8 @@ class KubeLogin:
         # A plugin may answer from its cache until the token's very end.
         is_same = self._present is not None and self._present.expires == credentials.expires
         lead_s = 0.0 if is_same else min(2 * took_s + LEAD_MARGIN_S, left_s / 4)
-        self._present, self._renew_at = credentials, credentials.expires - lead_s
+        self._present = credentials
+        self._renew_at = credentials.expires - lead_s
         self._adopted_at = time.monotonic()
 
     async def close(self) -> None:

@@ -23,7 +23,8 @@ if TYPE_CHECKING:
     import aiohttp
 
 TUNNEL_PROTOCOL = "v4.channel.k8s.io"
-DATA_CHANNEL, ERROR_CHANNEL = 0, 1
+DATA_CHANNEL = 0
+ERROR_CHANNEL = 1
 PIECE_SIZE = 64 * 1024
 MAX_WAITING_PIECES = 8
 HANDSHAKE_DEADLINE_S = 8.0  # with its port-forward; a port that needs longer is silent
@@ -39,7 +40,8 @@ class PodTunnel:
 
     def __init__(self, api: KubeApi, pod_path: str, port: int, context: ssl.SSLContext, name: str) -> None:
         self._host = f"{name}:{port}"
-        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=name)
         self._http = h11.Connection(h11.CLIENT)
         self._socket: aiohttp.ClientWebSocketResponse | None = None
@@ -142,7 +144,8 @@ async def _receive_messages(
     async for message in socket:
         if not isinstance(message.data, bytes) or not message.data:
             continue
-        channel, piece = message.data[0], message.data[1:]
+        channel = message.data[0]
+        piece = message.data[1:]
         if channel not in opened:
             opened.add(channel)
         elif channel == DATA_CHANNEL:
@@ -181,7 +184,8 @@ async def forward_connection(
 async def is_tls_port(api: KubeApi, pod_path: str, port: int) -> bool:
     """Return whether a pod's port answers a TLS handshake, without verifying its certificate. Sends no request."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
     tunnel = PodTunnel(api, pod_path, port, context, "localhost")
     try:
         async with asyncio.timeout(HANDSHAKE_DEADLINE_S):

@@ -36,8 +36,10 @@ if TYPE_CHECKING:
 
 MAX_SILENCE_S = 60.0
 # How long a request waits for a tunnel that is being opened. A probe has 0.5 s in all, and its time is measured.
-PROBE_PATIENCE_S, PATIENCE_S = 0.1, 1.5
-TLS_CHECK_PERIOD_S, TLS_CHECK_WAIT_S = 60.0, 0.3
+PROBE_PATIENCE_S = 0.1
+PATIENCE_S = 1.5
+TLS_CHECK_PERIOD_S = 60.0
+TLS_CHECK_WAIT_S = 0.3
 _NOT_REACHED = "error trying to reach service"  # the API server's words for a pod that does not answer
 _CLOSED_WORDS = ("connection refused", "connection reset", "EOF", "malformed HTTP response")
 _PASSED_HEADERS = ("content-type", "pd-allow-follower-handle")
@@ -49,7 +51,8 @@ class PortBridge:
     first one is opened."""
 
     def __init__(self, api: KubeApi) -> None:
-        self._api, self.tls = api, NO_TLS
+        self._api = api
+        self.tls = NO_TLS
         self._servers: dict[tuple[str, int], tuple[int, web.Server, asyncio.Server]] = {}
         self._forwards: dict[tuple[str, int], asyncio.Server] = {}
         self._ways: list[TunnelPool | _ProxyWay] = []
@@ -97,7 +100,8 @@ class PortBridge:
                     await server.shutdown(timeout=0.1)
         while self._forwards:
             await close_listener(self._forwards.popitem()[1])
-        ways, self._ways = self._ways, []
+        ways = self._ways
+        self._ways = []
         await asyncio.gather(*(way.close() for way in ways))
 
 
@@ -127,7 +131,9 @@ class _ProxyWay:
     """The way to a port through the API server's proxy. A port that hangs up and has never answered may want TLS."""
 
     def __init__(self, api: KubeApi, pod_path: str, port: int) -> None:
-        self._api, self._pod_path, self._port = api, pod_path, port
+        self._api = api
+        self._pod_path = pod_path
+        self._port = port
         self._tls_check: asyncio.Task[bool] | None = None
         self._next_check = 0.0  # monotonic
 

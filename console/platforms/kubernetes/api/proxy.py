@@ -15,7 +15,8 @@ import aiohttp
 from console.model.text import register_credentials
 
 DEFAULT_PORT = 1080
-_NO_LOGIN, _PASSWORD_LOGIN = 0, 2
+_NO_LOGIN = 0
+_PASSWORD_LOGIN = 2
 _REFUSAL_BY_CODE = {2: "not allowed", 3: "network unreachable", 4: "host unreachable", 5: "connection refused"}
 
 
@@ -92,7 +93,8 @@ SOCKS_SCHEMES = ("socks5", "socks5h")  # Go lets the proxy resolve the name with
 
 def choose_proxy(server: str, proxy_url: str) -> str | None:
     """Return the URL of the proxy that leads to a server, or None. Raises ValueError for one that cannot be used."""
-    origin, proxy = "proxy-url", proxy_url
+    origin = "proxy-url"
+    proxy = proxy_url
     if not proxy:
         origin = f"{urlsplit(server).scheme}_proxy"
         proxy = _read_variable(origin)
@@ -122,7 +124,8 @@ def _read_variable(name: str) -> str:
 def _is_exempt(server: str) -> bool:
     """Return whether the server is on the loopback, or `no_proxy` lists it."""
     parts = urlsplit(server)
-    host, port = parts.hostname or "", parts.port or (443 if parts.scheme == "https" else 80)
+    host = parts.hostname or ""
+    port = parts.port or (443 if parts.scheme == "https" else 80)
     entries = ("127.0.0.0/8", "::1", *_read_variable("no_proxy").lower().split(","))
     return host == "localhost" or any(_is_listed(host, port, entry.strip()) for entry in entries)
 

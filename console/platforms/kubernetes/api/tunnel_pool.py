@@ -22,8 +22,12 @@ from .pod_tunnel import HANDSHAKE_DEADLINE_S, PodTunnel
 
 MAX_TUNNELS = 6  # so many kinds of requests go to a PD member at once
 SHARING_WAIT_S = 0.1  # for a busy tunnel, before another one is opened
-ABANDONED_DEADLINE_S, MAX_ABANDONED_BYTES = 10.0, 4_000_000  # of an answer that nobody waits for
-RETRY_PAUSE_S, REFUSED_PAUSE_S = 1.0, 10.0  # after a closed port, and after a refused certificate or port-forward
+# of an answer that nobody waits for
+ABANDONED_DEADLINE_S = 10.0
+MAX_ABANDONED_BYTES = 4_000_000
+# after a closed port, and after a refused certificate or port-forward
+RETRY_PAUSE_S = 1.0
+REFUSED_PAUSE_S = 10.0
 NO_POD_STATUSES = (400, 404)  # the pod has no node or no address yet, or does not exist
 _NO_UPGRADE = "Upgrade request required"  # the words of a 400 behind a gateway that passes no WebSocket on
 
@@ -32,7 +36,11 @@ class TunnelPool:
     """The tunnels to one port. `url`: the key under which `tls` knows the names of its certificate."""
 
     def __init__(self, api: KubeApi, pod_path: str, port: int, tls: TlsAccess, url: str) -> None:
-        self._api, self._pod_path, self._port, self._tls, self._url = api, pod_path, port, tls, url
+        self._api = api
+        self._pod_path = pod_path
+        self._port = port
+        self._tls = tls
+        self._url = url
         self._free: list[PodTunnel] = []
         self._busy: dict[PodTunnel, str] = {}  # each with its request
         self._is_opening = False
@@ -125,7 +133,8 @@ class TunnelPool:
         elif isinstance(error, PlatformError) and error.status in NO_POD_STATUSES and _NO_UPGRADE not in str(error):
             error = ConnectionResetError(str(error))
         is_refused = isinstance(error, PlatformError) and not error.away
-        self._failure, self._paused_until = error, time.monotonic() + (REFUSED_PAUSE_S if is_refused else RETRY_PAUSE_S)
+        self._failure = error
+        self._paused_until = time.monotonic() + (REFUSED_PAUSE_S if is_refused else RETRY_PAUSE_S)
         return error
 
     async def _finish_answer(self, tunnel: PodTunnel) -> None:

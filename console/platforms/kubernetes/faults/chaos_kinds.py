@@ -36,7 +36,10 @@ AVAILABILITY_CACHE_S = 5.0  # several kinds are objects of one resource, and are
 MAX_PD_S = 240  # TiDB Operator v1 replaces a PD member, with its data, that was ill for five minutes
 OPERATOR_2_LABEL = "pingcap.com/managed-by"
 PROCESSOR_LABEL = "kubernetes.io/arch"
-BURST_S, QUEUE_S, MIN_BURST_BYTES = 0.016, 0.4, 10_000  # of a bandwidth cap, as on Docker; a burst holds a large packet
+# of a bandwidth cap, as on Docker; a burst holds a large packet
+BURST_S = 0.016
+QUEUE_S = 0.4
+MIN_BURST_BYTES = 10_000
 _DATA_WARNING = "Chaos Mesh warns that its faults of disks can damage data."
 
 
@@ -105,7 +108,8 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
 
     async def find_end(self, lab: KubeLab, undo: ChaosUndo) -> str:
         name = chaos_objects.get_name(undo["id"])
-        pod, chaos = await lab.pods.find_pod(undo["name"]), await chaos_objects.read(lab.pods, self.object_kind, name)
+        pod = await lab.pods.find_pod(undo["name"])
+        chaos = await chaos_objects.read(lab.pods, self.object_kind, name)
         if pod is None or pod.id != undo["container"]:
             return f"the pod {undo['name']} was {'removed' if pod is None else 'replaced'}"
         if chaos is None or chaos_objects.is_stopped(chaos):
@@ -203,7 +207,8 @@ class PodNetem(ChaosFault):
 
     def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
         """Chaos Mesh accepts an action without its block, and never ends it."""
-        word, given = str(self.spec.kind), {name: f"{value:g}" for name, value in order.params.items()}
+        word = str(self.spec.kind)
+        given = {name: f"{value:g}" for name, value in order.params.items()}
         blocks: dict[str, Any]
         if word == FaultWord.LATENCY:
             blocks = {"delay": {"latency": f"{given['delay']}ms", "jitter": f"{given['jitter']}ms"}}

@@ -49,7 +49,9 @@ _CAUSE_BY_WORDS = {
 }
 MAX_CONFLICTS = 5
 FAILING_S = 4.0  # an injection that fails for so long is given up
-INJECT_TIMEOUT_S, RECOVER_TIMEOUT_S, POLL_S = 20.0, 7.0, 0.3
+INJECT_TIMEOUT_S = 20.0
+RECOVER_TIMEOUT_S = 7.0
+POLL_S = 0.3
 
 
 def get_name(injection: str) -> str:
@@ -148,7 +150,8 @@ async def recover(pods: KubePods, kind: str, name: str, *, one_shot: bool) -> No
     """
     if (chaos := await read(pods, kind, name)) is None:
         return
-    path, was_withdrawn = get_path(pods, kind, name), await _withdraw_failed(pods, kind, chaos)
+    path = get_path(pods, kind, name)
+    was_withdrawn = await _withdraw_failed(pods, kind, chaos)
     if not one_shot:  # an action without an end, such as a kill, never recovers
         try:
             # The time makes each request a change: Chaos Mesh waits long after a failure, and tries again at a change.

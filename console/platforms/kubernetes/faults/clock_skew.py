@@ -84,7 +84,8 @@ async def _read_lead(lab: KubeLab, undo: ChaosUndo) -> float | None:
     date = await _read_pod_date(lab, undo)
     if undo["role"] == Role.STORE.value:
         await asyncio.sleep(TICK_S)
-        before, date = date, await _read_pod_date(lab, undo)
+        before = date
+        date = await _read_pod_date(lab, undo)
         if date == before:
             return None
     async with _explain_failure("the API server"), lab.pods.api.open("GET", "/version") as answer:
@@ -93,8 +94,10 @@ async def _read_lead(lab: KubeLab, undo: ChaosUndo) -> float | None:
 
 async def _read_pod_date(lab: KubeLab, undo: ChaosUndo) -> float:
     role = Role(undo["role"])
-    port, path = role.health_port, role.traits.path
-    pod, connections = await lab.pods.find_pod(undo["name"]), HttpConnections(NO_TLS)
+    port = role.health_port
+    path = role.traits.path
+    pod = await lab.pods.find_pod(undo["name"])
+    connections = HttpConnections(NO_TLS)
     async with _explain_failure(undo["name"]):
         if pod is None or (url := pod.build_url(port)) is None:
             raise ValueError("it has no port")

@@ -25,7 +25,9 @@ from console.observe.container_facts import ContainerFacts
 
 from ..lab import KubeLab
 
-KUBELET_DELAY_S, POLL_S = 15.0, 0.3  # a kubelet reports the end of a process seconds later
+# a kubelet reports the end of a process seconds later
+KUBELET_DELAY_S = 15.0
+POLL_S = 0.3
 
 
 class PodEndUndo(ContainerUndo):
