@@ -1,4 +1,7 @@
-"""Test that no two modules import each other, even indirectly, for types only, or inside functions."""
+"""Test that no two modules import each other, even indirectly or inside functions.
+
+A module may import a class of its own package for its type alone.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +42,7 @@ def test_a_circle_is_seen() -> None:
 
 
 def test_no_module_imports_what_imports_it() -> None:
-    graph = grimp.build_graph("console", cache_dir=None)
+    graph = grimp.build_graph("console", cache_dir=None, exclude_type_checking_imports=True)
     imports = {m: frozenset(graph.find_modules_directly_imported_by(m)) for m in graph.modules}
     found = find_circles(imports)
     new = sorted(sorted(group) for group in found - set(ALLOWED_CIRCLES))

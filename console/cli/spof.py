@@ -69,13 +69,13 @@ async def _read_redundancy(options: Any) -> tuple[ClusterRedundancy, list[str]]:
         complete = await wait_until_observed(session)
         cluster = session.view().cluster
         lab = actor.lab
-        stores = await lab.read_store_labels()
+        stores = await lab.pd_queries.read_store_labels()
         if not complete and not stores:
             raise build_unobserved_failure(session)
         members = judge_components(cluster, Role.PD)
         lost = [h.name for h in judge_components(cluster, Role.STORE) if h.condition is Condition.LOST]
-        shortage = await lab.find_replica_shortage()
-        placement = await lab.read_placement()
+        shortage = await lab.pd_queries.find_replica_shortage()
+        placement = await lab.pd_queries.read_placement()
         return ClusterRedundancy(
             members=len(members),
             answering_members=tuple(h.name for h in members if h.condition is not Condition.LOST),
@@ -83,7 +83,7 @@ async def _read_redundancy(options: Any) -> tuple[ClusterRedundancy, list[str]]:
             lost=tuple(filter(placement.can_vote, lost)),
             replicas=placement.fewest_voters,
             holders_by_region=shortage.holders_by_region,
-            location_labels=await lab.read_location_labels(),
+            location_labels=await lab.pd_queries.read_location_labels(),
             unread=shortage.unread or placement.doubt,
             hosts={name: c.host for name, c in cluster.containers.items() if c.host},
             zones={name: c.zone for name, c in cluster.containers.items() if c.zone},

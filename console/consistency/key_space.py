@@ -111,7 +111,9 @@ class KeySpace:
         """Return the ids of the stores that run and may lead."""
         containers = await self._lab.ask_once("endpoints", self._lab.list_reachable, LIST_PERIOD_S)
         running = {c.service for c in containers if c.running and not c.paused}
-        rows = [row for row in await self._lab.list_stores() if row["state"] != "Tombstone" and not row["engine"]]
+        rows = [
+            row for row in await self._lab.pd_queries.list_stores() if row["state"] != "Tombstone" and not row["engine"]
+        ]
         self._rows |= {row["id"]: row for row in rows}
         return sorted(row["id"] for row in rows if row["state"] == "Up" and row["component"] in running)
 

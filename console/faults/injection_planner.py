@@ -28,9 +28,10 @@ from .lab_control import LabControl
 from .own_load import OWN_LOAD_KINDS, OwnLoadKind, find_own_load
 from .pd.down_time import DOWN_TIME, describe_down_time, plan_down_time
 from .pd.slow_store_eviction import WARNING, plan_release
+from .pd_queries import RegionHolders
 from .platform import get_platform
 from .replica_shortage import ReplicaShortage
-from .target_selection import RegionHolders, SelectorError, parse_region, select_sides, select_targets
+from .target_selection import SelectorError, parse_region, select_sides, select_targets
 
 CALL_AFTER_GRACE_S = 20.0  # for killing the process, starting it again and seeing that
 
@@ -158,7 +159,7 @@ class InjectionPlanner:
             self._look_up_selector(request.selector),
             control.check_availability(request.kind),
             control.journal.list_live(),
-            self._lab.read_placement(),
+            self._lab.pd_queries.read_placement(),
         )
         is_own_load = isinstance(kind, OwnLoadKind)
         if is_own_load:
@@ -199,7 +200,7 @@ class InjectionPlanner:
             allow_quorum_loss=request.allow_quorum_loss,
             missing_permission=self._lab.missing_permission,
             placement=placement,
-            shortage=await self._lab.find_replica_shortage() if takes_store_away else ReplicaShortage(),
+            shortage=await self._lab.pd_queries.find_replica_shortage() if takes_store_away else ReplicaShortage(),
             now=now,
             far_side=far_side,
         )
@@ -207,9 +208,9 @@ class InjectionPlanner:
     async def _look_up_selector(self, selector: str) -> RegionHolders | None:
         """Return the stores of a region or the hottest store, if the selector names one. Raises PlatformError."""
         if selector.strip() == HOTTEST_STORE:
-            return [], await self._lab.find_hottest_store()
+            return RegionHolders([], await self._lab.pd_queries.find_hottest_store())
         region = parse_region(selector)
-        return None if region is None else await self._lab.find_region_stores(region)
+        return None if region is None else await self._lab.pd_queries.find_region_stores(region)
 
     async def _plan_injection(
         self, kind: FaultKind[Any, Any], situation: Situation, target: ContainerFacts, settings: SettingsUndo

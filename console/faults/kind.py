@@ -248,13 +248,13 @@ async def _read_start_on_pd_clock(lab: Lab, facts: ContainerFacts) -> float | No
     if facts.started_s is None or len(lab.hosts) == 1:
         return facts.started_s
     leader = await find_leader(lab)
-    names = await lab.map_member_names()
+    names = await lab.pd_queries.map_member_names()
     host = next((c.host for c in await lab.list_reachable() if names.get(c.service) == leader), facts.host)
     return facts.started_s - await lab.read_clock_lead(facts.host) + await lab.read_clock_lead(host)
 
 
 async def _check_with_pd(lab: Lab, facts: ContainerFacts) -> Check:
-    row = await lab.find_store(facts.service)
+    row = await lab.pd_queries.find_store(facts.service)
     if row is None:
         return Check(True, f"PD's state of {facts.service} could not be read, so it was not checked")
     beat_ns = parse_whole(row["last_heartbeat"])

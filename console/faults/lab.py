@@ -1,4 +1,4 @@
-"""The lab that faults act on, on whatever platform: its containers, and what PD says of its stores and regions."""
+"""The lab that faults act on, on whatever platform: how its containers are found, reached and controlled."""
 
 from __future__ import annotations
 
@@ -13,7 +13,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any, ClassVar, Protocol, TypeVar
 
-from console.model.cluster_level import DEFAULT_REPLICAS
 from console.model.component import Role
 from console.model.crash import LastWords
 from console.model.observation import PROXY_FORBIDS
@@ -21,20 +20,15 @@ from console.model.platform import PlatformError
 from console.observe.container_facts import MISSING_PERMISSION, ContainerFacts
 from console.observe.container_source import SourceOutlet, poll_containers
 from console.settings import Settings
-from console.tikv.address import PD_PORT, AddressBook, find_component_at
-from console.tikv.pd_answers import BadAnswer, find_superseded, reduce_flow, reduce_labels, reduce_stores
+from console.tikv.address import PD_PORT
 from console.tikv.pd_client import PdClient
-from console.tikv.placement_rules import Placement, parse_placement
 from console.tikv.tls import NO_TLS, TlsAccess, load_tls
 
-from .replica_shortage import ReplicaShortage, find_short_regions
+from .pd_queries import MEMBERS_CACHE_S, PdQueries
 
 ASK_TIMEOUT_S = 2.0
 GRACE_S = 10  # until a container that is restarted by hand is killed
 CLEANUP_TIMEOUT_S = 8.0  # time for a cancelled query to remove its helper container
-SHARED_ANSWER_S = 0.5  # callers within this time share one answer of PD
-VERIFIED_STORES_PER_S = 500  # a long list of stores is shared for longer
-MEMBERS_CACHE_S = 3.0
 T = TypeVar("T")
 
 
@@ -82,7 +76,7 @@ class ProcessControl(Protocol):
 class Lab(ABC):
     """One cluster as the fault engine sees it.
 
-    A platform says how its containers are found and reached; what PD knows is asked here. `id` names the lab on disk,
+    A platform says how its containers are found and reached; `pd_queries` asks PD. `id` names the lab on disk,
     and `address` says where its platform is, so that a revert in another process finds it.
     """
 
@@ -99,10 +93,9 @@ class Lab(ABC):
         self.address = address
         self.project = project
         self.pd = PdClient(self._list_members, ASK_TIMEOUT_S, tls)  # asks the members that run
+        self.pd_queries = PdQueries(self)
         self.folder: Path | None = None  # the data folder with the journal of this lab
         self._answers: dict[str, tuple[float, asyncio.Task[Any]]] = {}
-        self._placement = Placement()  # as PD told it last
-        self._store_count = 0  # in PD's last list
         self._cleanups: set[asyncio.Task[Any]] = set()  # tasks that remove helper containers
 
     @property
@@ -275,128 +268,6 @@ class Lab(ABC):
             return False, f"{container.service} does not answer {path}"
         return answer.status < 500, f"{container.service} answers {path} with {answer.status}"
 
-    async def find_region_stores(self, region: int) -> tuple[list[str], str | None]:
-        """Return the stores that hold a peer of the region, and its leader, by service name. Raises PlatformError."""
-        answer = await self._ask_pd(f"/region/id/{region}")
-        if answer is None:
-            raise PlatformError("no PD member answers, so the region cannot be located")
-        if not isinstance(answer, dict) or answer.get("id") != region:  # PD answers with id 0 for an unknown region
-            raise PlatformError(f"PD knows no region {region}")
-        names = {s["id"]: s["component"] for s in await self.list_stores()}
-        holding = [names.get(p.get("store_id"), "") for p in answer.get("peers") or () if isinstance(p, dict)]
-        leader = answer.get("leader") or {}
-        return sorted(n for n in holding if n), names.get(leader.get("store_id"))
-
-    async def find_hottest_store(self) -> str:
-        """Return the store that gets most requests, by service name. Raises PlatformError."""
-        answer = await self._ask_pd("/hotspot/stores")
-        flow = reduce_flow(answer)
-        if not flow:
-            raise PlatformError("PD has not counted any requests yet, so the hottest store is unknown")
-        names = {s["id"]: s["component"] for s in await self.list_stores()}
-        return str(names.get(max(sorted(flow), key=flow.__getitem__), ""))
-
-    async def list_stores(self) -> list[dict[str, Any]]:
-        """Return PD's stores, `{id, addr, state, component, ...}`; `component` is the container reached at the address.
-        Empty where no PD member answers."""
-        keep_s = max(SHARED_ANSWER_S, self._store_count / VERIFIED_STORES_PER_S)
-        return await self.ask_once("stores", self._read_stores, keep_s)
-
-    async def _read_stores(self) -> list[dict[str, Any]]:
-        try:
-            rows = reduce_stores(await self._read_pd("/stores"))
-        except BadAnswer:
-            return []
-        self._store_count = len(rows)
-        book = AddressBook(await self.ask_once("containers", self.list_reachable, MEMBERS_CACHE_S))
-        names = {str(store): f"store-{store}" for store in find_superseded(rows)}
-        return [
-            {**row, "component": names.get(str(row["id"])) or book.resolve_component(str(row["addr"] or ""))}
-            for row in rows
-        ]
-
-    async def map_member_names(self) -> dict[str, str]:
-        """Return PD's name of each member, by component. Empty where no PD member answers."""
-        body = await self._ask_pd("/members")
-        rows = body.get("members") if isinstance(body, dict) else None
-        members = [
-            b for b in await self.ask_once("containers", self.list_reachable, MEMBERS_CACHE_S) if b.role is Role.PD
-        ]
-        names: dict[str, str] = {}
-        for row in (r for r in rows or () if isinstance(r, dict) and r.get("name")):
-            name = str(row["name"])
-            urls = row.get("client_urls") or [""]
-            same = next((b.service for b in members if b.service == name), None)
-            names[find_component_at(str(urls[0]), members) or same or find_component_at(name, members) or name] = name
-        return names
-
-    async def find_store_id(self, component: str) -> int:
-        """Return PD's id of a store. Raises PlatformError if PD knows no store there."""
-        rows = await self.list_stores()
-        numbers = [row["id"] for row in rows if row["component"] == component and isinstance(row["id"], int)]
-        if len(numbers) == 1:
-            return int(numbers[0])
-        known = ", ".join(sorted(str(row["addr"]) for row in rows)) or "none"
-        raise PlatformError(f"PD knows no store at {component} (it knows: {known})")
-
-    async def read_placement(self) -> Placement:
-        """Return the voters that PD gives a region. While no member answers, return what PD said last."""
-        config = await self._ask_pd("/config/replicate")
-        if not isinstance(config, dict):
-            return self._placement
-        found = config.get("max-replicas")
-        replicas = found if isinstance(found, int) and found > 0 else DEFAULT_REPLICAS
-        has_rules = str(config.get("enable-placement-rules")).lower() == "true"
-        try:
-            self._placement = await self._read_rules() if has_rules else Placement.from_count(replicas)
-        except BadAnswer as error:
-            return Placement.from_count(replicas, f"PD's placement rules cannot be read ({error})")
-        return self._placement
-
-    async def _read_rules(self) -> Placement:
-        """Return the placement by PD's rules. Raises BadAnswer."""
-        rules, groups, stores = await asyncio.gather(
-            self.pd.ask_any("GET", "/config/rules"),
-            self.pd.ask_any("GET", "/config/rule_groups"),
-            self._ask_pd("/stores"),
-        )
-        if not rules.ok or not groups.decided:
-            raise BadAnswer(groups.failure if rules.ok else rules.failure)
-        names = {row["id"]: row["component"] for row in await self.list_stores()}
-        labels = {names[store]: found for store, found in reduce_labels(stores).items() if store in names}
-        return parse_placement(rules.body, groups.body if groups.ok else None, labels)
-
-    async def read_store_labels(self) -> dict[str, dict[str, str]]:
-        """Return PD's labels of each serving store, by component. Empty where no PD member answers."""
-        body = await self._ask_pd("/stores")
-        names = {s["id"]: s["component"] for s in await self.list_stores() if s["state"] == "Up" and not s["engine"]}
-        return {names[i]: found for i, found in reduce_labels(body).items() if i in names}
-
-    async def read_location_labels(self) -> tuple[str, ...]:
-        """Return the labels by which PD keeps replicas apart."""
-        body = await self._ask_pd("/config/replicate")
-        labels = body.get("location-labels") if isinstance(body, dict) else None
-        listed = labels if isinstance(labels, list) else str(labels or "").split(",")
-        return tuple(name for n in listed if (name := str(n).strip()))
-
-    async def find_replica_shortage(self) -> ReplicaShortage:
-        """Return the regions that lack a replica, with the components that still hold an up-to-date one."""
-        regions, unread = await self.ask_once("replica shortage", lambda: find_short_regions(self.pd), SHARED_ANSWER_S)
-        names = {s["id"]: s["component"] for s in await self.list_stores()} if regions else {}
-        if regions and not names:
-            unread = unread or "PD does not say where its stores are"
-        holding = {r: frozenset(names.get(s, f"store {s}") for s in stores) for r, stores in regions.items()}
-        return ReplicaShortage(holding, unread)
-
-    async def find_store(self, service: str) -> dict[str, Any] | None:
-        """Return PD's row of the store, as `list_stores` does; None where no PD member answers or knows the store."""
-        return next((row for row in await self.list_stores() if row["component"] == service), None)
-
-    async def _ask_pd(self, path: str) -> Any:
-        """Return the decoded JSON answer of the first member that has one, or None. Simultaneous callers share one
-        request."""
-        return await self.ask_once(path, lambda: self._read_pd(path), SHARED_ANSWER_S)
-
     async def _list_members(self) -> dict[str, str]:
         """Return the base addresses of the running PD members."""
         return await self.ask_once("PD members", self._find_running_members, MEMBERS_CACHE_S)
@@ -411,7 +282,3 @@ class Lab(ABC):
         if url is not None:
             self.pd.tls.add_names(url, container.addresses)
         return url
-
-    async def _read_pd(self, path: str) -> Any:
-        answer = await self.pd.ask_any("GET", path)
-        return answer.body if answer.ok else None

@@ -284,7 +284,7 @@ class RollingRestart(Restart):
     does."""
 
     async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> ProcessUndo:
-        row = await lab.find_store(target.service) or {}
+        row = await lab.pd_queries.find_store(target.service) or {}
         rate = calculate_usual_rate(await read_summaries(lab))
         return {**await super().plan(lab, target, order), "leaders": row.get("leaders") or 0, "client_rate": rate}
 
@@ -339,7 +339,7 @@ class _Recovery:
         before = int(self._undo["leaders"])
         if not before:
             return ""
-        row = await self._lab.find_store(self._undo["service"]) or {}
+        row = await self._lab.pd_queries.find_store(self._undo["service"]) or {}
         now = read_loop_time()
         leaders = int(row.get("leaders") or 0)
         if leaders != self._leaders:

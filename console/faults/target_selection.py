@@ -48,12 +48,13 @@ from console.tikv.names import (
     WHOLE_PD,
 )
 
+from .pd_queries import RegionHolders
+
 _REASON_WITHOUT_PLACES = {
     "host": "this cluster runs on a single engine, whose host has no name",
     "zone": "the zones of this cluster's hosts are not known",
 }
 Containers = Sequence[ContainerFacts]
-RegionHolders = tuple[list[str], str | None]  # the stores that hold a region, and the one that leads it
 
 
 class SelectorError(Exception):
@@ -82,7 +83,7 @@ def select_targets(
 
     Random selectors and shares choose among the running containers that the fault can target. A name, a role or a label
     is taken as it is, and the guard checks the result. `region_holders`: the stores of the region that `parse_region`
-    returned, or, as its second item, the hottest store. Raises SelectorError.
+    returned, or, as its leader, the hottest store. Raises SelectorError.
     """
     text = selector.strip()
     if SIDES_PATTERN.fullmatch(text):
@@ -96,7 +97,7 @@ def select_targets(
         return exact[:1]
     if text == WHOLE_PD and roles == (Role.PD,):
         text = "pd-leader"
-    peers, leader = region_holders or ([], None)
+    peers, leader = region_holders or RegionHolders([], None)
     if text == HOTTEST_STORE:
         return [c for c in ordered if c.service == leader]
     if match := REGION_PATTERN.fullmatch(text):

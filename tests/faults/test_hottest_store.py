@@ -14,7 +14,7 @@ from .fixtures import Hand
 
 
 async def test_it_is_found_and_can_be_a_target(bed: SimBed, lab: DockerLab, hand: Hand) -> None:
-    hottest = await lab.find_hottest_store()
+    hottest = await lab.pd_queries.find_hottest_store()
     assert hottest in STORES
     done = await hand.inject_or_fail("pause", "hottest-store")
     assert [t.service for t in done.targets] == [hottest]
@@ -27,7 +27,7 @@ async def test_before_there_are_requests_nobody_guesses(lab: DockerLab, monkeypa
 
     monkeypatch.setattr(lab.pd, "ask_any", answer_with_panic)
     with pytest.raises(PlatformError):
-        await lab.find_hottest_store()
+        await lab.pd_queries.find_hottest_store()
 
 
 @pytest.mark.parametrize(

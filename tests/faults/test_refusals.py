@@ -148,7 +148,7 @@ async def test_pressing_the_kill_switch_with_nothing_injected(bed: Bed, hand: Ha
 async def test_as_many_stores_may_go_as_a_region_can_lose_peers(bed: Bed, hands: Hands) -> None:
     """The majority is that of a region, by PD's own rules, and not of the containers."""
     hand = await hands(limit=3)
-    assert await hand.actor.lab.read_placement() == Placement.from_count(3)
+    assert await hand.actor.lab.pd_queries.read_placement() == Placement.from_count(3)
     refused = await hand.actor.inject(
         InjectionRequest("kill", "n-2", NO_PARAMS), build_monitored_cluster(), time.monotonic()
     )

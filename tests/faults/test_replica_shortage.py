@@ -98,7 +98,7 @@ async def test_a_store_is_spared_while_too_many_regions_lag_behind() -> None:
     lab = await DockerLab.create(engine, bed.project)
     lab.pd.deadline_s = 30.0  # a list of 30,000 regions on a busy machine
     try:
-        assert await lab.find_replica_shortage() == ReplicaShortage()
+        assert await lab.pd_queries.find_replica_shortage() == ReplicaShortage()
 
         def delay_replicas(world: World) -> None:
             for region in world.raft.regions.values():
@@ -106,7 +106,7 @@ async def test_a_store_is_spared_while_too_many_regions_lag_behind() -> None:
 
         await asyncio.to_thread(bed.server.call, delay_replicas)
         lab.forget("replica shortage")
-        found = await lab.find_replica_shortage()
+        found = await lab.pd_queries.find_replica_shortage()
     finally:
         await lab.close()
         await engine.close()

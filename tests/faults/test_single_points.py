@@ -54,10 +54,10 @@ def test_each_kind_of_point(changes: dict[str, object], points: list[str]) -> No
 
 
 async def test_what_pd_is_asked_for(bed: SimBed, lab: DockerLab) -> None:
-    assert await lab.read_store_labels() == {name: {"host": name} for name in STORES}
+    assert await lab.pd_queries.read_store_labels() == {name: {"host": name} for name in STORES}
     change = {"replication.location-labels": "zone, host"}
     await asyncio.to_thread(bed.server.call, lambda world: world.pd.config.update_values(change))
-    assert await lab.read_location_labels() == ("zone", "host")
+    assert await lab.pd_queries.read_location_labels() == ("zone", "host")
 
 
 @pytest.mark.parametrize("answer", [None, [], {"stores": 3}, {"stores": [1, {"store": {"id": "x"}}]}])

@@ -26,6 +26,7 @@ TARGET = {"service": "tikv1", "role": "store"}
 class _Lab:
     def __init__(self, store: int) -> None:
         self._store = store
+        self.pd_queries = self
 
     async def list_stores(self) -> list[dict[str, Any]]:
         return [{"id": self._store, "component": "tikv1"}]
@@ -110,7 +111,7 @@ async def test_a_release_that_was_broken_off_is_finished(lab: Lab, hand: Hand, w
 
 
 async def test_a_store_that_additional_load_has_slowed_is_released(bed: SimBed, lab: Lab, hand: Hand) -> None:
-    injection, store = await hand.inject_or_fail("hot-keys", "load"), await lab.find_store_id("tikv2")
+    injection, store = await hand.inject_or_fail("hot-keys", "load"), await lab.pd_queries.find_store_id("tikv2")
 
     def hold(world: Any) -> None:
         world.pd.schedule.slow_hold.store = store

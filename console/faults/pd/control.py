@@ -85,7 +85,7 @@ class LeaderTransfer(_ControlPlaneFault[TransferUndo]):
 
     async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> TransferUndo:
         leader = await pd_admin.find_leader(lab)
-        names = await lab.map_member_names()
+        names = await lab.pd_queries.map_member_names()
         if leader != names.get(target.service, target.service):
             raise PlatformError(f"{target.service} does not lead PD, {leader} does; use the selector pd-leader")
         running = [names.get(o.service, o.service) for o in order.others if o.role is Role.PD and o.running]
@@ -127,7 +127,7 @@ class Eviction(_ControlPlaneFault[StoreUndo]):
     spec = FAULTS[FaultWord.EVICTION].done_by(f"POST /schedulers {_EVICT_SCHEDULER}")
 
     async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> StoreUndo:
-        number = await lab.find_store_id(target.service)
+        number = await lab.pd_queries.find_store_id(target.service)
         if number in await list_evicted_stores(lab):
             raise PlatformError(f"the leaders of {target.service} are being evicted already, not by this console")
         return {**build_undo(target), "store": number}
@@ -262,7 +262,7 @@ class StoreLimit(_ControlPlaneFault[StoreLimitUndo]):
     spec = FAULTS[FaultWord.STORE_LIMIT].done_by("POST /store/{id}/limit")
 
     async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> StoreLimitUndo:
-        number = await lab.find_store_id(target.service)
+        number = await lab.pd_queries.find_store_id(target.service)
         limits = await pd_admin.ask(lab, "GET", "/stores/limit")
         before = limits.get(str(number)) if isinstance(limits, dict) else None
         if not isinstance(before, dict) or not before:

@@ -39,9 +39,9 @@ async def plan_down_time(
         raise PlatformError(f"{DOWN_TIME} is for a store, and is 0 or at least {MIN_DOWN_S} s")
     if other := next((i for i in live if DOWN_TIME in i.undo), None):
         raise PlatformError(f"injection {other.id} has shortened the down time already")
-    replicas = (await lab.read_placement()).most_voters
+    replicas = (await lab.pd_queries.read_placement()).most_voters
     leaving = {target.service for target in targets}
-    up = {row["component"] for row in await lab.list_stores() if row["state"] == "Up" and not row["engine"]}
+    up = {row["component"] for row in await lab.pd_queries.list_stores() if row["state"] == "Up" and not row["engine"]}
     staying = [c for c in await lab.list_reachable() if c.service in up - leaving and c.running and not c.paused]
     if len(staying) < replicas:
         raise PlatformError(

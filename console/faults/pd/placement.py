@@ -109,8 +109,10 @@ class MissingLabel(_PlacementFault[LabelUndo]):
     )
 
     async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> LabelUndo:
-        labels = (await lab.read_store_labels()).get(target.service) or {}
-        key = next((name for name in (*await lab.read_location_labels(), *sorted(labels)) if name in labels), None)
+        labels = (await lab.pd_queries.read_store_labels()).get(target.service) or {}
+        key = next(
+            (name for name in (*await lab.pd_queries.read_location_labels(), *sorted(labels)) if name in labels), None
+        )
         if key is None:
             raise PlatformError(f"{target.service} has no label to take away (`--labels` of tikv-server sets them)")
         asked = await list_rules(lab)
@@ -121,7 +123,7 @@ class MissingLabel(_PlacementFault[LabelUndo]):
             )
         return {
             **build_undo(target),
-            "store": await lab.find_store_id(target.service),
+            "store": await lab.pd_queries.find_store_id(target.service),
             "label": key,
             "value": labels[key],
         }
@@ -171,7 +173,10 @@ def _list_constrained_labels(asked: Iterable[Mapping[str, Any]]) -> set[str]:
 
 async def _count_candidate_stores(lab: Lab) -> int:
     """Return how many stores could hold a replica."""
-    return sum(row["state"] in ("Up", "Disconnected", "Down") and not row["engine"] for row in await lab.list_stores())
+    return sum(
+        row["state"] in ("Up", "Disconnected", "Down") and not row["engine"]
+        for row in await lab.pd_queries.list_stores()
+    )
 
 
 PLACEMENT_KINDS: tuple[FaultKind[Lab, Any], ...] = (PlacementConflict(), MissingLabel())

@@ -130,7 +130,7 @@ async def _find_held_store(lab: Lab, undo: Undo, config: dict[str, Any]) -> dict
     """Return PD's row of the target if it is held; after additional load, that of any held store."""
     held = _list_held_stores(config)
     is_load = undo.get("role") == Role.LOAD.value
-    rows = await lab.list_stores() if held or _hides_stores(config) else []
+    rows = await lab.pd_queries.list_stores() if held or _hides_stores(config) else []
     if _hides_stores(config):
         held = [r["id"] for r in rows if may_be_held(parse_whole(r["slow_score"]), parse_whole(r["leaders"]))]
     return next((r for r in rows if r["id"] in held and (is_load or r["component"] == undo.get("service"))), None)

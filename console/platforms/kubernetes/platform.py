@@ -47,7 +47,7 @@ class PodMissingLabel(MissingLabel):
 
     async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> LabelUndo:
         undo = await super().plan(lab, target, order)
-        if target.labels.get(OPERATOR_2_LABEL) and undo["label"] in await lab.read_location_labels():
+        if target.labels.get(OPERATOR_2_LABEL) and undo["label"] in await lab.pd_queries.read_location_labels():
             raise PlatformError(f"TiDB Operator v2 sets the label {undo['label']} again from the node")
         return undo
 

@@ -47,11 +47,11 @@ class DuplicateStore(FaultKind[DockerLab, TwinUndo]):
     )
 
     async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> TwinUndo:
-        row = await lab.find_store(target.service)
+        row = await lab.pd_queries.find_store(target.service)
         if row is None or row["state"] != "Up":
             raise EngineError(f"PD does not report {target.service} as Up: it might accept a second store in its place")
-        number = await lab.find_store_id(target.service)
-        address = next(str(row["addr"]) for row in await lab.list_stores() if row["id"] == number)
+        number = await lab.pd_queries.find_store_id(target.service)
+        address = next(str(row["addr"]) for row in await lab.pd_queries.list_stores() if row["id"] == number)
         return {**await second_container.plan_container(lab, target, order), "store": number, "address": address}
 
     async def apply(self, lab: DockerLab, undo: TwinUndo) -> None:
@@ -76,7 +76,11 @@ class DuplicateStore(FaultKind[DockerLab, TwinUndo]):
         return f"PD refuses a second store at {undo['address']}: {PD_REFUSAL}"
 
     async def _list_accepted_twins(self, lab: DockerLab, undo: TwinUndo) -> list[int]:
-        rows = [r for r in await lab.list_stores() if r["addr"] == undo["address"] and r["state"] in COUNTED_STATES]
+        rows = [
+            r
+            for r in await lab.pd_queries.list_stores()
+            if r["addr"] == undo["address"] and r["state"] in COUNTED_STATES
+        ]
         return [int(r["id"]) for r in rows if r["id"] != undo["store"]]
 
     async def revert(self, lab: DockerLab, undo: TwinUndo) -> None:

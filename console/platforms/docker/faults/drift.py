@@ -105,7 +105,7 @@ def _find_peer_limits(container: ContainerFacts, containers: Sequence[ContainerF
 
 async def _find_pd_drift(lab: DockerLab) -> list[str]:
     """Return evictions, shuffles, schedule limits of 0, and stores with rates of their own. Raises EngineError."""
-    names = {row["id"]: str(row["component"] or row["addr"]) for row in await lab.list_stores()}
+    names = {row["id"]: str(row["component"] or row["addr"]) for row in await lab.pd_queries.list_stores()}
     found = [
         f"PD evicts the leaders of {names.get(number, number)}" for number in sorted(await list_evicted_stores(lab))
     ]

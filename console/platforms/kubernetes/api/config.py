@@ -267,7 +267,6 @@ def _load_service_account(namespace: str) -> KubeAccess | None:
         namespace = namespace or os.environ.get("POD_NAMESPACE") or read_file(SERVICE_ACCOUNT / "namespace").decode()
     except ValueError as error:
         raise PlatformError(f"the pod's service account: {error}") from error
-    # noqa: S106
     cluster = ClusterEntry(server, certificate_authority="ca.crt")
     user = UserEntry(token_file="token")  # noqa: S106
     return KubeAccess("in-cluster", server, namespace.strip(), proxy, cluster, SERVICE_ACCOUNT, user, SERVICE_ACCOUNT)

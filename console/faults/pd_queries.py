@@ -1,0 +1,168 @@
+"""The questions that faults ask PD about stores, members, regions and placement. They change nothing."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from console.model.cluster_level import DEFAULT_REPLICAS
+from console.model.component import Role
+from console.model.platform import PlatformError
+from console.observe.container_facts import ContainerFacts
+from console.tikv.address import AddressBook, find_component_at
+from console.tikv.pd_answers import BadAnswer, find_superseded, reduce_flow, reduce_labels, reduce_stores
+from console.tikv.placement_rules import Placement, parse_placement
+
+from .replica_shortage import ReplicaShortage, find_short_regions
+
+if TYPE_CHECKING:
+    from .lab import Lab
+
+SHARED_ANSWER_S = 0.5  # callers within this time share one answer of PD
+VERIFIED_STORES_PER_S = 500  # a long list of stores is shared for longer
+MEMBERS_CACHE_S = 3.0
+
+
+class RegionHolders(NamedTuple):
+    """The stores of a region, by component."""
+
+    peers: list[str]
+    leader: str | None
+
+
+class PdQueries:
+    """PD's knowledge of one lab, with each store and member named as its component."""
+
+    def __init__(self, lab: Lab) -> None:
+        self._lab = lab
+        self._placement = Placement()  # as PD told it last
+        self._store_count = 0  # in PD's last list
+
+    async def find_region_stores(self, region: int) -> RegionHolders:
+        """Return the stores that hold a peer of the region, and its leader, by service name. Raises PlatformError."""
+        answer = await self._ask_pd(f"/region/id/{region}")
+        if answer is None:
+            raise PlatformError("no PD member answers, so the region cannot be located")
+        if not isinstance(answer, dict) or answer.get("id") != region:  # PD answers with id 0 for an unknown region
+            raise PlatformError(f"PD knows no region {region}")
+        names = {s["id"]: s["component"] for s in await self.list_stores()}
+        holding = [names.get(p.get("store_id"), "") for p in answer.get("peers") or () if isinstance(p, dict)]
+        leader = answer.get("leader") or {}
+        return RegionHolders(sorted(name for name in holding if name), names.get(leader.get("store_id")))
+
+    async def find_hottest_store(self) -> str:
+        """Return the store that gets most requests, by service name. Raises PlatformError."""
+        answer = await self._ask_pd("/hotspot/stores")
+        flow = reduce_flow(answer)
+        if not flow:
+            raise PlatformError("PD has not counted any requests yet, so the hottest store is unknown")
+        names = {s["id"]: s["component"] for s in await self.list_stores()}
+        return str(names.get(max(sorted(flow), key=flow.__getitem__), ""))
+
+    async def list_stores(self) -> list[dict[str, Any]]:
+        """Return PD's stores, `{id, addr, state, component, ...}`; `component` is the container reached at the address.
+        Empty where no PD member answers."""
+        keep_s = max(SHARED_ANSWER_S, self._store_count / VERIFIED_STORES_PER_S)
+        return await self._lab.ask_once("stores", self._read_stores, keep_s)
+
+    async def _read_stores(self) -> list[dict[str, Any]]:
+        try:
+            rows = reduce_stores(await self._read_pd("/stores"))
+        except BadAnswer:
+            return []
+        self._store_count = len(rows)
+        book = AddressBook(await self._list_containers())
+        names = {str(store): f"store-{store}" for store in find_superseded(rows)}
+        return [
+            {**row, "component": names.get(str(row["id"])) or book.resolve_component(str(row["addr"] or ""))}
+            for row in rows
+        ]
+
+    async def map_member_names(self) -> dict[str, str]:
+        """Return PD's name of each member, by component. Empty where no PD member answers."""
+        body = await self._ask_pd("/members")
+        rows = body.get("members") if isinstance(body, dict) else None
+        members = [b for b in await self._list_containers() if b.role is Role.PD]
+        names: dict[str, str] = {}
+        for row in (r for r in rows or () if isinstance(r, dict) and r.get("name")):
+            name = str(row["name"])
+            urls = row.get("client_urls") or [""]
+            same = next((b.service for b in members if b.service == name), None)
+            names[find_component_at(str(urls[0]), members) or same or find_component_at(name, members) or name] = name
+        return names
+
+    async def find_store_id(self, component: str) -> int:
+        """Return PD's id of a store. Raises PlatformError if PD knows no store there."""
+        rows = await self.list_stores()
+        numbers = [row["id"] for row in rows if row["component"] == component and isinstance(row["id"], int)]
+        if len(numbers) == 1:
+            return int(numbers[0])
+        known = ", ".join(sorted(str(row["addr"]) for row in rows)) or "none"
+        raise PlatformError(f"PD knows no store at {component} (it knows: {known})")
+
+    async def read_placement(self) -> Placement:
+        """Return the voters that PD gives a region. While no member answers, return what PD said last."""
+        config = await self._ask_pd("/config/replicate")
+        if not isinstance(config, dict):
+            return self._placement
+        found = config.get("max-replicas")
+        replicas = found if isinstance(found, int) and found > 0 else DEFAULT_REPLICAS
+        has_rules = str(config.get("enable-placement-rules")).lower() == "true"
+        try:
+            self._placement = await self._read_rules() if has_rules else Placement.from_count(replicas)
+        except BadAnswer as error:
+            return Placement.from_count(replicas, f"PD's placement rules cannot be read ({error})")
+        return self._placement
+
+    async def _read_rules(self) -> Placement:
+        """Return the placement by PD's rules. Raises BadAnswer."""
+        rules, groups, stores = await asyncio.gather(
+            self._lab.pd.ask_any("GET", "/config/rules"),
+            self._lab.pd.ask_any("GET", "/config/rule_groups"),
+            self._ask_pd("/stores"),
+        )
+        if not rules.ok or not groups.decided:
+            raise BadAnswer(groups.failure if rules.ok else rules.failure)
+        names = {row["id"]: row["component"] for row in await self.list_stores()}
+        labels = {names[store]: found for store, found in reduce_labels(stores).items() if store in names}
+        return parse_placement(rules.body, groups.body if groups.ok else None, labels)
+
+    async def read_store_labels(self) -> dict[str, dict[str, str]]:
+        """Return PD's labels of each serving store, by component. Empty where no PD member answers."""
+        body = await self._ask_pd("/stores")
+        names = {s["id"]: s["component"] for s in await self.list_stores() if s["state"] == "Up" and not s["engine"]}
+        return {names[i]: found for i, found in reduce_labels(body).items() if i in names}
+
+    async def read_location_labels(self) -> tuple[str, ...]:
+        """Return the labels by which PD keeps replicas apart."""
+        body = await self._ask_pd("/config/replicate")
+        labels = body.get("location-labels") if isinstance(body, dict) else None
+        listed = labels if isinstance(labels, list) else str(labels or "").split(",")
+        return tuple(name for n in listed if (name := str(n).strip()))
+
+    async def find_replica_shortage(self) -> ReplicaShortage:
+        """Return the regions that lack a replica, with the components that still hold an up-to-date one."""
+        regions, unread = await self._lab.ask_once(
+            "replica shortage", lambda: find_short_regions(self._lab.pd), SHARED_ANSWER_S
+        )
+        names = {s["id"]: s["component"] for s in await self.list_stores()} if regions else {}
+        if regions and not names:
+            unread = unread or "PD does not say where its stores are"
+        holding = {r: frozenset(names.get(s, f"store {s}") for s in stores) for r, stores in regions.items()}
+        return ReplicaShortage(holding, unread)
+
+    async def find_store(self, service: str) -> dict[str, Any] | None:
+        """Return PD's row of the store, as `list_stores` does; None where no PD member answers or knows the store."""
+        return next((row for row in await self.list_stores() if row["component"] == service), None)
+
+    async def _ask_pd(self, path: str) -> Any:
+        """Return the decoded JSON answer of the first member that has one, or None. Simultaneous callers share one
+        request."""
+        return await self._lab.ask_once(path, lambda: self._read_pd(path), SHARED_ANSWER_S)
+
+    async def _read_pd(self, path: str) -> Any:
+        answer = await self._lab.pd.ask_any("GET", path)
+        return answer.body if answer.ok else None
+
+    async def _list_containers(self) -> list[ContainerFacts]:
+        return await self._lab.ask_once("containers", self._lab.list_reachable, MEMBERS_CACHE_S)
