@@ -4,19 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-from collections.abc import Coroutine
-from typing import Any, Protocol
+from typing import TYPE_CHECKING
 
 from console.faults.actor import Actor
 from console.faults.platform import Sweep, describe_sweep, get_platform
 from console.model.fault import DETACHED_OWNER
 from console.model.own_process import calculate_beat_delay
 from console.model.platform import PlatformError
-from console.model.session_events import Noted, Reverted, SessionEvent
+from console.model.session_events import Noted, Reverted
 from console.model.text import pluralize
 from console.storage import Database, StorageError
 from console.storage.journal import list_unacknowledged_damages
 from console.storage.leases import CONSOLE_LEASE, Holder, acquire_lease, describe_process, find_holder, release_lease
+
+if TYPE_CHECKING:
+    from .live import Session
 
 BEAT_S = 0.5
 LEASE_S = 30.0  # for a console that hangs; a dead one is recognised by its process, a starved one keeps its lab
@@ -32,22 +34,6 @@ def _describe_holder(other: Holder) -> str:
         f"{other.name} holds this lab ({describe_process(other.pid)}); `q` in that console releases it, a run ends"
         " by itself, and `chaos-console revert` reverts the injected faults"
     )
-
-
-class KeeperSession(Protocol):
-    """The session as the keeper needs it."""
-
-    def now(self) -> float:
-        """Session clock, seconds."""
-
-    def tell(self, event: SessionEvent) -> None:
-        """Pass an event to the sinks."""
-
-    def collect_due_reverts(self) -> list[Coroutine[Any, Any, object]]:
-        """Return the reverts that are due now, as coroutines to be started."""
-
-    def start_task(self, name: str, work: Coroutine[Any, Any, object]) -> None:
-        """Run a task beside the session."""
 
 
 class Keeper:
@@ -80,7 +66,7 @@ class Keeper:
         self._has_lease = other is None
         return "" if other is None else _describe_holder(other)
 
-    async def revert_leftovers(self, session: KeeperSession) -> None:
+    async def revert_leftovers(self, session: Session) -> None:
         """Revert the injections that the journal still has from consoles that no longer run."""
         if self.journal_error:
             consequence = "nothing new is injected, but injected faults can be reverted"
@@ -101,7 +87,7 @@ class Keeper:
         except (OSError, StorageError) as error:
             self._warn_once(session, f"no watchdog for the remaining injections: {error}")
 
-    async def sweep_leftovers(self, session: KeeperSession) -> None:
+    async def sweep_leftovers(self, session: Session) -> None:
         """Remove everything that has this console's mark and is in no journal. No other task waits for it."""
         if not self._has_lease:
             return
@@ -121,7 +107,7 @@ class Keeper:
             text = f"{sentence}: either no fault, or one that the damaged journal has lost"
             session.tell(Noted(session.now(), "console", text, "warn"))
 
-    async def keep_sweeping(self, session: KeeperSession) -> None:
+    async def keep_sweeping(self, session: Session) -> None:
         """Sweep once, then only for this console's helper containers every 30 s, at the cost of one engine call."""
         await self.sweep_leftovers(session)
         lab = self._actor.lab
@@ -134,11 +120,11 @@ class Keeper:
                 continue  # a source and the beat report it already
             self._report_sweep(session, swept)
 
-    def _report_sweep(self, session: KeeperSession, swept: Sweep) -> None:
+    def _report_sweep(self, session: Session, swept: Sweep) -> None:
         for sentence, failed in describe_sweep(swept):
             session.tell(Noted(session.now(), "revert", sentence, "bad" if failed else "warn"))
 
-    async def run(self, session: KeeperSession) -> None:
+    async def run(self, session: Session) -> None:
         """Renew the lease and start due reverts until cancelled. A journal that fails does not delay a revert."""
         beat = 0
         numbers = itertools.count()
@@ -155,7 +141,7 @@ class Keeper:
             for work in session.collect_due_reverts():
                 session.start_task(f"revert {next(numbers)}", work)
 
-    def _warn_once(self, session: KeeperSession, text: str) -> None:
+    def _warn_once(self, session: Session, text: str) -> None:
         if text != self._last_warning:
             self._last_warning = text
             session.tell(Noted(session.now(), "console", text, "warn"))
@@ -168,7 +154,7 @@ class Keeper:
             self._is_outdated = False
             self._last_warning = ""
 
-    async def _renew_lease(self, session: KeeperSession) -> None:
+    async def _renew_lease(self, session: Session) -> None:
         before = self._write_error
         self._write_error = ""
         try:

@@ -7,10 +7,8 @@ injection.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, Protocol, TypeVar
-
-from textual.worker import Worker
+from collections.abc import Coroutine
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from console.model.consistency import CheckRequest
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal, Revert
@@ -18,7 +16,6 @@ from console.model.own_load import parse_load_request
 from console.model.session_api import Demo, Live, SessionApi
 
 from .formatting import format_seconds
-from .host import Console
 from .messages import (
     ArmRequested,
     DecidingTestRequested,
@@ -29,51 +26,18 @@ from .messages import (
     TicketActRequested,
     TicketsChanged,
 )
-from .screens.base import ConsoleScreen
-from .shutdown import Shutdown
+
+if TYPE_CHECKING:
+    from console.ui.app import ConsoleApp
 
 Result = TypeVar("Result")
 NOT_CONNECTED = "not connected yet; this console has injected nothing"
 
 
-class Workplace(Console, Protocol):
-    """The app, as the code that carries out intents and commands uses it."""
-
-    @property
-    def current(self) -> ConsoleScreen:
-        """The current screen."""
-        ...
-
-    @property
-    def shutdown(self) -> Shutdown:
-        """The one shutdown of the session."""
-        ...
-
-    def set_theme(self, name: str) -> None:
-        """Switch to a theme and save the choice."""
-
-    def run_worker(
-        self,
-        work: Awaitable[Result],
-        name: str | None = "",
-        group: str = "default",
-        description: str = "",
-        exit_on_error: bool = True,
-        *,
-        exclusive: bool = False,
-    ) -> Worker[Result]:
-        """Run a task of the app; this is Textual's method."""
-        ...
-
-    def call_after_refresh(self, callback: Callable[[], object], /) -> bool:
-        """Call a function once the changes are painted; this is Textual's method."""
-        ...
-
-
 class IntentRunner:
     """The operator's intents, each as a method."""
 
-    def __init__(self, app: Workplace) -> None:
+    def __init__(self, app: ConsoleApp) -> None:
         self._app = app
         self._killing = False
         self._leaving = False

@@ -7,13 +7,16 @@ import os
 import time
 import uuid
 from pathlib import Path
-from typing import Protocol
+from typing import TYPE_CHECKING
 
 import msgspec
 
 from console.boundary import caps, text_file
 from console.model.data_folder import make_private_folder
 from console.model.view import DrillSheet
+
+if TYPE_CHECKING:
+    from .lesson import Lesson
 
 EXCHANGE_FOLDER = "drill"
 SHEET_FILE = "sheet.json"
@@ -40,22 +43,7 @@ class DrillReply(msgspec.Struct, frozen=True):
     sheet: DrillSheet
 
 
-class RunningDrill(Protocol):
-    """The running drill that answers requests."""
-
-    def build_sheet(self) -> DrillSheet:
-        """Return the state of the drill."""
-        ...
-
-    def answer(self, text: str) -> str:
-        """Judge an answer; return one line."""
-        ...
-
-    def next_chapter(self) -> None:
-        """Buy a hint."""
-
-
-async def serve_drill(home: Path, drill: RunningDrill) -> None:
+async def serve_drill(home: Path, drill: Lesson) -> None:
     """Answer requests until cancelled, then remove the sheet."""
     folder = make_private_folder(home / EXCHANGE_FOLDER)
     try:
@@ -69,7 +57,7 @@ async def serve_drill(home: Path, drill: RunningDrill) -> None:
         (folder / SHEET_FILE).unlink(missing_ok=True)
 
 
-def _answer_request(folder: Path, path: Path, drill: RunningDrill) -> None:
+def _answer_request(folder: Path, path: Path, drill: Lesson) -> None:
     try:
         request = msgspec.json.decode(text_file.read_file(path, caps.EVENT_LINE), type=DrillRequest)
     except (OSError, ValueError):

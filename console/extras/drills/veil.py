@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Protocol, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from msgspec import structs
 
 from console.model.observation import DOCKER
 from console.model.session_api import AdvisorApi, DesksApi, SessionApi
-from console.model.view import DrillSheet, View
+from console.model.view import View
 from console.session.desks import AuditReader, Desks
 from console.session.game_master import remove_opinion
 from console.session.search_desk import SearchDesk
@@ -19,22 +19,11 @@ from console.session.timeline import WORDING_BY_ACTION
 if TYPE_CHECKING:
     from console.session.live import Session
 
+    from .lesson import Lesson
+
 
 _TELLING_ACTIONS = ("pause", "unpause", "disconnect", "connect", "update")
 _TELLING_WORDS = tuple(WORDING_BY_ACTION[action][0] for action in _TELLING_ACTIONS)
-
-
-class SecretDrill(Protocol):
-    """A drill that can hide the console's diagnosis."""
-
-    @property
-    def hidden(self) -> bool:
-        """Whether the console hides its diagnosis."""
-        ...
-
-    def build_sheet(self) -> DrillSheet:
-        """Return the state of the drill for its screen."""
-        ...
 
 
 def _remove_engine_details(view: View) -> View:
@@ -64,7 +53,7 @@ class _VeiledDesks:
 class LearnerSession:
     """Passes all calls on to the session, except those that would reveal the answer."""
 
-    def __init__(self, session: Session, drill: SecretDrill) -> None:
+    def __init__(self, session: Session, drill: Lesson) -> None:
         self._session = session
         self._drill = drill
 
@@ -92,6 +81,6 @@ class LearnerSession:
         return self._session.diagnose(incident)
 
 
-def build_learner_session(session: Session, drill: SecretDrill) -> SessionApi:
+def build_learner_session(session: Session, drill: Lesson) -> SessionApi:
     """Create the session for the screen."""
     return cast("SessionApi", LearnerSession(session, drill))

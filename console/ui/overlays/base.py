@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol, cast
+from typing import TYPE_CHECKING, cast
 
 from textual.app import ComposeResult
 from textual.reactive import reactive
@@ -15,26 +15,8 @@ from console.ui.styled_text import EMPTY_LINE, Line, line
 from console.ui.widgets.listing import Listing, Row
 
 if TYPE_CHECKING:
-    from textual.message import Message
-
-    from console.ui.host import Console
-
-
-class OverlayHost(Protocol):
-    """The screen under a dialog, as the dialog uses it."""
-
-    async def open_overlay(self, overlay: Overlay) -> None:
-        """Replace the dialog by another one."""
-
-    def close_overlay(self) -> None:
-        """Close the dialog and return the focus."""
-
-    def refresh_chrome(self) -> None:
-        """Update header and footer."""
-
-    def post_message(self, message: Message, /) -> bool:
-        """Post a message that is handled even after the dialog has closed."""
-        ...
+    from console.ui.app import ConsoleApp
+    from console.ui.screens.base import ConsoleScreen
 
 
 class Sheet(Listing):
@@ -78,14 +60,14 @@ class Overlay(Widget):
         return True
 
     @property
-    def console(self) -> Console:
+    def console(self) -> ConsoleApp:
         """The app, with the interface that dialogs use."""
-        return cast("Console", self.app)
+        return cast("ConsoleApp", self.app)
 
     @property
-    def host(self) -> OverlayHost:
+    def host(self) -> ConsoleScreen:
         """The screen under the dialog."""
-        return cast("OverlayHost", self.screen)
+        return cast("ConsoleScreen", self.screen)
 
     # for subclasses
 

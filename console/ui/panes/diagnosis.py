@@ -25,7 +25,8 @@ from console.ui.widgets.listing import Row
 from .base import NAME_WIDTH, Pane
 
 if TYPE_CHECKING:
-    from console.ui.host import Console
+    from console.ui.app import ConsoleApp
+
 
 _STATUS_WORDS = {
     DiagnosisStatus.STREAMING: ("streaming", "accent"),
@@ -136,7 +137,7 @@ class DiagnosisView(Pane):
         diagnosis = find_standing_diagnosis(self.view)
         commands = diagnosis.commands if diagnosis is not None and not diagnosis.is_over else ()
         if commands:
-            message = copy_text(self.app, "\n".join(commands), cast("Console", self.app).copied_file)
+            message = copy_text(self.app, "\n".join(commands), cast("ConsoleApp", self.app).copied_file)
             self.post_message(Notice(message, "good"))
         else:
             self.post_message(Notice("no commands to copy", "info"))

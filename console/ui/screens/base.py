@@ -23,7 +23,7 @@ from console.ui.widgets.header import Header
 from console.ui.widgets.listing import Listing
 
 if TYPE_CHECKING:
-    from console.ui.host import Console
+    from console.ui.app import ConsoleApp
     from console.ui.overlays.base import Overlay
 
 
@@ -47,9 +47,9 @@ class ConsoleScreen(Screen[None], inherit_bindings=False):
         self._focus_before: Widget | None = None
 
     @property
-    def console(self) -> Console:
+    def console(self) -> ConsoleApp:
         """The app, with the interface that screens use."""
-        return cast("Console", self.app)
+        return cast("ConsoleApp", self.app)
 
     # for subclasses
 

@@ -31,7 +31,8 @@ from console.ui.terminal.image import Piece
 from .listing import Listing, Row
 
 if TYPE_CHECKING:
-    from console.ui.host import Console
+    from console.ui.app import ConsoleApp
+
 
 MAX_COLUMN = 1_000_000  # behind the end of every row
 TEXT_COLUMN = 2  # of a row on the widget, behind the frame and the mark of a selected row
@@ -138,7 +139,7 @@ class LogListing(Listing):
 
     def action_copy(self) -> None:
         """Copy what is marked."""
-        if not cast("Console", self.app).copy_marked():
+        if not cast("ConsoleApp", self.app).copy_marked():
             self.post_message(Notice("nothing is marked: v marks the last line, ↑ and ↓ mark more", "warn"))
 
     def get_selection(self, selection: Selection) -> tuple[str, str] | None:

@@ -30,9 +30,9 @@ from console.extras.drills.learning_path import (
     list_learners,
     list_progress,
 )
-from console.extras.drills.lesson import SECTION_TEXTS, build_text, judge_sections
+from console.extras.drills.lesson import SECTION_TEXTS, Lesson, build_text, judge_sections
 from console.extras.drills.scripted_operator import play_drill, try_drill
-from console.extras.drills.veil import SecretDrill, build_learner_session
+from console.extras.drills.veil import build_learner_session
 from console.model.fault import InjectionState
 from console.model.listed_rows import FoundIn
 from console.session.live import Session
@@ -228,7 +228,7 @@ def test_a_file_that_is_no_drill_is_one_line(tmp_path: Path) -> None:
 async def test_what_was_written_down_is_veiled_too() -> None:
     """The incident's ticket names the fault, and a search would find the ticket."""
     kept = cast(Session, SimpleNamespace(desks=SimpleNamespace(tickets="tickets", search="search")))
-    before, after = (build_learner_session(kept, cast(SecretDrill, SimpleNamespace(hidden=h))) for h in (True, False))
+    before, after = (build_learner_session(kept, cast(Lesson, SimpleNamespace(hidden=h))) for h in (True, False))
     assert await before.desks.tickets.list_tickets() == "in a drill the tickets are shown after your answer"
     found = await before.desks.search.find("pause")
     assert {f.where for f in found if not isinstance(f, str)} <= {FoundIn.FAULT, FoundIn.SCENARIO}

@@ -13,7 +13,7 @@ from console.sim.physics.network.fabric import ConnectionState
 from . import log_lines as text
 
 if TYPE_CHECKING:
-    from console.sim.physics.store.raft import Peer
+    from console.sim.physics.store.store import StoreNode
 
 
 class ConnectionLoss(StrEnum):
@@ -55,7 +55,7 @@ class StoreLink:
     """The state of the client's connection to one store. `write_log` writes a line of the client's log."""
 
     def __init__(
-        self, kernel: SimKernel, node: Peer, client_ip: Callable[[], str], write_log: Callable[[str], None]
+        self, kernel: SimKernel, node: StoreNode, client_ip: Callable[[], str], write_log: Callable[[str], None]
     ) -> None:
         self.kernel = kernel
         self.node = node

@@ -6,15 +6,19 @@ import math
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.kernel.kernel import SimKernel
 from console.sim.physics.network.fabric import Fabric
 from console.sim.physics.store.numbers import STORE_PORT
-from console.sim.physics.store.raft import Peer, Raft
+from console.sim.physics.store.raft import Raft
 from console.sim.physics.store.region import Region
 
 from .link import StoreLink
+
+if TYPE_CHECKING:
+    from console.sim.physics.store.store import StoreNode
 
 # docs/facts/tikv.md 2.2: region cache and back-off after an election, at most 1 s.
 LEADER_DISCOVERY_S = (0.05, 1.0)
@@ -56,7 +60,7 @@ class Routes:
         self._weights: Counter[int] = Counter()  # store (0: unusable) -> weight of its regions
         raft.on_leader.append(lambda region, _old: self._handle_leader_change(region))
 
-    def get_link(self, node: Peer) -> StoreLink:
+    def get_link(self, node: StoreNode) -> StoreLink:
         """Return the connection to a store; create it on first use."""
         link = self.links.get(node.id)
         if link is None:

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from console.sim.physics.client.other_clients import ForeignLoad, parse_foreign_load
 from console.sim.physics.engine.containers import SimContainer
 
-from .program import Machine, NoSuchProgram, Result, run_program
+from .program import NoSuchProgram, Result, run_program
+
+if TYPE_CHECKING:
+    from console.sim.physics.world import World
 
 
 class HelperProcess:
     """The `ContainerProcess` of a created container. PID 1 ignores every signal without a handler, as on Linux."""
 
-    def __init__(self, machine: Machine) -> None:
+    def __init__(self, machine: World) -> None:
         self.machine = machine
         self.container: SimContainer
         self._generation = 0

@@ -4,62 +4,16 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
-from typing import Protocol
+from typing import TYPE_CHECKING
 
-from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.kernel.kernel import SimKernel
 from console.sim.physics.network.fabric import Fabric, get_mean_wire_delay
 
-from .disk import Disk
-from .numbers import STORE_PORT, StoreCounters
+from .numbers import STORE_PORT
 from .region import Region
 
-
-class Peer(Protocol):
-    """A store as the other parts see it."""
-
-    @property
-    def id(self) -> int:
-        """The id in PD."""
-        ...
-
-    @property
-    def name(self) -> str:
-        """The Compose service."""
-        ...
-
-    @property
-    def address(self) -> str:
-        """The advertised address of the gRPC port."""
-        ...
-
-    @property
-    def container(self) -> SimContainer:
-        """The container of the process."""
-        ...
-
-    @property
-    def disk(self) -> Disk:
-        """The volume."""
-        ...
-
-    @property
-    def counters(self) -> StoreCounters:
-        """The counters that /metrics shows."""
-        ...
-
-    @property
-    def serving(self) -> bool:
-        """Whether the store is part of the cluster, gets CPU time and has its gRPC port open."""
-        ...
-
-    @property
-    def undisturbed(self) -> bool:
-        """Whether the store serves over an unaltered network, so that its connections need not be checked."""
-        ...
-
-    def write_log(self, level: str, text: str) -> None:
-        """Write a line of TiKV's own log."""
+if TYPE_CHECKING:
+    from console.sim.physics.store.store import StoreNode
 
 
 # docs/facts/tikv.md 2.2: raft tick 1 s, heartbeat 2 ticks, election 10 ticks randomised to 10-20 s since the last
@@ -80,7 +34,7 @@ CATCH_UP_DURATION_S = (
 class Raft:
     """All regions. `on_leader(region, old store id)` is called after every change of a leader."""
 
-    def __init__(self, kernel: SimKernel, fabric: Fabric, stores: Mapping[int, Peer]) -> None:
+    def __init__(self, kernel: SimKernel, fabric: Fabric, stores: Mapping[int, StoreNode]) -> None:
         self.kernel = kernel
         self.fabric = fabric
         self.stores = stores

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.network.fabric import Fabric, estimate_retransmits, get_mean_wire_delay, get_steady_delay
 
 from .numbers import STORE_PORT
-from .raft import Peer, Raft
+from .raft import Raft
+
+if TYPE_CHECKING:
+    from console.sim.physics.store.store import StoreNode
 
 # tests/records/ (8 threads, full speed): READ 50th 474, 90th 1177; UPDATE 50th 1033, 90th 2217; the tail beyond p99.9.
 READ_US = 474.0
@@ -72,7 +76,7 @@ class ServiceModel:
         self._neighbours: dict[int, list[int]] = {}
 
     def calculate_service(
-        self, client: SimContainer, node: Peer, ops: float, memory_share: float, burners: int = 0
+        self, client: SimContainer, node: StoreNode, ops: float, memory_share: float, burners: int = 0
     ) -> StoreService:
         """Calculate the service of a store.
 
@@ -93,7 +97,7 @@ class ServiceModel:
             service.read_extra += MEMORY_COST_S * (memory_share - MEMORY_TIGHT) / (1 - MEMORY_TIGHT)
         return service
 
-    def _add_disk_and_peers(self, node: Peer, service: StoreService) -> None:
+    def _add_disk_and_peers(self, node: StoreNode, service: StoreService) -> None:
         disk = node.disk
         service.writable = not disk.full and not disk.hung and disk.available > 0
         others = []
@@ -120,7 +124,7 @@ class ServiceModel:
             write_share = max(0.01, 1 - self.spec.read_share)
             service.max_ops = min(service.max_ops, disk.write_rate / DISK_BYTES_PER_UPDATE / write_share)
 
-    def _list_neighbours(self, node: Peer) -> list[Peer]:
+    def _list_neighbours(self, node: StoreNode) -> list[StoreNode]:
         """Return the next stores, which hold the other replicas of its regions. All others would be too many to check
         in a large cluster."""
         stores = self.raft.stores

@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import math
+from typing import TYPE_CHECKING
 
 from console.sim.physics.kernel.event_queue import Meter
 from console.sim.physics.kernel.kernel import ClusterSpec
 
 from .disk import Disk
-from .raft import Peer, Raft
+from .raft import Raft
+
+if TYPE_CHECKING:
+    from console.sim.physics.store.store import StoreNode
 
 RTT_BOUNDS_S = (0.0005, 0.001, 0.002, 0.004, 0.016, 0.064, 0.256, 1.0, 4.0)
 GAUGE_PERIOD_S = 10.0  # docs/facts/tikv.md 3.2: region_count and leader_missing every 10 s
@@ -24,7 +28,7 @@ MAX_INSPECTED_STORES = 16  # the matrix of round trips is left out for more stor
 MAX_COUNTED_REGIONS = 2000  # the regions of a store are not counted one by one if there are more
 
 
-def write_gauges(node: Peer, raft: Raft, pd_regions: int, spec: ClusterSpec, now: float) -> None:
+def write_gauges(node: StoreNode, raft: Raft, pd_regions: int, spec: ClusterSpec, now: float) -> None:
     """Write the gauges of a store, every 10 s; `pd_regions`: how many of its regions PD knows."""
     numbers = node.counters
     numbers.gauges = _collect_gauges(node, raft, pd_regions, spec)
@@ -32,7 +36,7 @@ def write_gauges(node: Peer, raft: Raft, pd_regions: int, spec: ClusterSpec, now
         numbers.sizes = _collect_sizes(node.disk, now)
 
 
-def _collect_gauges(node: Peer, raft: Raft, pd_regions: int, spec: ClusterSpec) -> dict[str, float]:
+def _collect_gauges(node: StoreNode, raft: Raft, pd_regions: int, spec: ClusterSpec) -> dict[str, float]:
     few = len(raft.regions) <= MAX_COUNTED_REGIONS
     own_regions = [r for r in raft.regions.values() if node.id in r.peers] if few else []
     return {

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING
 
 from console.sim.physics.engine.containers import SimContainer, format_log_line
 from console.sim.physics.kernel.event_queue import Meters
@@ -15,6 +15,7 @@ from .statistics import GAUGE_PERIOD_S, write_gauges
 
 if TYPE_CHECKING:
     from console.sim.physics.engine.engine import SimEngine
+    from console.sim.physics.pd.cluster import PdCluster
 
     from .raft import Raft
 
@@ -33,24 +34,6 @@ SIGINT = 2
 SIGTERM = 15
 
 
-class PlacementDriver(Protocol):
-    """The part of PD that a store uses."""
-
-    def find_leader_for(self, asker: SimContainer, /) -> object | None:
-        """Return the serving leader if this container can reach it, else None."""
-
-    def register_store(self, node: StoreNode, /) -> None:
-        """Register a store at the leader."""
-
-    def receive_heartbeat(self, node: StoreNode, /) -> bool:
-        """Receive a store's heartbeat; return False if the store cannot reach a leader."""
-        ...
-
-    def count_regions(self, store: int, /) -> int:
-        """Return how many regions PD knows to have a peer on this store."""
-        ...
-
-
 class StoreNode:
     """A store. It is the `ContainerProcess` of its container."""
 
@@ -62,7 +45,7 @@ class StoreNode:
         self.address = f"{name}:{STORE_PORT}"
         self.status_address = f"{name}:{STATUS_PORT}"
         self.container: SimContainer
-        self.pd: PlacementDriver
+        self.pd: PdCluster
         self.raft: Raft
         self.joined = False
         self.stopping = False
