@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING
 
 from msgspec import structs
 
 from console.model.observation import DOCKER
-from console.model.session_api import AdvisorApi, DesksApi, SessionApi
+from console.model.session_api import AdvisorApi, Demo, DesksApi, Live, SessionApi, Transport, TrialsApi
 from console.model.view import View
 from console.session.desks import AuditReader, Desks
 from console.session.game_master import remove_opinion
@@ -45,20 +45,50 @@ class _VeiledDesks:
         self.tickets = Tickets(why_none="in a drill the tickets are shown after your answer")
         self.audit = AuditReader(why_none="in a drill the audit log is shown after your answer")
         self.search = SearchDesk()
+        self.reports = desks.reports
+        self.figures = desks.figures
+        self.check_services = desks.check_services
 
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._desks, name)
+    @property
+    def trials(self) -> TrialsApi:
+        return self._desks.trials
 
 
 class LearnerSession:
-    """Passes all calls on to the session, except those that would reveal the answer."""
+    """The session of a drill. It lists what passes, so a new method of a session cannot reveal the answer unnoticed."""
 
     def __init__(self, session: Session, drill: Lesson) -> None:
         self._session = session
         self._drill = drill
+        self.now = session.now
+        self.relax_polling = session.relax_polling
+        self.watch_regions = session.watch_regions
+        self.set_reading = session.set_reading
+        self.cancel_diagnosis = session.cancel_diagnosis
+        self.run_deciding_test = session.run_deciding_test
+        self.inspect_component = session.inspect_component
+        self.note = session.note
+        self.close = session.close
 
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._session, name)
+    @property
+    def version(self) -> int:
+        return self._session.version
+
+    @property
+    def news(self) -> int:
+        return self._session.news
+
+    @property
+    def live(self) -> Live | None:
+        return self._session.live
+
+    @property
+    def transport(self) -> Transport | None:
+        return self._session.transport
+
+    @property
+    def demo(self) -> Demo | None:
+        return self._session.demo
 
     def view(self) -> View:
         """Return the view with the drill's question; while the drill hides them, without incidents and diagnoses."""
@@ -68,11 +98,11 @@ class LearnerSession:
     @property
     def desks(self) -> DesksApi:
         """The desks of the session, without the answer while the drill hides the diagnosis."""
-        return cast("DesksApi", _VeiledDesks(self._session.desks)) if self._drill.hidden else self._session.desks
+        return _VeiledDesks(self._session.desks) if self._drill.hidden else self._session.desks
 
     def advisor(self) -> AdvisorApi:
         """Return an advisor that sees only what the learner sees, and does not name the fault."""
-        return self._session.advisor(cast("SessionApi", self), exam=self._drill.hidden)
+        return self._session.advisor(self, exam=self._drill.hidden)
 
     def diagnose(self, incident: str = "") -> str:
         """Refuse to diagnose until the learner has answered."""
@@ -83,4 +113,4 @@ class LearnerSession:
 
 def build_learner_session(session: Session, drill: Lesson) -> SessionApi:
     """Create the session for the screen."""
-    return cast("SessionApi", LearnerSession(session, drill))
+    return LearnerSession(session, drill)

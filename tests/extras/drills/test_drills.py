@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from types import SimpleNamespace
 from typing import cast
+from unittest import mock
 
 import pytest
 
@@ -227,7 +228,7 @@ def test_a_file_that_is_no_drill_is_one_line(tmp_path: Path) -> None:
 
 async def test_what_was_written_down_is_veiled_too() -> None:
     """The incident's ticket names the fault, and a search would find the ticket."""
-    kept = cast(Session, SimpleNamespace(desks=SimpleNamespace(tickets="tickets", search="search")))
+    kept = cast(Session, mock.Mock(desks=mock.Mock(tickets="tickets", search="search")))
     before, after = (build_learner_session(kept, cast(Lesson, SimpleNamespace(hidden=h))) for h in (True, False))
     assert await before.desks.tickets.list_tickets() == "in a drill the tickets are shown after your answer"
     found = await before.desks.search.find("pause")
