@@ -23,9 +23,9 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable, Coroutine, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any, Literal, Self, TypeVar
+from typing import Any, Self, TypeVar
 
 from aiohttp import web
 
@@ -51,6 +51,8 @@ START_DEADLINE_S = 20.0
 CLOSE_DEADLINE_S = 5.0
 CALL_DEADLINE_S = 10.0
 PD_PORT = 2379
+REGIONS_A_STORE = 4
+MAX_OWN_ADDRESSES = 240  # of one /24 on the loopback
 MAX_FOLDER_LENGTH = 90
 KUBECONFIG_NAME = "kubeconfig"
 
@@ -92,32 +94,24 @@ class SimAddresses:
 class SimServer:
     """Runs a simulated cluster until it is closed. It cannot be restarted; `start` and `close` work from any thread.
 
-    Other arguments as in `ClusterSpec`.
-
     Args:
         speed: Simulated seconds per real second.
         warmup: Simulated seconds that pass before anything is served, so that there is a past.
-        epoch: Unix time of the first served moment, default now (set it for records that do not depend on the clock).
+        epoch: Unix time of the first served moment; now by default. Set it for records that do not depend on the clock.
         model: The behaviour of the Anthropic endpoint.
         engine: The version of the simulated engine, a name of `ENGINE_PROFILES`.
-        hosts: Number of machines with an engine each, among which the containers are spread.
-        kube: The containers are pods, which are started again when they end, and a simulated API server is served with
-            Chaos Mesh; the engine is served too.
-        tls: Of the ports of PD and the stores.
+        hosts: The number of machines with an engine each, among which the containers are spread.
+        kube: The containers are pods, which are started again when they end. A simulated API server with Chaos Mesh
+            is served beside the engine.
+        tls: The context of the ports of PD and the stores.
+        **cluster: Fields of `ClusterSpec`. Unless they are given, each store has four regions, and the subnet is one
+            that is free on this machine.
     """
 
     def __init__(
         self,
-        seed: int = 1,
+        *,
         speed: float = 1.0,
-        stores: int = 3,
-        members: int = 3,
-        regions: int | None = None,
-        target: int | None = 3000,
-        threads: int = 8,
-        noise: float = 1.0,
-        project: str = "tikvlab",
-        mode: Literal["raw", "txn"] = "raw",
         warmup: float = 60.0,
         epoch: float | None = None,
         model: ModelBehaviour | None = None,
@@ -125,7 +119,7 @@ class SimServer:
         hosts: int = 1,
         kube: bool = False,
         tls: ssl.SSLContext | None = None,
-        **more: Any,
+        **cluster: Any,
     ) -> None:
         if speed <= 0:
             raise ValueError("speed: above 0")
@@ -138,26 +132,13 @@ class SimServer:
         self._tls = tls
         self.kube: KubeServer | None = None
         self._warmup = warmup
-        self._subnet = "" if "subnet" in more else find_free_subnet()
-        if self._subnet and stores + members < 240:
-            more["subnet"] = self._subnet
-        else:
-            self._subnet = ""
-        self._began = None if epoch is not None else time.time()
-        began = epoch if epoch is not None else self._began or 0.0
-        self._spec = ClusterSpec(
-            seed=seed,
-            project=project,
-            members=members,
-            stores=stores,
-            regions=regions or 4 * stores,
-            threads=threads,
-            target=target,
-            mode=mode,
-            noise=noise,
-            epoch=began - warmup,
-            **more,
-        )
+        now = time.time()
+        self._began = now if epoch is None else None
+        regions = cluster.pop("regions", None)
+        spec = ClusterSpec(epoch=(now if epoch is None else epoch) - warmup, **cluster)
+        can_have_own_addresses = "subnet" not in cluster and spec.stores + spec.members < MAX_OWN_ADDRESSES
+        self._subnet = find_free_subnet() if can_have_own_addresses else ""
+        self._spec = replace(spec, regions=regions or REGIONS_A_STORE * spec.stores, subnet=self._subnet or spec.subnet)
         self.model = ModelEndpoint(model)
         self._ready: concurrent.futures.Future[SimAddresses] = concurrent.futures.Future()
         self._loop: asyncio.AbstractEventLoop | None = None
