@@ -19,7 +19,7 @@ from console.model.component import SERVER_ROLES
 from console.model.exit_codes import ExitCode
 from console.model.observation import Reach
 from console.model.own_process import pause_garbage_collection
-from console.model.platform import LOCAL_SCHEME, TIUP_SCHEME, OpenError, format_kube_address
+from console.model.platform import ClusterOption, OpenError, list_platform_names, load_traits
 from console.model.quantity import parse_quantity
 from console.model.text import clean_line, clean_structure, describe_not_found
 from console.settings import SettingsError, get_state_dir, load_settings
@@ -109,13 +109,14 @@ class Seconds(Number):
 
 
 class ClusterCommand(click.Command):
-    """A command with `cluster_options` and required arguments: `--kube` and `--local`, whose value may be left out,
-    take none of them for it."""
+    """A command with `cluster_options` and required arguments: an option whose value may be left out takes none of
+    them for it."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Read `--kube partition tikv1` as `--kube= partition tikv1` if an argument would be missing otherwise."""
-        option = "--local" if "--local" in args else "--kube"
-        at = args.index(option) + 1 if option in args else len(args)
+        flags = [option.flag for option in list_platform_options() if option.is_value_optional]
+        option = next((flag for flag in reversed(flags) if flag in args), "")
+        at = args.index(option) + 1 if option else len(args)
         if at < len(args) and not args[at].startswith("-"):
             given, _, _ = self.make_parser(ctx).parse_args(list(args))
             required = [p.name for p in self.params if isinstance(p, click.Argument) and p.required]
@@ -129,24 +130,36 @@ address_option = click.option(
 )
 
 
-def process_options(command: F) -> F:
-    """Add the options that choose a cluster of bare processes."""
-    tiup = click.option("--tiup", metavar="NAME", help="A cluster of `tiup cluster`, over ssh.")
-    about = "The processes of this machine, as of a playground."
-    return click.option("--local", metavar="[TAG]", is_flag=False, flag_value="", help=about)(tiup(command))
+def list_platform_options(*platforms: str) -> list[ClusterOption]:
+    """Return the options that name a cluster of these platforms; without any, of all."""
+    return [option for name in platforms or list_platform_names() for option in load_traits(name).options]
 
 
-def build_process_address(local: str | None, tiup: str | None, *others: object) -> str:
-    """Return the address that `--local` or `--tiup` stands for; empty without them. Raises Failure.
+def platform_options(*platforms: str) -> Callable[[F], F]:
+    """Return a decorator that adds the options of these platforms; without any, of all."""
 
-    Args:
-        others: The values of the options that name another cluster.
-    """
-    if local is None and tiup is None:
-        return ""
-    if (local is not None and tiup is not None) or any(value not in (None, (), False) for value in others):
-        raise Failure("--local and --tiup each name a cluster; no other option may", ExitCode.USAGE)
-    return f"{LOCAL_SCHEME}{local}" if tiup is None else f"{TIUP_SCHEME}{tiup}"
+    def add_options(command: F) -> F:
+        for option in reversed(list_platform_options(*platforms)):
+            details: dict[str, Any] = {"metavar": option.metavar, "help": option.help, "multiple": option.is_repeatable}
+            if option.is_value_optional:
+                details |= {"is_flag": False, "flag_value": ""}
+            command = click.option(option.flag, option.name, **details)(command)
+        return command
+
+    return add_options
+
+
+def build_platform_address(**values: object) -> str:
+    """Return the address that a platform's own options stand for; empty without any. `values`: of all options that
+    name a cluster. Raises Failure if they contradict each other."""
+    given = {name: value for name, value in values.items() if value not in (None, (), False)}
+    try:
+        for name in reversed(list_platform_names()):  # the default platform is asked last
+            if address := load_traits(name).build_address(given):
+                return address
+    except OpenError as error:
+        raise Failure(str(error), error.code) from error
+    return ""
 
 
 def cluster_options(command: F) -> F:
@@ -156,17 +169,7 @@ def cluster_options(command: F) -> F:
             click.option("--project", metavar="NAME", help="Compose project to work on."),
             click.option("--pd", "pd", metavar="URL[,URL]", help="PD addresses, for observing only."),
             address_option,
-            click.option("--engine", "engines", metavar="HOST=CONTEXT", multiple=True, help="One engine of several."),
-            click.option(
-                "--kube",
-                metavar="[CONTEXT]",
-                is_flag=False,
-                flag_value="",
-                help="One on Kubernetes, or with --sim.",
-            ),
-            click.option("--namespace", metavar="NS", help="Its namespace, if not that of the context."),
-            click.option("--cluster", metavar="NAME", help="One of several in the namespace, or in --project."),
-            process_options,
+            platform_options(),
             click.option("--sim/--live", "sim", default=None, help="Use a simulated cluster, or only a live one."),
             click.option("--seed", type=click.IntRange(0, 2**31), help="Seed of the simulation and of random targets."),
             click.option("--speed", type=Number(0.1, 100), default=1.0, help="Simulated seconds per second."),
@@ -182,12 +185,6 @@ def build_options(
     project: str | None = None,
     pd: str | None = None,
     docker_host: str | None = None,
-    engines: Sequence[str] = (),
-    kube: str | None = None,
-    namespace: str | None = None,
-    cluster: str | None = None,
-    local: str | None = None,
-    tiup: str | None = None,
     sim: bool | None = None,
     seed: int | None = None,
     speed: float = 1.0,
@@ -211,18 +208,9 @@ def build_options(
     for name, value in (("--project", project), ("--docker-host", docker_host)):
         if value is not None and not value.strip():
             raise Failure(f"{name} {value!r} must not be empty", ExitCode.USAGE)
-    named = (docker_host, engines, pd, project, sim, kube, namespace, cluster)
-    docker_host = build_process_address(local, tiup, *named) or docker_host
-    if kube is not None or namespace or (cluster and not project):
-        if docker_host or engines or pd or project or (sim and (kube or namespace or cluster)):
-            raise Failure("--kube, --namespace and --cluster name a cluster; no other option may", ExitCode.USAGE)
-        docker_host = build_kube_address(kube, namespace, cluster)
-    if engines:
-        if docker_host or pd or sim:
-            raise Failure("--engine cannot be combined with --docker-host, --pd or --sim", ExitCode.USAGE)
-        if wrong := next((e for e in engines if "=" not in e or len(e.split()) != 1), None):
-            raise Failure(f"--engine {wrong!r} must have the form HOST=CONTEXT or HOST=ADDRESS", ExitCode.USAGE)
-        docker_host = " ".join(engines)
+    of_platforms = {option.name: more.pop(option.name, None) for option in list_platform_options()}
+    address = build_platform_address(docker_host=docker_host, pd=pd, project=project, sim=sim, **of_platforms)
+    cluster = of_platforms.get("cluster")
     urls = tuple(u for u in (pd or "").split(",") if u.strip())
     if pd is not None and not urls:
         raise Failure(f"--pd {pd!r} holds no address (http://HOST:PORT[,...])", ExitCode.USAGE)
@@ -233,7 +221,7 @@ def build_options(
         project=project,
         cluster=cluster if project and cluster else "",
         pd=urls,
-        address=docker_host or "",
+        address=address or docker_host or "",
         seed=seed,
         speed=speed,
         blind=blind,
@@ -241,13 +229,6 @@ def build_options(
         settings=settings,
         **more,
     )
-
-
-def build_kube_address(context: str | None, namespace: str | None, cluster: str | None) -> str:
-    """Return the address of a cluster on Kubernetes; without a context it is the current one. Raises Failure."""
-    if any("/" in name for name in (namespace or "", cluster or "")):
-        raise Failure("--namespace and --cluster take plain names", ExitCode.USAGE)
-    return format_kube_address(context or "", namespace or "", cluster or "")
 
 
 def build_not_found_failure(what: str, word: str, choices: Collection[str]) -> Failure:

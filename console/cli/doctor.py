@@ -23,7 +23,7 @@ from console.storage.journal import list_unacknowledged_damages
 from console.storage.labs import is_ended_simulation, list_labs_with_live
 from console.tikv.tls import TlsError
 
-from .common import address_option, build_kube_address, build_process_address, emit_json, process_options, run_async
+from .common import address_option, build_platform_address, emit_json, platform_options, run_async
 from .console_screen import find_mistake
 
 
@@ -34,7 +34,7 @@ from .console_screen import find_mistake
 )
 @click.option("--namespace", metavar="NS", help="Its namespace, if not that of the context.")
 @click.option("--cluster", metavar="NAME", help="Its name, if the namespace has several.")
-@process_options
+@platform_options("processes")
 @click.option("--json", "as_json", is_flag=True, help="A JSON list.")
 def doctor(
     docker_host: str | None,
@@ -46,8 +46,9 @@ def doctor(
     as_json: bool,
 ) -> int:
     """Check what the console needs. Exit 0: all is there, 1: something is missing."""
-    address = build_kube_address(kube, namespace, cluster) if kube is not None or namespace or cluster else docker_host
-    platform = run_async(_check_platform(build_process_address(local, tiup, address) or address or ""))
+    address = build_platform_address(kube=kube, namespace=namespace, cluster=cluster) or docker_host
+    address = build_platform_address(local=local, tiup=tiup, docker_host=address) or address
+    platform = run_async(_check_platform(address or ""))
     lines = [*_check_machine(), *platform, *run_async(_check_storage()), _check_model()]
     if as_json:
         emit_json([{"check": x.name, "ok": x.ok, "said": x.message, "remedy": x.remedy or None} for x in lines])

@@ -20,6 +20,7 @@ from .common import (
     check_answered,
     cluster_options,
     emit_json,
+    list_platform_options,
     print_table,
     query_database,
     run_async,
@@ -27,7 +28,7 @@ from .common import (
 )
 
 CONTAINERS_TIMEOUT_S = 15.0
-_NAMING_OPTIONS = ("project", "pd", "docker_host", "engines", "kube", "namespace", "cluster", "local", "tiup", "sim")
+_NAMING_OPTIONS = ("project", "pd", "docker_host", "sim", *(option.name for option in list_platform_options()))
 
 
 @click.command(cls=ClusterCommand)

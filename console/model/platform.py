@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import cache
 from types import ModuleType
+from typing import Any
 from urllib.parse import quote
 
 from .exit_codes import ExitCode
@@ -40,6 +41,25 @@ class Action(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
+class ClusterOption:
+    """An option of the command line by which a user names a cluster of one platform."""
+
+    flag: str
+    name: str  # of its value in `GivenOptions`
+    metavar: str
+    help: str
+    is_value_optional: bool = False  # without a value it is the empty text
+    is_repeatable: bool = False
+
+
+GivenOptions = Mapping[str, Any]  # the values of the options that name a cluster; only those that the user gave
+
+
+def _build_no_address(_given: GivenOptions) -> str:
+    return ""
+
+
+@dataclass(frozen=True, slots=True)
 class Traits:
     """The facts about a platform that detection, diagnosis and screens need.
 
@@ -58,6 +78,10 @@ class Traits:
     unlisted_reason: str = ""  # why PD may list a server that the platform does not; empty if that is no limit of its
     wording: Mapping[str, Mapping[str, str]] = field(default_factory=dict)  # `action`, `confirm` by a signature's topic
     describe_nearby: Callable[[], str] = str  # says how to open a cluster of its own that runs here; it may block
+    options: tuple[ClusterOption, ...] = ()
+    # It returns the address that the options stand for, or an empty text if they name no cluster of this platform.
+    # It raises OpenError if they contradict each other.
+    build_address: Callable[[GivenOptions], str] = _build_no_address
 
 
 def list_platform_names() -> list[str]:

@@ -4,11 +4,22 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from console.model.exit_codes import ExitCode
 from console.model.observation import DOCKER
-from console.model.platform import Action, Traits
+from console.model.platform import Action, ClusterOption, GivenOptions, OpenError, Traits
 
 if TYPE_CHECKING:
     from .platform import DockerPlatform
+
+
+def _build_address(given: GivenOptions) -> str:
+    engines = given.get("engines", ())
+    if engines and any(given.get(name) for name in ("docker_host", "pd", "sim")):
+        raise OpenError("--engine cannot be combined with --docker-host, --pd or --sim", ExitCode.USAGE)
+    if wrong := next((engine for engine in engines if "=" not in engine or len(engine.split()) != 1), None):
+        raise OpenError(f"--engine {wrong!r} must have the form HOST=CONTEXT or HOST=ADDRESS", ExitCode.USAGE)
+    return " ".join(engines)
+
 
 TRAITS = Traits(
     title="docker",
@@ -36,6 +47,8 @@ TRAITS = Traits(
         "oom": {"confirm": "docker inspect shows OOMKilled."},
         "cpu": {"confirm": "docker stats shows its CPU use, and whether that stays at a limit."},
     },
+    options=(ClusterOption("--engine", "engines", "HOST=CONTEXT", "One engine of several.", is_repeatable=True),),
+    build_address=_build_address,
 )
 
 

@@ -4,11 +4,29 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from console.model.exit_codes import ExitCode
 from console.model.observation import KUBE
-from console.model.platform import Action, Traits
+from console.model.platform import Action, ClusterOption, GivenOptions, OpenError, Traits, format_kube_address
 
 if TYPE_CHECKING:
     from .platform import KubePlatform
+
+
+def _build_address(given: GivenOptions) -> str:
+    """Return the address of a cluster on Kubernetes; without a context it is in the current one."""
+    context = given.get("kube", "")
+    namespace = given.get("namespace", "")
+    cluster = given.get("cluster", "")
+    is_cluster_of_pods = cluster and not given.get("project")  # a Compose project may have several clusters too
+    if not ("kube" in given or namespace or is_cluster_of_pods):
+        return ""
+    names_another = any(given.get(name) for name in ("docker_host", "engines", "pd", "project"))
+    if names_another or (given.get("sim") and (context or namespace or cluster)):
+        raise OpenError("--kube, --namespace and --cluster name a cluster; no other option may", ExitCode.USAGE)
+    if "/" in namespace or "/" in cluster:
+        raise OpenError("--namespace and --cluster take plain names", ExitCode.USAGE)
+    return format_kube_address(context, namespace, cluster)
+
 
 TRAITS = Traits(
     title="pods",
@@ -32,6 +50,12 @@ TRAITS = Traits(
         "oom": {"confirm": "kubectl describe pod gives OOMKilled as the reason of its last state."},
         "cpu": {"confirm": "kubectl top pod shows its CPU use, and whether that stays at a limit."},
     },
+    options=(
+        ClusterOption("--kube", "kube", "[CONTEXT]", "One on Kubernetes, or with --sim.", is_value_optional=True),
+        ClusterOption("--namespace", "namespace", "NS", "Its namespace, if not that of the context."),
+        ClusterOption("--cluster", "cluster", "NAME", "One of several in the namespace, or in --project."),
+    ),
+    build_address=_build_address,
 )
 
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from console.model.platform import Action, Traits
+from console.model.exit_codes import ExitCode
+from console.model.platform import LOCAL_SCHEME, TIUP_SCHEME, Action, ClusterOption, GivenOptions, OpenError, Traits
 
 if TYPE_CHECKING:
     from .platform import ProcessPlatform
@@ -14,6 +15,14 @@ def _describe_nearby() -> str:
     from .discovery import describe_running
 
     return describe_running()
+
+
+def _build_address(given: GivenOptions) -> str:
+    if "local" not in given and "tiup" not in given:
+        return ""
+    if len(given) > 1:
+        raise OpenError("--local and --tiup each name a cluster; no other option may", ExitCode.USAGE)
+    return f"{LOCAL_SCHEME}{given['local']}" if "local" in given else f"{TIUP_SCHEME}{given['tiup']}"
 
 
 TRAITS = Traits(
@@ -35,6 +44,13 @@ TRAITS = Traits(
         "cpu": {"confirm": "top shows its CPU use, and whether that stays at a limit."},
     },
     describe_nearby=_describe_nearby,
+    options=(
+        ClusterOption(
+            "--local", "local", "[TAG]", "The processes of this machine, as of a playground.", is_value_optional=True
+        ),
+        ClusterOption("--tiup", "tiup", "NAME", "A cluster of `tiup cluster`, over ssh."),
+    ),
+    build_address=_build_address,
 )
 
 

@@ -6,7 +6,7 @@ import sys
 
 import click
 
-from console.cli.common import Failure, build_process_address, emit_json, process_options, query_database, run_async
+from console.cli.common import Failure, build_platform_address, emit_json, platform_options, query_database, run_async
 from console.faults.platform import WantedLab
 from console.model.exit_codes import ExitCode
 from console.model.platform import OpenError, PlatformError
@@ -22,7 +22,7 @@ from .platform import ProcessPlatform
 
 
 @click.command()
-@process_options
+@platform_options(ProcessLab.platform)
 @click.option("--yes", is_flag=True, help="Do not ask; for scripts.")
 @click.option("--revoke", is_flag=True, help="Withdraw the consent.")
 @click.option("--json", "as_json", is_flag=True, help="One JSON object.")
@@ -34,7 +34,7 @@ def allow(local: str | None, tiup: str | None, yes: bool, revoke: bool, as_json:
       chaos-console allow --local
       chaos-console allow --tiup staging --revoke
     """
-    if not (address := build_process_address(local, tiup)):
+    if not (address := build_platform_address(local=local, tiup=tiup)):
         raise Failure("name the cluster: --local [TAG] or --tiup NAME", ExitCode.USAGE)
     lab, servers = run_async(_find_cluster(address))
     if not yes and not revoke:
