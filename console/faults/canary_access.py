@@ -25,14 +25,14 @@ class LabCanaryAccess:
     async def find_load_client(self) -> LoadClient | None:
         """Return the first load generator that runs, or None. Raises CanaryError."""
         try:
-            boxes = await self._lab.list_reachable()
+            containers = await self._lab.list_reachable()
         except PlatformError as error:
             raise CanaryError(str(error)) from error
-        running = [b for b in boxes if b.running and not b.paused]
-        client = next((b for b in running if b.role is Role.LOAD), None)
+        running = [c for c in containers if c.running and not c.paused]
+        client = next((c for c in running if c.role is Role.LOAD), None)
         if client is None:
             return None
-        members = [a for b in running if b.role is Role.PD for a in _list_client_addresses(b)]
+        members = [a for c in running if c.role is Role.PD for a in _list_client_addresses(c)]
         return LoadClient(client.id, client.service, client.command, tuple(members))
 
     async def run_command(self, container: str, argv: Sequence[str]) -> tuple[int, str]:

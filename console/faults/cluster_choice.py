@@ -48,18 +48,27 @@ async def _ask_members(lab: Lab, containers: Sequence[ContainerFacts]) -> list[L
     book = AddressBook(containers)
     clusters = []
     for cluster_id, answer in answer_by_id.items():
-        rows = map(read_mapping, read_list(read_mapping(answer.body).get("members")))
-        names = {book.find_component(str(url)) for row in rows for url in read_list(row.get("client_urls"))}
-        members = tuple(c for c in containers if c.role is Role.PD and ids.get(c.service, "") in ("", cluster_id)
-                        and (c.service in names or ids.get(c.service)))  # fmt: skip
-        stores = (await lab.pd.ask_member(answer.member, urls[answer.member], "GET", f"{PD_API}/stores")).body
-        addresses = (read_mapping(read_mapping(s).get("store")).get("address")
-                     for s in read_list(read_mapping(stores).get("stores")))  # fmt: skip
+        named = {book.find_component(url) for url in _list_client_urls(answer.body)}
+        # A member that answers tells its own cluster. One that does not belongs to the cluster that names it.
+        silent = {name for name in named if name and not ids.get(name)}
+        answering = {name for name, told_id in ids.items() if told_id == cluster_id}
+        members = tuple(c for c in containers if c.role is Role.PD and c.service in answering | silent)
+        stores = await lab.pd.ask_member(answer.member, urls[answer.member], "GET", f"{PD_API}/stores")
         own = {member.service for member in members}
         clients = {c.service for c in containers if own & set(map(book.find_component, _list_addresses(c)))}
-        listed = {name for address in addresses if (name := book.find_component(str(address)))}
+        listed = {name for address in _list_store_addresses(stores.body) if (name := book.find_component(address))}
         clusters.append(ListedCluster(members, frozenset(own | listed | clients)))
     return sorted(clusters, key=lambda cluster: cluster.members[0].service)
+
+
+def _list_client_urls(members_answer: object) -> list[str]:
+    members = map(read_mapping, read_list(read_mapping(members_answer).get("members")))
+    return [str(url) for member in members for url in read_list(member.get("client_urls"))]
+
+
+def _list_store_addresses(stores_answer: object) -> list[str]:
+    rows = map(read_mapping, read_list(read_mapping(stores_answer).get("stores")))
+    return [str(read_mapping(row.get("store")).get("address")) for row in rows]
 
 
 def _list_addresses(container: ContainerFacts) -> list[str]:

@@ -20,19 +20,24 @@ MIN_LOOPS_A_CORE = 2  # of the CPU limit: they use it up in half of each period
 HIDDEN_DISK = "Clients may not notice one slow disk at all, because the other replicas commit without it"
 BYTES_PER_MIB = 1 << 20
 _SLOWING_FAULTS = (
-    *(FaultWord.CPU, FaultWord.CPU_STRESS, FaultWord.DISK_SLOW, FaultWord.BANDWIDTH),
-    *(FaultWord.LATENCY, FaultWord.LOSS, FaultWord.ISOLATE_CLIENTS),
+    FaultWord.CPU,
+    FaultWord.CPU_STRESS,
+    FaultWord.DISK_SLOW,
+    FaultWord.BANDWIDTH,
+    FaultWord.LATENCY,
+    FaultWord.LOSS,
+    FaultWord.ISOLATE_CLIENTS,
 )
 
 
 @dataclass(frozen=True, slots=True)
 class TargetUse:
-    """The present use of a target; None where the platform does not say. `cores`: of its host."""
+    """The present use of a target, with which a limit is compared. A value is None where nobody tells it."""
 
     name: str
     cpu_percent: float | None = None
     cpu_limit: float | None = None  # cores
-    cores: int | None = None
+    cores: int | None = None  # of its host
     memory_mb: float | None = None
     written_kb: float | None = None  # a second
     sent_kbit: float | None = None  # a second
@@ -65,7 +70,8 @@ def read_use(cluster: Cluster, name: str, cores: int | None) -> TargetUse:
 
 def predict_effect(fault: Fault, params: Mapping[str, float], use: TargetUse) -> Effect:
     """Return whether the fault is expected to be felt. The text is empty where that cannot be told."""
-    rule = None if fault.kind == FaultWord.DISK_FULL and fault.takes_away else _RULE_BY_KIND.get(fault.kind)
+    fails_every_write = fault.kind == FaultWord.DISK_FULL and fault.takes_away  # It has no size to compare.
+    rule = None if fails_every_write else _RULE_BY_KIND.get(fault.kind)
     effect = rule(fault, params, use) if rule is not None else Effect()
     if fault.kind == FaultWord.DISK_SLOW and effect.text and use.capacity_bytes:
         effect = replace(effect, text=f"{effect.text}. {HIDDEN_DISK}")
@@ -88,7 +94,8 @@ def _compare_limit(fault: Fault, params: Mapping[str, float], who: str, used: fl
     present = f"{who} {used:,.0f} {param.unit} now"
     if params[param.name] <= used:
         return Effect(f"{present}, so it will feel the limit")
-    offered = max(param.low, float(f"{used * OFFERED_SHARE:.2g}") // 1)
+    two_digits = float(f"{used * OFFERED_SHARE:.2g}")
+    offered = max(param.low, two_digits // 1)
     if offered > used:
         return Effect(f"{present}, so no value is expected to have an effect; raise the load first", False)
     return Effect(f"{present}, so little or no effect is expected", False, {param.name: offered})
@@ -124,6 +131,7 @@ def _predict_fill(_fault: Fault, params: Mapping[str, float], use: TargetUse) ->
     present = f"this fills {min(1.0, size / free):.0%} of the {format_size(free)} that {use.name} has free"
     if free - size < reserve:
         return Effect(f"{present}, so it will refuse writes within a minute")
+    # The offer leaves a size halfway between the reserve of the store and what always has to stay free.
     left = (reserve + MIN_FREE_MB * BYTES_PER_MIB) / 2
     offer = {"megabytes": float(math.ceil((free - left) / BYTES_PER_MIB))}
     return Effect(

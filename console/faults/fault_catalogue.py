@@ -1,4 +1,4 @@
-"""The catalogue of faults: what each means, whatever platform the cluster runs on. How it is done is said there."""
+"""The catalogue of faults: what each means, on every platform. A platform adds how it is done there."""
 
 from __future__ import annotations
 

@@ -24,22 +24,23 @@ MAX_DURATION_S = 600.0
 MIN_DURATION_S = 1.0
 MAX_MISSED_PERIODS = 3
 DEFAULT_PERIOD_S = 2.0
+LATE_ANSWER_S = 2.0  # how long the answer of the last period may still be on its way
 
 
 @dataclass(frozen=True, slots=True)
 class Situation:
-    """Everything the rules look at. `targets` are already resolved and frozen."""
+    """A request and the state of the cluster, as the guard's rules judge them."""
 
     fault: Fault
     params: Mapping[str, float]
     duration_s: float
-    targets: Sequence[ContainerFacts]
+    targets: Sequence[ContainerFacts]  # as the selector has chosen them
     selector: str
     containers: Sequence[ContainerFacts]  # the whole project
     cluster: Cluster
     live: Sequence[Injection]
     availability: Availability
-    limit: int = 1
+    limit: int = 1  # the blast radius: how many targets may have a fault at once
     read_only: str = ""  # the reason, if this console is read-only
     disarmed: str = ""  # the reason, if injecting is disarmed
     unwritable: str = ""  # the reason, if the journal cannot be written
@@ -47,15 +48,15 @@ class Situation:
     missing_permission: str = MISSING_PERMISSION
     placement: Placement = field(default_factory=Placement)
     shortage: ReplicaShortage = field(default_factory=ReplicaShortage)  # read only if the fault takes a store away
-    now: float = 0.0
+    now: float = 0.0  # on the session's clock
     far_side: Sequence[ContainerFacts] = ()  # of a cut between two
     extra: Mapping[str, str] = field(default_factory=dict)
 
 
-def find_refusal(s: Situation) -> Refusal | None:
+def find_refusal(situation: Situation) -> Refusal | None:
     """Return the refusal of the first rule that fails, or None."""
     for code, rule in GUARD_RULES:
-        if sentence := rule(s):
+        if sentence := rule(situation):
             return Refusal(code, sentence)
     return None
 
@@ -66,26 +67,34 @@ def describe_disarmed(reason: str) -> str:
     return f"the console is disarmed; arm it first with the key A or `chaos-console arm REASON` (cause: {reason})"
 
 
-def _check_read_only(s: Situation) -> str | None:
-    return f"this console is read-only: {s.read_only}" if s.read_only else None
+def _check_read_only(situation: Situation) -> str | None:
+    return f"this console is read-only: {situation.read_only}" if situation.read_only else None
 
 
-def _check_armed(s: Situation) -> str | None:
-    return describe_disarmed(s.disarmed) if s.disarmed else None
+def _check_armed(situation: Situation) -> str | None:
+    return describe_disarmed(situation.disarmed) if situation.disarmed else None
 
 
-def _check_journal_writable(s: Situation) -> str | None:
-    reason = f"the journal cannot be written ({s.unwritable}), so a fault could not be reverted after a crash"
-    return reason if s.unwritable else None
+def _check_journal_writable(situation: Situation) -> str | None:
+    reason = f"the journal cannot be written ({situation.unwritable}), so a fault could not be reverted after a crash"
+    return reason if situation.unwritable else None
 
 
-def _check_availability(s: Situation) -> str | None:
-    return None if s.availability.ok else f"{s.fault.kind} cannot work here: {s.availability.reason}"
+def _check_availability(situation: Situation) -> str | None:
+    return (
+        None
+        if situation.availability.ok
+        else f"{situation.fault.kind} cannot work here: {situation.availability.reason}"
+    )
 
 
-def _check_any_target(s: Situation) -> str | None:
-    there = ", ".join(c.service for c in s.containers if c.role in s.fault.targets)
-    return None if s.targets else f"{s.selector!r} selects nothing in this project; there are: {there or 'none'}"
+def _check_any_target(situation: Situation) -> str | None:
+    there = ", ".join(c.service for c in situation.containers if c.role in situation.fault.targets)
+    return (
+        None
+        if situation.targets
+        else f"{situation.selector!r} selects nothing in this project; there are: {there or 'none'}"
+    )
 
 
 def describe_forbidden(containers: Sequence[ContainerFacts], targets: Sequence[ContainerFacts], missing: str) -> str:
@@ -97,48 +106,54 @@ def describe_forbidden(containers: Sequence[ContainerFacts], targets: Sequence[C
     return f"{', '.join(unlabelled)}: {missing}" if unlabelled else ""
 
 
-def _check_environment(s: Situation) -> str | None:
-    return describe_forbidden(s.containers, (), "") or None
+def _check_environment(situation: Situation) -> str | None:
+    return describe_forbidden(situation.containers, (), "") or None
 
 
-def _check_allow_label(s: Situation) -> str | None:
-    return describe_forbidden((), s.targets, s.missing_permission) or None
+def _check_allow_label(situation: Situation) -> str | None:
+    return describe_forbidden((), situation.targets, situation.missing_permission) or None
 
 
-def _check_target_role(s: Situation) -> str | None:
-    roles = s.fault.targets
-    wrong = [t for t in s.targets if t.role not in roles]
+def _check_target_role(situation: Situation) -> str | None:
+    roles = situation.fault.targets
+    wrong = [t for t in situation.targets if t.role not in roles]
     if wrong:
-        fits = " or ".join(s.fault.target_words)
-        return f"{s.fault.kind} works on a {fits}; {wrong[0].service} is a {wrong[0].role.value}"
-    if stranger := next((t for t in s.targets if t.running and is_stranger(s.cluster, t.service)), None):
+        fits = " or ".join(situation.fault.target_words)
+        return f"{situation.fault.kind} works on a {fits}; {wrong[0].service} is a {wrong[0].role.value}"
+    if stranger := next(
+        (t for t in situation.targets if t.running and is_stranger(situation.cluster, t.service)), None
+    ):
         return f"PD does not list {stranger.service}, so it is no member of this cluster"
-    if s.fault.majority:
-        group = [c for role in roles for c in _list_voters(s, role)]
+    if situation.fault.majority:
+        group = [c for role in roles for c in _list_voters(situation, role)]
         needed = len(group) // 2 + 1
-        if len(s.targets) < needed:
-            return f"{s.fault.kind} needs {needed} of {len(group)} targets at once; use the selector 'majority'"
+        if len(situation.targets) < needed:
+            return f"{situation.fault.kind} needs {needed} of {len(group)} targets at once; use the selector 'majority'"
     return None
 
 
-def _check_network_owner(s: Situation) -> str | None:
+def _check_network_owner(situation: Situation) -> str | None:
     """Refuse a network fault on a shared network: on the host's, it would hit the whole machine, SSH included."""
-    if s.fault.family != "network":
+    if situation.fault.family != "network":
         return None
-    for target in s.targets:
+    for target in situation.targets:
         if target.network_mode == "host":
-            return f"{target.service} has the network of its host: {s.fault.kind} would affect the whole machine"
+            return (
+                f"{target.service} has the network of its host: {situation.fault.kind} would affect the whole machine"
+            )
         owner_id = target.network_mode.removeprefix("container:")
         if owner_id != target.network_mode:
-            owner = next((c.service for c in s.containers if c.id == owner_id or c.name == owner_id), owner_id[:12])
-            return f"{target.service} has the network of {owner}: {s.fault.kind} would affect both"
+            owner = next(
+                (c.service for c in situation.containers if c.id == owner_id or c.name == owner_id), owner_id[:12]
+            )
+            return f"{target.service} has the network of {owner}: {situation.fault.kind} would affect both"
         if not target.networks:
             return f"{target.service} is on no network, so there is none to disrupt"
     return None
 
 
-def _check_parameters(s: Situation) -> str | None:
-    return describe_wrong_parameter(s.fault, s.params)
+def _check_parameters(situation: Situation) -> str | None:
+    return describe_wrong_parameter(situation.fault, situation.params)
 
 
 def describe_wrong_parameter(fault: Fault, given: Mapping[str, float]) -> str | None:
@@ -155,8 +170,8 @@ def describe_wrong_parameter(fault: Fault, given: Mapping[str, float]) -> str | 
     return None
 
 
-def _check_duration(s: Situation) -> str | None:
-    return describe_wrong_duration(s.duration_s)
+def _check_duration(situation: Situation) -> str | None:
+    return describe_wrong_duration(situation.duration_s)
 
 
 def describe_wrong_duration(seconds: float) -> str | None:
@@ -166,13 +181,13 @@ def describe_wrong_duration(seconds: float) -> str | None:
     return None
 
 
-def _check_running(s: Situation) -> str | None:
-    down = [t for t in s.targets if not t.running or t.paused]
+def _check_running(situation: Situation) -> str | None:
+    down = [t for t in situation.targets if not t.running or t.paused]
     return f"{down[0].service} is {down[0].state_text} already" if down else None
 
 
-def _check_stuck_injections(s: Situation) -> str | None:
-    stuck = [i for i in s.live if i.state.stuck]
+def _check_stuck_injections(situation: Situation) -> str | None:
+    stuck = [i for i in situation.live if i.state.stuck]
     if stuck:
         return (
             f"injection {stuck[0].id} ({stuck[0].kind} on {stuck[0].component}) could not be "
@@ -181,9 +196,9 @@ def _check_stuck_injections(s: Situation) -> str | None:
     return None
 
 
-def _check_conflict(s: Situation) -> str | None:
-    target_ids = {t.id for t in s.targets}
-    for injection in s.live:
+def _check_conflict(situation: Situation) -> str | None:
+    target_ids = {t.id for t in situation.targets}
+    for injection in situation.live:
         if target_ids & {t.container_id for t in injection.targets}:
             if injection.state.undone:
                 return (
@@ -194,49 +209,50 @@ def _check_conflict(s: Situation) -> str | None:
     return None
 
 
-def _check_blast_radius(s: Situation) -> str | None:
-    carrying = {t.container_id for i in s.live if not i.state.undone for t in i.targets}
-    at_once = list(s.targets)[:1] if s.fault.one_by_one else s.targets
+def _check_blast_radius(situation: Situation) -> str | None:
+    carrying = {t.container_id for i in situation.live if not i.state.undone for t in i.targets}
+    at_once = list(situation.targets)[:1] if situation.fault.one_by_one else situation.targets
     after = len(carrying | {t.id for t in at_once})
-    if after > s.limit:
+    if after > situation.limit:
         already = f" ({len(carrying)} already have a fault)" if carrying else ""
-        return f"{pluralize(len(at_once), 'target')}{already} would make {after}; the blast radius is {s.limit}"
+        return f"{pluralize(len(at_once), 'target')}{already} would make {after}; the blast radius is {situation.limit}"
     return None
 
 
-def _check_monitoring(s: Situation) -> str | None:
-    for source in s.cluster.sources.values():
-        period = source.period_s or DEFAULT_PERIOD_S
-        if not (is_container_source(source.name) or source.name == "probes") or (
-            source.ok and s.now - source.at <= MAX_MISSED_PERIODS * period + 2
-        ):
+def _check_monitoring(situation: Situation) -> str | None:
+    for source in situation.cluster.sources.values():
+        if not is_container_source(source.name) and source.name != "probes":
             continue
-        why = source.error or f"no data for {s.now - source.at:.0f} s"
+        max_age_s = MAX_MISSED_PERIODS * (source.period_s or DEFAULT_PERIOD_S) + LATE_ANSWER_S
+        if source.ok and situation.now - source.at <= max_age_s:
+            continue
+        why = source.error or f"no data for {situation.now - source.at:.0f} s"
         return f"monitoring is stale ({source.name}: {why}); faults are injected only into a monitored cluster"
-    if not any(map(is_container_source, s.cluster.sources)):
+    if not any(map(is_container_source, situation.cluster.sources)):
         return "monitoring has not begun; faults are injected only into a monitored cluster"
     return None
 
 
-def _check_quorum(s: Situation) -> str | None:
-    if s.allow_quorum_loss or not s.fault.takes_away:
+def _check_quorum(situation: Situation) -> str | None:
+    if situation.allow_quorum_loss or not situation.fault.takes_away:
         return None
-    rounds = [[t] for t in s.targets] if s.fault.one_by_one else [s.targets]
+    # A fault that goes one by one takes each target away alone, so each is judged alone.
+    rounds = [[t] for t in situation.targets] if situation.fault.one_by_one else [situation.targets]
     for targets in rounds:
         for role in VOTING_ROLES:
-            if sentence := _check_majority(s, targets, role):
+            if sentence := _check_majority(situation, targets, role):
                 return sentence
-        if sentence := _check_last_replicas(s, targets):
+        if sentence := _check_last_replicas(situation, targets):
             return sentence
     return None
 
 
-def _check_last_replicas(s: Situation, targets: Sequence[ContainerFacts]) -> str | None:
+def _check_last_replicas(situation: Situation, targets: Sequence[ContainerFacts]) -> str | None:
     """Check each region that lacks a replica: its majority can be at risk while every store is healthy."""
     taken = {t.service for t in targets if t.role is Role.STORE}
-    replicas = s.placement.most_voters
+    replicas = situation.placement.most_voters
     needed = replicas // 2 + 1
-    known = s.shortage.holders_by_region
+    known = situation.shortage.holders_by_region
     for region, holding in sorted(known.items()):
         if taken & holding and len(holding - taken) < needed:
             others = len(known) - 1
@@ -246,30 +262,32 @@ def _check_last_replicas(s: Situation, targets: Sequence[ContainerFacts]) -> str
                 f"{', '.join(sorted(holding))}: without {', '.join(sorted(taken & holding))} it "
                 f"loses its majority{more}"
             )
-    if taken and s.placement.doubt:
-        return f"{s.placement.doubt}: a region may lose its majority without {', '.join(sorted(taken))}"
-    if taken and s.shortage.unread:
-        return f"{s.shortage.unread}: one of them may lose its majority without {', '.join(sorted(taken))}"
+    if taken and situation.placement.doubt:
+        return f"{situation.placement.doubt}: a region may lose its majority without {', '.join(sorted(taken))}"
+    if taken and situation.shortage.unread:
+        return f"{situation.shortage.unread}: one of them may lose its majority without {', '.join(sorted(taken))}"
     return None
 
 
-def _check_majority(s: Situation, targets: Sequence[ContainerFacts], role: Role) -> str | None:
+def _check_majority(situation: Situation, targets: Sequence[ContainerFacts], role: Role) -> str | None:
     """Check that PD, or every region, keeps its majority. Unhealthy members count as lost, whatever the cause.
 
     A region's voters can be on any stores that its rules admit, so the worst such choice counts.
     """
-    members = [container.service for container in _list_voters(s, role)]
+    members = [container.service for container in _list_voters(situation, role)]
     taken = {t.service for t in targets if t.role is role}
-    lost = _find_lost_voters(s, role) | _find_lost_elsewhere(s, role) | taken
-    layouts = s.placement.layouts if role is Role.STORE else (VoterLayout((VoterRule(len(members)),)),)
+    lost = _find_lost_voters(situation, role) | _find_lost_elsewhere(situation, role) | taken
+    layouts = situation.placement.layouts if role is Role.STORE else (VoterLayout((VoterRule(len(members)),)),)
     for layout in layouts:
         votes = layout.count_among(members)
-        spare = (votes - 1) // 2
+        spare = (votes - 1) // 2  # A majority remains after the loss of so many.
+        # A layout in which no target has a vote is not harmed by this request, however many it has lost already.
         if votes and layout.count_among(taken) and layout.count_among(lost) > spare:
             others = sorted(lost - taken)
-            already = f"; {', '.join(others)} {'is' if len(others) == 1 else 'are'} lost already" if others else ""
+            verb = "is" if len(others) == 1 else "are"
+            already = f"; {', '.join(others)} {verb} lost already" if others else ""
             what = "any region" if role is Role.STORE else role.name
-            if unlisted := describe_unlisted(s.cluster, role):
+            if unlisted := describe_unlisted(situation.cluster, role):
                 already += f"; {unlisted}"
             return (
                 f"{', '.join(sorted(taken))}: {what} would lose its majority; at most {spare} of "
@@ -278,20 +296,21 @@ def _check_majority(s: Situation, targets: Sequence[ContainerFacts], role: Role)
     return None
 
 
-def _list_voters(s: Situation, role: Role) -> list[ContainerFacts]:
+def _list_voters(situation: Situation, role: Role) -> list[ContainerFacts]:
     """Return the containers that may have a vote. One that PD does not list has none."""
-    return [c for c in s.containers if c.role is role and not is_stranger(s.cluster, c.service)]
+    return [c for c in situation.containers if c.role is role and not is_stranger(situation.cluster, c.service)]
 
 
-def _find_lost_voters(s: Situation, role: Role) -> set[str]:
+def _find_lost_voters(situation: Situation, role: Role) -> set[str]:
     """Return the members that cannot vote at present."""
-    voters = _list_voters(s, role)
-    return {c.service for c in voters if not c.running or c.paused or _is_unhealthy(s.cluster, c)}
+    voters = _list_voters(situation, role)
+    return {c.service for c in voters if not c.running or c.paused or _is_unhealthy(situation.cluster, c)}
 
 
-def _find_lost_elsewhere(s: Situation, role: Role) -> set[str]:
+def _find_lost_elsewhere(situation: Situation, role: Role) -> set[str]:
     """Return the failing voters that only PD shows. A healthy one of them is no spare: its death would show late."""
-    return {name for name in list_unlisted(s.cluster, role) if judge_component(s.cluster, name, role).failing}
+    unlisted = list_unlisted(situation.cluster, role)
+    return {name for name in unlisted if judge_component(situation.cluster, name, role).failing}
 
 
 def _is_unhealthy(cluster: Cluster, container: ContainerFacts) -> bool:
@@ -321,20 +340,20 @@ GUARD_RULES: tuple[tuple[str, Callable[[Situation], str | None]], ...] = (
 REFUSAL_CODES = tuple(code for code, _ in GUARD_RULES)
 
 
-def describe_quorum_effect(s: Situation) -> str:
+def describe_quorum_effect(situation: Situation) -> str:
     """Return one sentence for the preview: whether PD and the regions keep their majority."""
-    if not s.fault.takes_away or not s.targets:
+    if not situation.fault.takes_away or not situation.targets:
         return "no majority is touched"
-    if sentence := _check_quorum(
-        replace(s, allow_quorum_loss=False)
-    ):  # the majority is lost even where that is allowed
+    # The preview names a lost majority even where the request allows that.
+    if sentence := _check_quorum(replace(situation, allow_quorum_loss=False)):
         return sentence
-    if s.fault.one_by_one:
+    if situation.fault.one_by_one:
         return "one at a time; the majority holds"
     parts = []
     for role in VOTING_ROLES:
-        taken = {t.service for t in s.targets if t.role is role}
+        taken = {t.service for t in situation.targets if t.role is role}
         if taken:
-            voters = len(_list_voters(s, role))
-            parts.append(f"{voters - len(_find_lost_voters(s, role) | taken)} of {voters} {role.plural} stay")
+            voters = len(_list_voters(situation, role))
+            staying = voters - len(_find_lost_voters(situation, role) | taken)
+            parts.append(f"{staying} of {voters} {role.plural} stay")
     return "; ".join(parts) + "; the majority holds" if parts else "no majority is touched"

@@ -10,14 +10,21 @@ import os
 import time
 from collections.abc import Mapping
 from pathlib import Path
+from typing import NamedTuple
 
 from console.storage.folder import is_in_use
 from console.storage.leases import is_process_running, read_boot_id
 
-OWNER_LABEL = (
-    "chaos-console.owner"  # MACHINE PID FOLDER: the process that made it, and the data folder with its journal
-)
+OWNER_LABEL = "chaos-console.owner"  # its value is an `_Owner`, with spaces between the fields
 EXPIRY_LABEL = "chaos-console.expires"  # Unix seconds after which nobody needs the helper
+
+
+class _Owner(NamedTuple):
+    """The maker of a helper, as its label tells. The label is untrusted, so each field is any text."""
+
+    machine: str
+    pid: str
+    folder: str  # the data folder with the journal; empty for a helper that runs one command
 
 
 def build_owner_labels(folder: Path | None, seconds: float) -> dict[str, str]:
@@ -39,28 +46,30 @@ def is_expired(labels: Mapping[str, str]) -> bool:
 
 def is_maker_alive(labels: Mapping[str, str]) -> bool:
     """Return whether the process that made the helper runs. True for another machine: this one cannot tell."""
-    machine, pid, _ = _parse_owner(labels)
-    return machine != _identify_machine() or (pid.isdecimal() and is_process_running(int(pid[:9])))
+    owner = _parse_owner(labels)
+    if owner.machine != _identify_machine():
+        return True
+    return owner.pid.isdecimal() and is_process_running(int(owner.pid[:9]))
 
 
 def is_owned_elsewhere(labels: Mapping[str, str], folder: Path | None) -> bool:
     """Return whether the helper belongs to another data folder: it has not expired, and a living process has that
     folder open, or this machine cannot tell."""
-    machine, _, owner_folder = _parse_owner(labels)
-    if (
-        is_expired(labels)
-        or not owner_folder
-        or (machine == _identify_machine() and folder and str(folder.resolve()) == owner_folder)
-    ):
+    owner = _parse_owner(labels)
+    if is_expired(labels) or not owner.folder:
+        return False
+    if owner.machine != _identify_machine():
+        return True
+    if folder is not None and str(folder.resolve()) == owner.folder:
         return False
     # Each process that has the folder's database open holds a shared lock on the folder.
-    return machine != _identify_machine() or is_in_use(owner_folder, os.O_DIRECTORY)
+    return is_in_use(owner.folder, os.O_DIRECTORY)
 
 
-def _parse_owner(labels: Mapping[str, str]) -> tuple[str, str, str]:
+def _parse_owner(labels: Mapping[str, str]) -> _Owner:
     machine, _, rest = labels.get(OWNER_LABEL, "").partition(" ")
     pid, _, folder = rest.partition(" ")
-    return machine, pid, folder
+    return _Owner(machine, pid, folder)
 
 
 def _identify_machine() -> str:

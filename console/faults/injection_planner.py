@@ -67,9 +67,9 @@ class InjectionPlanner:
                 undos = [await kind.plan(self._lab.at_host(t.host), t, order) | settings for t in situation.targets]
             except PlatformError as error:
                 refused = Refusal("NOT_HERE", str(error))
-        reverts = dict.fromkeys(
-            s for u in undos for s in (kind.describe_revert(u), *describe_down_time(u))
-        )  # once each
+        revert_steps = [step for undo in undos for step in (kind.describe_revert(undo), *describe_down_time(undo))]
+        if slows_store:
+            revert_steps.append(WARNING)
         far_side = ", ".join(c.service for c in situation.far_side)
         return Preview(
             kind=request.kind,
@@ -78,7 +78,7 @@ class InjectionPlanner:
             signature=kind.predict_signs(cluster, [t.service for t in situation.targets], situation.params),
             quorum=guard.describe_quorum_effect(situation),
             expires_s=_choose_lifetime_s(situation),
-            undo="; ".join([*reverts, *([WARNING] if slows_store else [])]),
+            undo="; ".join(dict.fromkeys(revert_steps)),  # Steps that several targets share are named once.
             refusal=refused,
             current_load=describe_load(cluster, (t.service for t in situation.targets)),
             effect=await self._predict_effect(situation) if refused is None else Effect(),
@@ -163,10 +163,9 @@ class InjectionPlanner:
         )
         is_own_load = isinstance(kind, OwnLoadKind)
         if is_own_load:
-            containers = [
-                *(c for c in containers if c.role is not Role.LOAD),
-                *filter(None, [find_own_load(self._lab)]),
-            ]
+            containers = [c for c in containers if c.role is not Role.LOAD]
+            if (own_load := find_own_load(self._lab)) is not None:
+                containers.append(own_load)
         select = partial(
             select_targets,
             containers=containers,
@@ -175,10 +174,11 @@ class InjectionPlanner:
             rng=rng,
             region_holders=region_holders,
         )
-        is_two_sided = request.kind == FaultWord.CUT_BETWEEN
-        targets, far_side = (
-            select_sides(request.selector, containers, select) if is_two_sided else (select(request.selector), [])
-        )
+        if request.kind == FaultWord.CUT_BETWEEN:
+            targets, far_side = select_sides(request.selector, containers, select)
+        else:
+            targets = select(request.selector)
+            far_side = []
         if len(self._lab.hosts) > 1 and targets and not is_own_load:  # what one host can do another may not
             availability = await control.check_availability(request.kind, {t.host for t in targets})
         defaults = {p.name: p.default for p in kind.spec.params}
@@ -244,8 +244,15 @@ def _choose_lifetime_s(situation: Situation) -> float:
     return situation.duration_s
 
 
-def _build_order(injection: str, s: Situation) -> Order:
-    return Order(injection, s.params, s.duration_s, s.containers, s.far_side, s.targets)
+def _build_order(injection: str, situation: Situation) -> Order:
+    return Order(
+        injection,
+        situation.params,
+        situation.duration_s,
+        others=situation.containers,
+        far_side=situation.far_side,
+        targets=situation.targets,
+    )
 
 
 def _freeze_target(target: ContainerFacts) -> Target:

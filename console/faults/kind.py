@@ -93,24 +93,23 @@ class NoEffect(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """The details of one injection. `id` marks everything it leaves in the system; `others` is the rest of the
-    project."""
+    """The details of one injection, from which a kind makes its plan."""
 
-    id: str
+    id: str  # marks everything that the fault leaves in the system
     params: Mapping[str, float]
     duration_s: float
-    others: Sequence[ContainerFacts] = ()
+    others: Sequence[ContainerFacts] = ()  # the rest of the project
     far_side: Sequence[ContainerFacts] = ()  # of a cut between two
     targets: Sequence[ContainerFacts] = ()  # all of the request
 
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """One property read back from the system. `final` False: it may still become right, so read it again."""
+    """One property that was read back from the system after a revert."""
 
     ok: bool
     message: str
-    final: bool = True
+    final: bool = True  # False: it may still become right, so it is read again
 
 
 class FaultKind(ABC, Generic[LabT, UndoT]):
@@ -128,7 +127,7 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
     ends_by_itself: ClassVar[bool] = False  # soon after its time is up, even if no console can reach the platform
 
     def __init__(self, spec: Fault | None = None) -> None:
-        """`spec`: for a class that serves several faults."""
+        """Take the fault as `spec`, where one class serves several."""
         if spec is not None:
             self.spec = spec
 
@@ -162,7 +161,7 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
         return ""
 
     def choose_duration(self, targets: Sequence[ContainerFacts]) -> float:
-        """Return how long the fault lasts if nobody said so."""
+        """Return how long the fault lasts if the request names no duration."""
         return self.spec.default_duration_s
 
     def predict_signs(self, cluster: Cluster, targets: Sequence[str], params: Mapping[str, float]) -> str:
@@ -258,7 +257,8 @@ async def _check_with_pd(lab: Lab, facts: ContainerFacts) -> Check:
     if row is None:
         return Check(True, f"PD's state of {facts.service} could not be read, so it was not checked")
     beat_ns = parse_whole(row["last_heartbeat"])
-    signs = StoreSigns(str(row["state"]), await _read_start_on_pd_clock(lab, facts), beat_ns / 1e9 if beat_ns else None)
+    heard_at = beat_ns / 1e9 if beat_ns else None
+    signs = StoreSigns(str(row["state"]), await _read_start_on_pd_clock(lab, facts), heard_at)
     if missing := find_missing_sign(signs):
         return Check(False, f"{facts.service}: {missing}", final=False)
     heard = f", heard at {datetime.fromtimestamp(signs.heard_at, UTC):%H:%M:%S}Z" if signs.heard_at else ""

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mappi
 from dataclasses import asdict, dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, ClassVar, Protocol, TypeVar
+from typing import Any, ClassVar, NamedTuple, Protocol, TypeVar
 
 from console.model.component import Role
 from console.model.crash import LastWords
@@ -44,10 +44,17 @@ def build_tls(settings: Settings) -> TlsAccess:
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """A machine that containers of the lab run on. `clock`: its time in Unix seconds when it was asked, if it told."""
+    """A machine that containers of the lab run on."""
 
     name: str
-    clock: float | None
+    clock: float | None  # its time in Unix seconds when it was asked, if it told
+
+
+class _SharedAnswer(NamedTuple):
+    """A question that is open or answered, for every caller who has it too."""
+
+    asked_at: float  # on the loop's clock
+    task: asyncio.Task[Any]
 
 
 class ProcessControl(Protocol):
@@ -95,7 +102,7 @@ class Lab(ABC):
         self.pd = PdClient(self._list_members, ASK_TIMEOUT_S, tls)  # asks the members that run
         self.pd_queries = PdQueries(self)
         self.folder: Path | None = None  # the data folder with the journal of this lab
-        self._answers: dict[str, tuple[float, asyncio.Task[Any]]] = {}
+        self._answers: dict[str, _SharedAnswer] = {}
         self._cleanups: set[asyncio.Task[Any]] = set()  # tasks that remove helper containers
 
     @property
@@ -154,7 +161,8 @@ class Lab(ABC):
         if (published := container.published.get(f"{port}/tcp")) is not None:
             return published
         if container.network_mode == "host" and container.published:
-            return next(iter(container.published.values()))[0], port
+            host, _ = next(iter(container.published.values()))
+            return host, port
         if container.own_addresses:
             return container.own_addresses[0], port
         raise PlatformError(f"{container.service} neither publishes its port {port} nor has an address here")
@@ -218,18 +226,20 @@ class Lab(ABC):
     async def ask_once(self, question: str, ask: Callable[[], Coroutine[Any, Any, T]], keep_s: float = math.inf) -> T:
         """Return the answer to a question; callers within `keep_s` of the first share it. An error is raised and not
         kept."""
-        asked_at, task = self._answers.get(question, (0.0, None))
-        if task is None or task.cancelled() or read_loop_time() - asked_at > keep_s:
-            task = asyncio.create_task(ask(), name=question)
-            self._answers[question] = (read_loop_time(), task)
-            task.add_done_callback(partial(self._forget_error, question))
-        await asyncio.wait({task})  # `shield` would log the error of a task whose caller has gone
-        answer: T = task.result()
+        shared = self._answers.get(question)
+        if shared is None or shared.task.cancelled() or read_loop_time() - shared.asked_at > keep_s:
+            shared = _SharedAnswer(read_loop_time(), asyncio.create_task(ask(), name=question))
+            self._answers[question] = shared
+            shared.task.add_done_callback(partial(self._forget_error, question))
+        await asyncio.wait({shared.task})  # `shield` would log the error of a task whose caller has gone
+        answer: T = shared.task.result()
         return answer
 
     def _forget_error(self, question: str, task: asyncio.Task[Any]) -> None:
         """Drop an error at once, also where every caller has gone meanwhile."""
-        if not task.cancelled() and task.exception() is not None and self._answers.get(question, (0, None))[1] is task:
+        has_failed = not task.cancelled() and task.exception() is not None
+        shared = self._answers.get(question)
+        if has_failed and shared is not None and shared.task is task:  # A newer task may have taken its place.
             self.forget(question)
 
     def forget(self, question: str) -> None:
@@ -245,7 +255,7 @@ class Lab(ABC):
 
     async def close(self) -> None:
         """Cancel pending queries, and wait until they have removed their helper containers."""
-        asking = [t for _, t in self._answers.values() if not t.done()]
+        asking = [shared.task for shared in self._answers.values() if not shared.task.done()]
         for task in asking:
             task.cancel()
         for tasks in (asking, list(self._cleanups)):
@@ -273,7 +283,7 @@ class Lab(ABC):
         return await self.ask_once("PD members", self._find_running_members, MEMBERS_CACHE_S)
 
     async def _find_running_members(self) -> dict[str, str]:
-        members = [b for b in await self.list_reachable() if b.role is Role.PD and b.running and not b.paused]
+        members = [c for c in await self.list_reachable() if c.role is Role.PD and c.running and not c.paused]
         return {member.service: url for member in members if (url := self.build_url(member, PD_PORT)) is not None}
 
     def build_url(self, container: ContainerFacts, port: str) -> str | None:

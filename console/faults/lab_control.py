@@ -48,7 +48,8 @@ class Preflights:
         asked = list(hosts) or list(self._lab.hosts)
         answers = await asyncio.gather(*(self._check_host(kind, host) for host in asked))
         failed = [a for a in answers if not a.ok]
-        return failed[0] if failed and (hosts or len(failed) == len(answers)) else Availability(True)
+        works = not failed if hosts else len(failed) < len(answers)
+        return failed[0] if failed and not works else Availability(True)
 
     async def _check_host(self, kind: str, host: str) -> Availability:
         """Return whether one kind works on a host. If the check failed, the next call repeats it."""
@@ -68,13 +69,13 @@ class Preflights:
 
 @dataclass
 class Policy:
-    """The permissions of one console. `owner`: an injection is reverted once the lease of that name is lost."""
+    """The permissions of one console."""
 
-    who: str
-    owner: str
-    limit: int = 1
-    read_only: str = ""
-    seed: int | None = None
+    who: str  # the operator, for the audit log
+    owner: str  # the name of its lease; its injections are reverted once that lease is lost
+    limit: int = 1  # the blast radius
+    read_only: str = ""  # the reason, if it may inject nothing
+    seed: int | None = None  # of random targets
     reverts_only_own: bool = False  # at its exit the console leaves the injections of other owners in place
 
     @property

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from console.model.component import Role
 from console.model.fault import Injection
@@ -16,7 +17,14 @@ LOG_LINES = 200
 MIN_STUCK_S = 30.0  # after a fault: TiKV elects leaders within 20 s
 # Of the throughput before the fault. Requests to the other stores still succeed between two time-outs of a thread.
 MAX_STUCK_SHARE = 0.2
-Summary = tuple[float, int]  # seconds since the run began, and operations since then
+STOP_GRACE_S = 2
+
+
+class Summary(NamedTuple):
+    """The progress of a client, as one line of its log tells it."""
+
+    seconds: float  # since the run began
+    operations: int  # since then
 
 
 async def read_summaries(lab: Lab) -> list[Summary]:
@@ -30,13 +38,15 @@ async def read_summaries(lab: Lab) -> list[Summary]:
     summaries: dict[str, list[Summary]] = defaultdict(list)
     for line in (await lab.read_log_tail(clients[0].id, LOG_LINES)).splitlines():
         for row in parse_rows(strip_line(line)) or ():
-            if not row.failed:
-                if summaries[row.operation] and row.takes_s < summaries[row.operation][-1][0]:
-                    summaries.clear()  # the earlier ones are of another run
-                summaries[row.operation].append((row.takes_s, row.count))
+            if row.failed:
+                continue
+            earlier = summaries[row.operation]
+            if earlier and row.takes_s < earlier[-1].seconds:
+                summaries.clear()  # The time went back, so the earlier ones are of another run.
+            summaries[row.operation].append(Summary(row.takes_s, row.count))
     if TOTAL_OPERATION in summaries:
         return summaries[TOTAL_OPERATION]
-    return max(summaries.values(), key=lambda found: found[-1][1], default=[])
+    return max(summaries.values(), key=lambda found: found[-1].operations, default=[])
 
 
 def limit_to_average(rate: float, latest: Summary) -> float:
@@ -48,23 +58,22 @@ def limit_to_average(rate: float, latest: Summary) -> float:
 def calculate_rate(summaries: list[Summary], since_s: float = 0.0) -> float | None:
     """Return the operations per second between the first and the last summary that are not older than `since_s`; None
     if there are not two."""
-    counted = [s for s in summaries if s[0] >= since_s]
-    if len(counted) < 2 or counted[-1][0] <= counted[0][0]:
+    counted = [summary for summary in summaries if summary.seconds >= since_s]
+    if len(counted) < 2:
         return None
-    return (counted[-1][1] - counted[0][1]) / (counted[-1][0] - counted[0][0])
+    elapsed_s = counted[-1].seconds - counted[0].seconds
+    operations = counted[-1].operations - counted[0].operations
+    return operations / elapsed_s if elapsed_s > 0 else None
 
 
 def calculate_usual_rate(summaries: list[Summary]) -> float:
     """Return the rate to which the client should return after a fault: its present one, or the average of its run if it
     is stuck or catching up."""
-    if not summaries or summaries[-1][0] <= 0:
+    if not summaries or summaries[-1].seconds <= 0:
         return 0.0
     rate = calculate_rate(summaries) or 0.0
-    average = summaries[-1][1] / summaries[-1][0]
+    average = summaries[-1].operations / summaries[-1].seconds
     return average if rate < MAX_STUCK_SHARE * average else min(rate, average)
-
-
-STOP_GRACE_S = 2
 
 
 async def set_load(lab: Lab, on: bool, live: Sequence[Injection]) -> tuple[bool, str]:

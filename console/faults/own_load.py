@@ -127,7 +127,7 @@ def _open_files(lab: Lab, undo: OwnLoadUndo) -> LoadFiles:
 
 
 def _is_in_force(lab: Lab, undo: OwnLoadUndo) -> bool:
-    """Raises TargetGone."""
+    """Return whether the load reports that it carries out this fault. Raises TargetGone."""
     beacon = _open_files(lab, undo).read_beacon()
     if beacon is None or beacon.state.run != undo["run"]:
         raise TargetGone("the load has ended, and the fault with it")

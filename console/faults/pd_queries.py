@@ -82,13 +82,16 @@ class PdQueries:
         """Return PD's name of each member, by component. Empty where no PD member answers."""
         body = await self._ask_pd("/members")
         rows = body.get("members") if isinstance(body, dict) else None
-        members = [b for b in await self._list_containers() if b.role is Role.PD]
+        members = [c for c in await self._list_containers() if c.role is Role.PD]
         names: dict[str, str] = {}
         for row in (r for r in rows or () if isinstance(r, dict) and r.get("name")):
             name = str(row["name"])
             urls = row.get("client_urls") or [""]
-            same = next((b.service for b in members if b.service == name), None)
-            names[find_component_at(str(urls[0]), members) or same or find_component_at(name, members) or name] = name
+            # The address is the surest sign. Without it, the member may be named as its component or its host.
+            at_address = find_component_at(str(urls[0]), members)
+            same_name = next((c.service for c in members if c.service == name), None)
+            component = at_address or same_name or find_component_at(name, members) or name
+            names[component] = name
         return names
 
     async def find_store_id(self, component: str) -> int:

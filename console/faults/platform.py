@@ -26,37 +26,34 @@ NOT_OFFERED = "the platform of this cluster has no way to cause it"
 
 @dataclass(frozen=True, slots=True)
 class WantedLab:
-    """The cluster that an operator asks for; each part may be empty. `must_be_live`: no simulation will replace it."""
+    """The cluster that an operator asks for; each part may be empty."""
 
     address: str = ""
     project: str = ""
-    cluster: str = ""
-    must_be_live: bool = False
+    cluster: str = ""  # one of several in the project
+    must_be_live: bool = False  # no simulation will replace it
     settings: Settings = field(default_factory=Settings)
 
 
 @dataclass(frozen=True, slots=True)
 class DoctorCheck:
-    """The result of one check. `ok` is None where it is only information; `remedy` says what would help."""
+    """One line of `doctor`: a need of the console, and whether it is met."""
 
     name: str
-    ok: bool | None
+    ok: bool | None  # None where it is only information
     message: str
-    remedy: str = ""
+    remedy: str = ""  # what would help
 
 
 @dataclass(frozen=True, slots=True)
 class Orphan:
-    """A leftover without an owner, or a container that could not be scanned.
-
-    `name`: the container's name in messages. `unchecked_reason`: why it could not be scanned.
-    """
+    """A leftover without an owner, or a container that could not be scanned."""
 
     what: str  # helper, rules, qdisc, file, object, unseen
     container_id: str
-    name: str
-    injection: str = ""
-    unchecked_reason: str = ""
+    name: str  # of the container, in messages
+    injection: str = ""  # the id in its mark, if it has one
+    unchecked_reason: str = ""  # why the container could not be scanned
 
     def __str__(self) -> str:
         description = {
@@ -89,13 +86,14 @@ def describe_sweep(swept: Iterable[tuple[Orphan, str]]) -> list[tuple[str, bool]
 
 
 class Platform(ABC, Generic[LabT]):
-    """One platform. `missing`: why each fault of the catalogue that is not in `kinds` cannot be had there."""
+    """The base of platforms: it opens a lab by its address, and offers the faults that work there."""
 
     def __init__(self, kinds: Iterable[FaultKind[Any, Any]], reasons: Mapping[str, str] | None = None) -> None:
         """Offer these kinds, in the order of the catalogue. Of two with one word the later counts. `reasons`: why
         others cannot be had."""
         by_word = {kind.spec.kind: kind for kind in kinds}
         self.kinds: Mapping[str, FaultKind[LabT, Any]] = {word: by_word[word] for word in FAULTS if word in by_word}
+        # For each fault of the catalogue that is not in `kinds`, why it cannot be had.
         self.missing = {word: (reasons or {}).get(word, NOT_OFFERED) for word in FAULTS if word not in by_word}
 
     @abstractmethod

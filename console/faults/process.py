@@ -41,6 +41,7 @@ from .load_generator import (
     read_summaries,
 )
 
+DEAD_S = 0.3  # between a death of a crash loop and the next start
 MIN_UPTIME_S = 1.0  # between two deaths of a crash loop
 RECOVERY_TIMEOUT_S = 120.0  # time for a target to recover before the next one is restarted
 RECOVERED_SHARE = 0.8  # of the leaders and of the throughput before
@@ -274,7 +275,7 @@ class CrashLoop(Kill):
             await finish_despite_cancel(lab.find_control(undo["container"]).kill(undo["container"]))
             if number == times - 1:
                 return
-            await asyncio.sleep(0.3)
+            await asyncio.sleep(DEAD_S)
             await finish_despite_cancel(lab.find_control(undo["container"]).start(undo["container"]))
             await asyncio.sleep(max(MIN_UPTIME_S, every - (read_loop_time() - began)))
 
@@ -332,7 +333,8 @@ class _Recovery:
         failed = [c.message for c in await check_running(self._lab, self._undo) if not c.ok]
         if failed:
             self._stuck_since = None
-        return failed[0] if failed else await self._find_missing_leaders() or await self._find_missing_clients()
+            return failed[0]
+        return await self._find_missing_leaders() or await self._find_missing_clients()
 
     async def _find_missing_leaders(self) -> str:
         """Leaders are back if there are about as many as before, or if PD has stopped to move them."""
@@ -354,14 +356,18 @@ class _Recovery:
         summaries = await read_summaries(self._lab) if before else []
         if not summaries:
             return ""
-        if self._clients_since is None or summaries[-1][0] < self._clients_since:  # or a new run has begun
-            self._clients_since = summaries[-1][0]
+        latest_s = summaries[-1].seconds
+        if self._clients_since is None or latest_s < self._clients_since:  # A time that went back is of a new run.
+            self._clients_since = latest_s
         rate = calculate_rate(summaries, self._clients_since)
-        if rate is not None and rate < RECOVERED_SHARE * before:
-            self._clients_since = summaries[-1][0]
-            self._stuck_since = (self._stuck_since or read_loop_time()) if rate < MAX_STUCK_SHARE * before else None
-        elif rate is not None:
-            return ""
+        if rate is not None:
+            if rate >= RECOVERED_SHARE * before:
+                return ""
+            self._clients_since = latest_s  # The next rate is measured without this slow stretch.
+            if rate >= MAX_STUCK_SHARE * before:
+                self._stuck_since = None
+            elif self._stuck_since is None:
+                self._stuck_since = read_loop_time()
         return f"the clients do {rate or 0:.0f} operations/s, {before:.0f} before"
 
 

@@ -15,7 +15,7 @@ from console.storage.journal import Journal
 MAX_INJECTIONS = 60  # the newest ones; live injections are kept in addition
 MAX_JOURNAL_ROWS = 30
 
-# before (None if it was unknown), after, and why it was reverted
+# It gets the injection before the change (None if it was unknown), after it, and the reason of its revert.
 ElsewhereListener = Callable[[Injection | None, Injection, str], None]
 
 
@@ -24,13 +24,12 @@ def _ignore_change(before: Injection | None, after: Injection, reason: str) -> N
 
 
 class Registry:
-    """The known injections by id, oldest first. `changed` is called after every change, `elsewhere` after a change that
-    another process made to an injection."""
+    """The injections that a console knows, by id and oldest first, kept in step with the journal."""
 
     def __init__(self, journal: Journal) -> None:
         self.journal = journal
-        self.changed: Callable[[], None] = lambda: None
-        self.elsewhere: ElsewhereListener = _ignore_change
+        self.changed: Callable[[], None] = lambda: None  # called after every change
+        self.elsewhere: ElsewhereListener = _ignore_change  # called after a change by another process
         self.calls: dict[str, asyncio.Task[None]] = {}  # engine calls by injection, until their effect is verified
         self.reverts: dict[str, asyncio.Task[Revert]] = {}  # running reverts by injection
         self._by_id: dict[str, Injection] = {}
@@ -97,6 +96,7 @@ class Registry:
         known = dict(self._by_id)
         for injection in await self.journal.list_recent(MAX_JOURNAL_ROWS):
             before = self._by_id.get(injection.id)
+            # A change made here while the journal was being read is newer than the row.
             moved_meanwhile = before is not known.get(injection.id) or injection.id in self._beginning
             if injection.id in busy or moved_meanwhile:
                 continue

@@ -15,21 +15,17 @@ from console.tikv.pd_answers import BadAnswer, map_healthy_voters, reduce_count
 from console.tikv.pd_client import PdClient
 
 REGION_CHECKS = ("miss-peer", "down-peer", "pending-peer")  # PD's lists of regions that lack a replica
-MAX_REGIONS_READ = (
-    8_000  # longest list that is read whole: about 700 bytes a region, of the 8 MB that an answer may have
-)
+# The longest list that is read whole. A region takes about 700 bytes of the 8 MB that an answer may have.
+MAX_REGIONS_READ = 8_000
 
 
 @dataclass(frozen=True, slots=True)
 class ReplicaShortage:
-    """The regions that lack a replica.
+    """The regions that lack a replica, whose majority one more lost store may end."""
 
-    `holders_by_region`: by region id, the components that still hold an up-to-date replica. `unread`: a clause that
-    says why there may be more such regions; empty if these are all.
-    """
-
+    # By region id, the components that still hold an up-to-date replica.
     holders_by_region: Mapping[int, frozenset[str]] = field(default_factory=dict)
-    unread: str = ""
+    unread: str = ""  # a clause that says why there may be more such regions; empty if these are all
 
 
 async def find_short_regions(pd: PdClient) -> tuple[dict[int, frozenset[int]], str]:

@@ -28,9 +28,8 @@ MAX_PAUSE_S = 2.0
 UNDO_TIMEOUT_S = 25.0  # deadline for reverting one injection, all attempts together
 VERIFY_TIMEOUT_S = 40.0  # a store's first heartbeat after a start may take 10 s, and PD's new state a little longer
 STABLE_S = 2.0  # how long a target must stay healthy: one that starts and dies again is PARTIAL
-# of the question whether a fault is still in force
-END_PERIOD_S = 3.0
-END_TIMEOUT_S = 3.0
+END_PERIOD_S = 3.0  # between two questions whether a fault is still in force
+END_TIMEOUT_S = 3.0  # for the answer to one
 NOT_BEGUN_REASON = "it had not been begun, so nothing was changed"
 REVERTED_ELSEWHERE = "another process has reverted it"
 Progress = Callable[[Revert], None]
@@ -46,10 +45,10 @@ _OUTCOME_TABLE = {  # of the events that do not end a revert completely
 class RevertPace:
     """The deadlines and intervals of a revert, in real seconds."""
 
-    undo_s: float = UNDO_TIMEOUT_S
-    verify_s: float = VERIFY_TIMEOUT_S
-    stable_s: float = STABLE_S
-    poll_s: float = 0.25
+    undo_s: float = UNDO_TIMEOUT_S  # for all attempts to revert
+    verify_s: float = VERIFY_TIMEOUT_S  # for the target to recover
+    stable_s: float = STABLE_S  # for which it has to stay well
+    poll_s: float = 0.25  # between two readings
 
 
 async def revert_many(
@@ -62,8 +61,13 @@ async def revert_many(
     on_undone: Callable[[Injection], None] | None = None,
     pace: RevertPace | None = None,
 ) -> tuple[Revert, ...]:
-    """Revert all of these in parallel. `reason`: what ends the faults, for the journal; `on_undone` is called once a
-    fault is reverted, before its verification."""
+    """Revert all of these in parallel.
+
+    Args:
+        reason: What ends the faults, for the journal.
+        progress: Called with each result.
+        on_undone: Called once a fault is reverted, before its verification.
+    """
 
     async def revert_and_report(injection: Injection) -> Revert:
         result = await revert_one(lab, journal, injection, reason, on_undone=on_undone, pace=pace)
@@ -88,8 +92,9 @@ async def revert_one(
     pace = pace or RevertPace()
     lab = lab.at_host(injection.host)
     if injection.state is InjectionState.REVERTING or injection.state.undone or not reason:
-        earlier = await journal.find_revert_reason(injection.id)
-        reason = earlier if injection.state.undone else earlier or reason
+        first_reason = await journal.find_revert_reason(injection.id)
+        if first_reason or injection.state.undone:
+            reason = first_reason
     recorder = _ResultRecorder(lab, journal, injection, reason)
     if injection.state is InjectionState.INTENT:
         try:
@@ -117,7 +122,8 @@ async def is_still_reverted(lab: Lab, journal: Journal, injection: Injection, pa
 
     This only reads the state. Once no call can take effect any more, the injection is reverted a last time and closed.
     """
-    lab, kind = lab.at_host(injection.host), find_kind(lab, injection)
+    kind = find_kind(lab, injection)
+    lab = lab.at_host(injection.host)
     if kind is None or get_landing_seconds(injection) <= 0:
         return (await revert_one(lab, journal, injection, pace=pace)).outcome is Outcome.COMPLETE
     try:
@@ -193,9 +199,18 @@ class _ResultRecorder:
 
     def build_result(self, outcome: Outcome, detail: str, verified: tuple[str, ...] = ()) -> Revert:
         """Return the result for the caller."""
-        i = self.injection
-        seconds = read_loop_time() - self._began
-        return Revert(i.id, i.kind, i.component, outcome, detail, verified, seconds, self.remains, self._reason)
+        injection = self.injection
+        return Revert(
+            injection.id,
+            injection.kind,
+            injection.component,
+            outcome,
+            detail,
+            verified,
+            seconds=read_loop_time() - self._began,
+            remains=self.remains,
+            reason=self._reason,
+        )
 
 
 async def _undo_and_verify(
@@ -244,7 +259,10 @@ async def is_container_removed(lab: Lab, injection: Injection, *, with_data: boo
     it. `with_data`: the volumes were removed too, and with them what PD had stored."""
     kind = find_kind(lab, injection)
     container = str(injection.undo.get("container", ""))
-    if kind is None or ((kind.outlives_container or DOWN_TIME in injection.undo) and not with_data) or not container:
+    if kind is None or not container:
+        return False
+    is_stored_elsewhere = kind.outlives_container or DOWN_TIME in injection.undo
+    if is_stored_elsewhere and not with_data:
         return False
     try:
         return await lab.at_host(injection.host).inspect_container(container) is None
@@ -266,11 +284,11 @@ async def close_removed(
 async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: RevertPace) -> PlatformError | None:
     """Return None if the fault was reverted, else the last error. An engine that answers with an error gets a few
     attempts; one that does not answer is retried until the deadline."""
-    last: PlatformError = PlatformError("no attempt was made")
+    last_error: PlatformError = PlatformError("no attempt was made")
     deadline = read_loop_time() + pace.undo_s
-    refused = 0
+    refusals = 0
     pause = pace.poll_s
-    while refused < MAX_ATTEMPTS and (left := deadline - read_loop_time()) > 0:
+    while refusals < MAX_ATTEMPTS and (left := deadline - read_loop_time()) > 0:
         try:
             async with asyncio.timeout(left):
                 try:
@@ -279,30 +297,30 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: Rever
                     await restore_down_time(lab, undo)
             return None
         except PlatformError as error:
-            last = error
-            refused += not error.away
+            last_error = error
+            if not error.away:
+                refusals += 1
         except TimeoutError:
-            if refused:  # the engine has said why
+            if refusals:  # The engine's own reason says more than a timeout.
                 break
             engine = f"the engine of {undo.get('host')}" if len(lab.hosts) > 1 else "the engine"
-            last = PlatformError(f"{engine} did not carry out the revert within {pace.undo_s:g} s", away=True)
+            last_error = PlatformError(f"{engine} did not carry out the revert within {pace.undo_s:g} s", away=True)
         await asyncio.sleep(max(0.0, min(pause, deadline - read_loop_time())))
         pause = min(2 * pause, MAX_PAUSE_S)
-    return last
+    return last_error
 
 
 async def _verify_until_stable(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: RevertPace) -> list[Check]:
     """Read back until every check has passed for `stable_s` or the deadline is over; return the last checks."""
     deadline = read_loop_time() + pace.verify_s
     well_since: float | None = None
-    checks: list[Check] = [Check(False, "nothing could be read back")]
     while True:
-        checks = await _read_checks(kind.verify(lab, undo), pace) + await _read_checks(
-            verify_down_time(lab, undo), pace
-        )
+        checks = await _read_checks(kind.verify(lab, undo), pace)
+        checks = checks + await _read_checks(verify_down_time(lab, undo), pace)
         now = read_loop_time()
         if all(c.ok for c in checks):
-            well_since = well_since if well_since is not None else now
+            if well_since is None:
+                well_since = now
             if now - well_since >= pace.stable_s:
                 return checks
         else:

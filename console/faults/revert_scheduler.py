@@ -26,7 +26,7 @@ from .registry import Registry
 APPLY_GRACE_S = 6.0  # how long the kill switch waits for an injection that is still being applied
 RETRY_DELAY_S = 5.0  # delay before the next attempt when the engine could not be reached
 OTHER_PROCESS_GRACE_S = 10.0  # how long another process has for the reverts that are its own
-FULL_PACE_REVERTS = 12
+FULL_PACE_REVERTS = 12  # with more injections than these, each is read back less often
 
 UndoneListener = Callable[[Injection], None]
 
@@ -72,28 +72,44 @@ class RevertScheduler:
             case InjectionState.PARTIAL | InjectionState.FAILED:
                 return False  # a human has to resolve it
             case InjectionState.WATCHED:
-                if now >= self._retry_at.get(injection.id, 0.0) and injection.id not in self._landed:
-                    self._retry_at[injection.id] = now + RETRY_DELAY_S
-                    self._start_task(self._check_watched(injection))
-                return injection.id in self._landed
+                return self._has_landed(injection, now)
             case InjectionState.REVERTING:  # by another process, or by this one while the engine was away
                 return now >= self._retry_at.setdefault(injection.id, now + OTHER_PROCESS_GRACE_S)
             case _:
-                is_own = injection.owner == self._owner != DETACHED_OWNER  # the watchdog reverts detached ones
-                if is_own and now >= self._retry_at.setdefault(injection.id, now + revert_procedure.END_PERIOD_S):
-                    self._retry_at[injection.id] = now + self._choose_end_period()
-                    self._start_task(self._check_in_force(injection))
-                is_over = is_expired(injection, 0.0 if is_own else OTHER_PROCESS_GRACE_S)
-                return is_over or injection.id in self.early_ends
+                return self._has_ended(injection, now)
+
+    def _has_landed(self, injection: Injection, now: float) -> bool:
+        """Return whether a late call is known to have taken effect, and start the next check if one is due."""
+        if injection.id in self._landed:
+            return True
+        if now >= self._retry_at.get(injection.id, 0.0):
+            self._retry_at[injection.id] = now + RETRY_DELAY_S
+            self._start_task(self._check_watched(injection))
+        return False
+
+    def _has_ended(self, injection: Injection, now: float) -> bool:
+        """Return whether a fault has expired or is known to have ended early, and start the next check if one is
+        due."""
+        is_detached = injection.owner == DETACHED_OWNER  # The watchdog reverts these.
+        is_own = injection.owner == self._owner and not is_detached
+        if is_own:
+            check_at = self._retry_at.setdefault(injection.id, now + revert_procedure.END_PERIOD_S)
+            if now >= check_at:
+                self._retry_at[injection.id] = now + self._choose_end_period()
+                self._start_task(self._check_in_force(injection))
+        grace_s = 0.0 if is_own else OTHER_PROCESS_GRACE_S
+        return is_expired(injection, grace_s) or injection.id in self.early_ends
 
     def _choose_end_period(self) -> float:
         return revert_procedure.END_PERIOD_S * max(1.0, len(self._registry.live) / FULL_PACE_REVERTS)
 
     async def _check_in_force(self, injection: Injection) -> None:
         reason = await revert_procedure.find_early_end(self._lab, injection)
+        if not reason:
+            return
         # A revert that began meanwhile, here or in another process, ends the fault too.
         with contextlib.suppress(StorageError):
-            stored = await self._registry.journal.get(injection.id) if reason else None
+            stored = await self._registry.journal.get(injection.id)
             if stored is not None and stored.state is InjectionState.VERIFIED:
                 self.early_ends[injection.id] = reason
 
@@ -159,7 +175,8 @@ class RevertScheduler:
         self._registry.calls.pop(injection.id, None)
         if has_answered(call):
             injection = replace(injection, lands_boot=0.0)
-        injection = replace(injection, state=InjectionState.REVERTED)  # once; the call may have undone that
+        # This state tells the procedure that it repeats a revert, so the first reason is kept.
+        injection = replace(injection, state=InjectionState.REVERTED)
         await revert_procedure.revert_one(self._lab, self._registry.journal, injection, pace=self._pace)
         await self._registry.read_result(injection)
 

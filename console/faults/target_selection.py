@@ -50,6 +50,7 @@ from console.tikv.names import (
 
 from .pd_queries import RegionHolders
 
+MIN_ID_LENGTH = 12
 _REASON_WITHOUT_PLACES = {
     "host": "this cluster runs on a single engine, whose host has no name",
     "zone": "the zones of this cluster's hosts are not known",
@@ -92,7 +93,8 @@ def select_targets(
         fitting = [c for c in containers if c.role in roles]
         text = f"random:{len(fitting) // 2 + 1}"
     ordered = sorted(containers, key=lambda c: natural_sort_key(c.service))
-    exact = [c for c in ordered if text in (c.service, c.name) or (len(text) >= 12 and c.id.startswith(text))]
+    may_be_id = len(text) >= MIN_ID_LENGTH
+    exact = [c for c in ordered if text in (c.service, c.name) or (may_be_id and c.id.startswith(text))]
     if exact:
         return exact[:1]
     if text == WHOLE_PD and roles == (Role.PD,):
@@ -110,9 +112,9 @@ def select_targets(
         return _select_place(match["kind"], match["place"], fitting, rng)
     if match := LABEL_PATTERN.fullmatch(text):
         return [c for c in fitting if c.labels.get(match["key"]) == match["value"]]
-    chance = _choose_at_random(text, [c for c in fitting if c.running and not c.paused], rng)
-    if chance is not None:
-        return chance
+    chosen_at_random = _choose_at_random(text, [c for c in fitting if c.running and not c.paused], rng)
+    if chosen_at_random is not None:
+        return chosen_at_random
     if text in ROLES_BY_GROUP:
         return [c for c in fitting if c.role in ROLES_BY_GROUP[text]]
     named = _find_by_role(text, cluster, ordered)
@@ -127,7 +129,8 @@ def select_sides(
         near = select(selector)
         stores = sorted((c for c in containers if c.role is Role.STORE), key=lambda c: natural_sort_key(c.service))
         start = stores.index(near[-1]) if near and near[-1] in stores else 0
-        far = [c for c in stores[start:] + stores[:start] if c.running and c not in near][:1]
+        in_turn = stores[start:] + stores[:start]  # The first store follows the last.
+        far = [c for c in in_turn if c.running and c not in near][:1]
     else:
         near = select(sides["near"])
         far = select(sides["far"])
@@ -169,10 +172,10 @@ def _choose_at_random(text: str, fitting: Containers, rng: random.Random) -> lis
                 fitting = [c for c in fitting if c.role is Role(role)]
             elif pattern is not RANDOM_PATTERN:
                 fitting = [c for c in fitting if c.role is Role.STORE] or fitting
-            n = count(match, len(fitting))
+            wanted = count(match, len(fitting))
             if match.groupdict().get("seed"):
                 rng = random.Random(int(match["seed"]))
-            return sorted(rng.sample(fitting, min(n, len(fitting))), key=lambda c: natural_sort_key(c.service))
+            return sorted(rng.sample(fitting, min(wanted, len(fitting))), key=lambda c: natural_sort_key(c.service))
     return None
 
 
@@ -209,9 +212,7 @@ def _find_by_role(text: str, cluster: Cluster, containers: Containers) -> set[st
         return set(followers[:1]) if cluster.leader else set()
     if text == "store-with-most-leaders":
         leaders_by_store = {n: s.pd.leaders for n, s in cluster.stores.items() if s.pd and s.pd.leaders is not None}
-        return (
-            {max(sorted(leaders_by_store, key=natural_sort_key), key=lambda n: leaders_by_store[n] or 0)}
-            if leaders_by_store
-            else set()
-        )
+        if leaders_by_store:
+            by_name = sorted(leaders_by_store, key=natural_sort_key)  # Of equals, the first name wins.
+            return {max(by_name, key=leaders_by_store.__getitem__)}
     return set()

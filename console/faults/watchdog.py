@@ -97,8 +97,10 @@ class WatchdogState:
         console = self.console
         if injection.owner == DETACHED_OWNER:
             return True
-        there = console is not None and (console.alive if self.can_renew else console.running)
-        return there and console is not None and console.name == injection.owner
+        if console is None or console.name != injection.owner:
+            return False
+        # While no lease can be written, a living console cannot renew its own: then only its process tells.
+        return console.alive if self.can_renew else console.running
 
     async def find_early_ends(self) -> dict[str, str]:
         """Return why faults that no console looks after are no longer in force, by injection."""
@@ -118,10 +120,8 @@ class WatchdogState:
         now = time.monotonic()
         landed = []
         for injection in self.live:
-            if (
-                injection.state is InjectionState.WATCHED
-                and now - self.checked_at.get(injection.id, 0.0) >= CHECK_INTERVAL_S
-            ):
+            is_check_due = now - self.checked_at.get(injection.id, 0.0) >= CHECK_INTERVAL_S
+            if injection.state is InjectionState.WATCHED and is_check_due:
                 self.checked_at[injection.id] = now
                 if not await revert_procedure.is_still_reverted(self.lab, self.journal, injection):
                     landed.append(injection)
@@ -131,9 +131,9 @@ class WatchdogState:
 def _is_overdue(injection: Injection) -> bool:
     if injection.owner == DETACHED_OWNER:
         return is_expired(injection)
-    begun = injection.state is InjectionState.REVERTING  # by its console, which may need all this time
-    grace_s = revert_procedure.UNDO_TIMEOUT_S + revert_procedure.VERIFY_TIMEOUT_S if begun else CONSOLE_GRACE_S
-    return is_expired(injection, grace_s)
+    if injection.state is InjectionState.REVERTING:  # Its console has begun, and may need all this time.
+        return is_expired(injection, revert_procedure.UNDO_TIMEOUT_S + revert_procedure.VERIFY_TIMEOUT_S)
+    return is_expired(injection, CONSOLE_GRACE_S)
 
 
 async def run_watchdog(lab: Lab, db: Database, *, stop: asyncio.Event | None = None, idle_s: float = MAX_IDLE_S) -> int:
@@ -161,7 +161,9 @@ async def run_watchdog(lab: Lab, db: Database, *, stop: asyncio.Event | None = N
         if left and all(i.boot == read_boot_id() and read_boot_clock() - i.expires_boot > GIVE_UP_S for i in left):
             _log.error("given up: %d injection(s), and the engine has been away too long", len(left))
             break  # the next console and `revert` continue from the journal
-        if time.monotonic() - quiet_since > (GIVE_UP_S if state.journal.behind else idle_s):
+        # A result that is not written yet exists only in this process, so it stays much longer for that.
+        max_quiet_s = GIVE_UP_S if state.journal.behind else idle_s
+        if time.monotonic() - quiet_since > max_quiet_s:
             break
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(POLL_S):
@@ -181,9 +183,23 @@ async def _revert_due(state: WatchdogState, reasons: dict[str, str]) -> int:
     results = await asyncio.gather(
         *(revert_procedure.revert_one(state.lab, state.journal, i, reasons[i.id]) for i in due)
     )
-    for r in results:
-        _log.info("%s %s on %s (%s): %s %s", r.injection, r.kind, r.component, r.reason, r.outcome, r.detail)
-        row = {"lab": state.lab.id, "id": r.injection, "reason": r.reason, "outcome": r.outcome, "detail": r.detail}
+    for result in results:
+        _log.info(
+            "%s %s on %s (%s): %s %s",
+            result.injection,
+            result.kind,
+            result.component,
+            result.reason,
+            result.outcome,
+            result.detail,
+        )
+        row = {
+            "lab": state.lab.id,
+            "id": result.injection,
+            "reason": result.reason,
+            "outcome": result.outcome,
+            "detail": result.detail,
+        }
         with contextlib.suppress(StorageError):
             await audit.append(state.db, "watchdog", "revert", row)
     return len(results)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from statistics import fmean, median
 
-from console.faults.load_generator import MAX_STUCK_SHARE, MIN_STUCK_S, limit_to_average
+from console.faults.load_generator import MAX_STUCK_SHARE, MIN_STUCK_S, Summary, limit_to_average
 from console.model.client_account import MIN_USUAL_INTERVALS, USUAL_INTERVALS
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES
@@ -86,4 +86,5 @@ def is_client_stuck(cluster: Cluster, began: float, ended: float) -> bool:
     if not all(h.well for role in SERVER_ROLES for h in judge_components(cluster, role)):
         return False
     counters = cluster.workload.counters
-    return fmean(after) < MAX_STUCK_SHARE * limit_to_average(median(before), (counters.takes_s, counters.count or 0))
+    latest = Summary(counters.takes_s, counters.count or 0)
+    return fmean(after) < MAX_STUCK_SHARE * limit_to_average(median(before), latest)

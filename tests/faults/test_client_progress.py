@@ -1,10 +1,10 @@
 """Test the client's throughput between two summaries of its log."""
 
-from console.faults.load_generator import calculate_rate, calculate_usual_rate
+from console.faults.load_generator import Summary, calculate_rate, calculate_usual_rate
 
 
 def test_the_rate_is_that_of_the_time_asked_for() -> None:
-    summaries = [(10.0, 1000), (20.0, 2000), (30.0, 2000), (40.0, 2900)]
+    summaries = [Summary(10.0, 1000), Summary(20.0, 2000), Summary(30.0, 2000), Summary(40.0, 2900)]
     assert calculate_rate(summaries[:2]) == 100
     assert calculate_rate(summaries, 20) == 45
     assert calculate_rate(summaries, 30) == 90
@@ -12,5 +12,6 @@ def test_the_rate_is_that_of_the_time_asked_for() -> None:
 
 
 def test_a_client_that_is_stuck_or_catching_up_should_return_to_its_average() -> None:
-    assert [calculate_usual_rate([(99.0, 10_000 - now), (100.0, 10_000)]) for now in (0, 70, 300)] == [100, 70, 100]
+    rates = [calculate_usual_rate([Summary(99.0, 10_000 - now), Summary(100.0, 10_000)]) for now in (0, 70, 300)]
+    assert rates == [100, 70, 100]
     assert calculate_usual_rate([]) == 0

@@ -7,6 +7,7 @@ import time
 import pytest
 
 from console.faults import process
+from console.faults.load_generator import Summary
 from console.model.fault import InjectionRequest, Outcome, Refusal
 
 from .bed import Bed
@@ -44,8 +45,8 @@ async def test_a_rolling_restart_leaves_the_rest_alone_while_the_clients_suffer(
 
     timeout_s = 30.0 if bed.kind == "real" else 5.0  # the store itself has to recover within it
 
-    async def read_stuck_client(_: object) -> list[tuple[float, int]]:
-        return [(10.0, 1000), (20.0, 2000)]
+    async def read_stuck_client(_: object) -> list[Summary]:
+        return [Summary(10.0, 1000), Summary(20.0, 2000)]
 
     monkeypatch.setattr(process, "read_summaries", read_stuck_client)
     monkeypatch.setattr(process, "RECOVERY_TIMEOUT_S", timeout_s)
@@ -72,12 +73,12 @@ async def test_a_rolling_restart_starts_a_client_again_that_does_not_reconnect(
         return str((await bed.inspect(service))["State"]["StartedAt"])
 
     before = {s: await read_start(s) for s in ("tikv0", "tikv1", "ycsb")}
-    summaries = [(0.0, 0)]
+    summaries = [Summary(0.0, 0)]
 
-    async def read_old_client(_: object) -> list[tuple[float, int]]:
+    async def read_old_client(_: object) -> list[Summary]:
         is_stuck = await read_start("tikv0") != before["tikv0"] and await read_start("ycsb") == before["ycsb"]
         seconds, count = summaries[-1]
-        summaries.append((seconds + 1, count + (6 if is_stuck else 100)))
+        summaries.append(Summary(seconds + 1, count + (6 if is_stuck else 100)))
         return summaries
 
     monkeypatch.setattr(process, "read_summaries", read_old_client)

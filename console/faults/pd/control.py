@@ -27,6 +27,8 @@ from console.tikv.address import PD_PORT
 
 from . import admin as pd_admin
 
+EXTRA_LIFETIME_S = 10  # PD drops a temporary value this long after the end of its injection
+RATE_TOLERANCE = 1e-6  # rates are floats that have passed through JSON
 _EVICT_SCHEDULER = "evict-leader-scheduler"
 # Limits that stop the balancing of leaders and regions and the repair of replicas (docs/facts/tikv.md 1.3: ttlSecond).
 SCHEDULE_LIMITS = (
@@ -160,7 +162,7 @@ class Shuffle(_ControlPlaneFault[ContainerUndo]):
     """A fault that adds one of PD's schedulers for tests, which move or merge regions at random."""
 
     def __init__(self, word: FaultWord) -> None:
-        self._scheduler = SHUFFLE_SCHEDULERS[word][0]
+        self._scheduler, *_ = SHUFFLE_SCHEDULERS[word]
         super().__init__(FAULTS[word].done_by(f"POST /schedulers {self._scheduler}"))
 
     async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> ContainerUndo:
@@ -230,7 +232,7 @@ class SchedulingStopped(_ControlPlaneFault[ScheduleUndo]):
     async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> ScheduleUndo:
         before = await pd_admin.ask(lab, "GET", "/config/schedule")
         limits = {k: before[k] for k in SCHEDULE_LIMITS if isinstance(before, dict) and k in before}
-        return {**build_undo(target), "limits": limits, "seconds": int(order.duration_s) + 10}
+        return {**build_undo(target), "limits": limits, "seconds": int(order.duration_s) + EXTRA_LIFETIME_S}
 
     async def apply(self, lab: Lab, undo: ScheduleUndo) -> None:
         zero = {f"schedule.{k}": 0 for k in undo["limits"]}
@@ -280,7 +282,7 @@ class StoreLimit(_ControlPlaneFault[StoreLimitUndo]):
 
     async def check_effect(self, lab: Lab, undo: StoreLimitUndo) -> str:
         limits = await self._read_limits(lab, undo)
-        if any(abs(limits.get(k, -1) - undo["rate"]) > 1e-6 for k in undo["before"]):
+        if any(abs(limits.get(k, -1) - undo["rate"]) > RATE_TOLERANCE for k in undo["before"]):
             raise NoEffect(f"PD's limits for store {undo['store']} are {limits}")
         return f"store {undo['store']} may move {undo['rate']:g} peers a minute"
 
@@ -293,7 +295,7 @@ class StoreLimit(_ControlPlaneFault[StoreLimitUndo]):
             await pd_admin.ask(lab, "POST", f"/store/{undo['store']}/limit", order)
 
     def _list_changed_limits(self, limits: dict[str, float], undo: StoreLimitUndo) -> list[str]:
-        return [k for k, v in undo["before"].items() if abs(limits.get(k, -1) - v) > 1e-6]
+        return [k for k, v in undo["before"].items() if abs(limits.get(k, -1) - v) > RATE_TOLERANCE]
 
     async def verify(self, lab: Lab, undo: StoreLimitUndo) -> list[Check]:
         wrong = self._list_changed_limits(await self._read_limits(lab, undo), undo)

@@ -112,7 +112,7 @@ def _raise_first(results: Sequence[object]) -> None:
 
 
 async def _list_running(lab: Lab, names: Mapping[str, object]) -> list[ContainerFacts]:
-    """A store that has ended has forgotten the values: they were never written to its file."""
+    """Return those of the stores that run. One that has ended has forgotten the values: they are not in its file."""
     return [c for c in await lab.list_reachable() if c.service in names and c.running]
 
 

@@ -162,7 +162,7 @@ class MissingLabel(_PlacementFault[LabelUndo]):
 async def list_rules(lab: Lab, group: str = "") -> list[Mapping[str, Any]]:
     """Return PD's placement rules, of one group or all of them. Raises PlatformError."""
     answer = await pd_admin.ask(lab, "GET", f"/config/rules/group/{group}" if group else "/config/rules")
-    return [rule for rule in answer or () if isinstance(rule, dict)] if isinstance(answer, list) else []
+    return [rule for rule in answer if isinstance(rule, dict)] if isinstance(answer, list) else []
 
 
 def _list_constrained_labels(asked: Iterable[Mapping[str, Any]]) -> set[str]:

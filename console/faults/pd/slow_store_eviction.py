@@ -62,7 +62,10 @@ async def release_store(lab: Lab, undo: Undo) -> list[Check]:
         if config is None or _has_lost_settings(config, wanted):
             await _restore_scheduler(lab, wanted)
             return [Check(True, f"{SCHEDULER} runs again with its settings")]
-        if _get_settings(config) != wanted or not (name := await _wait_for_releasable(lab, undo, config)):
+        if _get_settings(config) != wanted:
+            return []
+        name = await _wait_for_releasable(lab, undo, config)
+        if not name:
             return []
         await finish_despite_cancel(_renew_scheduler(lab, wanted))
     except PlatformError as error:
@@ -130,17 +133,20 @@ async def _find_held_store(lab: Lab, undo: Undo, config: dict[str, Any]) -> dict
     """Return PD's row of the target if it is held; after additional load, that of any held store."""
     held = _list_held_stores(config)
     is_load = undo.get("role") == Role.LOAD.value
-    rows = await lab.pd_queries.list_stores() if held or _hides_stores(config) else []
-    if _hides_stores(config):
+    if not held and not _hides_stores(config):
+        return None
+    rows = await lab.pd_queries.list_stores()
+    if _hides_stores(config):  # This PD does not name its store, so the store's own signs have to tell.
         held = [r["id"] for r in rows if may_be_held(parse_whole(r["slow_score"]), parse_whole(r["leaders"]))]
     return next((r for r in rows if r["id"] in held and (is_load or r["component"] == undo.get("service"))), None)
 
 
 async def _wait_for_releasable(lab: Lab, undo: Undo, config: dict[str, Any]) -> str:
     """Return the name of the only held store once a new scheduler would not take it again; else an empty string."""
-    is_alone = len(_list_held_stores(config)) == 1
+    if len(_list_held_stores(config)) != 1:  # A new scheduler would release the other stores too.
+        return ""
     deadline = read_loop_time() + SCORE_TIMEOUT_S
-    while is_alone and read_loop_time() < deadline and (store := await _find_held_store(lab, undo, config)):
+    while read_loop_time() < deadline and (store := await _find_held_store(lab, undo, config)):
         if (parse_whole(store["slow_score"]) or 0) < SLOW_SCORE:
             return str(store["component"])
         await asyncio.sleep(POLL_S)

@@ -62,7 +62,8 @@ async def _start_lab(project: str, profiles: tuple[str, ...], timeout_s: float) 
     profile_arguments = [word for p in profiles for word in ("--profile", p)]
     try:
         build_arguments = ["--build"] if profiles else []  # their configuration may be newer than their images
-        build_arguments += ["--scale", f"{RAW_SERVICE}=0"] if has_sql else []
+        if has_sql:
+            build_arguments += ["--scale", f"{RAW_SERVICE}=0"]
         async for line in run_compose(
             project, *profile_arguments, "up", "-d", *build_arguments, console_data=get_state_dir(), has_sql=has_sql
         ):
@@ -139,8 +140,9 @@ async def _remove_lab(project: str, volumes: bool) -> int:
     await _ask_engine(lambda engine: engine.read_version())
     await _revert_all(project)
     every_profile = [word for p in COMPOSE_PROFILES for word in ("--profile", p)]  # Compose leaves the others running
+    down = ["down", "-v"] if volumes else ["down"]
     try:
-        async for line in run_compose(project, *every_profile, "down", *(["-v"] if volumes else [])):
+        async for line in run_compose(project, *every_profile, *down):
             click.echo(f"  {clean_line(line, 200)}")
     except ComposeError as error:
         raise Failure(str(error), ExitCode.UNREACHABLE) from error

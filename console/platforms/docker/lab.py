@@ -27,8 +27,15 @@ from .source import DockerSource
 CLOCK_CACHE_S = 60.0
 # The parts of a container's configuration that a fault may change.
 _REVERTED_LIMITS = (
-    "Memory", "MemorySwap", "NanoCpus", "CpuQuota", "CpuPeriod", "CpuShares", "BlkioWeight", "PidsLimit",
-)  # fmt: skip
+    "Memory",
+    "MemorySwap",
+    "NanoCpus",
+    "CpuQuota",
+    "CpuPeriod",
+    "CpuShares",
+    "BlkioWeight",
+    "PidsLimit",
+)
 
 
 def build_component_map(settings: Settings) -> ComponentMap:

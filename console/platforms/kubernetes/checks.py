@@ -31,11 +31,11 @@ _NO_WEBHOOK = "the API server does not reach Chaos Mesh's webhook, so its faults
 
 @dataclass(frozen=True, slots=True)
 class Right:
-    """A right in the namespace. `resource` may have a subresource, as in `pods/log`. `purpose`: what fails without."""
+    """A right that the console needs in the namespace."""
 
     verb: str
-    resource: str
-    purpose: str
+    resource: str  # it may have a subresource, as in `pods/log`
+    purpose: str  # what fails without the right
     group: str = ""
 
 

@@ -73,8 +73,14 @@ MISSING_KINDS: Mapping[str, str] = {
 
 SIMULATED_API = "-simulated"  # in the version that `chaos-console sim --kube` reports
 KINDS: tuple[FaultKind[Any, Any], ...] = (
-    PodEnd(), *CHAOS_KINDS, PodClockSkew(), *CONTROL_PLANE_KINDS, *PLACEMENT_KINDS, PodEviction(), PodMissingLabel(),
-)  # fmt: skip
+    PodEnd(),
+    *CHAOS_KINDS,
+    PodClockSkew(),
+    *CONTROL_PLANE_KINDS,
+    *PLACEMENT_KINDS,
+    PodEviction(),
+    PodMissingLabel(),
+)
 
 
 class KubePlatform(Platform[KubeLab]):

@@ -13,7 +13,7 @@ from console.model.text import clean_line
 from console.observe.container_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, ContainerFacts
 from console.tikv.command_line import find_program_role, list_advertised_addresses
 
-# of both operators
+# Both versions of TiDB Operator set these two labels.
 CLUSTER_LABEL = "app.kubernetes.io/instance"
 COMPONENT_LABEL = "app.kubernetes.io/component"
 ZONE_LABEL = "topology.kubernetes.io/zone"  # of nodes; newer API servers copy it to their pods
@@ -43,14 +43,14 @@ def parse_pod(pod: Mapping[str, Any], permissions: Mapping[str, str]) -> Contain
     spec = read_mapping(pod.get("spec"))
     status = read_mapping(pod.get("status"))
     labels = {str(k): str(v) for k, v in read_mapping(metadata.get("labels")).items()}
-    name, role, container = (
-        str(metadata.get("name", "")),
-        *_find_main_container(labels, read_list(spec.get("containers"))),
-    )
+    name = str(metadata.get("name", ""))
+    role, container = _find_main_container(labels, read_list(spec.get("containers")))
     command = tuple(str(w) for key in ("command", "args") for w in read_list(container.get(key)))
     state = _find_status(status, str(container.get("name", "")))
-    running, ended, waiting = (read_mapping(read_mapping(state.get("state")).get(s)) for s in
-                               ("running", "terminated", "waiting"))  # fmt: skip
+    present = read_mapping(state.get("state"))
+    running = read_mapping(present.get("running"))
+    ended = read_mapping(present.get("terminated"))
+    waiting = read_mapping(present.get("waiting"))
     last = ended or read_mapping(read_mapping(state.get("lastState")).get("terminated"))
     if running and _PAUSE_IMAGE.search(str(state.get("image"))):
         ended = last or running
@@ -64,7 +64,7 @@ def parse_pod(pod: Mapping[str, Any], permissions: Mapping[str, str]) -> Contain
         project=labels.get(CLUSTER_LABEL, ""),
         image=str(state.get("image") or container.get("image") or ""),
         command=command,
-        state="running" if running else "exited" if ended else "restarting" if waiting and last else "created",
+        state=_name_state(is_running=bool(running), has_ended=bool(ended), waits_again=bool(waiting and last)),
         running=bool(running),
         paused=False,
         exit_code=parse_whole(last.get("exitCode")) or 0,
@@ -157,6 +157,15 @@ def _read_permissions(labels: Mapping[str, str], permissions: Mapping[str, str])
     }
 
 
+def _name_state(*, is_running: bool, has_ended: bool, waits_again: bool) -> str:
+    """Return the state of a pod's container in the words of Docker."""
+    if is_running:
+        return "running"
+    if has_ended:
+        return "exited"
+    return "restarting" if waits_again else "created"
+
+
 def to_kube_label(label: str) -> str:
     """Return one of the console's own labels as Kubernetes writes it: `chaos-console/allow`."""
     return label.replace(".", "/", 1)
@@ -169,8 +178,10 @@ def _list_addresses(
     namespace = metadata.get("namespace", "")
     host = spec.get("hostname") or name
     group = spec.get("subdomain")
-    full = [f"{host}.{group}", f"{host}.{group}.{namespace}", f"{host}.{group}.{namespace}.svc",
-            f"{host}.{group}.{namespace}.svc.cluster.local"] if group else []  # fmt: skip
+    full = []
+    if group:
+        in_namespace = f"{host}.{group}.{namespace}"
+        full = [f"{host}.{group}", in_namespace, f"{in_namespace}.svc", f"{in_namespace}.svc.cluster.local"]
     found = (name, *full, str(status.get("podIP", "")), *list_advertised_addresses(command))
     return tuple(dict.fromkeys(a for a in found if a))
 

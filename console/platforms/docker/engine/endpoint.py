@@ -25,15 +25,14 @@ DEADLINE_VARIABLE = "DOCKER_CLIENT_TIMEOUT"  # Compose and other clients of the 
 
 @dataclass(frozen=True, slots=True)
 class EngineEndpoint:
-    """The address of an engine. `remote`: its published ports are not on this machine; `deadline_s`: for one answer;
-    `host`: its name among several engines, empty for a single one."""
+    """The way to one engine."""
 
     url: str
-    source: str
-    remote: bool = False
+    source: str  # where the address comes from, for messages
+    remote: bool = False  # its published ports are not on this machine
     tls: Any = None
-    deadline_s: float = DEADLINE_S
-    host: str = ""
+    deadline_s: float = DEADLINE_S  # for one answer
+    host: str = ""  # its name among several engines; empty for a single one
 
     @property
     def label(self) -> str:

@@ -32,13 +32,10 @@ NO_COMPOSE_PROJECT = "docker-run"  # project name for containers that were not s
 
 @dataclass(frozen=True, slots=True)
 class ComponentMap:
-    """Roles and addresses from the settings, which fill gaps in what the engine reports.
+    """Roles and addresses from the settings, which fill gaps in what the engine reports."""
 
-    `roles`: container or service name to a role. `addresses`: address as PD or the client's log writes it to a
-    component.
-    """
-
-    roles: Mapping[str, str] = field(default_factory=dict)
+    roles: Mapping[str, str] = field(default_factory=dict)  # by the name of a container or a service
+    # The component at each address, as PD or the client's log writes it.
     addresses: Mapping[str, str] = field(default_factory=dict)
 
     def find_role(self, *names: str) -> Role | None:
@@ -56,7 +53,7 @@ class ComposeProject:
     Each of several engines has the name of its host; a single one has none, and its containers no host.
 
     The name of one of several clusters in a project is followed by its PD members, as in `shop:pd0,pd1,pd2`, so that
-    another process reverts through the same PD. `hidden`: further components that belong to the other clusters.
+    another process reverts through the same PD.
     """
 
     def __init__(self, name: str, engines: Iterable[Engine], mapping: ComponentMap = NO_MAP) -> None:
@@ -64,7 +61,7 @@ class ComposeProject:
         self.name, _, members = name.partition(MEMBERS_MARK)
         self.mapping = mapping
         self._members = members.split(",") if members else []
-        self.hidden: frozenset[str] = frozenset()
+        self.hidden: frozenset[str] = frozenset()  # further components that belong to the other clusters
         self.engines = {e.where.host: e for e in engines}
         self._containers: dict[str, list[ContainerFacts]] = {}  # of each host, as listed last
         self._names: dict[str, tuple[str, str]] = {}  # host and component by container id

@@ -41,8 +41,9 @@ __all__ = [
 class TlsAdapter(HTTPAdapter):
     """TLS to an engine with the console's own context. Raises OSError for certificates that cannot be loaded.
 
-    `verify`: the file of the authority, True for the system's, False or None for no check. `pair`: the files of the
-    client's certificate and key.
+    Args:
+        verify: The file of the authority, True for the system's, False or None for no check.
+        pair: The files of the client's certificate and key.
     """
 
     def __init__(self, verify: str | bool | None, pair: tuple[str, str] | None) -> None:

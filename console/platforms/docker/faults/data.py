@@ -25,8 +25,7 @@ from .helper import build_helper_name
 TWIN_ROLE = "twin"
 STORE_MEMORY_BYTES = 1 << 30
 PD_REFUSAL = "duplicated store address"  # PD's words in the last lines of the refused store's log
-# a store creates its folders and contacts PD before it is refused
-REFUSAL_TIMEOUT_S = 40.0
+REFUSAL_TIMEOUT_S = 40.0  # a store creates its folders and contacts PD before it is refused
 REFUSAL_POLL_S = 0.25
 COUNTED_STATES = ("Up", "Disconnected", "Down", "Offline")  # states of a store that PD has not given up
 

@@ -80,9 +80,9 @@ async def find_drift(lab: DockerLab) -> list[str]:
         for container in containers
         if container.paused or not container.running
     ]
-    found += [f"{box.service} is on no network" for box in containers if box.running and not box.networks]
-    for box in containers:
-        found += _compare_limits(box, declared.get(box.service) or _find_peer_limits(box, containers))
+    found += [f"{c.service} is on no network" for c in containers if c.running and not c.networks]
+    for container in containers:
+        found += _compare_limits(container, declared.get(container.service) or _find_peer_limits(container, containers))
     try:
         return found + await _find_pd_drift(lab)
     except EngineError as error:
@@ -99,7 +99,7 @@ def _compare_limits(container: ContainerFacts, expected: Mapping[str, int]) -> l
 
 def _find_peer_limits(container: ContainerFacts, containers: Sequence[ContainerFacts]) -> dict[str, int]:
     """Return the most common limits among containers of the same role, for when no Compose file can be read."""
-    peers = [b.limits for b in containers if b.role is container.role]
+    peers = [c.limits for c in containers if c.role is container.role]
     return {name: _find_most_common(_normalize_limit(p.get(name)) for p in peers) for name in container.limits}
 
 

@@ -24,16 +24,12 @@ def _list_lines(output: str) -> list[str]:
 
 @dataclass(frozen=True, slots=True)
 class HeldFault:
-    """The `chx` commands that show and revert one held fault.
-
-    `find_traces` returns the lines of `show` that belong to the fault. `spec`: the helper that runs the commands if the
-    one that held the fault was killed.
-    """
+    """The `chx` commands that show and revert one held fault."""
 
     show: tuple[str, ...]
     revert: tuple[str, ...]
-    spec: helper.HelperSpec
-    find_traces: Callable[[str], list[str]] = _list_lines
+    spec: helper.HelperSpec  # the helper that runs them if the one that held the fault was killed
+    find_traces: Callable[[str], list[str]] = _list_lines  # returns the lines of `show` that belong to the fault
 
 
 async def check_effect(lab: DockerLab, undo: HelperUndo, held: HeldFault, absent: str) -> list[str]:

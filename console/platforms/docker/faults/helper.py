@@ -50,9 +50,9 @@ def is_one_shot(container: str) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class HelperSpec:
-    """How a helper is run. `join`: the container whose network namespace it enters; empty for no network."""
+    """The command of a helper container, and what it may see of its target and the host."""
 
-    join: str
+    join: str  # the container whose network namespace it enters; empty for no network
     command: tuple[str, ...]
     capabilities: tuple[str, ...] = ("NET_ADMIN",)
     volumes_from: str = ""

@@ -69,9 +69,9 @@ async def _scan_containers(
     if await lab.engine.find_image(helper.HELPER_IMAGE) is None:
         return []  # without the helper image no fault can be in a namespace, and no scan is possible
     here = [c for c in await lab.list_reachable() if c.host == lab.host]
-    looked_at = [c for c in here if c.running and c.id not in left_alone]
+    to_scan = [c for c in here if c.running and c.id not in left_alone]
     gate = asyncio.Semaphore(
-        MAX_PARALLEL_SCANS if len(looked_at) <= LARGE_LAB_CONTAINERS else MAX_PARALLEL_SCANS_LARGE_LAB
+        MAX_PARALLEL_SCANS if len(to_scan) <= LARGE_LAB_CONTAINERS else MAX_PARALLEL_SCANS_LARGE_LAB
     )
 
     async def scan_with_limit(container: ContainerFacts) -> list[T]:
@@ -79,8 +79,8 @@ async def _scan_containers(
             return await ask(container)
 
     async with asyncio.TaskGroup() as group:  # when cancelled, it waits until every scan has removed its helper
-        looks = [group.create_task(scan_with_limit(c)) for c in looked_at]
-    return [answer for task in looks for answer in task.result()]
+        scans = [group.create_task(scan_with_limit(c)) for c in to_scan]
+    return [answer for task in scans for answer in task.result()]
 
 
 async def list_orphaned_helpers(lab: DockerLab, live: Collection[str]) -> list[Orphan]:

@@ -126,15 +126,21 @@ class KubeApi:
         import aiohttp
 
         data = body if isinstance(body, bytes) or body is None else _encode(body)
-        content = {} if data is None else {"Content-Type": JSON_TYPE if method != "PATCH" else MERGE_PATCH}
-        sent = {**http_body.PLAIN_ONLY, **content, **(headers or {})}
+        sent = dict(http_body.PLAIN_ONLY)
+        if data is not None:
+            sent["Content-Type"] = MERGE_PATCH if method == "PATCH" else JSON_TYPE
+        sent.update(headers or {})
         credentials = await log_in()
         try:
             for is_last in (False, True):
                 async with self._get_session().request(
-                    method, self.access.server + path, data=data, params=parameters, allow_redirects=False,
+                    method,
+                    self.access.server + path,
+                    data=data,
+                    params=parameters,
+                    allow_redirects=False,
                     **self._build_options(credentials, sent),
-                ) as answer:  # fmt: skip
+                ) as answer:
                     if answer.status != UNAUTHORIZED_STATUS and not may_be_foreign(answer):
                         self._login.note_acceptance(credentials)
                         yield answer
@@ -143,9 +149,12 @@ class KubeApi:
                 if answer.status != UNAUTHORIZED_STATUS:
                     raise refusal
                 self._login.note_refusal(credentials)
-                if is_last or credentials == (credentials := await log_in()):
-                    said = "; ".join(filter(None, (str(refusal), self._login.reread_failure)))
-                    raise PlatformError(said, UNAUTHORIZED_STATUS, away=True)
+                refused = credentials
+                if not is_last:
+                    credentials = await log_in()
+                if credentials == refused:  # Only other credentials are worth a second request.
+                    reason = "; ".join(filter(None, (str(refusal), self._login.reread_failure)))
+                    raise PlatformError(reason, UNAUTHORIZED_STATUS, away=True)
         except (aiohttp.ClientError, OSError) as error:
             raise self._build_failure(error, credentials) from error
 
@@ -159,8 +168,8 @@ class KubeApi:
         message = read_status_message(raw)
         if answer.status == UNAUTHORIZED_STATUS:
             who = "a gateway" if may_be_foreign(answer) else "the API server"
-            said = f"HTTP 401, {message or quote_body(raw) or 'Unauthorized'}"
-            return PlatformError(f"{who} refuses {clean_line(credentials.origin)} ({said})", answer.status, away=True)
+            reason = f"HTTP 401, {message or quote_body(raw) or 'Unauthorized'}"
+            return PlatformError(f"{who} refuses {clean_line(credentials.origin)} ({reason})", answer.status, away=True)
         if message is not None:
             return PlatformError(f"{what}: {message}", answer.status)
         return PlatformError(describe_foreign_answer(self.access, answer, raw), away=True)
@@ -190,9 +199,12 @@ class KubeApi:
         credentials = await self._login.wait_for_credentials()
         try:
             async with self._get_session().ws_connect(
-                self.access.server + path, params=parameters, protocols=(protocol,),
-                timeout=aiohttp.ClientWSTimeout(ws_close=CLOSE_DEADLINE_S), **self._build_options(credentials, {}),
-            ) as connection:  # fmt: skip
+                self.access.server + path,
+                params=parameters,
+                protocols=(protocol,),
+                timeout=aiohttp.ClientWSTimeout(ws_close=CLOSE_DEADLINE_S),
+                **self._build_options(credentials, {}),
+            ) as connection:
                 yield connection
         except _NoUpgrade as refused:
             with contextlib.closing(refused.answer) as answer:

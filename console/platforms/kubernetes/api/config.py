@@ -97,18 +97,17 @@ class UserEntry(Struct, frozen=True, rename="kebab"):
 
 @dataclass(frozen=True, slots=True)
 class KubeAccess:
-    """The way to one API server. The paths in `cluster` and `user` are relative to their folders. `files`: the files
-    from which all this can be read again; none for a service account."""
+    """The way to one API server, as a kubeconfig or a service account gives it."""
 
     context: str
     server: str
     namespace: str
     proxy: str | None
     cluster: ClusterEntry
-    cluster_folder: Path
+    cluster_folder: Path  # the paths in `cluster` are relative to it
     user: UserEntry
-    user_folder: Path
-    files: tuple[Path, ...] = ()
+    user_folder: Path  # the paths in `user` are relative to it
+    files: tuple[Path, ...] = ()  # from which all this can be read again; none for a service account
 
 
 def load_access(context: str = "", namespace: str = "", files: Sequence[Path] = ()) -> KubeAccess:

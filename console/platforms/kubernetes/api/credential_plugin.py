@@ -85,11 +85,11 @@ async def _run_command(words: list[str], environment: dict[str, str], *, is_inte
     """
     has_terminal = (os.isatty(0) or os.isatty(2)) and not is_screen_open()
     output = bytearray()
-    said = bytearray()
+    prompts = bytearray()
 
     def show(piece: bytes) -> None:
-        if len(said) < MAX_SHOWN_BYTES:
-            said.extend(piece)
+        if len(prompts) < MAX_SHOWN_BYTES:
+            prompts.extend(piece)
             show_prompt(piece.decode("utf-8", "replace"))
 
     with _start_process(words, environment, is_interactive, has_terminal) as process:
@@ -104,15 +104,15 @@ async def _run_command(words: list[str], environment: dict[str, str], *, is_inte
             if code is not None:
                 break
             waited_s = time.monotonic() - began
-            limit_s = ATTENDED_TIMEOUT_S if said or has_terminal or is_screen_open() else SILENT_TIMEOUT_S
+            limit_s = ATTENDED_TIMEOUT_S if prompts or has_terminal or is_screen_open() else SILENT_TIMEOUT_S
             if waited_s > limit_s:
                 raise ValueError(f"gave no credentials within {limit_s:g} s")
-            if waited_s > QUIET_WAIT_S and not (said or has_told):
+            if waited_s > QUIET_WAIT_S and not (prompts or has_told):
                 has_told = True
                 show_prompt(f"waiting for the kubeconfig's plugin {words[0]}\n")
             await asyncio.sleep(POLL_S)
     if code:
-        raise ValueError(f"failed with exit code {code}{_quote_output(said or output)}")
+        raise ValueError(f"failed with exit code {code}{_quote_output(prompts or output)}")
     return bytes(output)
 
 
@@ -122,14 +122,19 @@ def _start_process(
 ) -> Iterator[subprocess.Popen[bytes]]:
     """Yield the process, and kill it if it still runs at the end. In a session of its own it cannot open /dev/tty."""
     with subprocess.Popen(
-        words, env=environment, stdin=None if is_interactive else subprocess.DEVNULL,
-        stdout=subprocess.PIPE, stderr=subprocess.PIPE, start_new_session=not has_terminal,
-    ) as process:  # fmt: skip
+        words,
+        env=environment,
+        stdin=None if is_interactive else subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        start_new_session=not has_terminal,
+    ) as process:
         try:
             yield process
         finally:
             if process.poll() is None:
-                (os.kill if has_terminal else os.killpg)(process.pid, signal.SIGKILL)
+                kill = os.kill if has_terminal else os.killpg  # Without a terminal it leads a group of its own.
+                kill(process.pid, signal.SIGKILL)
 
 
 def _read_waiting(pipe: Any, take: Callable[[bytes], None]) -> None:

@@ -27,12 +27,12 @@ _HEADER_PUNCTUATION = "!#$&'*+^`|"  # what a header's name may have beside lette
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """`tls` None: the server has no TLS. `origin`: what they are, in the words of a message. `expires`: Unix time."""
+    """The proof of identity that goes with each request."""
 
     headers: tuple[tuple[str, str], ...] = field(repr=False)
-    tls: ssl.SSLContext | None
-    origin: str = field(compare=False)
-    expires: float = field(default=math.inf, compare=False)
+    tls: ssl.SSLContext | None  # None if the server has no TLS
+    origin: str = field(compare=False)  # what they are, in the words of a message
+    expires: float = field(default=math.inf, compare=False)  # Unix time
 
 
 def find_plugin(access: KubeAccess) -> PluginEntry | None:

@@ -42,12 +42,12 @@ def may_be_foreign(answer: aiohttp.ClientResponse) -> bool:
 def describe_foreign_answer(access: KubeAccess, answer: aiohttp.ClientResponse, raw: bytes) -> str:
     """Return who answered in the API server's place, and its words."""
     if location := answer.headers.get("Location"):
-        said = f"a redirect to {clean_line(location.partition('?')[0], 200)}, which is not followed"
+        content = f"a redirect to {clean_line(location.partition('?')[0], 200)}, which is not followed"
     else:
-        said = quote_body(raw) or clean_line(answer.reason or "no text", 100)
+        content = quote_body(raw) or clean_line(answer.reason or "no text", 100)
     is_proxy = access.proxy and (answer.status == PROXY_LOGIN_STATUS or access.server.startswith("http:"))
     who = f"the proxy {describe_proxy(access.proxy or '')}" if is_proxy else f"a gateway at {access.server}"
-    return f"{who} answers in place of Kubernetes with HTTP {answer.status}: {said}"
+    return f"{who} answers in place of Kubernetes with HTTP {answer.status}: {content}"
 
 
 def quote_body(raw: bytes) -> str:

@@ -52,9 +52,8 @@ class KubeLogin:
         self.reread_failure = ""  # why the kubeconfig could not be read again
         self._renewal: asyncio.Task[None] | None = None
         self._renew_at = 0.0  # Unix time, as an expiry is: it goes on while the machine sleeps
-        # monotonic
-        self._adopted_at = 0.0
-        self._paused_until = 0.0
+        self._adopted_at = 0.0  # monotonic
+        self._paused_until = 0.0  # monotonic
         self._pause_s = 0.0
         if find_plugin(access) is None:
             self._adopt(build_credentials(access), 0.0)

@@ -47,19 +47,22 @@ _RETURNED_HEADERS = ("content-type", "date")
 
 
 class PortBridge:
-    """The bridged ports. `pod_path`: `/api/v1/namespaces/NS/pods/NAME`. `tls`: of the pods' ports; it is set before the
-    first one is opened."""
+    """Local ports that lead to the ports of pods."""
 
     def __init__(self, api: KubeApi) -> None:
         self._api = api
-        self.tls = NO_TLS
+        self.tls = NO_TLS  # of the pods' ports; it is set before the first one is opened
         self._servers: dict[tuple[str, int], tuple[int, web.Server, asyncio.Server]] = {}
         self._forwards: dict[tuple[str, int], asyncio.Server] = {}
         self._ways: list[TunnelPool | _ProxyWay] = []
 
     async def open(self, pod_path: str, port: int, names: Iterable[str] = ()) -> int:
-        """Return the local port that leads to a pod's port; it stays the same until `close`. `names`: those that the
-        pod's certificate may have."""
+        """Return the local port that leads to a pod's port; it stays the same until `close`.
+
+        Args:
+            pod_path: As in `/api/v1/namespaces/NS/pods/NAME`.
+            names: Those that the pod's certificate may have.
+        """
         from aiohttp import web
 
         url = f"https://127.0.0.1:{port}{pod_path}"

@@ -22,25 +22,23 @@ from .pod_tunnel import HANDSHAKE_DEADLINE_S, PodTunnel
 
 MAX_TUNNELS = 6  # so many kinds of requests go to a PD member at once
 SHARING_WAIT_S = 0.1  # for a busy tunnel, before another one is opened
-# of an answer that nobody waits for
-ABANDONED_DEADLINE_S = 10.0
-MAX_ABANDONED_BYTES = 4_000_000
-# after a closed port, and after a refused certificate or port-forward
-RETRY_PAUSE_S = 1.0
-REFUSED_PAUSE_S = 10.0
+ABANDONED_DEADLINE_S = 10.0  # for reading an answer that nobody waits for
+MAX_ABANDONED_BYTES = 4_000_000  # of such an answer
+RETRY_PAUSE_S = 1.0  # after a closed port
+REFUSED_PAUSE_S = 10.0  # after a refused certificate or port-forward
 NO_POD_STATUSES = (400, 404)  # the pod has no node or no address yet, or does not exist
 _NO_UPGRADE = "Upgrade request required"  # the words of a 400 behind a gateway that passes no WebSocket on
 
 
 class TunnelPool:
-    """The tunnels to one port. `url`: the key under which `tls` knows the names of its certificate."""
+    """The tunnels to one port of a pod, which its requests share."""
 
     def __init__(self, api: KubeApi, pod_path: str, port: int, tls: TlsAccess, url: str) -> None:
         self._api = api
         self._pod_path = pod_path
         self._port = port
         self._tls = tls
-        self._url = url
+        self._url = url  # the key under which `tls` knows the names of its certificate
         self._free: list[PodTunnel] = []
         self._busy: dict[PodTunnel, str] = {}  # each with its request
         self._is_opening = False

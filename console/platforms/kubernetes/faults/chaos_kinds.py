@@ -36,10 +36,10 @@ AVAILABILITY_CACHE_S = 5.0  # several kinds are objects of one resource, and are
 MAX_PD_S = 240  # TiDB Operator v1 replaces a PD member, with its data, that was ill for five minutes
 OPERATOR_2_LABEL = "pingcap.com/managed-by"
 PROCESSOR_LABEL = "kubernetes.io/arch"
-# of a bandwidth cap, as on Docker; a burst holds a large packet
+# A bandwidth cap has the same burst and queue as on Docker.
 BURST_S = 0.016
 QUEUE_S = 0.4
-MIN_BURST_BYTES = 10_000
+MIN_BURST_BYTES = 10_000  # a burst holds a large packet
 _DATA_WARNING = "Chaos Mesh warns that its faults of disks can damage data."
 
 

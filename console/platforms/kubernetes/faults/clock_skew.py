@@ -129,4 +129,6 @@ async def _explain_failure(party: str) -> AsyncIterator[None]:
 
 
 def _describe_skew(seconds: float) -> str:
-    return f"{abs(seconds):.0f} s {'ahead' if seconds > 0 else 'behind'}" if abs(seconds) > TOLERANCE_S else "right"
+    if abs(seconds) <= TOLERANCE_S:
+        return "right"
+    return f"{abs(seconds):.0f} s {'ahead' if seconds > 0 else 'behind'}"

@@ -25,8 +25,7 @@ from console.observe.container_facts import ContainerFacts
 
 from ..lab import KubeLab
 
-# a kubelet reports the end of a process seconds later
-KUBELET_DELAY_S = 15.0
+KUBELET_DELAY_S = 15.0  # a kubelet reports the end of a process seconds later
 POLL_S = 0.3
 
 
