@@ -9,6 +9,7 @@ from typing import Any
 import click
 
 from console.model.exit_codes import ExitCode
+from console.model.session_api import UnavailableError
 from console.reports.run_comparison import to_markdown
 from console.session.run_reports import Reports
 from console.storage import runs_begun
@@ -24,9 +25,10 @@ from .common import Failure, emit_json, print_table, query_database, run_async
 @click.option("--json", "as_json", is_flag=True, help="A JSON object.")
 def compare(first: str, second: str, as_json: bool) -> int:
     """Print two runs side by side (Markdown): results, times, behaviour, criteria, and what differs."""
-    comparison = run_async(query_database(lambda db: Reports(db).compare(first, second)))
-    if isinstance(comparison, str):
-        raise Failure(f"{comparison}; `chaos-console experiment runs` lists them", ExitCode.USAGE)
+    try:
+        comparison = run_async(query_database(lambda db: Reports(db).compare(first, second)))
+    except UnavailableError as error:
+        raise Failure(f"{error}; `chaos-console experiment runs` lists them", ExitCode.USAGE) from error
     if as_json:
         emit_json(dataclasses.asdict(comparison))
     else:

@@ -9,6 +9,7 @@ from typing import Any
 import click
 
 from console.model.exit_codes import ExitCode
+from console.model.session_api import UnavailableError
 from console.model.text import clean_line, format_utc
 from console.session.options import Options
 from console.session.search_desk import SearchDesk
@@ -56,9 +57,11 @@ def search(words: tuple[str, ...], logs: bool, as_json: bool, **given: Any) -> i
     async def get_lines() -> Mapping[str, Sequence[str]]:
         return lines
 
-    found = run_async(query_database(lambda db: SearchDesk(db, read_logs=get_lines).find(" ".join(words), logs=True)))
-    if isinstance(found, str):
-        raise Failure(found, ExitCode.NOT_RUN)
+    question = " ".join(words)
+    try:
+        found = run_async(query_database(lambda db: SearchDesk(db, read_logs=get_lines).find(question, logs=True)))
+    except UnavailableError as error:
+        raise Failure(str(error), ExitCode.NOT_RUN) from error
     if as_json:
         emit_json([asdict(f) for f in found])
     elif found:

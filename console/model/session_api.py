@@ -18,24 +18,29 @@ from .ticket import Ticket, TicketAct, TicketEntry
 from .view import ComponentDetails, ExperimentEntry, View
 
 
-class ReportsApi(Protocol):
-    """Past runs on disk. If they cannot be read, the answer is one line with the reason."""
+class UnavailableError(Exception):
+    """Stored data cannot be shown: it cannot be read, the session has none, or it is a secret for now. The message is
+    one line for the operator."""
 
-    async def list_runs(self) -> tuple[ReportEntry, ...] | str:
-        """Return the runs, newest first."""
+
+class ReportsApi(Protocol):
+    """Past runs on disk."""
+
+    async def list_runs(self) -> tuple[ReportEntry, ...]:
+        """Return the runs, newest first. Raises UnavailableError."""
 
     async def read_report(self, run: str) -> tuple[str, ...]:
         """Return the lines of a run's report (Markdown)."""
 
-    async def compare(self, first: str, second: str) -> Comparison | str:
-        """Return two runs side by side."""
+    async def compare(self, first: str, second: str) -> Comparison:
+        """Return two runs side by side. Raises UnavailableError."""
 
 
 class TicketsApi(Protocol):
     """Tickets of incidents, from this session and all earlier ones on the same lab."""
 
-    async def list_tickets(self) -> tuple[Ticket, ...] | str:
-        """Return the tickets, unresolved ones first, then the newest; or one line with the reason for a failure."""
+    async def list_tickets(self) -> tuple[Ticket, ...]:
+        """Return the tickets, unresolved ones first, then the newest. Raises UnavailableError."""
 
     async def read_history(self, ticket: str) -> tuple[TicketEntry, ...]:
         """Return the history of a ticket, oldest entry first."""
@@ -47,8 +52,8 @@ class TicketsApi(Protocol):
 class SearchApi(Protocol):
     """Full-text search in stored data, in the components' logs and in the console's own texts."""
 
-    async def find(self, question: str, *, logs: bool = False) -> tuple[SearchResult, ...] | str:
-        """Return the places that hold all words, stored data first, newest first; or one line with the reason.
+    async def find(self, question: str, *, logs: bool = False) -> tuple[SearchResult, ...]:
+        """Return the places that hold all words, stored data first, newest first. Raises UnavailableError.
 
         Args:
             logs: Search them too. They are for the operator's eyes, not for chats.
@@ -61,8 +66,8 @@ class SearchApi(Protocol):
 class AuditApi(Protocol):
     """The log of all requests, refusals and acts."""
 
-    async def list_rows(self) -> tuple[AuditEntry, ...] | str:
-        """Return the rows, newest first; or one line with the reason for a failure."""
+    async def list_rows(self) -> tuple[AuditEntry, ...]:
+        """Return the rows, newest first. Raises UnavailableError."""
 
     async def read_row(self, seq: int) -> tuple[str, ...]:
         """Return one row whole, with the rows of the same intent."""
@@ -75,8 +80,8 @@ class AuditApi(Protocol):
 class KpiApi(Protocol):
     """Key figures of the lab, each beside its target."""
 
-    async def list_kpis(self, days: int) -> tuple[Kpi, ...] | str:
-        """Return the figures of the last `days` days; or one line with the reason for a failure."""
+    async def list_kpis(self, days: int) -> tuple[Kpi, ...]:
+        """Return the figures of the last `days` days. Raises UnavailableError."""
 
 
 class AdvisorApi(Protocol):
@@ -98,8 +103,8 @@ class AdvisorApi(Protocol):
 class TrialsApi(Protocol):
     """The failure modes, with the results of staging each on a simulated cluster."""
 
-    async def list_trials(self) -> tuple[TrialEntry, ...] | str:
-        """Return all of them in the order of their numbers; or one line with the reason for a failure."""
+    async def list_trials(self) -> tuple[TrialEntry, ...]:
+        """Return all of them in the order of their numbers. Raises UnavailableError."""
 
     def run_trial(self, name: str) -> str:
         """Begin the trial of one failure mode by its id, or of `all`; return one line of reply."""
@@ -151,7 +156,7 @@ class ConsistencyApi(Protocol):
         """Return what a check would do, and why it cannot start; the cluster is not touched."""
 
     async def start(self, request: CheckRequest) -> str:
-        """Start a check, and wait until it records. Returns an empty text, or one line why it does not."""
+        """Start a check, and wait until it records. Returns an empty text. Raises UnavailableError."""
 
     def set_stale_reads(self, on: bool) -> bool:
         """Let reads go to followers, or to leaders again. Returns False if no check runs."""
@@ -201,10 +206,10 @@ class Live(Protocol):
         """Return the experiments that can be run here."""
 
     def run_experiment(self, name: str) -> str:
-        """Begin an experiment; `View.experiment` shows its progress. Returns an empty text, or one line why not."""
+        """Begin an experiment; `View.experiment` shows its progress. Returns an empty text. Raises UnavailableError."""
 
     async def confirm_rollback(self) -> str:
-        """Confirm the rollback of the last run in the audit log; return an empty text, or one line why not."""
+        """Confirm the rollback of the last run in the audit log; return an empty text. Raises UnavailableError."""
 
 
 class Transport(Protocol):

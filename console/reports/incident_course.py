@@ -98,23 +98,27 @@ class IncidentReport:
     account: ClientAccount = ClientAccount()  # noqa: RUF009 - it is frozen
 
 
+class NotRecordedError(Exception):
+    """No flight record shows the incident; the message says why."""
+
+
 def build_incident_report(
     record: FlightRecord, began_wall: float, over_wall: float | None, components: Sequence[str]
-) -> IncidentReport | str:
-    """Return the report of the incident of these components with these times (Unix seconds; None: still open), or one
-    line why the record does not show it."""
+) -> IncidentReport:
+    """Return the report of the incident of these components with these times (Unix seconds; None: still open). Raises
+    NotRecordedError."""
     started = _read_start_time(record)
     if started is None:
-        return "the flight record does not say when it began"
+        raise NotRecordedError("the flight record does not say when it began")
     began = began_wall - started
     if not -SAME_INCIDENT_S <= began <= record.duration + SAME_INCIDENT_S:
-        return "the flight record covers another time"
+        raise NotRecordedError("the flight record covers another time")
     pipeline = judge_record(record, until=None if over_wall is None else over_wall - started + MAX_RECOVERY_S)
     found = min(
         _find_candidates(pipeline.judged, components), key=lambda j: abs(j.incident.began - began), default=None
     )
     if found is None or abs(found.incident.began - began) > SAME_INCIDENT_S:
-        return "a new analysis of the flight record shows no such incident"
+        raise NotRecordedError("a new analysis of the flight record shows no such incident")
     incident = found.incident
     return IncidentReport(
         began_wall=started + incident.began,

@@ -35,16 +35,17 @@ _AUTOMATIC_ENTRIES = {
 
 @dataclass(frozen=True, slots=True)
 class PostmortemCase:
-    """All facts of an incident."""
+    """The facts from which the post-mortem of an incident is drafted."""
 
     ticket: Ticket
     history: Sequence[TicketEntry]
-    report: IncidentReport | str  # from the flight record, or why there is none
+    report: IncidentReport | None  # from the flight record
+    why_no_report: str = ""
 
     @property
     def injector(self) -> list[tuple[float, str]]:
         """The injector's acts by wall time. Empty until the injection is revealed, because a game may still be on."""
-        if not self.ticket.injection or not isinstance(self.report, IncidentReport):
+        if not self.ticket.injection or self.report is None:
             return []
         return [(self.report.began_wall + t, text) for t, text in self.report.injector]
 
@@ -101,8 +102,8 @@ def _build_summary(case: PostmortemCase) -> list[str]:
 
 def _build_impact(case: PostmortemCase) -> list[str]:
     lines = ["## Impact", ""]
-    impact = case.report.impact if isinstance(case.report, IncidentReport) else None
-    if isinstance(case.report, IncidentReport) and impact is None and case.report.account.reads is not None:
+    impact = case.report.impact if case.report is not None else None
+    if case.report is not None and impact is None and case.report.account.reads is not None:
         return [*lines, describe_account(case.report.account, is_open=case.report.lasted_s is None), ""]
     if impact is None:
         return [*lines, "Not measured: no client's throughput was recorded around it.", ""]
@@ -124,7 +125,7 @@ def _build_impact(case: PostmortemCase) -> list[str]:
 
 def _build_timeline(case: PostmortemCase) -> list[str]:
     rows = [(e.at_wall, _describe_entry(e)) for e in case.occurrence] + case.injector
-    if isinstance(case.report, IncidentReport):
+    if case.report is not None:
         began = case.report.began_wall
         rows.append((began, "Beginning (estimated from later findings)"))
         rows += [(began + t, f"{f.vantage.value}: {f.text}") for t, f in case.report.findings[:MAX_FINDINGS]]
@@ -146,8 +147,8 @@ def _describe_entry(entry: TicketEntry) -> str:
 
 
 def _build_detection(case: PostmortemCase) -> list[str]:
-    if not isinstance(case.report, IncidentReport):
-        return ["## Detection", "", f"Not known: {_escape_text(case.report)}.", ""]
+    if case.report is None:
+        return ["## Detection", "", f"Not known: {_escape_text(case.why_no_report)}.", ""]
     seen = dict(case.report.detected)
     rows = [f"| {v.value} | {f'{seen[v.value]:.1f} s' if v.value in seen else 'never'} |" for v in Vantage]
     return ["## Detection", "", "| vantage point | detected after |", "| --- | --- |", *rows, ""]
@@ -155,7 +156,7 @@ def _build_detection(case: PostmortemCase) -> list[str]:
 
 def _build_explanation(case: PostmortemCase) -> list[str]:
     d = case.ticket.diagnosis
-    if not isinstance(case.report, IncidentReport):
+    if case.report is None:
         narrative = _escape_text(str(d.get("narrative") or "")) or "there is none"
         return ["## Explanation", "", f"{narrative} (by {_escape_text(str(d.get('author') or 'nobody'))})", ""]
     best, *rivals = case.report.diagnosis.hypotheses[: 1 + MAX_RIVALS] or (None,)
@@ -187,7 +188,7 @@ def _build_actions(case: PostmortemCase) -> list[str]:
 def _build_proposals(case: PostmortemCase) -> list[str]:
     """Propose changes, and only those that follow from the facts above."""
     found = []
-    if isinstance(case.report, IncidentReport):
+    if case.report is not None:
         seen = dict(case.report.detected)
         first = min(seen.values(), default=0.0)
         pd = seen.get(Vantage.PD.value)
@@ -225,7 +226,7 @@ def _build_questions(case: PostmortemCase) -> list[str]:
 
 
 def _is_impact_unknown(case: PostmortemCase) -> bool:
-    return not isinstance(case.report, IncidentReport) or case.report.impact is None
+    return case.report is None or case.report.impact is None
 
 
 def _build_sources(case: PostmortemCase) -> list[str]:

@@ -11,7 +11,7 @@ from typing import Any
 
 from console.extras import load_extra
 from console.model.listed_rows import AuditEntry, Kpi, ServiceStatus
-from console.model.session_api import TrialsApi
+from console.model.session_api import TrialsApi, UnavailableError
 from console.model.text import clean_line, clean_lines, format_utc, pluralize
 from console.settings import Settings, get_state_dir
 from console.storage import Database, StorageError, audit
@@ -53,14 +53,14 @@ class AuditReader:
         self._db = db
         self._why_none = why_none
 
-    async def list_rows(self) -> tuple[AuditEntry, ...] | str:
-        """Return the rows, newest first, or one line why they cannot be read."""
+    async def list_rows(self) -> tuple[AuditEntry, ...]:
+        """Return the rows, newest first. Raises UnavailableError."""
         if self._db is None:
-            return self._why_none
+            raise UnavailableError(self._why_none)
         try:
             rows = await audit.read_rows(self._db, MAX_ROWS)
         except StorageError as error:
-            return str(error)
+            raise UnavailableError(str(error)) from error
         return tuple(
             AuditEntry(
                 r.seq,
@@ -120,10 +120,10 @@ class KpiReader:
         self._db = db
         self._mode = mode
 
-    async def list_kpis(self, days: int) -> tuple[Kpi, ...] | str:
-        """Return the figures of the last `days` days, each with its trend, or one line why they cannot be read."""
+    async def list_kpis(self, days: int) -> tuple[Kpi, ...]:
+        """Return the figures of the last `days` days, each with its trend. Raises UnavailableError."""
         if self._db is None:
-            return "a record has no figures"
+            raise UnavailableError("a record has no figures")
         from console.reports.kept_figures import load_period_figures
 
         now = time.time()
@@ -132,7 +132,7 @@ class KpiReader:
                 (await load_period_figures(self._db, now - days * DAY_S, now, self._mode)).list_trends(TREND_PARTS)
             )
         except StorageError as error:
-            return str(error)
+            raise UnavailableError(str(error)) from error
 
 
 class Desks:

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from console.model.listed_rows import Comparison, ReportEntry
+from console.model.session_api import UnavailableError
 from console.model.text import clean_line
 from console.storage import Database, StorageError, runs
 
@@ -27,10 +28,10 @@ class Reports:
     def __init__(self, db: Database | None = None) -> None:
         self._db = db
 
-    async def list_runs(self) -> tuple[ReportEntry, ...] | str:
-        """Return the runs, newest first, or one line why they cannot be read."""
+    async def list_runs(self) -> tuple[ReportEntry, ...]:
+        """Return the runs, newest first. Raises UnavailableError."""
         if self._db is None:
-            return "a record holds no reports"
+            raise UnavailableError("a record holds no reports")
         from console.reports.run_comparison import build_entry
         from console.storage import campaigns, runs, runs_begun
 
@@ -39,7 +40,7 @@ class Reports:
             listed += [_build_begun_entry(r) for r in await runs_begun.list_unfinished_runs(self._db)]
             listed += [_build_campaign_entry(c) for c in await campaigns.list_campaigns(self._db)]
         except StorageError as error:
-            return str(error)
+            raise UnavailableError(str(error)) from error
         return tuple(sorted(listed, key=lambda e: -e.began_wall)[:MAX_RUNS])
 
     async def read_report(self, run: str) -> tuple[str, ...]:
@@ -77,19 +78,19 @@ class Reports:
         head = [f"# {unended.experiment}", "", f"**{unended.status}**: {unended.why}.", "", "Injected:", ""]
         return _clean_lines("\n".join([*head, *listed, "", *record]))
 
-    async def compare(self, first: str, second: str) -> Comparison | str:
-        """Compare two runs, or return one line why that is impossible."""
+    async def compare(self, first: str, second: str) -> Comparison:
+        """Compare two runs. Raises UnavailableError."""
         if self._db is None:
-            return "a record holds no reports"
+            raise UnavailableError("a record holds no reports")
         from console.reports.run_comparison import compare_runs
 
         try:
             one = await runs.find_run(self._db, first)
             two = await runs.find_run(self._db, second)
         except StorageError as error:
-            return str(error)
+            raise UnavailableError(str(error)) from error
         if one is None or two is None:
-            return f"no run {clean_line(first if one is None else second, 80)}"
+            raise UnavailableError(f"no run {clean_line(first if one is None else second, 80)}")
         return compare_runs(*sorted((one, two), key=lambda r: r.began_wall))  # the earlier run comes first
 
 

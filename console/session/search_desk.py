@@ -9,6 +9,7 @@ from functools import cache
 
 from console.faults.platform import load_platform
 from console.model.listed_rows import FoundIn, SearchResult
+from console.model.session_api import UnavailableError
 from console.model.text import clean_lines, format_utc
 from console.storage import Database, StorageError, advice, tickets, watch_news
 from console.storage.search import search_texts, split_words
@@ -83,12 +84,12 @@ class SearchDesk:
         self._secret = secret
         self._read_logs = read_logs
 
-    async def find(self, question: str, *, logs: bool = False) -> tuple[SearchResult, ...] | str:
-        """Return the results in stored data, then those in the console's texts; or one line why the search failed."""
+    async def find(self, question: str, *, logs: bool = False) -> tuple[SearchResult, ...]:
+        """Return the results in stored data, then those in the console's texts. Raises UnavailableError."""
         try:
             kept = await search_texts(self._db, question) if self._db is not None else []
         except StorageError as error:
-            return str(error)
+            raise UnavailableError(str(error)) from error
         if self._secret and any(f.where is FoundIn.AUDIT for f in kept):
             kept = [f for f in kept if f.where is not FoundIn.AUDIT]
             kept.append(

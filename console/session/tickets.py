@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from console.model.data_folder import make_private_folder, refuse_link
+from console.model.session_api import UnavailableError
 from console.model.ticket import Ticket, TicketAct, TicketEntry
 from console.model.view import Mode
 from console.observe.record import RecordError, read_record
@@ -29,13 +30,18 @@ NO_TICKETS = "tickets need a database; a record and a session with --pd have non
 
 async def draft_postmortem(db: Database, ticket: str) -> tuple[Ticket, str]:
     """Return the ticket and the text of its draft. Raises TicketError, StorageError."""
+    from console.reports.incident_course import NotRecordedError
     from console.reports.postmortem import PostmortemCase, build_postmortem
 
     found = await stored.find_ticket(db, ticket)
     if found is None:
         raise stored.build_no_ticket_error(ticket)
-    course = await asyncio.to_thread(_read_incident, found)
-    return found, build_postmortem(PostmortemCase(found, await stored.list_entries(db, found.id), course))
+    history = await stored.list_entries(db, found.id)
+    try:
+        case = PostmortemCase(found, history, await asyncio.to_thread(_read_incident, found))
+    except NotRecordedError as error:
+        case = PostmortemCase(found, history, None, str(error))
+    return found, build_postmortem(case)
 
 
 async def write_postmortem(db: Database, who: str, ticket: str, to: Path | None = None) -> tuple[Ticket, Path]:
@@ -46,15 +52,16 @@ async def write_postmortem(db: Database, who: str, ticket: str, to: Path | None 
     return await stored.apply_act(db, who, found.id, TicketAct.POSTMORTEM, str(path)), path
 
 
-def _read_incident(ticket: Ticket) -> IncidentReport | str:
-    from console.reports.incident_course import build_incident_report
+def _read_incident(ticket: Ticket) -> IncidentReport:
+    """Return the incident of a ticket as its flight record shows it. Raises NotRecordedError."""
+    from console.reports.incident_course import NotRecordedError, build_incident_report
 
     if not ticket.record:
-        return "there is no flight record of it"
+        raise NotRecordedError("there is no flight record of it")
     try:
         record = read_record(Path(ticket.record))
     except (RecordError, OSError) as error:
-        return f"its flight record cannot be read: {error}"
+        raise NotRecordedError(f"its flight record cannot be read: {error}") from error
     return build_incident_report(record, ticket.began_wall, ticket.over_wall, ticket.component.split(","))
 
 
@@ -101,14 +108,14 @@ class Tickets:
         lab = f"{name}/{components.project}" if simulated else actor.lab.id
         return Tickets(components.db, lab, actor.policy.who, actor.record_action)
 
-    async def list_tickets(self) -> tuple[Ticket, ...] | str:
-        """Return the tickets, unresolved ones first, then the newest; or one line why they cannot be read."""
+    async def list_tickets(self) -> tuple[Ticket, ...]:
+        """Return the tickets, unresolved ones first, then the newest. Raises UnavailableError."""
         if self._db is None:
-            return self._why_none
+            raise UnavailableError(self._why_none)
         try:
             listed = await stored.list_tickets(self._db, self.lab)
         except StorageError as error:
-            return str(error)
+            raise UnavailableError(str(error)) from error
         return tuple(replace(t, incident=self.incidents.get(t.id, "")) for t in listed)
 
     async def read_history(self, ticket: str) -> tuple[TicketEntry, ...]:

@@ -79,7 +79,6 @@ async def test_two_consoles_keep_one_ticket(bed: RealBed, sessions: Sessions) ->
     async def find_ticket(session: Session) -> Ticket | None:
         """Return the ticket of the death once this session has written its own incident to it."""
         entries = await session.desks.tickets.list_tickets()
-        assert not isinstance(entries, str), entries
         return next((t for t in entries if (t.component, t.symptom) == ("tikv1", "exited") and t.incident), None)
 
     for session in (one, two):

@@ -10,7 +10,12 @@ import pytest
 
 from console.model.cluster import Interval
 from console.observe.record import FlightRecord, read_record
-from console.reports.incident_course import ClientImpact, IncidentReport, build_incident_report, measure_impact
+from console.reports.incident_course import (
+    ClientImpact,
+    NotRecordedError,
+    build_incident_report,
+    measure_impact,
+)
 
 RECORD_PATH = Path("tests/records/kill_store_leader.jsonl.gz")
 
@@ -66,7 +71,6 @@ def to_wall_time(t: float) -> float:
 def test_of_a_real_cluster(record: FlightRecord) -> None:
     (killed,) = (o for o in record.iterate_source("lab") if o.kind == "inject")
     found = build_incident_report(record, to_wall_time(killed.t), None, ["tikv0", "tikv1", "tikv2"])
-    assert isinstance(found, IncidentReport)
     assert found.diagnosis.fault == "kill"
     assert abs(found.began_wall - to_wall_time(killed.t)) < 2
     assert found.impact is not None
@@ -75,6 +79,9 @@ def test_of_a_real_cluster(record: FlightRecord) -> None:
 
 
 def test_what_a_record_does_not_show_is_said(record: FlightRecord) -> None:
-    assert build_incident_report(record, to_wall_time(-3600), None, []) == "the flight record covers another time"
-    assert "shows no such incident" in str(build_incident_report(record, to_wall_time(15), None, ["pd0"]))
-    assert "does not say when" in str(build_incident_report(FlightRecord(RECORD_PATH), 0.0, None, []))
+    with pytest.raises(NotRecordedError, match="the flight record covers another time"):
+        build_incident_report(record, to_wall_time(-3600), None, [])
+    with pytest.raises(NotRecordedError, match="shows no such incident"):
+        build_incident_report(record, to_wall_time(15), None, ["pd0"])
+    with pytest.raises(NotRecordedError, match="does not say when"):
+        build_incident_report(FlightRecord(RECORD_PATH), 0.0, None, [])

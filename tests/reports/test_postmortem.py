@@ -66,7 +66,7 @@ def test_after_the_reveal_it_says_what_had_been_injected() -> None:
 
 def test_without_a_record_the_gaps_are_questions() -> None:
     text = build_postmortem(
-        PostmortemCase(replace(TICKET, over_wall=None), HISTORY[:1], "there is no flight record of it")
+        PostmortemCase(replace(TICKET, over_wall=None), HISTORY[:1], None, "there is no flight record of it")
     )
     for words in ("Not measured", "Not known: there is no flight record", "still open", "No throughput was recorded"):
         assert words in text, words

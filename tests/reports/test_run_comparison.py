@@ -12,6 +12,7 @@ from console.cli.main import run as command
 from console.experiments.chaoslib_journal import build_journal
 from console.model.campaign import Budget, Campaign, CampaignItem, CampaignState
 from console.model.experiment import Run
+from console.model.session_api import UnavailableError
 from console.reports.run_comparison import compare_runs, to_markdown
 from console.session.run_reports import Reports
 from console.storage import Database, campaigns, runs, runs_begun
@@ -58,17 +59,19 @@ async def test_the_list_is_newest_first_and_a_lost_file_is_one_line(tmp_path: Pa
     db, good, bad = await store_two_runs(tmp_path)
     reports = Reports(db)
     entries = await reports.list_runs()
-    assert [e.id for e in entries if not isinstance(e, str)] == [bad.id, good.id]
+    assert [e.id for e in entries] == [bad.id, good.id]
     assert await reports.read_report(good.id) == ("# A report", "red")
     (line,) = await reports.read_report(bad.id)
     assert "cannot be read" in line
     assert await reports.read_report("nothing") == ("no run nothing",)
-    assert await reports.compare(good.id, "nothing") == "no run nothing"
+    with pytest.raises(UnavailableError, match="no run nothing"):
+        await reports.compare(good.id, "nothing")
     await db.close()
 
 
 async def test_a_record_holds_no_reports() -> None:
-    assert await Reports().list_runs() == "a record holds no reports"
+    with pytest.raises(UnavailableError, match="a record holds no reports"):
+        await Reports().list_runs()
 
 
 def test_from_the_command_line(
@@ -100,7 +103,7 @@ async def test_a_run_that_never_ended_and_a_campaign_are_listed_and_told(tmp_pat
     )
     await campaigns.add_campaign(db, stored, planned)
     reports = Reports(db)
-    entries = [e for e in await reports.list_runs() if not isinstance(e, str)]
+    entries = await reports.list_runs()
     assert [(e.id, e.status) for e in entries][:2] == [("c1", "DONE"), ("r9", "INTERRUPTED")]
     assert [e.id for e in entries][2:] == [bad.id, good.id]
     text = "\n".join(await reports.read_report("r9"))

@@ -5,7 +5,10 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
+import pytest
+
 from console.model.listed_rows import KpiResult
+from console.model.session_api import UnavailableError
 from console.session.desks import DAY_S, AuditReader, KpiReader
 from console.storage import Database, audit, diary
 from console.storage.diary import WatchedTime
@@ -18,7 +21,6 @@ async def test_rows_are_plain_words_and_what_belongs_to_one_stands_under_it(tmp_
     await audit.append(db, "ann", "revert", {"ids": ["9f"], "outcome": "COMPLETE"})
     reader = AuditReader(db)
     entries = await reader.list_rows()
-    assert not isinstance(entries, str)
     assert [e.text for e in entries] == [
         "ids 9f · outcome COMPLETE", "armed the console: again", "id 9f · kind kill · target tikv1",
     ]  # fmt: skip
@@ -33,7 +35,8 @@ async def test_rows_are_plain_words_and_what_belongs_to_one_stands_under_it(tmp_
 
 async def test_where_there_is_no_log_to_be_shown_it_says_why() -> None:
     reader = AuditReader(why_none="in a drill the audit log is shown after your answer")
-    assert await reader.list_rows() == "in a drill the audit log is shown after your answer"
+    with pytest.raises(UnavailableError, match="in a drill the audit log is shown after your answer"):
+        await reader.list_rows()
     assert await reader.verify_chain() == ("", True)
 
 
@@ -41,12 +44,10 @@ async def test_a_figure_has_its_course_over_the_parts_of_the_window(tmp_path: Pa
     db, now = await Database.open(tmp_path / "console.db"), time.time()
     await diary.record_watched_time(db, WatchedTime("s1", "lab", "LIVE", ("tikv0",), now - 3 * DAY_S, now))
     kpis = await KpiReader(db, "LIVE").list_kpis(14)
-    assert not isinstance(kpis, str)
     uptime = next(k for k in kpis if k.name == "uptime tikv0")
     assert (uptime.value, uptime.result) == (100.0, KpiResult.PASS)
     assert uptime.course == (*(None,) * 11, 100.0, 100.0, 100.0)
     simulated = await KpiReader(db, "SIMULATED").list_kpis(14)
-    assert not isinstance(simulated, str)
     assert [k.name for k in simulated if k.value is not None] == [
         "people on this machine",
         "recorded actions",

@@ -73,9 +73,7 @@ class TicketSession:
         for event in events:
             self.keeper.take(event)
         await self.keeper.write_tickets()
-        entries = await self.desk.list_tickets()
-        assert not isinstance(entries, str)
-        return entries
+        return await self.desk.list_tickets()
 
 
 @pytest.fixture

@@ -12,6 +12,7 @@ import pytest
 
 from console.model.diagnosis import Advice
 from console.model.listed_rows import FoundIn
+from console.model.session_api import UnavailableError
 from console.model.session_events import RepositoryEvent
 from console.model.ticket import TicketAct
 from console.session.search_desk import SearchDesk
@@ -77,12 +78,12 @@ async def test_a_table_that_is_gone_is_one_line(db: Database) -> None:
     await db.execute("DROP TABLE search_reports")
     with pytest.raises(StorageError, match="report texts cannot be searched"):
         await search_texts(db, "disk")
-    assert "report texts cannot be searched" in await SearchDesk(db).find("disk")
+    with pytest.raises(UnavailableError, match="report texts cannot be searched"):
+        await SearchDesk(db).find("disk")
 
 
 async def test_faults_and_scenarios_are_found_without_a_database() -> None:
     found = await SearchDesk().find("sigkill")
-    assert not isinstance(found, str)
     assert (FoundIn.FAULT, "kill") in {(f.where, f.name) for f in found}
     for one in found:
         assert await SearchDesk().read_result(one)
@@ -90,7 +91,6 @@ async def test_faults_and_scenarios_are_found_without_a_database() -> None:
 
 async def test_the_audit_log_is_not_read_while_a_fault_is_a_secret(db: Database) -> None:
     found = await SearchDesk(db, secret=True).find("disk tikv1")
-    assert not isinstance(found, str)
     (left,) = [f for f in found if f.where is FoundIn.AUDIT]
     assert await SearchDesk(db, secret=True).read_result(left) == ("not shown while the game master keeps a secret",)
 

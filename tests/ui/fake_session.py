@@ -11,7 +11,7 @@ from console.model.consistency import CheckPreview, CheckRequest
 from console.model.diagnosis import Advice, AttachedFile, DiagnosisStatus
 from console.model.fault import Injection, InjectionRequest, Preview, Refusal, Revert, Target
 from console.model.listed_rows import AuditEntry, Comparison, Kpi, ReportEntry, SearchResult, ServiceStatus, TrialEntry
-from console.model.session_api import Demo, Live, Transport
+from console.model.session_api import Demo, Live, Transport, UnavailableError
 from console.model.ticket import Ticket, TicketAct, TicketEntry
 from console.model.view import ComponentDetails, ExperimentEntry, View
 
@@ -24,14 +24,16 @@ class FakeReports:
 
     session: FakeSession
 
-    async def list_runs(self) -> tuple[ReportEntry, ...] | str:
+    async def list_runs(self) -> tuple[ReportEntry, ...]:
+        if self.session.unavailable:
+            raise UnavailableError(self.session.unavailable)
         return self.session.past
 
     async def read_report(self, run: str) -> tuple[str, ...]:
         self.session._record("report", run)
         return tuple(fakes.REPORT_TEXT.splitlines())
 
-    async def compare(self, first: str, second: str) -> Comparison | str:
+    async def compare(self, first: str, second: str) -> Comparison:
         self.session._record("compare", first, second)
         return fakes.COMPARISON
 
@@ -42,7 +44,9 @@ class FakeTickets:
 
     session: FakeSession
 
-    async def list_tickets(self) -> tuple[Ticket, ...] | str:
+    async def list_tickets(self) -> tuple[Ticket, ...]:
+        if self.session.unavailable:
+            raise UnavailableError(self.session.unavailable)
         return self.session.kept
 
     async def read_history(self, ticket: str) -> tuple[TicketEntry, ...]:
@@ -60,8 +64,10 @@ class FakeSearch:
 
     session: FakeSession
 
-    async def find(self, question: str, *, logs: bool = False) -> tuple[SearchResult, ...] | str:
+    async def find(self, question: str, *, logs: bool = False) -> tuple[SearchResult, ...]:
         self.session._record("find", question)
+        if self.session.unavailable:
+            raise UnavailableError(self.session.unavailable)
         return self.session.found
 
     async def read_result(self, found: SearchResult) -> tuple[str, ...]:
@@ -71,7 +77,7 @@ class FakeSearch:
 class FakeAudit:
     """A fake AuditApi of the session."""
 
-    async def list_rows(self) -> tuple[AuditEntry, ...] | str:
+    async def list_rows(self) -> tuple[AuditEntry, ...]:
         return fakes.AUDIT_ROWS
 
     async def read_row(self, seq: int) -> tuple[str, ...]:
@@ -87,7 +93,7 @@ class FakeFigures:
 
     session: FakeSession
 
-    async def list_kpis(self, days: int) -> tuple[Kpi, ...] | str:
+    async def list_kpis(self, days: int) -> tuple[Kpi, ...]:
         self.session._record("kpis", days)
         return fakes.KPIS
 
@@ -115,7 +121,7 @@ class FakeTrials:
 
     session: FakeSession
 
-    async def list_trials(self) -> tuple[TrialEntry, ...] | str:
+    async def list_trials(self) -> tuple[TrialEntry, ...]:
         return fakes.TRIALS
 
     def run_trial(self, name: str) -> str:
@@ -160,9 +166,10 @@ class FakeSession:
     fail_on: str = ""
     calls: list[tuple[str, tuple[Any, ...]]] = field(default_factory=list)
     hold: asyncio.Event | None = None  # if set, revert_all and close wait for it
-    past: tuple[ReportEntry, ...] | str = fakes.REPORT_ENTRIES
-    kept: tuple[Ticket, ...] | str = fakes.TICKETS
-    found: tuple[SearchResult, ...] | str = fakes.SEARCH_RESULTS
+    past: tuple[ReportEntry, ...] = fakes.REPORT_ENTRIES
+    kept: tuple[Ticket, ...] = fakes.TICKETS
+    unavailable: str = ""  # why no runs, tickets or results can be read
+    found: tuple[SearchResult, ...] = fakes.SEARCH_RESULTS
     eased: bool = False
     _version: int = 0
 

@@ -61,7 +61,7 @@ async def test_without_a_run_and_with_a_database_that_cannot_be_read() -> None:
         await d.press("R")
         assert "No experiment has been run on this machine yet" in d.read_text("#reports")
         await d.press("m", "enter")
-    async with open_app(FakeSession(past="console.db: disk I/O error"), size=(80, 24)) as d:
+    async with open_app(FakeSession(unavailable="console.db: disk I/O error"), size=(80, 24)) as d:
         await d.press("R")
         assert "console.db: disk I/O error" in d.read_text("#reports")
 

@@ -40,11 +40,11 @@ async def test_what_has_no_screen_of_its_own_is_read_here() -> None:
 
 
 async def test_nothing_found_and_nothing_that_can_be_searched() -> None:
-    for answer, said in (
-        ((), "No results for these words."),
-        ("the disk is gone", "the disk is gone"),
+    for session, said in (
+        (FakeSession(found=()), "No results for these words."),
+        (FakeSession(unavailable="the disk is gone"), "the disk is gone"),
     ):
-        async with open_app(FakeSession(found=answer)) as d:
+        async with open_app(session) as d:
             await search_for(d, "x")
             assert said in d.read_text("#found")
             await d.press("enter")

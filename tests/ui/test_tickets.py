@@ -44,7 +44,7 @@ async def test_a_note_asks_for_its_text() -> None:
 
 
 async def test_what_has_no_ticket_says_so() -> None:
-    async with open_app(FakeSession(fakes.build_detected(), kept="a record has none")) as d:
+    async with open_app(FakeSession(fakes.build_detected(), unavailable="a record has none")) as d:
         await d.press("i", "a")
         assert "a record has none" in d.read_text("#incidents")
         assert d.notice == "a record has none"

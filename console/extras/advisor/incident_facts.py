@@ -6,6 +6,7 @@ from console.diagnose.signatures import TYPICAL_CLUES, load_signatures
 from console.faults.fault_catalogue import FAULTS
 from console.model.diagnosis import Diagnosis, Proposal
 from console.model.incident import Incident
+from console.model.session_api import UnavailableError
 from console.model.text import format_utc
 
 from .checks import log_text
@@ -57,10 +58,12 @@ async def describe_detection(request: AdviceRequest) -> list[Fact]:
 
 async def _describe_past_detection(request: AdviceRequest) -> Fact:
     """Return the evidence of the newest ticket, for a session that saw no incident itself."""
-    tickets = await request.sources.tickets.list_tickets()
+    try:
+        tickets = await request.sources.tickets.list_tickets()
+    except UnavailableError:
+        tickets = ()
     named = set(request.question.components)
-    listed = () if isinstance(tickets, str) else tickets
-    meant = [t for t in listed if t.evidence and (not named or named.intersection(t.component.split(",")))]
+    meant = [t for t in tickets if t.evidence and (not named or named.intersection(t.component.split(",")))]
     if not meant:
         return Fact("No incident has been detected.", format_live_source("incidents"))
     ticket = max(meant, key=lambda t: t.began_wall)

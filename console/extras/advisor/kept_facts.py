@@ -16,6 +16,7 @@ from console.model.diagnosis import Proposal
 from console.model.experiment import Experiment, Status
 from console.model.finite_number import parse_whole
 from console.model.listed_rows import FoundIn, ReportEntry
+from console.model.session_api import UnavailableError
 from console.model.text import format_utc, pluralize
 from console.model.ticket import Ticket
 from console.model.view import Mode, View
@@ -126,17 +127,18 @@ async def describe_history(request: AdviceRequest) -> list[Fact]:
     period = parse_period(request.question.text, time.time())
     if period is None or request.question.tickets:
         return await describe_tickets(request)
-    tickets = await request.sources.tickets.list_tickets()
-    all_runs = await request.sources.reports.list_runs()
-    if isinstance(tickets, str):
-        return [Fact(f"No ticket can be read: {tickets}.", "tickets")]
+    try:
+        tickets = await request.sources.tickets.list_tickets()
+    except UnavailableError as error:
+        return [Fact(f"No ticket can be read: {error}.", "tickets")]
+    all_runs = await _list_readable_runs(request)
     named = _list_named_components(request)
     seen = [
         t
         for t in tickets
         if (t.over_wall or time.time()) >= period.since and (not named or named & set(t.component.split(",")))
     ]
-    done = [] if named or isinstance(all_runs, str) else [r for r in all_runs if r.began_wall >= period.since]
+    done = [] if named else [r for r in all_runs if r.began_wall >= period.since]
     injected = await _list_injected(request, period.since)
     demo_count = sum(r.is_demo for r in done)
     done = [r for r in done if not r.is_demo]
@@ -178,9 +180,10 @@ def _is_present_lab(lab: KnownLab, view: View | None) -> bool:
 
 async def describe_tickets(request: AdviceRequest) -> list[Fact]:
     """Return the named tickets, or those of the named components, or the newest."""
-    all_tickets = await request.sources.tickets.list_tickets()
-    if isinstance(all_tickets, str):
-        return [Fact(f"No ticket can be read: {all_tickets}.", "tickets")]
+    try:
+        all_tickets = await request.sources.tickets.list_tickets()
+    except UnavailableError as error:
+        return [Fact(f"No ticket can be read: {error}.", "tickets")]
     named = request.question.tickets
     if named:
         found = [t for t in all_tickets if t.id in named]
@@ -246,9 +249,10 @@ async def _describe_ticket(ticket: Ticket, request: AdviceRequest) -> Fact:
 
 async def describe_runs(request: AdviceRequest) -> list[Fact]:
     """Return the result of a named run, or of the last one."""
-    all_runs = await request.sources.reports.list_runs()
-    if isinstance(all_runs, str):
-        return [Fact(f"No run can be read: {all_runs}.", "reports")]
+    try:
+        all_runs = await request.sources.reports.list_runs()
+    except UnavailableError as error:
+        return [Fact(f"No run can be read: {error}.", "reports")]
     if not all_runs:
         return [Fact("There are no runs yet.", "reports", (Proposal("experiments", "lists what can be run"),))]
     text = request.question.text
@@ -294,10 +298,19 @@ def _format_run(run: ReportEntry) -> str:
     return f"**{run.experiment}** ({format_utc(run.began_wall)[:16]}): {run.status}{seen}{back}{why}"
 
 
+async def _list_readable_runs(request: AdviceRequest) -> tuple[ReportEntry, ...]:
+    """Return the runs for an answer that can do without them; none if they cannot be read."""
+    try:
+        return await request.sources.reports.list_runs()
+    except UnavailableError:
+        return ()
+
+
 async def _build_comparison(request: AdviceRequest, first: ReportEntry, second: ReportEntry) -> list[Fact]:
-    found = await request.sources.reports.compare(first.id, second.id)
-    if isinstance(found, str):
-        return [Fact(f"They cannot be compared: {found}.", "reports")]
+    try:
+        found = await request.sources.reports.compare(first.id, second.id)
+    except UnavailableError as error:
+        return [Fact(f"They cannot be compared: {error}.", "reports")]
     rows = [f"- {r.name}: {r.first}, then {r.second}" for r in found.rows if r.first != r.second]
     head = f"{found.first.experiment} ({found.first.id}) and {found.second.experiment} ({found.second.id}):"
     return [Fact("\n".join([head, "", *rows]), f"runs {found.first.id}, {found.second.id}")]
@@ -305,8 +318,8 @@ async def _build_comparison(request: AdviceRequest, first: ReportEntry, second: 
 
 async def compare_runs(request: AdviceRequest) -> list[Fact]:
     """Compare the two named runs, or the two newest."""
-    all_runs = await request.sources.reports.list_runs()
-    if isinstance(all_runs, str) or len(all_runs) < 2:
+    all_runs = await _list_readable_runs(request)
+    if len(all_runs) < 2:
         return [Fact("A comparison needs two runs.", "reports")]
     named = [r for r in all_runs if r.id in request.question.text]
     return await _build_comparison(request, *(named if len(named) == 2 else all_runs[:2]))
@@ -315,8 +328,9 @@ async def compare_runs(request: AdviceRequest) -> list[Fact]:
 async def search_records(request: AdviceRequest) -> list[Fact]:
     """Return the tickets, notes and reports that contain all words of a question, if it has more than one."""
     words = request.question.words
-    found = await request.sources.search.find(" ".join(words)) if len(words) > 1 else ()
-    if isinstance(found, str):
+    try:
+        found = await request.sources.search.find(" ".join(words)) if len(words) > 1 else ()
+    except UnavailableError:
         return []
     records = [f for f in found if f.where not in (FoundIn.AUDIT, FoundIn.QUESTION, FoundIn.FAULT, FoundIn.SCENARIO)]
     return [Fact(f"{f.title}: {f.snippet}", f"{f.where.value} {f.name}") for f in records[:MAX_FOUND]]
@@ -331,8 +345,8 @@ async def suggest_next(request: AdviceRequest) -> list[Fact]:
 
 async def suggest_experiment(request: AdviceRequest) -> list[Fact]:
     """Propose an experiment of the library that has never been run here, easy ones first; then a refuted one."""
-    kept = await request.sources.reports.list_runs()
-    done = {} if isinstance(kept, str) else {r.experiment: r for r in reversed(kept)}
+    kept = await _list_readable_runs(request)
+    done = {r.experiment: r for r in reversed(kept)}
     for path in library.list_files():
         experiment = check_experiment(read_document(path))
         if isinstance(experiment, Experiment) and experiment.title not in done:

@@ -9,6 +9,7 @@ import sys
 from console.diagnose.signatures import load_signatures
 from console.model.diagnosis import SEVERITIES
 from console.model.listed_rows import TrialEntry, TrialOutcome
+from console.model.session_api import UnavailableError
 from console.model.text import clean_line
 from console.session.desks import StartTask
 from console.sim.scenarios import BadScenario, Scenario, load_scenarios
@@ -39,13 +40,13 @@ class TrialDesk:
         self._start = start
         self._running = ""
 
-    async def list_trials(self) -> tuple[TrialEntry, ...] | str:
-        """Return the failure modes by number, with their results; or one line why they cannot be read."""
+    async def list_trials(self) -> tuple[TrialEntry, ...]:
+        """Return the failure modes by number, with their results. Raises UnavailableError."""
         try:
             catalogue = load_scenarios()
             kept = await trials.list_results(self._db, MAX_RESULTS) if self._db is not None else {}
         except (BadScenario, StorageError) as error:
-            return str(error)
+            raise UnavailableError(str(error)) from error
         return tuple(self._build_entry(s, kept.get(s.id, [])) for s in catalogue.values())
 
     def _build_entry(self, s: Scenario, results: list[trials.TrialResult]) -> TrialEntry:

@@ -7,6 +7,7 @@ from textual.app import ComposeResult
 from textual.message import Message
 
 from console.model.listed_rows import TrialEntry, TrialOutcome
+from console.model.session_api import UnavailableError
 from console.model.text import format_utc
 from console.ui.keys import Where, build_bindings
 from console.ui.screens.kinds import LoadedScreen
@@ -117,12 +118,18 @@ class TrialScreen(LoadedScreen):
 
     async def _load_data(self) -> None:
         session = self.console.session
+        if session is None:
+            raise UnavailableError("not connected yet")
+        self._show_entries(await session.desks.trials.list_trials())
+
+    def _show_problem(self, problem: str) -> None:
+        self._show_entries((), problem)
+
+    def _show_entries(self, entries: tuple[TrialEntry, ...], problem: str = "") -> None:
         shown = self.query_one(TrialList)
-        answer = "not connected yet" if session is None else await session.desks.trials.list_trials()
-        entries, said = ((), answer) if isinstance(answer, str) else (answer, "")
-        if (entries, said) != (shown.entries, shown.message):
+        if (entries, problem) != (shown.entries, shown.message):
             shown.entries = entries
-            shown.message = said
+            shown.message = problem
             shown.rebuild()
         self._show_selected()
 

@@ -72,12 +72,12 @@ def build_text(seed: int) -> FlawedText:
     return FlawedText("\n\n".join(["# Post-mortem: no writes on Monday morning", *parts]), wrong)
 
 
-def judge_sections(flawed: FlawedText, answer: str) -> drill_score.DeedResult | str:
-    """Judge the named sections; return one line if a word is not a section."""
+def judge_sections(flawed: FlawedText, answer: str) -> drill_score.DeedResult:
+    """Judge the named sections. Raises NoAnswer if a word is not a section."""
     named_sections = set(answer.lower().replace(",", " ").split())
     if not named_sections or (unknown := named_sections - SECTION_TEXTS.keys()):
         complaint = f"{min(unknown)} is not a section; " if named_sections else ""
-        return f"{complaint}name the sections that are wrong: {', '.join(SECTION_TEXTS)}"
+        raise NoAnswer(f"{complaint}name the sections that are wrong: {', '.join(SECTION_TEXTS)}")
     share = max(0.0, (len(named_sections & flawed.wrong) - len(named_sections - flawed.wrong)) / len(flawed.wrong))
     truth = ", ".join(sorted(flawed.wrong))
     return drill_score.DeedResult(share, "every mistake found" if share == 1 else f"the mistakes were in {truth}")
@@ -267,9 +267,10 @@ class Lesson:
         if self.score is not None or self._answer is not None:
             return "the drill is already answered"
         if self._reading is not None:
-            result = judge_sections(self._reading, text)
-            if isinstance(result, str):
-                return result
+            try:
+                result = judge_sections(self._reading, text)
+            except NoAnswer as problem:
+                return str(problem)
             self._reading_result = result
             return result.message
         if not self._drill.faults:

@@ -14,6 +14,7 @@ from console.diagnose.llm.message import DiagnosisFailed
 from console.diagnose.llm.model_client import build_model_settings
 from console.extras.synthesis import local_reader, model_reader, notary, steps
 from console.extras.synthesis.claim import Contradiction
+from console.extras.synthesis.decision_record import NotDrawnError
 from console.extras.synthesis.local_models import LocalModelError, LocalModels
 from console.extras.synthesis.steps import SynthesisInput, choose_session_name
 from console.model.exit_codes import ExitCode
@@ -209,7 +210,10 @@ async def _write_files(
     else:
         record = steps.read_decision(files)
     if everything or step == "map":
-        notes += filter(None, [steps.write_map(files, record, found, material.run)])
+        try:
+            steps.write_map(files, record, found, material.run)
+        except NotDrawnError as error:
+            notes.append(str(error))
         written += [files.fragment, files.map]
     if everything or step in ("notarize", "summary"):
         sums = steps.notarize_files(

@@ -164,17 +164,21 @@ def merge_graphs(dots: Iterable[str]) -> str:
     return build_graph(sorted({s for dot in dots for s in read_statements(dot)})[:MAX_STATEMENTS])
 
 
-def draw_svg(dot: str) -> bytes | str:
-    """Draw a graph with Graphviz; return the picture, or one line why there is none."""
+class NotDrawnError(Exception):
+    """Graphviz is missing or has failed; the message is one line."""
+
+
+def draw_svg(dot: str) -> bytes:
+    """Draw a graph with Graphviz. Raises NotDrawnError."""
     program = shutil.which("dot")
     if program is None:
-        return "not drawn: Graphviz (`dot`) is not on this machine"
+        raise NotDrawnError("not drawn: Graphviz (`dot`) is not on this machine")
     try:
         done = subprocess.run(
             [program, "-Tsvg"], input=dot.encode(), capture_output=True, timeout=DRAW_TIMEOUT_S, check=False
         )
     except (OSError, subprocess.TimeoutExpired) as error:
-        return f"not drawn: {type(error).__name__}"
-    return (
-        done.stdout if done.returncode == 0 else f"not drawn: {clean_line(done.stderr.decode(errors='replace'), 200)}"
-    )
+        raise NotDrawnError(f"not drawn: {type(error).__name__}") from error
+    if done.returncode != 0:
+        raise NotDrawnError(f"not drawn: {clean_line(done.stderr.decode(errors='replace'), 200)}")
+    return done.stdout

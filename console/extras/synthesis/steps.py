@@ -164,20 +164,16 @@ def write_decision(files: SessionFiles, given: SynthesisInput, found: Sequence[C
     return record
 
 
-def write_map(files: SessionFiles, record: Decision, found: Sequence[Contradiction], run: StoredRun | None) -> str:
-    """Write the session's fragment, and merge all fragments of the folder into the map. Returns why the map could not
-    be drawn, or an empty text. Raises OSError."""
+def write_map(files: SessionFiles, record: Decision, found: Sequence[Contradiction], run: StoredRun | None) -> None:
+    """Write the session's fragment, merge all fragments of the folder into the map, and draw that. Raises OSError, and
+    NotDrawnError if only the drawing is missing."""
     files.write_file(files.fragment, cognitive_map.build_fragment(record, found, run))
     dots = [
         p.read_text(encoding="utf-8", errors="replace") for p in sorted(files.folder.glob("cognitive_update_*.dot"))
     ]
     whole = cognitive_map.merge_graphs(dots)
     files.write_file(files.map, whole)
-    picture = cognitive_map.draw_svg(whole)
-    if isinstance(picture, str):
-        return picture
-    files.write_file(files.map.with_suffix(".svg"), picture)
-    return ""
+    files.write_file(files.map.with_suffix(".svg"), cognitive_map.draw_svg(whole))
 
 
 def list_notarized_inputs(files: SessionFiles) -> list[Path]:

@@ -81,20 +81,26 @@ async def _narrow_to_cluster(lab: DockerLab, wanted: WantedLab) -> DockerLab:
 async def _find_projects(wanted: WantedLab, engines: Sequence[Engine], timeout_s: float | None) -> dict[str, bool]:
     """Return the projects on all engines that answer, and whether they allow faults. Raises OpenError if none does."""
 
-    async def ask(engine: Engine) -> dict[str, bool] | str:
+    async def ask(engine: Engine) -> dict[str, bool]:
         try:
             async with asyncio.timeout(timeout_s):
                 return await find_projects(engine, build_component_map(wanted.settings))
         except (PlatformError, TimeoutError) as error:
             why = str(error) or f"no answer within {timeout_s:g} s"
-            return f"the Docker engine at {clean_line(engine.where.url)} ({engine.where.source}) cannot be used: {why}"
+            place = f"{clean_line(engine.where.url)} ({engine.where.source})"
+            raise OpenError(f"the Docker engine at {place} cannot be used: {why}") from error
 
-    answers = await asyncio.gather(*(ask(e) for e in engines))
     allowed: dict[str, bool] = {}
-    for found in (a for a in answers if not isinstance(a, str)):
-        allowed |= {name: ok or allowed.get(name, False) for name, ok in found.items()}
-    if all(isinstance(a, str) for a in answers):
-        raise OpenError("; ".join(str(a) for a in answers))
+    failures: list[OpenError] = []
+    for answer in await asyncio.gather(*map(ask, engines), return_exceptions=True):
+        if isinstance(answer, OpenError):
+            failures.append(answer)
+        elif isinstance(answer, BaseException):
+            raise answer
+        else:
+            allowed |= {name: ok or allowed.get(name, False) for name, ok in answer.items()}
+    if len(failures) == len(engines):
+        raise OpenError("; ".join(map(str, failures)))
     return allowed
 
 

@@ -6,6 +6,7 @@ from textual import on
 from textual.app import ComposeResult
 
 from console.model.listed_rows import AuditEntry
+from console.model.session_api import UnavailableError
 from console.model.text import format_utc, pluralize
 from console.ui.keys import Where, build_bindings
 from console.ui.styled_text import EMPTY_LINE, Line, line, wrap
@@ -116,16 +117,23 @@ class AuditScreen(LoadedScreen):
 
     async def _load_data(self) -> None:
         session = self.console.session
+        if session is None:
+            raise UnavailableError("Not connected yet.")
+        self._show_entries(await session.desks.audit.list_rows())
+        selected = self.query_one(AuditList).cursor
+        lines = await session.desks.audit.read_row(int(selected)) if selected else ()
+        self.query_one(AuditRowText).show_row(selected, lines)
+
+    def _show_problem(self, problem: str) -> None:
+        self._show_entries((), problem)
+        self.query_one(AuditRowText).show_row("", ())
+
+    def _show_entries(self, entries: tuple[AuditEntry, ...], problem: str = "") -> None:
         shown = self.query_one(AuditList)
-        answer = "Not connected yet." if session is None else await session.desks.audit.list_rows()
-        problem, entries = (answer, ()) if isinstance(answer, str) else ("", answer)
         if (entries, problem) != (shown.entries, shown.problem):
             shown.entries = entries
             shown.problem = problem
             shown.rebuild()
-        of = shown.cursor
-        lines = await session.desks.audit.read_row(int(of)) if session is not None and of else ()
-        self.query_one(AuditRowText).show_row(of, lines)
 
     @on(Listing.Moved)
     def _load_row(self) -> None:

@@ -373,25 +373,28 @@ class IncidentsScreen(LoadedScreen):
         session = self.console.session
         if session is None:
             return
-        desk = session.desks.tickets
-        shown = self.query_one(IncidentList)
+        self._show_tickets(await session.desks.tickets.list_tickets())
         below = self.query_one(Findings)
-        answer = await desk.list_tickets()
-        problem, entries = (answer, ()) if isinstance(answer, str) else ("", answer)
+        if below.ticket is not None:
+            history = await session.desks.tickets.read_history(below.ticket.id)
+            if history != below.entries:
+                below.entries = history
+                below.rebuild()
+
+    def _show_problem(self, problem: str) -> None:
+        self._show_tickets((), problem)
+
+    def _show_tickets(self, tickets: tuple[Ticket, ...], problem: str = "") -> None:
+        shown = self.query_one(IncidentList)
         shown.tickets_loaded = True
-        if (entries, problem) != (shown.tickets, shown.problem):
-            shown.tickets = entries
+        if (tickets, problem) != (shown.tickets, shown.problem):
+            shown.tickets = tickets
             shown.problem = problem
             shown.rebuild()
         wanted = shown.find_ticket(self.initial_row)
         if wanted is not None and (shown.select_row(wanted.incident) or shown.select_row(wanted.id)):
             self.initial_row = ""
         self._show_selected()
-        if below.ticket is not None:
-            history = await desk.read_history(below.ticket.id)
-            if history != below.entries:
-                below.entries = history
-                below.rebuild()
 
     def action_diagnose(self) -> None:
         """Diagnose the selected incident."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import ClassVar
 
+from console.model.session_api import UnavailableError
 from console.ui.keys import Where
 
 from .base import ConsoleScreen
@@ -26,10 +27,20 @@ class LoadedScreen(ConsoleScreen):
         """Load the data again; this cancels a request that is still open."""
         if self.is_current:
             # Pass the function, not a coroutine: one that is cancelled before it starts would never be awaited.
-            self.run_worker(self._load_data, name="load", group="load", exclusive=True)  # type: ignore[arg-type]
+            self.run_worker(self._load_or_explain, name="load", group="load", exclusive=True)  # type: ignore[arg-type]
+
+    async def _load_or_explain(self) -> None:
+        try:
+            await self._load_data()
+        except UnavailableError as error:
+            self._show_problem(str(error))
 
     async def _load_data(self) -> None:
-        """Load the data from the session and show them."""
+        """Load the data from the session and show them. Raises UnavailableError."""
+        raise NotImplementedError
+
+    def _show_problem(self, problem: str) -> None:
+        """Show in place of the data why there are none."""
         raise NotImplementedError
 
 

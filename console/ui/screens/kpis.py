@@ -5,6 +5,7 @@ from __future__ import annotations
 from textual.app import ComposeResult
 
 from console.model.listed_rows import Kpi, KpiResult
+from console.model.session_api import UnavailableError
 from console.model.text import pluralize
 from console.ui.keys import Where, build_bindings
 from console.ui.styled_text import EMPTY_LINE, Line, line
@@ -97,7 +98,15 @@ class KpisScreen(LoadedScreen):
 
     async def _load_data(self) -> None:
         session = self.console.session
+        if session is None:
+            raise UnavailableError("Not connected yet.")
         shown = self.query_one(KpiList)
-        answer = "Not connected yet." if session is None else await session.desks.figures.list_kpis(shown.days)
-        shown.kpis, shown.problem = ((), answer) if isinstance(answer, str) else (answer, "Nothing was measured yet.")
+        shown.kpis = await session.desks.figures.list_kpis(shown.days)
+        shown.problem = "Nothing was measured yet."
+        shown.rebuild()
+
+    def _show_problem(self, problem: str) -> None:
+        shown = self.query_one(KpiList)
+        shown.kpis = ()
+        shown.problem = problem
         shown.rebuild()

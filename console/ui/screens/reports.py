@@ -10,6 +10,7 @@ from textual.app import ComposeResult
 
 from console.model.experiment import shorten_status
 from console.model.listed_rows import Comparison, ComparisonRow, ReportEntry
+from console.model.session_api import UnavailableError
 from console.model.text import format_utc, pluralize
 from console.ui.formatting import format_count
 from console.ui.keys import Where, build_bindings
@@ -218,24 +219,31 @@ class ReportsScreen(LoadedScreen):
             shown.rebuild()
             return
         reports = session.desks.reports
-        answer = await reports.list_runs()
-        problem, entries = (answer, ()) if isinstance(answer, str) else ("", answer)
-        if (entries, problem) != (shown.entries, shown.problem) or not entries:
-            shown.entries = entries
-            shown.problem = problem
-            shown.styles.height = max(5, min(len(entries) + 3, self.app.size.height * 2 // 5))
-            shown.rebuild()
+        self._show_entries(await reports.list_runs())
         if self.initial_row and shown.select_row(self.initial_row):
             self.initial_row = ""
         subject = " and ".join(shown.marked)
         if len(shown.marked) == 2:
             if reading.comparison is not None and reading.subject == subject:
                 return  # finished runs never change
-            result = await reports.compare(*shown.marked)
-            lines, comparison = ((result,), None) if isinstance(result, str) else ((), result)
-            reading.show_report(subject, lines, comparison)
+            try:
+                reading.show_report(subject, (), await reports.compare(*shown.marked))
+            except UnavailableError as error:
+                reading.show_report(subject, (str(error),), None)
         else:
             reading.show_report(shown.cursor, await reports.read_report(shown.cursor) if shown.cursor else (), None)
+
+    def _show_problem(self, problem: str) -> None:
+        self._show_entries((), problem)
+        self.query_one(Reading).show_report("", (), None)
+
+    def _show_entries(self, entries: tuple[ReportEntry, ...], problem: str = "") -> None:
+        shown = self.query_one(ReportList)
+        if (entries, problem) != (shown.entries, shown.problem) or not entries:
+            shown.entries = entries
+            shown.problem = problem
+            shown.styles.height = max(5, min(len(entries) + 3, self.app.size.height * 2 // 5))
+            shown.rebuild()
 
     @on(Listing.Moved)
     def _load_selected(self) -> None:

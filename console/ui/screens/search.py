@@ -6,6 +6,7 @@ from textual import on
 from textual.app import ComposeResult
 
 from console.model.listed_rows import FoundIn, SearchResult
+from console.model.session_api import UnavailableError
 from console.model.text import format_utc, pluralize
 from console.ui.keys import Where, build_bindings
 from console.ui.markdown import render_markdown
@@ -124,9 +125,14 @@ class SearchScreen(ConsoleScreen):
     async def _run_search(self) -> None:
         session = self.console.session
         shown = self.query_one(FoundList)
-        answer = "not connected yet" if session is None else await session.desks.search.find(self.question, logs=True)
-        shown.found = () if isinstance(answer, str) else answer
-        shown.message = answer if isinstance(answer, str) else "No results for these words."
+        try:
+            if session is None:
+                raise UnavailableError("not connected yet")
+            shown.found = await session.desks.search.find(self.question, logs=True)
+            shown.message = "No results for these words."
+        except UnavailableError as error:
+            shown.found = ()
+            shown.message = str(error)
         shown.rebuild()
         await self._show_selected()
 

@@ -59,7 +59,6 @@ async def test_trials_make_a_trend(tmp_path: Path) -> None:
         for result in ("failed", "defended", "defended"):
             await trials.add_trial(db, 1, "data-plane", [("store-crash", result, f"it {result}")])
         entries = await TrialDesk(db).list_trials()
-        assert not isinstance(entries, str)
         first = entries[0]
         assert len(entries) == 40
         assert (first.result, first.evidence) == (TrialOutcome.DEFENDED, "it defended")

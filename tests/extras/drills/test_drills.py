@@ -36,6 +36,7 @@ from console.extras.drills.scripted_operator import play_drill, try_drill
 from console.extras.drills.veil import build_learner_session
 from console.model.fault import InjectionState
 from console.model.listed_rows import FoundIn
+from console.model.session_api import UnavailableError
 from console.session.live import Session
 from console.sim.scenarios.scenario import load_scenarios
 from console.storage.database import open_database
@@ -170,7 +171,8 @@ def test_the_mistakes_of_a_text_are_those_that_a_check_finds() -> None:
         other = judge_sections(read_, " ".join(SECTION_TEXTS.keys() - read_.wrong))
         assert isinstance(other, DeedResult)
         assert other.share == 0
-    assert isinstance(judge_sections(build_text(1), "weather"), str)
+    with pytest.raises(NoAnswer, match="weather is not a section"):
+        judge_sections(build_text(1), "weather")
 
 
 # -- kept attempts ---------------------------------------------------------------------------------------------------
@@ -230,7 +232,8 @@ async def test_what_was_written_down_is_veiled_too() -> None:
     """The incident's ticket names the fault, and a search would find the ticket."""
     kept = cast(Session, mock.Mock(desks=mock.Mock(tickets="tickets", search="search")))
     before, after = (build_learner_session(kept, cast(Lesson, SimpleNamespace(hidden=h))) for h in (True, False))
-    assert await before.desks.tickets.list_tickets() == "in a drill the tickets are shown after your answer"
+    with pytest.raises(UnavailableError, match="in a drill the tickets are shown after your answer"):
+        await before.desks.tickets.list_tickets()
     found = await before.desks.search.find("pause")
-    assert {f.where for f in found if not isinstance(f, str)} <= {FoundIn.FAULT, FoundIn.SCENARIO}
+    assert {f.where for f in found} <= {FoundIn.FAULT, FoundIn.SCENARIO}
     assert [str(after.desks.tickets), str(after.desks.search)] == ["tickets", "search"]

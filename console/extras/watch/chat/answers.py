@@ -11,6 +11,7 @@ from console.model.component_health import judge_components
 from console.model.diagnosis import Diagnosis, DiagnosisStatus
 from console.model.incident import Incident
 from console.model.listed_rows import FoundIn, SearchResult
+from console.model.session_api import UnavailableError
 from console.model.standing_trouble import list_notes
 from console.model.ticket import Ticket
 from console.model.view import View
@@ -83,11 +84,12 @@ async def describe_status(desk: ChatDesk, _: ChatRequest) -> str:
 async def list_incidents(desk: ChatDesk, _: ChatRequest) -> str:
     """List the open incidents, then the unresolved tickets."""
     view = desk.session.view()
-    tickets = await desk.session.desks.tickets.list_tickets()
     lines = [_format_incident(view, i) for i in list_open(view.incidents)] or ["No open incidents."]
     lines += list_reasons(view.cluster, view.incidents)[:MAX_ENTRIES]
-    if isinstance(tickets, str):
-        return "\n".join([*lines, tickets])
+    try:
+        tickets = await desk.session.desks.tickets.list_tickets()
+    except UnavailableError as error:
+        return "\n".join([*lines, str(error)])
     unresolved = [t for t in tickets if t.state.value != "resolved"]
     lines += [_format_ticket(t) for t in unresolved[:MAX_ENTRIES]]
     if len(unresolved) > MAX_ENTRIES:
@@ -136,17 +138,21 @@ async def answer_question(desk: ChatDesk, request: ChatRequest) -> str:
     for word in sorted(words, key=len, reverse=True):
         if len(lines) >= 4 or len(word) < 4:
             break
-        found = await desk.session.desks.search.find(word)
-        if not isinstance(found, str) and found and len(found) <= 2 * MAX_ENTRIES:
+        try:
+            found = await desk.session.desks.search.find(word)
+        except UnavailableError:
+            continue
+        if found and len(found) <= 2 * MAX_ENTRIES:
             lines += [_format_result(f) for f in found if f.where not in (FoundIn.AUDIT, FoundIn.QUESTION)][:3]
     return "\n".join(dict.fromkeys(lines)) or "No answer was found; try `search` with single words."
 
 
 async def search_texts(desk: ChatDesk, request: ChatRequest) -> str:
     """List the texts that contain all of the words; the audit log is searched for operators only."""
-    found = await desk.session.desks.search.find(request.text)
-    if isinstance(found, str):
-        return found
+    try:
+        found = await desk.session.desks.search.find(request.text)
+    except UnavailableError as error:
+        return str(error)
     found = tuple(f for f in found if f.where is not FoundIn.QUESTION)  # an answer may quote a local file
     found = tuple(f for f in found if request.operator or f.where is not FoundIn.AUDIT)
     more = [f"and {len(found) - MAX_ENTRIES} more"] if len(found) > MAX_ENTRIES else []
@@ -159,8 +165,11 @@ async def explain_fault(desk: ChatDesk, request: ChatRequest) -> str:
     """Return the text of a fault or scenario; without a name, describe the system."""
     if not request.text:
         return f"{describe_parts(desk.session.view())}\n\n`docs NAME` explains a fault or a failure scenario."
-    found = await desk.session.desks.search.find(request.text)
-    texts = [f for f in found if f.where in DOCUMENTED_KINDS] if not isinstance(found, str) else []
+    try:
+        found = await desk.session.desks.search.find(request.text)
+    except UnavailableError:
+        found = ()
+    texts = [f for f in found if f.where in DOCUMENTED_KINDS]
     if not texts:
         return "No fault or scenario contains these words."
     best = next((f for f in texts if f.name == request.text), texts[0])
