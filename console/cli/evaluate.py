@@ -24,6 +24,7 @@ from .common import Failure, Number, build_options, emit_json, run_async
 
 if TYPE_CHECKING:
     from console.sim.evaluate.eval_case import EvalCase
+    from console.sim.evaluate.figures import EvalResult, RecordsResult
     from console.sim.evaluate.flight import FlightResult
 
 QUICK_SEEDS = 1
@@ -143,7 +144,7 @@ def _require_model() -> ModelSettings:
     return model
 
 
-def _add_model_diagnoses(result: dict[str, Any], flown: list[FlightResult], model: ModelSettings) -> None:
+def _add_model_diagnoses(result: EvalResult, flown: list[FlightResult], model: ModelSettings) -> None:
 
     from console.sim.evaluate import model_diagnosis
     from console.sim.evaluate.score import score_flight, summarize_flights
@@ -165,7 +166,7 @@ def _add_model_diagnoses(result: dict[str, Any], flown: list[FlightResult], mode
 def _score_records(places: tuple[Path, ...], blind: bool, as_json: bool) -> int:
     """Compare flight records of real clusters with what is expected of them. They are never counted together with
     simulated flights."""
-    result: dict[str, Any] = {}
+    result: dict[str, RecordsResult] = {}
     for mode in ("data-plane",) if blind else ("host-aware", "data-plane"):
         records = [_score_record(path, mode == "data-plane") for place in places for path in _list_record_files(place)]
         result[mode] = {
@@ -206,7 +207,7 @@ def _score_record(path: Path, blind: bool) -> RecordScore:
     )
 
 
-def _write_report(folder: Path, result: dict[str, Any], page: str) -> None:
+def _write_report(folder: Path, result: EvalResult, page: str) -> None:
     try:
         folder.mkdir(parents=True, exist_ok=True)
         (folder / "eval.json").write_text(json.dumps(result, indent=1), encoding="utf-8")

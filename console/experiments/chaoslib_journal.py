@@ -11,6 +11,7 @@ from typing import Any
 from console.model.experiment import HypothesisState, PlayedActivity, Run, RunMark, Status
 from console.model.fault import Outcome
 from console.model.run_behaviour import summarize_behaviour
+from console.model.run_facts import RunFacts
 from console.reports.run_report import summarize_check
 
 from .chaoslib_secrets import remove_inline_secrets
@@ -23,7 +24,6 @@ def build_journal(run: Run) -> dict[str, Any]:
     runtime = run.experiment.runtime
     before = run.steady_before if runtime.asks_before else None
     zero = run.samples[0].t if run.samples else 0.0
-    start = run.start
     return {
         "chaoslib-version": LIB_VERSION,
         "platform": platform.platform(),
@@ -46,56 +46,59 @@ def build_journal(run: Run) -> dict[str, Any]:
             *(_build_entry(run, _build_revert_activity(m), zero) for m in run.marks if m.what == "put back"),
             *(_build_entry(run, p, zero) for p in run.played if p.part == "rollbacks"),
         ],
-        "chaos-console": {
-            "id": run.id,
-            "status": run.status.value,
-            "rollback": run.rollback.value,
-            "dry": run.experiment.runtime.dry,
-            "why": run.why,
-            "outage": run.outage,
-            "outage_s": run.outage_s,
-            "criteria": [{"criterion": v.criterion, "actual": v.actual, "passed": v.passed} for v in run.verdicts],
-            "gates": [
-                {"gate": g.name, "mandatory": g.mandatory, "passed": g.passed, "said": g.said} for g in run.gates
-            ],
-            "behaviour": [
-                {
-                    "measure": b.measure.label,
-                    "unit": b.measure.unit,
-                    "baseline": b.baseline,
-                    "fault": b.fault,
-                    "after": b.after,
-                }
-                for b in summarize_behaviour(run.samples)
-            ],
-            "series": {
-                "t": [round(s.t - start, 1) for s in run.samples],
-                "ops": [_round_value(s.ops) for s in run.samples],
-                "phase": [s.phase for s in run.samples],
-                "level": [s.level for s in run.samples],
-            },
-            "timeline": [{"t": round(m.t - start, 1), "what": m.what, "said": m.said} for m in run.marks],
-            "hypothesis": run.experiment.hypothesis,
-            "unexpected": list(run.unexpected),
-            "how": run.how,
-            "loads": [asdict(load) for load in run.loads],
-            "stores": [
-                {**s._asdict(), "before": s.before._asdict(), "under_fault": s.under_fault._asdict()}
-                for s in run.effects.stores
-            ],
-            "connections": [errors._asdict() for errors in run.effects.connections],
-            "consistency": summarize_check(run),
-            "crashes": [crash.to_data(start) for crash in run.crashes],
-            "manual_steps": list(run.manual_steps),
-            "intended": list(run.intended),
-            "deviated": list(run.deviated),
-            "seen_s": dict(run.seen),
-            "explained": run.explained,
-            "advice": list(run.advice),
-            "detection_s": run.detection_s,
-            "recovery_s": run.recovery_s,
-            "exit_code": run.exit_code,
+        "chaos-console": _build_facts(run),
+    }
+
+
+def _build_facts(run: Run) -> RunFacts:
+    start = run.start
+    return {
+        "id": run.id,
+        "status": run.status.value,
+        "rollback": run.rollback.value,
+        "dry": run.experiment.runtime.dry,
+        "why": run.why,
+        "outage": run.outage,
+        "outage_s": run.outage_s,
+        "criteria": [{"criterion": v.criterion, "actual": v.actual, "passed": v.passed} for v in run.verdicts],
+        "gates": [{"gate": g.name, "mandatory": g.mandatory, "passed": g.passed, "said": g.said} for g in run.gates],
+        "behaviour": [
+            {
+                "measure": b.measure.label,
+                "unit": b.measure.unit,
+                "baseline": b.baseline,
+                "fault": b.fault,
+                "after": b.after,
+            }
+            for b in summarize_behaviour(run.samples)
+        ],
+        "series": {
+            "t": [round(s.t - start, 1) for s in run.samples],
+            "ops": [_round_value(s.ops) for s in run.samples],
+            "phase": [s.phase for s in run.samples],
+            "level": [s.level for s in run.samples],
         },
+        "timeline": [{"t": round(m.t - start, 1), "what": m.what, "said": m.said} for m in run.marks],
+        "hypothesis": run.experiment.hypothesis,
+        "unexpected": list(run.unexpected),
+        "how": run.how,
+        "loads": [asdict(load) for load in run.loads],
+        "stores": [
+            {**s._asdict(), "before": s.before._asdict(), "under_fault": s.under_fault._asdict()}
+            for s in run.effects.stores
+        ],
+        "connections": [errors._asdict() for errors in run.effects.connections],
+        "consistency": summarize_check(run),
+        "crashes": [crash.to_data(start) for crash in run.crashes],
+        "manual_steps": list(run.manual_steps),
+        "intended": list(run.intended),
+        "deviated": list(run.deviated),
+        "seen_s": dict(run.seen),
+        "explained": run.explained,
+        "advice": list(run.advice),
+        "detection_s": run.detection_s,
+        "recovery_s": run.recovery_s,
+        "exit_code": run.exit_code,
     }
 
 

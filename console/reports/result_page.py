@@ -12,6 +12,7 @@ from console.model.consistency import EVIDENCE_CELL, FAILED_CELL, UNKNOWN_CELL
 from console.model.exit_codes import ExitCode
 from console.model.experiment import shorten_status
 from console.model.run_behaviour import format_number
+from console.model.run_facts import PHASES
 from console.model.text import format_utc
 from console.storage.runs import StoredRun
 
@@ -167,13 +168,12 @@ def _build_timeline(run: StoredRun) -> Element | None:
 
 
 def _build_medians(run: StoredRun) -> Element | None:
-    phases = ("baseline", "fault", "after")
     rows = [
-        (", ".join(filter(None, (b["measure"], b["unit"]))), *(format_number(b[phase]) for phase in phases))
+        (", ".join(filter(None, (b["measure"], b["unit"]))), *(format_number(b[phase]) for phase in PHASES))
         for b in run.facts.get("behaviour", ())
-        if any(b[phase] is not None for phase in phases)
+        if any(b[phase] is not None for phase in PHASES)
     ]
-    return _build_table(("", *phases), rows, "figures")
+    return _build_table(("", *PHASES), rows, "figures")
 
 
 def _build_checks(checks: Sequence[RunCheck]) -> Element | None:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Literal
 
 from console.model.experiment import shorten_status
 from console.model.listed_rows import Comparison, ComparisonRow, ReportEntry
 from console.model.run_behaviour import format_number
+from console.model.run_facts import PHASES, CriterionFacts, RunFacts
 from console.model.text import clean_line, escape_markdown_cell, format_utc
 from console.storage.runs import StoredRun
 
@@ -91,26 +92,26 @@ def _compare_times(name: str, first: float | None, second: float | None) -> Comp
     return ComparisonRow(name, one, two, f"{delta:+.2f} s", None if abs(delta) < 0.05 else delta < 0)
 
 
-def _format_names(block: Mapping[str, Any], key: str) -> str:
+def _format_names(block: RunFacts, key: Literal["intended", "deviated"]) -> str:
     return ", ".join(str(n) for n in block.get(key) or ()) or "—"
 
 
-def _compare_behaviour(one: Mapping[str, Any], two: Mapping[str, Any]) -> list[ComparisonRow]:
+def _compare_behaviour(one: RunFacts, two: RunFacts) -> list[ComparisonRow]:
     """Compare the medians of each phase; only those during the fault are judged as better or worse."""
     theirs = {str(b.get("measure")): b for b in two.get("behaviour") or ()}
     differences = []
     for mine in one.get("behaviour") or ():
         name = str(mine.get("measure"))
         unit = str(mine.get("unit") or "")
-        other = theirs.get(name, {})
-        for phase in ("baseline", "fault", "after"):
+        other = theirs.get(name)
+        for phase in PHASES:
             a = mine.get(phase)
-            b = other.get(phase)
+            b = None if other is None else other.get(phase)
             delta = "" if a is None or b is None else format_number(b - a, signed=True)
             better = None
-            beyond_noise = a is not None and b is not None and abs(b - a) > NOISE_SHARE * max(abs(a), abs(b))
-            if phase == "fault" and beyond_noise and name in _MORE_IS_BETTER:
-                better = (b > a) is _MORE_IS_BETTER[name]
+            if phase == "fault" and name in _MORE_IS_BETTER and a is not None and b is not None:
+                is_beyond_noise = abs(b - a) > NOISE_SHARE * max(abs(a), abs(b))
+                better = (b > a) is _MORE_IS_BETTER[name] if is_beyond_noise else None
             label = f"{name} {phase}{f', {unit}' if unit else ''}"
             differences.append(
                 ComparisonRow(label, format_number(a), format_number(b), "" if a == b else delta, better)
@@ -118,7 +119,7 @@ def _compare_behaviour(one: Mapping[str, Any], two: Mapping[str, Any]) -> list[C
     return differences
 
 
-def _compare_criteria(one: Mapping[str, Any], two: Mapping[str, Any]) -> list[ComparisonRow]:
+def _compare_criteria(one: RunFacts, two: RunFacts) -> list[ComparisonRow]:
     theirs = {str(c.get("criterion")): c for c in two.get("criteria") or ()}
     mine = {str(c.get("criterion")): c for c in one.get("criteria") or ()}
     rows = []
@@ -140,13 +141,13 @@ def _compare_criteria(one: Mapping[str, Any], two: Mapping[str, Any]) -> list[Co
     return rows
 
 
-def _format_criterion(criterion: Mapping[str, Any] | None) -> str:
+def _format_criterion(criterion: CriterionFacts | None) -> str:
     if criterion is None:
         return "—"
     return f"{_PASS_WORDS[criterion.get('passed')]} {clean_line(str(criterion.get('actual')), 60)}"
 
 
-def _read_series(block: Mapping[str, Any]) -> tuple[float | None, ...]:
+def _read_series(block: RunFacts) -> tuple[float | None, ...]:
     series = block.get("series")
     return tuple(series.get("ops") or ()) if isinstance(series, Mapping) else ()
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby, pairwise
-from typing import Any
 from xml.etree.ElementTree import Element, tostring
+
+from console.model.run_facts import RunFacts
 
 from .markup import OwnText
 from .markup import build_element as tag
@@ -22,12 +23,8 @@ _GREY = "#7d8590"
 _SECONDS_PER_TICK = (1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1800, 3600)
 
 
-def draw_plot(title: str, facts: Mapping[str, Any]) -> str:
-    """Return the chart as a file of its own.
-
-    Args:
-        facts: The console's block of the run's journal.
-    """
+def draw_plot(title: str, facts: RunFacts) -> str:
+    """Return the chart as a file of its own."""
     picture = tag(
         "svg",
         tag("rect", width=900, height=HEIGHT + 40, fill="#ffffff"),
@@ -40,7 +37,7 @@ def draw_plot(title: str, facts: Mapping[str, Any]) -> str:
     return tostring(picture, encoding="unicode") + "\n"
 
 
-def draw_chart(facts: Mapping[str, Any]) -> Element:
+def draw_chart(facts: RunFacts) -> Element:
     """Return the chart, as wide as its parent. Runs that were stored without phases and marks get only the curve."""
     series = facts.get("series", {})
     times = series.get("t", ())

@@ -1,4 +1,4 @@
 """The simulated cluster: `physics` is pure and seeded, `wire` serves it over the real protocols, `server` runs both.
 
-Only `evaluate`, `session` and `cli` may import this room; the others see only its wires.
+Only `evaluate`, `session` and `cli` may import this package; the others see only its wires.
 """

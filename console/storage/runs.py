@@ -6,9 +6,10 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass, fields
 from sqlite3 import Connection, Row
-from typing import Any
+from typing import Any, cast
 
 from console.model.experiment import Run
+from console.model.run_facts import RunFacts
 from console.model.text import redact_known_secrets, redact_known_secrets_in
 
 from .database import Database
@@ -43,10 +44,10 @@ class StoredRun:
     journal: dict[str, Any]  # the whole Chaos Toolkit journal
 
     @property
-    def facts(self) -> Mapping[str, Any]:
+    def facts(self) -> RunFacts:
         """Return the console's own block of the journal; empty if the journal comes from another program."""
         block = self.journal.get("chaos-console")
-        return block if isinstance(block, Mapping) else {}
+        return cast("RunFacts", block) if isinstance(block, Mapping) else {}
 
     @property
     def outage(self) -> str:

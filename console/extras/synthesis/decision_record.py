@@ -138,7 +138,8 @@ def build_fragment(decision: Decision, found: Sequence[Contradiction], run: Stor
 
 
 def _list_run_statements(run: StoredRun, end: tuple[str, str]) -> list[str]:
-    intended, deviated = ([str(n) for n in run.facts.get(key) or ()] for key in ("intended", "deviated"))
+    intended = run.facts.get("intended", [])
+    deviated = run.facts.get("deviated", [])
     cause = ("cause", run.experiment)
     incident = ("incident", f"{run.id}: {run.status}")
     lines = [_build_node(*cause), _build_node(*incident), _build_edge(incident, end, "led to")]

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
 
 from console.model.experiment import Status
 from console.model.incident import Vantage
+from console.model.run_facts import RunFacts
 from console.storage.runs import StoredRun
 
 from .claim import Claim, Contradiction
@@ -29,12 +29,12 @@ def find_contradictions(run: StoredRun) -> list[Contradiction]:
     ]
 
 
-def _read_names(facts: Mapping[str, Any], key: str) -> list[str]:
+def _read_names(facts: RunFacts, key: str) -> list[str]:
     value = facts.get(key)
     return [str(n) for n in value] if isinstance(value, Sequence) and not isinstance(value, str) else []
 
 
-def _check_hypothesis(run: StoredRun, facts: Mapping[str, Any]) -> Iterator[Contradiction]:
+def _check_hypothesis(run: StoredRun, facts: RunFacts) -> Iterator[Contradiction]:
     if run.status != Status.REJECTED:
         return
     expected = _read_title(run) or "the steady state holds"
@@ -62,7 +62,7 @@ def _read_title(run: StoredRun) -> str:
     return str(hypothesis.get("title") or "") if isinstance(hypothesis, Mapping) else ""
 
 
-def _check_control_plane(facts: Mapping[str, Any]) -> Iterator[Contradiction]:
+def _check_control_plane(facts: RunFacts) -> Iterator[Contradiction]:
     """If PD reported nothing, it claimed that all was well."""
     seen = facts.get("seen_s")
     if not isinstance(seen, Mapping) or not seen or Vantage.PD.value in seen:
@@ -80,7 +80,7 @@ def _check_control_plane(facts: Mapping[str, Any]) -> Iterator[Contradiction]:
     )
 
 
-def _check_diagnosis(run: StoredRun, facts: Mapping[str, Any]) -> Iterator[Contradiction]:
+def _check_diagnosis(run: StoredRun, facts: RunFacts) -> Iterator[Contradiction]:
     """Compare the diagnosis with the fault. `explained` ends with the verdict: kind, component, time, each with a
     mark."""
     diagnosis, colon, verdict = str(facts.get("explained") or "").rpartition(": ")
@@ -98,7 +98,7 @@ def _check_diagnosis(run: StoredRun, facts: Mapping[str, Any]) -> Iterator[Contr
     )
 
 
-def _check_radius(run: StoredRun, facts: Mapping[str, Any]) -> Iterator[Contradiction]:
+def _check_radius(run: StoredRun, facts: RunFacts) -> Iterator[Contradiction]:
     intended = _read_names(facts, "intended")
     deviated = _read_names(facts, "deviated")
     if beyond := [c for c in deviated if c not in intended]:

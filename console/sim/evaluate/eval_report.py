@@ -9,6 +9,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from .figures import (
+    BaselineFigures,
+    Calibration,
+    EvalResult,
+    ModeFigures,
+    SequenceFigures,
+)
+
 FLOOR_BY_MEASURE = {"both_top1": 0.96, "component_top1": 0.96, "recall": 0.96, "precision": 0.96}
 BUSY_FLOOR_BY_MEASURE = {"both_top1": 0.70, "recall": 0.75, "precision": 0.88}  # of ten faults
 CEILING_BY_MEASURE = {"brier": 0.04}
@@ -17,7 +25,7 @@ SEQUENCE_FLOOR_BY_MEASURE = {"stated_right": 1.0, "felt_named": 0.95}
 SEQUENCE_CEILING_BY_MEASURE = {"without_cause": 0, "renamed": 0}
 
 
-def list_violations(result: Mapping[str, Any]) -> list[str]:
+def list_violations(result: EvalResult) -> list[str]:
     """Return one sentence for every figure on the wrong side of its limit."""
     out: list[str] = []
     for mode, numbers in result["modes"].items():
@@ -50,7 +58,7 @@ AIM_TOP1 = 0.95
 AIM_BRIER = 0.05
 
 
-def render_markdown(result: Mapping[str, Any], took_s: float | None = None) -> str:
+def render_markdown(result: EvalResult, took_s: float | None = None) -> str:
     """Render the page: summary, results against the aims, times, calibration, confusions and mistakes."""
     lines = ["# Evaluation", "", *_format_header(result, took_s), ""]
     for mode, numbers in result["modes"].items():
@@ -76,7 +84,7 @@ def render_markdown(result: Mapping[str, Any], took_s: float | None = None) -> s
     return "\n".join(lines)
 
 
-def _format_header(result: Mapping[str, Any], took_s: float | None) -> list[str]:
+def _format_header(result: EvalResult, took_s: float | None) -> list[str]:
     first: Mapping[str, Any] = next(iter(result["modes"].values()), {})
     seeds = ", ".join(str(s) for s in result["seeds"])
     summary = f"{first.get('flights', 0)} flights ({first.get('controls', 0)} controls), seeds {seeds}, "
@@ -87,7 +95,7 @@ def _format_header(result: Mapping[str, Any], took_s: float | None) -> list[str]
     return [summary + (f" in {took_s:.0f} s." if took_s is not None else "."), "", caveat]
 
 
-def _format_headline(n: Mapping[str, Any]) -> list[str]:
+def _format_headline(n: ModeFigures) -> list[str]:
     rows = [("number", "reached", "aim"), ("---", "---", "---")]
     for family, aim in AIMS_S.items():
         t = n["time_to_detect_s"].get(family)
@@ -132,7 +140,7 @@ def format_left_out(count_by_reason: Mapping[str, int]) -> str:
     return f"{sum(count_by_reason.values())} ({'; '.join(reasons)})" if reasons else "none"
 
 
-def _format_sequences(n: Mapping[str, Any]) -> list[str]:
+def _format_sequences(n: SequenceFigures) -> list[str]:
     rows = [
         (f"{n['sequences']} sequences", "reached", "aim"),
         ("---", "---", "---"),
@@ -145,7 +153,7 @@ def _format_sequences(n: Mapping[str, Any]) -> list[str]:
     return [*_format_table(rows), "", *(f"- {line}" for line in n["mistakes"])]
 
 
-def _format_times(n: Mapping[str, Any]) -> list[str]:
+def _format_times(n: ModeFigures) -> list[str]:
     rows = [("time to detect", "n", "median", "p95", "missed"), ("---",) * 5]
     rows += [
         (f"fused, {k}", str(t["n"]), _format_seconds(t["median"]), _format_seconds(t["p95"]), str(t["missed"]))
@@ -158,7 +166,7 @@ def _format_times(n: Mapping[str, Any]) -> list[str]:
     return _format_table(rows)
 
 
-def _format_calibration(n: Mapping[str, Any]) -> list[str]:
+def _format_calibration(n: ModeFigures) -> list[str]:
     rows = [("confidence", "n", "mean confidence", "correct"), ("---",) * 4]
     rows += [
         (f"{b['from']:.1f} to {b['to']:.1f}", str(b["n"]), _format_share(b["said"]), _format_share(b["right"]))
@@ -167,7 +175,7 @@ def _format_calibration(n: Mapping[str, Any]) -> list[str]:
     return [*_format_table(rows), *_format_correction(n["calibration"])]
 
 
-def _format_correction(fitted: Mapping[str, float] | None) -> list[str]:
+def _format_correction(fitted: Calibration | None) -> list[str]:
     if fitted is None:
         return []
     line = f"slope {fitted['slope']}, intercept {fitted['intercept']}"
@@ -178,7 +186,7 @@ def _format_correction(fitted: Mapping[str, float] | None) -> list[str]:
     ]
 
 
-def _format_baselines(by_name: Mapping[str, Any]) -> list[str]:
+def _format_baselines(by_name: Mapping[str, BaselineFigures]) -> list[str]:
     rows = [("baseline", "both top-1", "fault", "component", "recall", "precision", "median to detect"), ("---",) * 7]
     rows += [
         (

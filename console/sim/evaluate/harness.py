@@ -6,11 +6,14 @@ import multiprocessing
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import asdict
-from typing import Any
 
 from console import __version__
 
 from .eval_case import EvalCase
+from .figures import (
+    EvalResult,
+    SequenceFigures,
+)
 from .flight import DETECTION_MODES, FlightResult, run_flight
 from .score import score_flight, summarize_baselines, summarize_flights
 from .sequences import run_sequence, summarize_sequences
@@ -58,7 +61,7 @@ def run_flights(
     return [results[i] for i in range(len(cases))]
 
 
-def run_sequences(seeds: Sequence[int], *, processes: int = DEFAULT_PROCESSES) -> dict[str, Any]:
+def run_sequences(seeds: Sequence[int], *, processes: int = DEFAULT_PROCESSES) -> SequenceFigures:
     """Run the sequence of every seed, and return the figures of all."""
     if processes <= 1 or len(seeds) <= 1:
         return summarize_sequences([run_sequence(seed) for seed in seeds])
@@ -76,9 +79,9 @@ def run_flight_safely(case: EvalCase, modes: Sequence[str]) -> FlightResult:
 
 def build_result(
     flights: Sequence[FlightResult], modes: Iterable[str] = DETECTION_MODES, seeds: Sequence[int] = ()
-) -> dict[str, Any]:
+) -> EvalResult:
     """Build the complete result as data."""
-    out: dict[str, Any] = {
+    out: EvalResult = {
         "version": __version__,
         "seeds": list(seeds),
         "simulated_s": round(sum(f.simulated_s for f in flights), 1),

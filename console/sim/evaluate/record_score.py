@@ -23,6 +23,11 @@ from console.model.vocabulary import FaultWord, is_correct_diagnosis, is_usually
 from console.observe.record_truth import RecordedInjection
 
 from .eval_report import format_left_out
+from .figures import (
+    RecordFigures,
+    RecordShares,
+    RecordsResult,
+)
 
 EXPECTATION_FILE = "expected.toml"
 # an incident belongs to an act from shortly before its beginning until so long after its end
@@ -240,7 +245,7 @@ def _is_fault_right(expected: ExpectedFault, fault: str) -> bool:
     return not words or any(is_correct_diagnosis(fault, word) for word in words)
 
 
-def summarize_records(records: Sequence[RecordScore]) -> dict[str, Any]:
+def summarize_records(records: Sequence[RecordScore]) -> RecordFigures:
     """Combine all records into one object.
 
     `score` is the one number: the points less the cost of false incidents, as a share of the possible points, never
@@ -264,7 +269,7 @@ def summarize_records(records: Sequence[RecordScore]) -> dict[str, Any]:
     }
 
 
-def _calculate_shares(marks: Sequence[FaultMark]) -> dict[str, Any]:
+def _calculate_shares(marks: Sequence[FaultMark]) -> RecordShares:
     if not marks:
         return {"n": 0}
     n = len(marks)
@@ -303,7 +308,7 @@ def to_json(record: RecordScore) -> dict[str, Any]:
     }
 
 
-def format_result(result: Mapping[str, Any]) -> str:
+def format_result(result: Mapping[str, RecordsResult]) -> str:
     """Format the result as text: the score, its parts, and every mark without full points."""
     lines: list[str] = []
     for mode, seen in result.items():

@@ -11,12 +11,19 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from statistics import median
-from typing import Any
 
 from console.diagnose.rules import Platt, calculate_log_odds
 from console.model.incident import Vantage
 from console.model.vocabulary import is_correct_diagnosis, is_usually_invisible
 
+from .figures import (
+    BaselineFigures,
+    Calibration,
+    ModeFigures,
+    ReliabilityBin,
+    TimeFigures,
+    VantageFigures,
+)
 from .flight import FlightIncident, FlightResult
 
 MAX_STEPS = 50
@@ -184,7 +191,7 @@ def _describe_false_alarm(seen: FlightIncident) -> str:
 # -- all together --------------------------------------------------------------------------------------------------
 
 
-def summarize_flights(rows: Sequence[FlightScore]) -> dict[str, Any]:
+def summarize_flights(rows: Sequence[FlightScore]) -> ModeFigures:
     """Calculate the figures of one mode."""
     faulty = [r for r in rows if r.faulty]
     expected = [r for r in faulty if not r.control]
@@ -220,7 +227,7 @@ def summarize_flights(rows: Sequence[FlightScore]) -> dict[str, Any]:
     }
 
 
-def _summarize_times(rows: Sequence[FlightScore]) -> dict[str, Any]:
+def _summarize_times(rows: Sequence[FlightScore]) -> dict[str, TimeFigures]:
     families = sorted({r.family for r in rows})
     out = {"all": _summarize_values([math.inf if r.detected is None else r.detected for r in rows])}
     for family in families:
@@ -230,15 +237,15 @@ def _summarize_times(rows: Sequence[FlightScore]) -> dict[str, Any]:
     return out
 
 
-def _summarize_vantages(rows: Sequence[FlightScore]) -> dict[str, Any]:
-    out = {}
+def _summarize_vantages(rows: Sequence[FlightScore]) -> dict[str, VantageFigures]:
+    out: dict[str, VantageFigures] = {}
     for vantage in Vantage:
         seen = [r.per_vantage[vantage] for r in rows if vantage in r.per_vantage]
         out[vantage.value] = {**_summarize_values(seen), "saw": _calculate_share(len(seen), len(rows))}
     return out
 
 
-def _summarize_values(values: Sequence[float]) -> dict[str, Any]:
+def _summarize_values(values: Sequence[float]) -> TimeFigures:
     """Return median and 95th percentile. A missed detection counts as infinite; an infinite figure becomes None."""
     if not values:
         return {"n": 0, "median": None, "p95": None, "missed": 0}
@@ -262,7 +269,7 @@ def _calculate_brier(rows: Sequence[FlightScore]) -> float | None:
     return round(calculate_brier(answers), 4) if answers else None
 
 
-def _fit_calibration(rows: Sequence[FlightScore]) -> dict[str, float] | None:
+def _fit_calibration(rows: Sequence[FlightScore]) -> Calibration | None:
     """Return Platt's line through the log odds, and the cross-validated Brier score of the corrected answers."""
     answers = _list_answers(rows)
     if len(answers) < MIN_ANSWERS:
@@ -272,8 +279,8 @@ def _fit_calibration(rows: Sequence[FlightScore]) -> dict[str, float] | None:
     return {"slope": round(line.slope, 2), "intercept": round(line.intercept, 2), "brier": round(better, 4)}
 
 
-def _build_reliability(rows: Sequence[FlightScore]) -> list[dict[str, Any]]:
-    out = []
+def _build_reliability(rows: Sequence[FlightScore]) -> list[ReliabilityBin]:
+    out: list[ReliabilityBin] = []
     for n in range(RELIABILITY_BINS):
         low = n / RELIABILITY_BINS
         high = (n + 1) / RELIABILITY_BINS
@@ -336,9 +343,9 @@ def calculate_poisson_bound(n: int) -> float:
     return high
 
 
-def summarize_baselines(flights: Sequence[FlightResult]) -> dict[str, Any]:
+def summarize_baselines(flights: Sequence[FlightResult]) -> dict[str, BaselineFigures]:
     """Calculate the figures of the baselines on the same flights."""
-    out: dict[str, Any] = {}
+    out: dict[str, BaselineFigures] = {}
     for name in flights[0].baselines if flights else ():
         faulty = [f for f in flights if f.case.faults]
         guesses = [(f, f.baselines[name]) for f in faulty]

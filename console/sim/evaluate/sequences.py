@@ -11,7 +11,6 @@ from dataclasses import dataclass
 from functools import partial
 from random import Random
 from statistics import fmean, median
-from typing import Any
 
 from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident
 from console.diagnose.rules import SURE_CONFIDENCE
@@ -22,6 +21,9 @@ from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
 from console.tikv.names import WHOLE_PD
 
+from .figures import (
+    SequenceFigures,
+)
 from .flight import AFTER_REVERT_S, BEFORE_FAULT_S, WARMUP_S, is_hold_of_pd
 from .simulated_observer import SimObserver
 from .staged_faults import ACT_BY_NAME
@@ -199,7 +201,7 @@ def _is_felt(step: SequenceStep, first_fault_t: float, intervals: Sequence[Inter
     )
 
 
-def summarize_sequences(results: Sequence[SequenceResult]) -> dict[str, Any]:
+def summarize_sequences(results: Sequence[SequenceResult]) -> SequenceFigures:
     """Return the figures of all sequences. Grey faults that no client felt are counted apart from `felt_named`."""
     counts = sum((r.counts for r in results), Counter[str]())
     return {
