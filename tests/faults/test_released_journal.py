@@ -1,0 +1,33 @@
+"""Test that each fault that a released version has left in a Docker lab is reverted from that version's journal."""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+
+from console.platforms.docker.lab import DockerLab
+from tests.marks import parametrize_first_quick
+
+from .bed import Bed
+from .fixtures import Hands, build_monitored_cluster
+from .released_journal import build_same_request, map_rows_by_kind, revert_released, write_released_database
+from .test_crash import snapshot_cluster
+
+ROWS_BY_KIND = map_rows_by_kind(on_pods=False)
+
+
+@parametrize_first_quick("kind", ROWS_BY_KIND)
+async def test_a_released_row_reverts_its_fault(
+    bed: Bed, lab: DockerLab, hands: Hands, tmp_path: Path, kind: str
+) -> None:
+    rows = ROWS_BY_KIND[kind]
+    before = await snapshot_cluster(bed, kind)
+    hand = await hands(limit=len(rows))
+    injections = await hand.actor.inject(build_same_request(lab, rows), build_monitored_cluster(), time.monotonic())
+    assert isinstance(injections, tuple), injections
+    for injection in injections:
+        hand.actor.registry.forget(injection.id)  # From here on only the released journal knows of it.
+
+    write_released_database(tmp_path / "released.db", rows, injections)
+    await revert_released(lab, tmp_path / "released.db", bed.pace)
+    assert await snapshot_cluster(bed, kind) == before

@@ -1,0 +1,45 @@
+"""Test that each fault that a released version has left in pods is reverted from that version's journal."""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+
+from console.faults.actor import Actor
+from console.faults.lab_control import Policy
+from console.faults.platform import WantedLab, find_platform
+from console.sim.server import SimServer
+from console.sim.wire.kubernetes.server import KubeServer
+from console.storage.database import open_database
+from tests.faults.bed import Bed
+from tests.faults.fixtures import build_monitored_cluster
+from tests.faults.released_journal import (
+    build_same_request,
+    map_rows_by_kind,
+    revert_released,
+    write_released_database,
+)
+from tests.marks import parametrize_first_quick
+
+from .conftest import ADDRESS
+from .test_faults_on_pods import count_objects
+
+ROWS_BY_KIND = map_rows_by_kind(on_pods=True)
+
+
+@parametrize_first_quick("kind", ROWS_BY_KIND)
+async def test_a_released_row_reverts_its_fault(server: SimServer, kube: KubeServer, tmp_path: Path, kind: str) -> None:
+    rows = ROWS_BY_KIND[kind]
+    lab = await find_platform(ADDRESS).find_lab(WantedLab(ADDRESS))
+    try:
+        async with open_database(tmp_path / "state") as db:
+            actor = Actor(lab, db, Policy("tester", "a console that has died"), clock=time.monotonic)
+            injections = await actor.inject(build_same_request(lab, rows), build_monitored_cluster(), time.monotonic())
+        assert isinstance(injections, tuple), injections
+        assert count_objects(server, kube) == 1
+
+        write_released_database(tmp_path / "released.db", rows, injections)
+        await revert_released(lab, tmp_path / "released.db", Bed.pace)
+        assert count_objects(server, kube) == 0
+    finally:
+        await lab.disconnect()
