@@ -85,16 +85,13 @@ def test_a_dry_run_on_a_simulated_cluster_uses_the_words_of_the_preview() -> Non
 
 
 def test_the_launcher_starts_nothing_of_the_working_directory(tmp_path: Path) -> None:
-    """`make run` writes the launcher, and a user may call it in a folder that holds another package `console`."""
+    """A user may call the installed command in a folder that holds another package `console`."""
     (tmp_path / "console").mkdir()
     (tmp_path / "console" / "__main__.py").write_text("print('somebody else')")
-    written = next(line for line in (ROOT / "Makefile").read_text().splitlines() if "chaos-console &&" in line)
-    words = written.partition("exec ")[2].partition(r"\n")[0].replace('"%s/$(BIN)/python"', sys.executable)
-    result = subprocess.run(
-        ["sh", "-c", words.replace('"$$@"', "--version")],
-        cwd=tmp_path, capture_output=True, text=True, env={**os.environ, "PYTHONPATH": str(ROOT)}, check=False,
-    )  # fmt: skip
-    assert result.stdout.startswith("chaos-console, version"), written
+    (tmp_path / "console" / "__init__.py").touch()
+    launcher = Path(sys.executable).with_name("chaos-console")
+    result = subprocess.run([launcher, "--version"], cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert result.stdout.startswith("chaos-console, version"), result.stderr
 
 
 @pytest.mark.parametrize("command", ["up", "down"])
