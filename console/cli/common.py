@@ -387,7 +387,7 @@ def emit_json(value: Any) -> None:
 def print_table(rows: Iterable[Sequence[object]], head: Sequence[str]) -> None:
     """Print aligned plain columns; the last one is as wide as its longest text."""
     texts = [[clean_line(c, 300) for c in r] for r in rows]
-    widths = [max(len(h), *(len(r[i]) for r in texts), 0) if texts else len(h) for i, h in enumerate(head)]
+    widths = [max(map(len, column)) for column in zip(head, *texts, strict=True)]
     click.echo("  ".join(h.upper().ljust(w) for h, w in zip(head, widths, strict=True)).rstrip())
     for row in texts:
         click.echo("  ".join(c.ljust(w) for c, w in zip(row, widths, strict=True)).rstrip())

@@ -249,11 +249,12 @@ def _print_result(run: Run, home: Path) -> None:
 
 def _print_variance(done: Sequence[Run]) -> None:
     click.echo(f"{len(done)} runs: {sum(r.exit_code == 0 for r in done)} confirmed")
-    for name, values in (
-        ("detection", [r.detection_s for r in done if r.detection_s is not None]),
-        ("recovery", [r.recovery_s for r in done if r.recovery_s is not None]),
-        ("longest outage", [r.outage_s for r in done if r.outage_s is not None]),
+    for name, figures in (
+        ("detection", [run.detection_s for run in done]),
+        ("recovery", [run.recovery_s for run in done]),
+        ("longest outage", [run.outage_s for run in done]),
     ):
+        values = [seconds for seconds in figures if seconds is not None]
         if values:
             spread = statistics.stdev(values) if len(values) > 1 else 0.0
             click.echo(f"{name}: mean {statistics.mean(values):.2f} s, deviation {spread:.2f} s, n = {len(values)}")

@@ -154,11 +154,13 @@ def _list_stores(view: View) -> set[str]:
 
 def _describe_container(view: View, name: str) -> dict[str, Any]:
     container = view.cluster.containers.get(name)
+    if container is None:
+        return {"host": None, "zone": None, "container": None, "unhealthy": False}
     return {
-        "host": container.host or None if container else None,
-        "zone": container.zone or None if container else None,
-        "container": container.state if container else None,
-        "unhealthy": container is not None and container.unhealthy,
+        "host": container.host or None,
+        "zone": container.zone or None,
+        "container": container.state,
+        "unhealthy": container.unhealthy,
     }
 
 

@@ -110,7 +110,7 @@ def _is_set(operations: list[Operation], model: Model) -> bool:
 
 def _describe_untested(keys: Collection[list[Operation]], model: Model) -> str | None:
     """Return why the reads of a history without a contradiction do not show that its writes were kept."""
-    done = [each for of_key in keys for each in of_key if each.ending is Ending.DONE or each.found]
+    done = [each for each in chain(*keys) if each.ending is Ending.DONE or each.found]
     reads = [each for each in done if each.function in ("read", "cas")]
     functions = {each.function for each in done}
     if model is Model.BANK and "transfer" in functions and len(reads) < 2:

@@ -162,7 +162,8 @@ class SqlClient:
 
         async def write(connection: Any) -> None:
             rows = await _ask(connection, f"SELECT v FROM {self._kv} WHERE k = %s FOR UPDATE", key.decode())
-            if (found := rows[0][0] if rows else None) != expected:
+            found = rows[0][0] if rows else None
+            if found != expected:
                 raise _Declined(found)
             await self._write(connection, key, value)
 

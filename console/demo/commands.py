@@ -283,9 +283,10 @@ def _follow_notes() -> int:
 
     def print_text(text: str) -> None:
         lines = textwrap.wrap(text, columns - 1, subsequent_indent=" " * NOTES_INDENT) or [""]
-        click.echo(
-            ("\r" if on_terminal else "") + "\n".join(row.ljust(columns - 1) if on_terminal else row for row in lines)
-        )
+        if on_terminal:
+            click.echo("\r" + "\n".join(row.ljust(columns - 1) for row in lines))
+        else:
+            click.echo("\n".join(lines))
 
     def print_clock(text: str) -> None:
         click.echo(f"\r{text[: columns - 1].ljust(columns - 1)}", nl=False)

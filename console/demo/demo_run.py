@@ -131,7 +131,8 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
     failures = [*ended.deviations, *unmet] or ([f"it ended with code {ended.code}"] if ended.code else [])
     record = components.recording.path if components.recording else None
     length_s = max(0.0, session.now() - demo.marks[0].t) if demo.marks else 0.0
-    failing = {c for i in view.incidents if i.ended is None or i.ended >= zero for c in i.components}
+    recent = [incident for incident in view.incidents if incident.ended is None or incident.ended >= zero]
+    failing = {component for incident in recent for component in incident.components}
     outage_s, outage = summarize_outage(samples)
     run = Run(
         id=create_run_id(demo.began_wall),

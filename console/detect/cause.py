@@ -119,7 +119,8 @@ class Cause:
         if self.is_stated:
             return self.founder.finding.onset
         is_logged = self.founder.row.witness is Witness.CLIENT  # a client complains long after it has stalled
-        dating = [e for e in self.episodes if e is self.founder or (e.finding.alone and (is_logged or not e.is_rest))]
+        strong = [episode for episode in self.episodes if episode.finding.alone]
+        dating = [self.founder, *(episode for episode in strong if is_logged or not episode.is_rest)]
         first = min(e.finding.onset for e in dating if e.is_own)
         # A leader without a majority answers reads until its lease ends, so their stall may begin long after its cause.
         exact_ones = [e for e in dating if e.row.timing.is_exact and e.row.witness is not Witness.READS]

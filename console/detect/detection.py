@@ -35,7 +35,8 @@ CALM_TICK_S = 0.5  # between two runs while there are no findings and no urgent 
 MAX_DETECTOR_WAIT_S = 200.0
 # Delay between two runs for each process beyond MAX_UNTHROTTLED: in a large cluster urgent observations arrive in
 # bursts, and each run checks all processes.
-MAX_UNTHROTTLED, DELAY_PER_PROCESS_S = 32, 0.001
+MAX_UNTHROTTLED = 32
+DELAY_PER_PROCESS_S = 0.001
 JUDGED_STORES_PER_S = 250  # in a larger cluster while it is calm; otherwise so many at each tick
 NO_NEWS_FACTOR = 7  # times as long while every probe is answered and no other news of a store arrives
 MAX_PAUSE_S = (
@@ -90,8 +91,11 @@ def _reduce_row(row: Mapping[str, Any]) -> dict[str, Any]:
 class Detection:
     """Detection over one stream of observations.
 
-    `blind`: data-plane mode. `sparse`: the stream may omit repeated answers (a flight record). Detection is pure: time
-    comes from the observations, and `advance` moves it through stretches without any.
+    Detection is pure: time comes from the observations, and `advance` moves it through stretches without any.
+
+    Args:
+        blind: Data-plane mode.
+        sparse: The stream may omit repeated answers (a flight record).
     """
 
     def __init__(self, *, blind: bool = False, sparse: bool = False) -> None:
@@ -104,11 +108,9 @@ class Detection:
         self._has_news = False  # whether an urgent observation has arrived since the last run
         self._has_store_news = False  # whether a store may have changed since all detectors ran
         self._answered: set[tuple[str, str]] = set()  # source and kind of the probes answered since the last run
-        self._last_observation_t, self._count, self._longest_pause = (
-            0.0,
-            0,
-            0.0,
-        )  # last observation, their number, the longest usual pause
+        self._last_observation_t = 0.0
+        self._count = 0  # of observations
+        self._longest_pause = 0.0  # between two observations, apart from gaps in the recording
         self._incidents: tuple[Incident, ...] = ()
         self.failed_parts: set[str] = set()  # failed parts, by the name of the source that reports them
 
@@ -128,7 +130,8 @@ class Detection:
             return False
         if not self._is_record_paused(obs.t):
             self._longest_pause = max(self._longest_pause, obs.t - self._last_observation_t)
-        self._last_observation_t, self._count = obs.t, self._count + 1
+        self._last_observation_t = obs.t
+        self._count = self._count + 1
         seen = reduce_to_data_plane(obs) if self.blind else obs
         if seen is None:
             return self._run_detectors() if obs.t - self._last_run_t >= self._choose_interval() else False
@@ -160,7 +163,8 @@ class Detection:
 
     def advance(self, t: float) -> bool:
         """Let time pass to `t` without observations, in steps of one tick while findings may still change."""
-        changed, settled = False, self._last_observation_t + MAX_DETECTOR_WAIT_S
+        changed = False
+        settled = self._last_observation_t + MAX_DETECTOR_WAIT_S
         while t - self.cluster.t > TICK_S:
             late = (
                 {"lag_ms": (self.cluster.t - self._last_observation_t) * 1000}
@@ -201,14 +205,21 @@ class Detection:
     def _choose_detectors(self) -> list[Detector]:
         """Return the detectors of this run. In a large cluster, those that look at every store run less often."""
         calm_s = len(self.cluster.stores) / JUDGED_STORES_PER_S
-        factor = TICK_S if self._ledger.active else 1 if self._has_store_news else NO_NEWS_FACTOR
+        if self._ledger.active:
+            factor = TICK_S
+        elif self._has_store_news:
+            factor = 1
+        else:
+            factor = NO_NEWS_FACTOR
         if calm_s > 1 and self.cluster.t - self._last_full_run_t < calm_s * factor:
             return [d for d in self._detectors if isinstance(d, PROMPT_DETECTORS)]
-        self._last_full_run_t, self._has_store_news = self.cluster.t, False
+        self._last_full_run_t = self.cluster.t
+        self._has_store_news = False
         return list(self._detectors)
 
     def _run_detectors(self) -> bool:
-        self._last_run_t, self._has_news = self.cluster.t, False
+        self._last_run_t = self.cluster.t
+        self._has_news = False
         self._answered.clear()
         self._ledger.begin_tick(self.cluster)
         for detector in self._choose_detectors():

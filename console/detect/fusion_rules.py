@@ -35,7 +35,8 @@ def join_same_moment(episode: Episode, cause: Cause, _t: float) -> Ruling | None
     is_outage = episode.standing <= Standing.SIGN and episode.row.shows is Kind.OUTAGE and not episode.is_rest
     is_alike = finding.symptom is first.symptom and episode.role is cause.founder.role
     is_together = finding.component not in cause.components and abs(finding.onset - first.onset) <= MOMENT_S
-    return Ruling.OWN if is_outage and is_alike and is_together and cause.until > finding.onset else None
+    is_lasting = cause.until > finding.onset
+    return Ruling.OWN if is_outage and is_alike and is_together and is_lasting else None
 
 
 def join_announced_death(episode: Episode, cause: Cause, _t: float) -> Ruling | None:

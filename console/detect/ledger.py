@@ -7,7 +7,7 @@ from collections.abc import Container
 from dataclasses import replace
 from typing import ClassVar, Protocol
 
-from console.model.cluster import Cluster
+from console.model.cluster import Cluster, StoreMetrics
 from console.model.incident import Finding, Vantage
 from console.model.vocabulary import FaultWord, Symptom
 
@@ -43,6 +43,11 @@ class Samples:
             self._judged_at[key] = at
         return is_new
 
+    def take_scrapes(self, cluster: Cluster) -> list[tuple[str, StoreMetrics]]:
+        """Return each store whose metrics are new, with those metrics, and note that they are judged."""
+        scrapes = [(name, store.metrics) for name, store in cluster.stores.items() if store.metrics]
+        return [(name, metrics) for name, metrics in scrapes if self.take(name, metrics.at)]
+
 
 class Ledger:
     """The findings that last, and their changes since fusion last read them.
@@ -53,14 +58,16 @@ class Ledger:
     def __init__(self) -> None:
         self.active: dict[FindingKey, Finding] = {}
         self.noise = Noise(Cluster(), ())
-        self._t, self._noun = 0.0, "container"
+        self._t = 0.0
+        self._noun = "container"
         self._updated_at: dict[FindingKey, float] = {}
         self._highest: dict[FindingKey, float] = {}
         self._changed: list[Finding] = []
 
     def begin_tick(self, cluster: Cluster) -> None:
         """Judge the noise of this moment, before the detectors run."""
-        self._t, self.noise = cluster.t, Noise(cluster, self.active.values(), self.noise)
+        self._t = cluster.t
+        self.noise = Noise(cluster, self.active.values(), self.noise)
         self._noun = cluster.traits.noun
 
     def report(
@@ -79,8 +86,11 @@ class Ledger:
     ) -> None:
         """Add a finding, or update the details of an active one, which keeps its onset.
 
-        `witness`: if it is not the symptom's usual one. `alone` False: too weak for an incident. `is_extreme`: strong
-        enough for one even on a busy host. Nothing is reported by a witness that is void.
+        `alone` False: too weak for an incident. Nothing is reported by a witness that is void.
+
+        Args:
+            witness: If it is not the symptom's usual one.
+            is_extreme: Strong enough for one even on a busy host.
         """
         row = SYMPTOMS[symptom]
         witness = witness or row.witness
@@ -90,20 +100,24 @@ class Ledger:
         alone = alone and row.standing is not Standing.HINT and (doubt is None or is_extreme)
         key = witness.vantage, symptom, component
         known = self.active.get(key) or Finding(*key, min(onset, self._t), self._t, "", alone=False)
-        is_news = key not in self.active or (alone > known.alone) or (other, fault) != (known.other, known.fault)
-        if alone > known.alone:  # what was weak for more than a moment may have been noise
+        has_grown_strong = alone and not known.alone
+        is_news = key not in self.active or has_grown_strong or (other, fault) != (known.other, known.fault)
+        if has_grown_strong:  # what was weak for more than a moment may have been noise
             seen = known.seen if self._t - known.seen <= MOMENT_S else self._t
             known = replace(known, onset=max(known.onset, min(onset, self._t)), seen=seen)
         if is_news or (value != known.value and self._t - self._updated_at[key] >= FIGURE_PERIOD_S):
             finding = replace(known, alone=alone or known.alone, value=value, usual=usual, other=other, fault=fault)
-            self.active[key], self._updated_at[key] = self._note_change(finding), self._t
+            self.active[key] = self._note_change(finding)
+            self._updated_at[key] = self._t
             if value is not None and row.standing is not Standing.FACT and value > (usual or 0.0):
                 self._highest[key] = max(value, self._highest.get(key, value))
 
     def report_series(self, symptom: Symptom, component: str | None, series: Baseline, *, alone: bool = True) -> None:
         """Report a finding while a series is unusual, and clear it afterwards."""
         if series.is_unusual:
-            level, usual, is_extreme = series.level, series.usual, series.is_extreme
+            level = series.level
+            usual = series.usual
+            is_extreme = series.is_extreme
             self.report(symptom, component, series.since, value=level, usual=usual, alone=alone, is_extreme=is_extreme)
         else:
             self.clear(symptom, component, series.since)
@@ -129,7 +143,8 @@ class Ledger:
 
     def take_changes(self) -> list[Finding]:
         """Return the changes since the last call, in order."""
-        changed, self._changed = self._changed, []
+        changed = self._changed
+        self._changed = []
         return changed
 
     def _end_finding(self, finding: Finding, t: float) -> None:

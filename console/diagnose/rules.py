@@ -161,7 +161,8 @@ def _read_facts(incident: Incident, evidence: Evidence) -> ScoredSignature:
         fault = FaultWord.CRASH_LOOP
     elif any(f.symptom is Symptom.CRASHED for f in facts):
         fault = FaultWord.CRASH
-    effects = sorted((f for f in findings if f.alone and not f.fault), key=lambda f: SYMPTOMS[f.symptom].standing)
+    effects = [finding for finding in findings if finding.alone and not finding.fault]
+    effects.sort(key=lambda finding: SYMPTOMS[finding.symptom].standing)
     lines = tuple(format_evidence(f, incident.began, platform=evidence.platform) for f in (*reversed(facts), *effects))
     return ScoredSignature(load_signatures()[fault], evidence, 0.0, lines[:MAX_LINES])
 

@@ -104,4 +104,6 @@ def _find_variable_names(value: Any) -> set[str]:
         return {a or b for a, b in _VARIABLE_PATTERN.findall(value)}
     if isinstance(value, Mapping):
         return {n for inner in value.values() for n in _find_variable_names(inner)}
-    return {n for inner in value for n in _find_variable_names(inner)} if isinstance(value, (list, tuple)) else set()
+    if not isinstance(value, (list, tuple)):
+        return set()
+    return {name for inner in value for name in _find_variable_names(inner)}

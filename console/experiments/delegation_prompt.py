@@ -96,7 +96,8 @@ _INFRASTRUCTURE_FAMILIES = ("process", "network", "resource")
 def find_in_sentences(field: str, text: str) -> list[str]:
     """Return the part of each sentence that states a field: injection, abort, expectation or environment."""
     sentences = (s.strip(" -*.!") for s in _SENTENCE_END.split(text[:MAX_TEXT_LENGTH]))
-    return [found[1] for s in sentences if (found := re.match(_PATTERN_BY_FIELD[field], s, re.IGNORECASE))]
+    matches = (re.match(_PATTERN_BY_FIELD[field], sentence, re.IGNORECASE) for sentence in sentences)
+    return [match[1] for match in matches if match]
 
 
 @dataclass
@@ -223,7 +224,8 @@ def draft_experiment(text: str) -> ExperimentDraft:
     if kind is not None and (params := _find_params(kind, f"{prompt.find_text('fault')} {_find_injection(prompt)}")):
         arguments["params"] = params
     task = _TASK_PATTERN.match(text[:500].strip().partition("\n")[0])
-    title = prompt.title or (task[1][:1].upper() + task[1][1:] if task else "")
+    task_text = task[1] if task else ""
+    title = prompt.title or task_text[:1].upper() + task_text[1:]
     title = title or (f"{kind} on {arguments['target']}" if FILL_IN not in arguments.values() else "")
     told = [prompt.find_text(name) for name in (r".*(context|background).*", r".*objective.*", _INJECTION_FIELD)]
     outputs = [entry for entry in prompt.list_entries("expected output") if not _FIGURE_PATTERN.search(entry)]
@@ -369,7 +371,9 @@ def _find_duration(prompt: PromptFields, whole: str) -> float | None:
 
 def _find_target_count(prompt: PromptFields, whole: str) -> int | None:
     count = _COUNT_PATTERN.match(prompt.find_text("blast radius", keep=True)) or _TARGETS_PATTERN.search(whole)
-    return None if count is None else _COUNT_BY_WORD.get(count[1].lower()) or int(count[1])
+    if count is None:
+        return None
+    return _COUNT_BY_WORD.get(count[1].lower()) or int(count[1])
 
 
 def _find_kind(prompt: PromptFields) -> str | None:

@@ -48,9 +48,8 @@ def list_advice(state: RunState, verdicts: Sequence[CriterionVerdict], unintende
     """Return recommendations; empty if everything held."""
     recommendations = _advise_on_crashes(state) or _advise_on_stop(state)
     by_metric = _get_advice_table(find_outage(state.fault_samples))
-    recommendations += [
-        by_metric[m] for v in verdicts if v.passed is False and (m := v.criterion.split()[0]) in by_metric
-    ]
+    failed_metrics = [verdict.criterion.split()[0] for verdict in verdicts if verdict.passed is False]
+    recommendations += [by_metric[metric] for metric in failed_metrics if metric in by_metric]
     if state.deviated:
         recommendations.append(f"find out why the hypothesis did not hold after the method: {state.deviated}")
     recommendations += _advise_on_run_outage(state, recommendations)

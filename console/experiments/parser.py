@@ -118,7 +118,8 @@ def parse_document(raw: bytes, source: str, what: str = "an experiment") -> Expe
 def select_experiment(documents: Sequence[FileDocument], what: str = "an experiment") -> ExperimentDocument:
     """Return the only document. Raises ReadingError for several, for another tool's file, and for other data."""
     source = documents[0].source
-    if other := next((found for d in documents if (found := describe_content(d.data))), ""):
+    descriptions = (describe_content(document.data) for document in documents)
+    if other := next(filter(None, descriptions), ""):
         raise OtherToolError(
             f"{source}: this is a file of {other}, not {what} of this console; "
             f"`chaos-console experiment import {shlex.quote(source)} --out NEW.yaml` converts it"

@@ -142,12 +142,11 @@ def add_approval(document: ExperimentDocument, by: str) -> ExperimentDocument:
     extensions = document.data.get("extensions")
     if not by or not isinstance(extensions, list):
         return document
-    allowed = [
-        {**e, "approved_by": ", ".join(dict.fromkeys(n for n in (str(e.get("approved_by") or ""), by) if n))}
-        if isinstance(e, dict) and e.get("name") == EXTENSION_NAME
-        else e
-        for e in extensions
-    ]
+    allowed = list(extensions)
+    for index, extension in enumerate(extensions):
+        if isinstance(extension, dict) and extension.get("name") == EXTENSION_NAME:
+            approvers = filter(None, (str(extension.get("approved_by") or ""), by))
+            allowed[index] = {**extension, "approved_by": ", ".join(dict.fromkeys(approvers))}
     return replace(document, data={**document.data, "extensions": allowed})
 
 

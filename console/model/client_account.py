@@ -161,7 +161,9 @@ def _estimate_counted_stall(cluster: Cluster, began: float, end: float) -> float
         places = list(group)
         low = intervals[places[0] : places[-1] + 1]
         empty = [interval for interval in low if interval.ops <= MAX_STALLED_SHARE * usual]
-        if not is_low or not empty or empty[-1].t <= began or empty[0].t - empty[0].seconds >= end:
+        if not is_low or not empty:
+            continue
+        if empty[-1].t <= began or empty[0].t - empty[0].seconds >= end:
             continue
         before = intervals[max(0, places[0] - EDGE_INTERVALS) : places[0]]
         after = intervals[places[-1] + 1 : places[-1] + 1 + EDGE_INTERVALS]

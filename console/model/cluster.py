@@ -20,7 +20,8 @@ from .reads import OwnReads
 from .vocabulary import Complaint
 
 REGION_LIST_KIND = "region-list"  # of the observation
-SQL_SERVERS_KIND, SQL_METRICS_KIND = "sql-servers", "sql-metrics"
+SQL_SERVERS_KIND = "sql-servers"
+SQL_METRICS_KIND = "sql-metrics"
 
 
 class RegionChange(Struct, frozen=True):
@@ -51,13 +52,13 @@ class PdRegion(Struct, frozen=True):
 
 
 class RegionList(Struct, frozen=True):
-    """The last list. `at`: its time, None before the first; `error`: why the latest request failed."""
+    """The last list."""
 
-    at: float | None = None
+    at: float | None = None  # its time, None before the first
     total: int = 0
     regions: tuple[PdRegion, ...] = ()
     is_whole: bool = True  # False where regions are too many: then it has troubled ones, and the first by key
-    error: str = ""
+    error: str = ""  # why the latest request failed
 
 
 EMPTY_MAPPING: Mapping[Any, Any] = MappingProxyType({})
@@ -70,13 +71,13 @@ MISSES_UNTIL_LOST = 2
 
 
 class Probe(Struct, frozen=True):
-    """The latest answers of one endpoint. `since`: when the present `reach` began; `rtt_ms`: of the last answer."""
+    """The latest answers of one endpoint."""
 
     reach: Reach = Reach.UNKNOWN
-    since: float = 0.0
+    since: float = 0.0  # when the present `reach` began
     at: float = 0.0
     last_ok: float | None = None
-    rtt_ms: float | None = None
+    rtt_ms: float | None = None  # of the last answer
     rtt_usual_ms: float | None = None  # slow moving average of answered round trips
     detail: str = ""
     misses: int = 0  # answers in a row that were not OK

@@ -37,7 +37,7 @@ class Param:
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """One fault of the catalogue, and its signature for an observer. `mechanism`: how a platform causes it."""
+    """One fault of the catalogue, and its signature for an observer."""
 
     kind: str
     family: str
@@ -52,7 +52,7 @@ class Fault:
     majority: bool = False  # the fault has an effect only on a majority of its targets' group
     one_by_one: bool = False  # the targets are taken in turn, so the quorum has to survive the loss of one at a time
     momentary: bool = False  # the fault ends with the call, so there is nothing to revert
-    mechanism: str = ""
+    mechanism: str = ""  # how a platform causes it
 
     @property
     def target_words(self) -> list[str]:
@@ -95,16 +95,13 @@ class Target:
 
 @dataclass(frozen=True, slots=True)
 class InjectionRequest:
-    """A request to inject a fault, as a dialog, a command or an experiment makes it. The guard judges it.
-
-    `selector`: a service, a role or a selector (see `faults/target_selection.py`); `params`: the kind's own parameters
-    by name, in the units of its catalogue entry; `duration_s`: None for the kind's own duration.
-    """
+    """A request to inject a fault, as a dialog, a command or an experiment makes it. The guard judges it."""
 
     kind: str
-    selector: str
+    selector: str  # a service, a role or a selector (see `faults/target_selection.py`)
+    # The kind's own parameters by name, in the units of its catalogue entry.
     params: Mapping[str, float] = field(default_factory=lambda: EMPTY_MAPPING)
-    duration_s: float | None = None
+    duration_s: float | None = None  # None for the kind's own duration
     allow_quorum_loss: bool = False
     abort_if: tuple[str, ...] = ()  # see abort_conditions.py; the session watches them
     limit: int | None = None  # a blast radius narrower than the console's own; never wider
@@ -178,7 +175,10 @@ class InjectionEvent(Enum):
     REVERT_FAILED = _ANYONE, None, InjectionState.FAILED, "the fault could not be reverted"
 
     def __init__(self, by: str, before: InjectionState | None, after: InjectionState, meaning: str) -> None:
-        self.by, self.before, self.after, self.meaning = by, before, after, meaning
+        self.by = by
+        self.before = before
+        self.after = after
+        self.meaning = meaning
 
 
 class Outcome(StrEnum):
@@ -191,7 +191,7 @@ class Outcome(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Injection:
-    """One injected fault. `began_wall`, `expires_wall`: Unix seconds. `undo` holds all that a revert needs."""
+    """One injected fault. `undo` holds all that a revert needs."""
 
     id: str
     lab: str
@@ -199,8 +199,8 @@ class Injection:
     targets: tuple[Target, ...]
     params: Mapping[str, float] = field(default_factory=lambda: EMPTY_MAPPING)
     state: InjectionState = InjectionState.INTENT
-    began_wall: float = 0.0
-    expires_wall: float = 0.0
+    began_wall: float = 0.0  # Unix seconds
+    expires_wall: float = 0.0  # Unix seconds
     owner: str = ""  # the fault lasts only while this console lives; DETACHED_OWNER: it lasts its full duration
     boot: str = ""  # id of the machine's boot; `expires_boot` is on the clock of that boot, which nobody can set
     expires_boot: float = 0.0
@@ -224,11 +224,7 @@ class Injection:
 
 @dataclass(frozen=True, slots=True)
 class Revert:
-    """The result of one revert, with the state that was read back to verify it.
-
-    `remains`: a consequence that outlasts the fault and is not the console's to end; `detail` has it too.
-    `reason`: what ended the fault; empty if that is not known.
-    """
+    """The result of one revert, with the state that was read back to verify it."""
 
     injection: str
     kind: str
@@ -237,8 +233,8 @@ class Revert:
     detail: str
     verified: tuple[str, ...] = ()
     seconds: float = 0.0
-    remains: str = ""
-    reason: str = ""
+    remains: str = ""  # a consequence that outlasts the fault and is not the console's to end; `detail` has it too
+    reason: str = ""  # what ended the fault; empty if that is not known
 
 
 @dataclass(frozen=True, slots=True)
@@ -251,12 +247,11 @@ class Refusal:
 
 @dataclass(frozen=True, slots=True)
 class Effect:
-    """Whether a fault will be felt, with the reason; no text where that cannot be told. `offer`: parameters with
-    which it would."""
+    """Whether a fault will be felt, with the reason; no text where that cannot be told."""
 
     text: str = ""
     is_felt: bool = True
-    offer: Mapping[str, float] = field(default_factory=lambda: EMPTY_MAPPING)
+    offer: Mapping[str, float] = field(default_factory=lambda: EMPTY_MAPPING)  # parameters with which it would
 
     @property
     def offer_text(self) -> str:

@@ -14,12 +14,12 @@ from .reads import READER
 
 @dataclass(frozen=True, slots=True)
 class Observation:
-    """`t`: seconds since the session began (monotonic); `src`: the source; `kind`: of fact; `data`: the fact itself."""
+    """One thing that a source has learnt about the cluster. All else is calculated from a stream of these."""
 
-    t: float
-    src: str
-    kind: str
-    data: Any
+    t: float  # seconds since the session began (monotonic)
+    src: str  # the source
+    kind: str  # the kind of fact
+    data: Any  # the fact itself
 
 
 # Sources that are neither a PD member nor a store. LAB holds the acts of the injector: they are written to the record,
@@ -31,7 +31,8 @@ FORGOTTEN_KIND = "forgotten"  # of a platform: nothing that was known of a serve
 NOTES_KIND = "notes"  # of a platform: what the operator should know of its list of servers
 PLATFORM_SOURCES = (DOCKER, KUBE, PLATFORM)
 # HTTP statuses of a request that never left for its component: a proxy on the way forbade it, or was busy or away.
-PROXY_FORBIDS, PROXY_AWAY = 407, 599
+PROXY_FORBIDS = 407
+PROXY_AWAY = 599
 NOT_ASKED = (PROXY_FORBIDS, PROXY_AWAY)
 YCSB = "ycsb"
 LAB = "lab"
@@ -111,10 +112,12 @@ class HttpAnswer:
         """Return the answer in recorded data; data that holds none becomes `Reach.UNKNOWN`, never a healthy answer."""
         if not isinstance(data, Mapping):
             return HttpAnswer(Reach.UNKNOWN, detail="not an answer")
-        rtt_ms, path_ms = read_finite(data.get("rtt_ms")), read_finite(data.get("path_ms"))
+        rtt_ms = read_finite(data.get("rtt_ms"))
+        path_ms = read_finite(data.get("path_ms"))
         resent = int(read_finite(data.get("resent")) or 0)
         if "error" in data:
-            name, msg = str(data["error"]), str(data.get("msg", ""))
+            name = str(data["error"])
+            msg = str(data.get("msg", ""))
             reach = _REACH_BY_ERROR.get(name, Reach.UNKNOWN)
             if name == "ConnectError" and any(s in msg for s in ("No route", "unreachable", "Errno 113", "Errno 101")):
                 reach = Reach.UNREACHABLE

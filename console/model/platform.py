@@ -21,7 +21,8 @@ from .observation import DOCKER, KUBE, PLATFORM
 PLATFORM_PACKAGE = "console.platforms"
 DEFAULT_PLATFORM = "docker"
 KUBE_SCHEME = "kube://"
-LOCAL_SCHEME, TIUP_SCHEME = "local://", "tiup://"
+LOCAL_SCHEME = "local://"
+TIUP_SCHEME = "tiup://"
 MEMBERS_MARK = ":"  # no name of a project has it
 # Records of version 0.2.0 do not name their platform; the name of its source tells it.
 PLATFORM_BY_SOURCE = {DOCKER: DEFAULT_PLATFORM, KUBE: "kubernetes"}
@@ -121,8 +122,9 @@ class NoCluster(OpenError):
 class PlatformError(Exception):
     """The platform refused, failed or did not answer.
 
-    `status`: the HTTP code of its answer, or None if the error is not from the platform. `away`: there was no answer
-    at all, and a later call may succeed.
+    Args:
+        status: The HTTP code of its answer, or None if the error is not from the platform.
+        away: There was no answer at all, and a later call may succeed.
     """
 
     def __init__(self, message: str, status: int | None = None, *, away: bool = False) -> None:

@@ -35,7 +35,8 @@ def summarize_behaviour(samples: Sequence[Sample]) -> tuple[MeasureBehaviour, ..
 
 def find_phase_median(samples: Sequence[Sample], phase: str, measure: Measure) -> float | None:
     """Return the median of a measure over one phase; None if it was not measured."""
-    values = [v for s in samples if s.phase == phase and (v := measure.read_sample(s)) is not None]
+    measured = (measure.read_sample(sample) for sample in samples if sample.phase == phase)
+    values = [value for value in measured if value is not None]
     return statistics.median(values) if values else None
 
 

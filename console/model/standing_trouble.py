@@ -17,11 +17,14 @@ from .store_return import SERVING_STATES
 
 # TiKV keeps 5 % of a disk or 5 GiB in reserve, whichever is more, and refuses writes below (docs/facts/tikv.md 3.4).
 # A small volume works only with a reserve of its own, which PD does not tell.
-RESERVED_SHARE, RESERVED_BYTES, SMALL_VOLUME_BYTES = 0.05, 5 << 30, 10 << 30
+RESERVED_SHARE = 0.05
+RESERVED_BYTES = 5 << 30
+SMALL_VOLUME_BYTES = 10 << 30
 SLOW_SCORE = 100  # the worst; it falls from there as soon as the cause is gone
 FIRST_HEARTBEAT_S = 30.0  # three periods; a new store that takes longer is missed like any other
 RESTARTS_WINDOW_S = 600.0  # a kubelet waits for up to five minutes between two starts
-LEAVING_STATES, TOMBSTONE_STATE = ("Offline", "Removing"), "Tombstone"
+LEAVING_STATES = ("Offline", "Removing")
+TOMBSTONE_STATE = "Tombstone"
 # PD's checks of regions that name a lost replica. The others find replicas that are on their way.
 _REPLICA_CHECKS = (
     ("miss-peer", "lacks a replica", "lack a replica"),
@@ -97,7 +100,8 @@ def _describe_death(container: Container) -> str:
 @lru_cache(maxsize=4096)
 def _find_store_troubles(name: str, free: str | None, size: str | None, slow_score: int | None) -> tuple[Trouble, ...]:
     found = []
-    available, capacity = parse_size(free), parse_size(size)
+    available = parse_size(free)
+    capacity = parse_size(size)
     if available is not None and capacity and available < (reserve := find_reserve(capacity)):
         left = f"{format_size(available)} of its disk left" if available else "no space left on its disk"
         text = f"{name} has {left}; TiKV refuses writes below its reserve, by default {format_size(reserve)}"

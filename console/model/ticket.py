@@ -130,7 +130,8 @@ def identify_cause(incident: Incident) -> tuple[str, str]:
     symptom seen there. A store's failed requests to PD open no incident, but name one better than a late heartbeat."""
     own = incident.facts or [f for f in incident.findings if not (f.is_left_over or f.is_aftermath)]
     located = [f for f in own if f.component in incident.components] or own
-    sufficient = [f.symptom for f in located if f.alone or f.symptom is Symptom.PD_LOST] or [f.symptom for f in located]
+    strong = [finding for finding in located if finding.alone or finding.symptom is Symptom.PD_LOST]
+    sufficient = [finding.symptom for finding in strong or located]
     first = min(sufficient, key=_SYMPTOM_ORDER.__getitem__, default=None)
     symptom = "" if first is None else _TICKET_SYMPTOMS.get(first, first).value
     return ",".join(incident.components) or WHOLE_CLUSTER, symptom

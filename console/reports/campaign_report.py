@@ -182,12 +182,10 @@ def build_report(record: CampaignRecord) -> str:
 
 def _build_head(record: CampaignRecord) -> list[str]:
     c = record.campaign
-    counted = {
-        s: sum(1 for i in record.latest if (r := record.find_run(i)) and r.status == s)
-        for s in (CONFIRMED_STATUS, REJECTED_STATUS)
-    }
-    failed = sum(1 for i in record.latest if (r := record.find_run(i)) and r.status == FAILED_STATUS)
-    worst = [r for i in record.items if (r := record.find_run(i)) and r.rollback != "COMPLETE"]
+    statuses = [run.status for run in map(record.find_run, record.latest) if run]
+    counted = {status: statuses.count(status) for status in (CONFIRMED_STATUS, REJECTED_STATUS)}
+    failed = statuses.count(FAILED_STATUS)
+    worst = [run for run in map(record.find_run, record.items) if run and run.rollback != "COMPLETE"]
     lost = sum(bool(i.run) and record.find_run(i) is None for i in record.items)
     complete = (
         "every rollback COMPLETE" if not lost else f"every rollback COMPLETE, except for {lost} run(s) that did not end"

@@ -40,14 +40,13 @@ def _require_list(value: Any) -> list[Any]:
 
 def reduce_stores(body: Any) -> list[dict[str, Any]]:
     """Reduce `/stores` to `[{id, addr, state, last_heartbeat, leaders, regions, slow_score, ...}]` in PD's order."""
-    rows, listed = [], _require_list(_require_mapping(body).get("stores") or [])
+    rows = []
+    listed = _require_list(_require_mapping(body).get("stores") or [])
     if len(listed) > caps.MAX_STORES:
         raise BadAnswer(f"{len(listed):,} stores; at most {caps.MAX_STORES:,} can be followed")
     for item in listed:
-        store, status = (
-            _require_mapping(_require_mapping(item).get("store")),
-            _require_mapping(item.get("status") or {}),
-        )
+        store = _require_mapping(_require_mapping(item).get("store"))
+        status = _require_mapping(item.get("status") or {})
         rows.append(
             {
                 "id": store.get("id"),
@@ -227,7 +226,8 @@ def reduce_sql_servers(body: Any) -> list[dict[str, Any]]:
     servers = []
     for key, value in values.items():
         if (address := _SQL_ADDRESS.fullmatch(key)) and (port := _STATUS_PORT.search(value)):
-            status, is_alive = f"{address[2]}:{int(port[1])}", f"{address[1]}/ttl" in values
+            status = f"{address[2]}:{int(port[1])}"
+            is_alive = f"{address[1]}/ttl" in values
             servers.append({"addr": address[1], "status_addr": status, "alive": is_alive})
     return servers
 

@@ -42,7 +42,9 @@ class WorldLab(Lab):
 
     def __init__(self, world: World, clock: Clock) -> None:
         super().__init__(f"{EMBEDDED_PREFIX}virtual", "", world.spec.project)
-        self.world, self._clock, self._began = world, clock, world.now
+        self.world = world
+        self._clock = clock
+        self._began = world.now
         self.pd = _WorldClient(self)
         self.own_platform = _WorldPlatform(map(_choose_kind, load_platform().kinds.values()))
         self.reverts: dict[str, Callable[[], None]] = {}  # of staged acts, by injection
@@ -112,7 +114,8 @@ class _WorldClient(PdClient):
 
     def __init__(self, lab: WorldLab) -> None:
         super().__init__(lab.pd.members, ASK_TIMEOUT_S)
-        self._lab, self._client = lab, VirtualClient(lab.world)
+        self._lab = lab
+        self._client = VirtualClient(lab.world)
 
     async def _send_request(
         self,
@@ -124,7 +127,9 @@ class _WorldClient(PdClient):
         name: str,
         count_only: bool,
     ) -> tuple[int, bytes]:
-        world, place, outcomes = self._lab.advance_world(), urlsplit(url), asyncio.Queue[Outcome]()
+        world = self._lab.advance_world()
+        place = urlsplit(url)
+        outcomes = asyncio.Queue[Outcome]()
         content = b"" if body is None else json.dumps(body).encode()
         request = WireRequest(method, place.path, parse_qs(place.query), {}, content)
         if store := world.find_store(world.find_container(place.netloc)):
@@ -157,7 +162,8 @@ class _StagedKind(FaultKind[WorldLab, _StagedUndo]):
         return {**build_undo(target), "id": order.id, "params": dict(order.params)}
 
     async def apply(self, lab: WorldLab, undo: _StagedUndo) -> None:
-        world, word = lab.advance_world(), self.spec.kind
+        world = lab.advance_world()
+        word = self.spec.kind
         act = throttle_disk(undo["params"]["kilobytes"]) if word == FaultWord.DISK_SLOW else ACT_BY_NAME[word]
         try:
             lab.reverts[undo["id"]] = act(world, [world.engine.containers[undo["container"]]], 1.0)

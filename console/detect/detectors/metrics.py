@@ -42,7 +42,7 @@ class MetricsDetector(Detector):
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Judge every store with a new scrape."""
-        scraped = [(n, m) for n, s in cluster.stores.items() if (m := s.metrics) and self._samples.take(n, m.at)]
+        scraped = self._samples.take_scrapes(cluster)
         for name, m in scraped:
             for symptom in _MEASURE_BY_WAIT:
                 self._judge_wait(symptom, name, m, ledger)

@@ -79,7 +79,8 @@ class PdConfigDetector(Detector):
         if "evicting" in cluster.config:
             listed = _read_part(cluster.config, "evicting").get("stores")
             return listed if isinstance(listed, (list, tuple)) else ()
-        named = {parse_whole(m[1]) for text in cluster.operators if (m := _EVICTION_PATTERN.match(text))}
+        matches = filter(None, map(_EVICTION_PATTERN.match, cluster.operators))
+        named = {parse_whole(match[1]) for match in matches}
         for pd in (s.pd for s in cluster.stores.values() if s.pd is not None):
             if pd.leaders is not None and (pd.id in named or pd.leaders <= self._fewest_leaders.get(pd.id, -1)):
                 self._fewest_leaders[pd.id] = pd.leaders

@@ -135,7 +135,10 @@ class PdLeaderDetector(Detector):
 
 
 def _judge_leader_loss(cluster: Cluster, ledger: Ledger) -> None:
-    asked = [p for n in cluster.members for k in _LEADER_ENDPOINTS if (p := cluster.get_probes(n).get(k))]
+    asked = []
+    for name in cluster.members:
+        probes = cluster.get_probes(name)
+        asked += [probes[kind] for kind in _LEADER_ENDPOINTS if kind in probes]
     symptoms = Symptom.LEADER_LOST, Symptom.LEADER_GONE
     lost = [f.component for f in ledger.active.values() if f.symptom in symptoms]
     if served := [p.since for p in asked if p.reach is Reach.OK]:

@@ -39,7 +39,7 @@ class StoreLinksDetector(Detector):
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Judge every store with a new scrape."""
-        scraped = [(n, m) for n, s in cluster.stores.items() if (m := s.metrics) and self._samples.take(n, m.at)]
+        scraped = self._samples.take_scrapes(cluster)
         names = {str(s.pd.id): n for n, s in cluster.stores.items() if s.pd is not None} if scraped else {}
         for name, m in scraped:
             self._reports[name] = m.at, self._find_bad_links(name, m, names)

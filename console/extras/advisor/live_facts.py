@@ -91,10 +91,9 @@ def describe_latest_incident(request: AdviceRequest) -> list[Fact]:
     if request.sources.in_drill:
         return [Fact(DRILL_NOTICE, "drill")]
     sure = [i for i in request.view.incidents if i.sure]
-    return [
-        _explain_incident(i, request.view, with_action=False)
-        for i in ([i for i in sure if i.ended is None] or sure)[-1:]
-    ]
+    still_open = [incident for incident in sure if incident.ended is None]
+    newest = (still_open or sure)[-1:]
+    return [_explain_incident(incident, request.view, with_action=False) for incident in newest]
 
 
 def _explain_incident(incident: Incident, view: View, *, with_action: bool = True) -> Fact:

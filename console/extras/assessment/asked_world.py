@@ -61,7 +61,7 @@ async def _simulate_world(world: AskedWorld) -> Moment:
         await asyncio.sleep(world.wait)
         view = session.view()
         well = [s for s in list_serving_stores(view.cluster) if s not in hit]
-        names = {"hit": hit[0] if hit else "", "leader": view.cluster.leader or "", "other": well[0] if well else ""}
+        names = {"hit": next(iter(hit), ""), "leader": view.cluster.leader or "", "other": next(iter(well), "")}
         return Moment(view, names)
 
 

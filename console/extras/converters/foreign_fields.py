@@ -201,7 +201,9 @@ class ForeignFields:
         if match is None:
             self.report(name, f"{text!r} is no rate such as 10mbit; {DEFAULT_KBIT:g} kbit/s instead")
             return DEFAULT_KBIT
-        factor: int = (1024 if match[3] else 1000) ** " kmgt".index(match[2] or " ")
+        base = 1024 if match[3] else 1000
+        power = " kmgt".index(match[2] or " ")
+        factor: int = base**power
         return float(match[1]) * factor * (8 if match[4] == "bps" else 1) / 1000
 
     def open_fields(self, name: str) -> ForeignFields:

@@ -161,7 +161,8 @@ def convert_experiment(document: ExperimentDocument) -> str:
 
 def _guess_fields(data: dict[str, Any]) -> dict[str, Any]:
     listed = data.get("rollbacks")
-    named = [a.get("name") or a.get("ref") for a in listed if isinstance(a, dict)] if isinstance(listed, list) else []
+    activities = listed if isinstance(listed, list) else []
+    named = [each.get("name") or each.get("ref") for each in activities if isinstance(each, dict)]
     rollbacks = [str(name) for name in named if name]
     hypothesis = data.get("steady-state-hypothesis")
     title = hypothesis.get("title") if isinstance(hypothesis, dict) else None

@@ -78,7 +78,9 @@ def _parse_onset(text: str, now: float) -> float:
         return int(clock[1]) * 60 + float(clock[2])
     if (ago := _AGO_PATTERN.fullmatch(text)) is None:
         raise NoAnswer(f"since {text}: a time as on the timeline (0:42), or how long ago (30 s)")
-    return now - float(ago[1]) * (60 if (ago[2] or "").startswith("min") else 1)
+    unit = ago[2] or ""
+    unit_s = 60 if unit.startswith("min") else 1
+    return now - float(ago[1]) * unit_s
 
 
 @dataclass(frozen=True, slots=True)

@@ -143,7 +143,8 @@ def list_figures(text: str) -> list[tuple[float, str, str]]:
     """Return each figure as (value, kind of unit, its own words): times in seconds, sizes in bytes."""
     spelt = _write_digits(_CLOCK_PATTERN.sub("", _DATE_PATTERN.sub("", text)))
     found = [(60.0 * int(h) + int(m), EXACT_KINDS[0], f"{h}:{m}") for h, m in _CLOCK_PATTERN.findall(text)[:1]]
-    found += [(float(date[1] or date[2]), EXACT_KINDS[1], date[0]) for date in [_DATE_PATTERN.search(text)] if date]
+    if date := _DATE_PATTERN.search(text):
+        found.append((float(date[1] or date[2]), EXACT_KINDS[1], date[0]))
     for number, unit in _FIGURE_PATTERN.findall(spelt)[:20]:
         if len(number) < MAX_NUMBER_LENGTH:
             kind, factor = _UNIT_FACTORS.get(unit.lower(), (_reduce_word(unit.lower()), 1.0))

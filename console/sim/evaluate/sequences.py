@@ -159,7 +159,8 @@ def run_sequence(seed: int) -> SequenceResult:
     mistakes = []
     for step in sorted(steps, key=lambda step: step.act not in _STATED_ACTS):
         near = [j for j in left if _is_about(j, step)]
-        told = next((j for j in near if is_correct_diagnosis(j.diagnosis.fault, step.fault)), near[0] if near else None)
+        correct = [judged for judged in near if is_correct_diagnosis(judged.diagnosis.fault, step.fault)]
+        told = next(iter(correct or near), None)
         left = [j for j in left if j is not told]
         is_named = told is not None and is_correct_diagnosis(told.diagnosis.fault, step.fault)
         if step.act in _STATED_ACTS:
@@ -196,9 +197,9 @@ def _is_felt(step: SequenceStep, first_fault_t: float, intervals: Sequence[Inter
     before = [i for i in intervals if i.t < first_fault_t]
     during = [i for i in intervals if (step.began + step.until) / 2 < i.t <= step.until]
     is_fewer = fmean(i.ops for i in during) < FELT_THROUGHPUT * median(i.ops for i in before)
-    return is_fewer or median(i.mean_us or 0.0 for i in during) > FELT_SLOWDOWN * median(
-        i.mean_us or 0.0 for i in before
-    )
+    mean_us = median(interval.mean_us or 0.0 for interval in during)
+    usual_us = median(interval.mean_us or 0.0 for interval in before)
+    return is_fewer or mean_us > FELT_SLOWDOWN * usual_us
 
 
 def summarize_sequences(results: Sequence[SequenceResult]) -> SequenceFigures:

@@ -82,7 +82,8 @@ def find_deciding_test(run: DiagnosisRun, other: DiagnosisRun) -> str:
         rival_tests = [h.test for h in a.diagnosis.hypotheses if (h.fault, h.component) == rival and h.test]
         if rival_tests:
             return rival_tests[0]
-    tests = [h.test for r in (run, other) if r.diagnosis is not None for h in r.diagnosis.hypotheses if h.test]
+    diagnoses = [each.diagnosis for each in (run, other) if each.diagnosis is not None]
+    tests = [hypothesis.test for diagnosis in diagnoses for hypothesis in diagnosis.hypotheses if hypothesis.test]
     return tests[0] if tests else ""
 
 

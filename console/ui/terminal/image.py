@@ -115,7 +115,8 @@ def list_pieces(update: LayoutUpdate | ChopsUpdate) -> Iterator[Piece]:
 def _split_cells(text: str, style: Style | None, colours: ColorSystem) -> tuple[Cell, ...]:
     pen, blank_pen = (PLAIN_PEN, PLAIN_PEN) if style is None else _build_pens(style, colours)
     blank = (" ", blank_pen)
-    return tuple([blank if piece == " " else (piece, pen) for piece in (text if text.isascii() else _split_text(text))])
+    pieces = text if text.isascii() else _split_text(text)
+    return tuple([blank if piece == " " else (piece, pen) for piece in pieces])
 
 
 def _split_text(text: str) -> tuple[str, ...]:

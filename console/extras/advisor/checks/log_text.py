@@ -350,7 +350,10 @@ def _was_running(writer: str, lines: list[str], index: int) -> bool:
 
 def _read_day_seconds(line: str) -> int | None:
     match = _CLOCK_TIME.search(line, 0, MAX_KEPT_LENGTH)
-    return int(match[1]) * 3600 + int(match[2]) * 60 + int(match[3]) if match else None
+    if not match:
+        return None
+    hours, minutes, seconds = map(int, match.group(1, 2, 3))
+    return hours * 3600 + minutes * 60 + seconds
 
 
 def _spell_levels(block: bytes) -> bytes:

@@ -187,9 +187,8 @@ def _choose_phase(last_alert: LastAlert | None, j: JudgedIncident, now: float) -
     verdict = j.diagnosis
     if last_alert is None:
         is_due = now - incident.opened >= MIN_DURATION_S or verdict.severity == "critical"
-        return (
-            Phase.BEGAN if incident.sure and incident.ended is None and is_due and verdict.severity != "info" else None
-        )
+        is_serious = incident.sure and incident.ended is None and verdict.severity != "info"
+        return Phase.BEGAN if is_serious and is_due else None
     if incident.ended is not None:
         return Phase.OVER
     worse = SEVERITIES.index(verdict.severity) > SEVERITIES.index(last_alert.severity)
