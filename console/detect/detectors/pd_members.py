@@ -136,8 +136,8 @@ class PdLeaderDetector(Detector):
 
 def _judge_leader_loss(cluster: Cluster, ledger: Ledger) -> None:
     asked = []
-    for name in cluster.members:
-        probes = cluster.get_probes(name)
+    for member in cluster.members:
+        probes = cluster.get_probes(member)
         asked += [probes[kind] for kind in _LEADER_ENDPOINTS if kind in probes]
     symptoms = Symptom.LEADER_LOST, Symptom.LEADER_GONE
     lost = [f.component for f in ledger.active.values() if f.symptom in symptoms]
