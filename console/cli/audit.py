@@ -10,7 +10,7 @@ from typing import Any
 import click
 
 from console.model.exit_codes import ExitCode
-from console.model.text import format_utc
+from console.model.text import format_utc_second
 from console.storage import Database
 from console.storage import audit as log
 from console.storage.audit import AuditRow, read_rows
@@ -69,7 +69,7 @@ def show_row(row: int | None, last: int, as_json: bool) -> int:
     if as_json:
         emit_json({**_to_data(selected), "with_it": [_to_data(r) for r in related_rows]})
         return ExitCode.OK
-    click.echo(f"{selected.seq}  {_format_time(selected.at_wall)}  {selected.action}  by {selected.actor}")
+    click.echo(f"{selected.seq}  {format_utc_second(selected.at_wall)}Z  {selected.action}  by {selected.actor}")
     click.echo(json.dumps(parse_data(selected), indent=2))
     if related_rows:
         click.echo("\nrelated rows:")
@@ -114,7 +114,7 @@ def _print_rows(rows: Sequence[AuditRow], as_json: bool) -> int:
         emit_json([{"seq": r.seq, "at": r.at_wall, "actor": r.actor, "action": r.action, "data": r.data} for r in rows])
     else:
         print_table(
-            [(r.seq, _format_time(r.at_wall), r.actor, r.action, format_brief(r)) for r in rows],
+            [(r.seq, f"{format_utc_second(r.at_wall)}Z", r.actor, r.action, format_brief(r)) for r in rows],
             ("seq", "at", "actor", "action", "data"),
         )
     return ExitCode.OK
@@ -122,10 +122,6 @@ def _print_rows(rows: Sequence[AuditRow], as_json: bool) -> int:
 
 def _to_data(row: AuditRow) -> dict[str, Any]:
     return {**asdict(row), "data": parse_data(row)}
-
-
-def _format_time(wall: float) -> str:
-    return format_utc(wall)[:19] + "Z"
 
 
 async def _read_rows(newest: int | None = None) -> list[AuditRow]:

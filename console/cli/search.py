@@ -10,7 +10,7 @@ import click
 
 from console.model.exit_codes import ExitCode
 from console.model.session_api import UnavailableError
-from console.model.text import clean_line, format_utc
+from console.model.text import clean_line, format_utc_minute
 from console.session.options import Options
 from console.session.search_desk import SearchDesk
 
@@ -65,7 +65,7 @@ def search(words: tuple[str, ...], logs: bool, as_json: bool, **given: Any) -> i
     if as_json:
         emit_json([asdict(f) for f in found])
     elif found:
-        rows = [(f.where, f.name, format_utc(f.at_wall)[:16] if f.at_wall else "", f.title, f.snippet) for f in found]
+        rows = [(f.where, f.name, format_utc_minute(f.at_wall) if f.at_wall else "", f.title, f.snippet) for f in found]
         print_table(rows, ("in", "name", "at (utc)", "title", "text"))
     else:
         click.echo("nothing found")

@@ -13,7 +13,7 @@ from console.boundary.secret_reference import NoSecret
 from console.boundary.web_api import ApiError
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
-from console.model.text import format_utc, pluralize
+from console.model.text import format_utc_minute, format_utc_second, pluralize
 from console.model.ticket import Ticket, TicketAct, TicketEntry
 from console.session.tickets import draft_postmortem, write_postmortem
 from console.settings import SettingsError, load_settings
@@ -66,7 +66,7 @@ def print_tickets(everything: bool, project: str | None, as_json: bool) -> int:
                     t.symptom,
                     t.diagnosis_summary or "-",
                     t.count,
-                    format_utc(t.last_wall)[:16],
+                    format_utc_minute(t.last_wall),
                     f"{t.project} ({t.mode})",
                     "yes" if t.id in injected_ids else "-",
                 )
@@ -99,12 +99,12 @@ def show_ticket(ticket: str, as_json: bool) -> int:
     if as_json:
         emit_json({**_to_data([found])[0], "history": [asdict(e) for e in entries]})
         return ExitCode.OK
-    state = "ongoing" if found.over_wall is None else f"ended {format_utc(found.over_wall)[:19]}"
+    state = "ongoing" if found.over_wall is None else f"ended {format_utc_second(found.over_wall)}"
     click.echo(f"{found.id}  {found.component}: {found.symptom}  {found.severity}, {found.state}, {state}")
     facts = (
         ("cluster", f"{found.project} ({found.mode})"),
-        ("seen", f"{pluralize(found.count, 'time')}, first {format_utc(found.first_wall)[:19]}"),
-        ("last", format_utc(found.last_wall)[:19]),
+        ("seen", f"{pluralize(found.count, 'time')}, first {format_utc_second(found.first_wall)}"),
+        ("last", format_utc_second(found.last_wall)),
         *(("evidence", line) for line in found.evidence),
         ("diagnosis", found.narrative),
         ("action", found.action),
@@ -116,7 +116,7 @@ def show_ticket(ticket: str, as_json: bool) -> int:
         if text:
             click.echo(f"  {name:<10} {text}")
     for entry in entries:
-        click.echo(f"  {format_utc(entry.at_wall)[:19]}  {entry.what:<12} {entry.text}  ({entry.who})")
+        click.echo(f"  {format_utc_second(entry.at_wall)}  {entry.what:<12} {entry.text}  ({entry.who})")
     return ExitCode.OK
 
 

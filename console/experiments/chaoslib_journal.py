@@ -29,8 +29,8 @@ def build_journal(run: Run) -> dict[str, Any]:
         "platform": platform.platform(),
         "node": platform.node(),
         "experiment": remove_inline_secrets(run.experiment.raw),
-        "start": _format_time(run.began_wall),
-        "end": _format_time(run.ended_wall),
+        "start": _format_iso_time(run.began_wall),
+        "end": _format_iso_time(run.ended_wall),
         "duration": round(run.ended_wall - run.began_wall, 3),
         "status": _find_status(run),
         "deviated": run.status is Status.REJECTED and not run.failed_fast,
@@ -161,12 +161,12 @@ def _build_entry(run: Run, played: PlayedActivity, zero: float) -> dict[str, Any
         "activity": dict(played.activity),
         "output": played.said,
         "status": "succeeded" if played.succeeded else "failed",
-        "start": _format_time(run.began_wall + played.began - zero),
-        "end": _format_time(run.began_wall + played.ended - zero),
+        "start": _format_iso_time(run.began_wall + played.began - zero),
+        "end": _format_iso_time(run.began_wall + played.ended - zero),
         "duration": round(played.ended - played.began, 3),
     }
     return entry if played.succeeded else {**entry, "exception": [played.said]}
 
 
-def _format_time(wall: float) -> str:
+def _format_iso_time(wall: float) -> str:
     return datetime.datetime.fromtimestamp(wall, datetime.UTC).isoformat(timespec="milliseconds")

@@ -302,6 +302,32 @@ def format_utc(wall: float) -> str:
     return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(wall))
 
 
+def format_utc_date(wall: float) -> str:
+    """Return a wall time as `2026-01-31`."""
+    return time.strftime("%Y-%m-%d", time.gmtime(wall))
+
+
+def format_utc_minute(wall: float) -> str:
+    """Return a wall time as `2026-01-31 12:00`."""
+    return time.strftime("%Y-%m-%d %H:%M", time.gmtime(wall))
+
+
+def format_utc_second(wall: float) -> str:
+    """Return a wall time as `2026-01-31 12:00:00`."""
+    return time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(wall))
+
+
+def format_utc_clock(wall: float) -> str:
+    """Return a wall time as `12:00:00`."""
+    return time.strftime("%H:%M:%S", time.gmtime(wall))
+
+
+def format_table_head(*titles: str) -> list[str]:
+    """Return the two lines with which a Markdown table begins. A title may be empty."""
+    cells = "".join(f" {title} |" if title else " |" for title in titles)
+    return [f"|{cells}", "|" + " --- |" * len(titles)]
+
+
 def escape_markdown(text: str, limit: int) -> str:
     """Return untrusted text for a Markdown file: one line, no escape sequences, and nothing that reads as HTML."""
     return _TAG_START.sub("&lt;", clean_line(text, limit))

@@ -8,8 +8,9 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from types import MappingProxyType
 
+from console.model.text import format_utc_clock
+
 from .incident import Incident
-from .text import format_utc
 from .vocabulary import Symptom
 
 WHOLE_CLUSTER = "cluster"
@@ -90,7 +91,7 @@ class Ticket:
         """The text of the diagnosis; while the cause lasts, with the time at which its figures were true."""
         text = str(self.diagnosis.get("narrative") or "")
         is_dated = text and self.is_open and self.diagnosis.get("cause_over") is False
-        return f"{text} (As of {format_utc(self.last_wall)[11:19]} UTC.)" if is_dated else text
+        return f"{text} (As of {format_utc_clock(self.last_wall)} UTC.)" if is_dated else text
 
     @property
     def action(self) -> str:

@@ -11,7 +11,7 @@ from typing import Any
 from console.model.campaign import CampaignSpending, CampaignState, ItemState
 from console.model.exit_codes import ExitCode
 from console.model.experiment import shorten_status
-from console.model.text import escape_markdown, escape_markdown_cell, format_utc
+from console.model.text import escape_markdown, escape_markdown_cell, format_table_head, format_utc
 from console.storage import Database, campaigns, runs
 from console.storage.campaigns import StoredCampaign, StoredItem
 from console.storage.runs import StoredRun
@@ -218,8 +218,7 @@ def _build_budget(record: CampaignRecord) -> list[str]:
     lines = [
         "## Budget",
         "",
-        "| part | spent | allowed | share | of what |",
-        "| --- | --- | --- | --- | --- |",
+        *format_table_head("part", "spent", "allowed", "share", "of what"),
         *rows,
         "",
     ]
@@ -240,7 +239,7 @@ def _build_matrix(record: CampaignRecord) -> list[str]:
     axes = list(dict.fromkeys(axis for i in record.items for axis in i.axes))
     head = ["experiment", *axes, "status", "rollback", "outage, s", "detection, s", "recovery, s", "run"]
     rows = [_build_row(record, i, axes) for i in record.latest]
-    return ["## Matrix", "", _join_cells(head), _join_cells(["---"] * len(head)), *rows, ""]
+    return ["## Matrix", "", *format_table_head(*head), *rows, ""]
 
 
 def _build_row(record: CampaignRecord, i: StoredItem, axes: Sequence[str]) -> str:
@@ -269,11 +268,7 @@ def _build_trend(record: CampaignRecord) -> list[str]:
                 [v for r in before if (v := pick(r)) is not None], [v for r in mine if (v := pick(r)) is not None]
             )
             rows.append(_join_cells([_escape_cell(title), name, *row]))
-    lines = (
-        ["## Trend", "", _join_cells(head), _join_cells(["---"] * len(head)), *rows]
-        if rows
-        else ["## Trend", "", "no run ended"]
-    )
+    lines = ["## Trend", "", *format_table_head(*head), *rows] if rows else ["## Trend", "", "no run ended"]
     return [*lines, ""]
 
 

@@ -81,7 +81,7 @@ def _describe_incident(group: Sequence[UnplannedOutage], until: float) -> list[s
     times = f"{len(group)} times, last " if len(group) > 1 else ""
     lost = sum(o.lost or 0.0 for o in group)
     parts = [
-        f"{times}{_format_time(newest.began)}",
+        f"{times}{_format_weekday_time(newest.began)}",
         "still open" if newest.ended >= until else format_length(_sum_seconds(group)),
     ]
     if lost:
@@ -96,7 +96,7 @@ def _describe_incident(group: Sequence[UnplannedOutage], until: float) -> list[s
     return [*lines, f"  - learnt: {_escape(learnt)}"]
 
 
-def _format_time(wall: float) -> str:
+def _format_weekday_time(wall: float) -> str:
     return datetime.datetime.fromtimestamp(wall, datetime.UTC).strftime("%a %d %b %H:%M UTC")
 
 

@@ -12,7 +12,7 @@ from statistics import fmean, median
 from typing import TypeVar
 
 from console.model.listed_rows import Kpi, KpiResult
-from console.model.text import escape_markdown_cell, pluralize
+from console.model.text import escape_markdown_cell, format_table_head, pluralize
 from console.model.ticket import Ticket, TicketEntry
 from console.storage import Database, diary, drill_attempts, runs, tickets
 from console.storage.audit_rows import (
@@ -221,7 +221,7 @@ async def load_period_figures(db: Database, since: float, until: float, mode: st
 def format_kpi_table(rows: Sequence[Kpi]) -> str:
     """Return the figures as a Markdown table."""
     cells = [(r.result.value, r.name, r.value_text or "-", r.target, r.n) for r in rows]
-    lines = ["| result | kpi | value | target | of |", "| --- | --- | --- | --- | --- |"]
+    lines = format_table_head("result", "kpi", "value", "target", "of")
     return (
         "\n".join([*lines, *("| " + " | ".join(escape_markdown_cell(c, 100) for c in row) + " |" for row in cells)])
         + "\n"

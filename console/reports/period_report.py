@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Sequence
 
 from console.model.listed_rows import Kpi
-from console.model.text import escape_markdown_cell, pluralize
+from console.model.text import escape_markdown_cell, format_table_head, pluralize
 from console.storage.runs import StoredRun
 
 from .incident_list import describe_response, format_length, list_incidents, summarize_outages
@@ -137,7 +137,7 @@ def _describe_coverage(watched_s: float, period_s: float) -> str:
 def _build_summary(runs: Sequence[StoredRun]) -> list[str]:
     if not runs:
         return ["No experiment was run in this period."]
-    head = ["| experiment | runs | confirmed | rejected | failed | detection, s | recovery, s |", "| --- " * 7 + "|"]
+    head = format_table_head("experiment", "runs", "confirmed", "rejected", "failed", "detection, s", "recovery, s")
     rows = []
     for name in sorted({r.experiment for r in runs}):
         mine = [r for r in runs if r.experiment == name]

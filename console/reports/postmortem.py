@@ -12,7 +12,14 @@ from dataclasses import dataclass
 from console.diagnose.client_words import describe_account
 from console.model.diagnosis import Hypothesis
 from console.model.incident import Vantage
-from console.model.text import escape_markdown, escape_markdown_cell, format_utc
+from console.model.text import (
+    escape_markdown,
+    escape_markdown_cell,
+    format_table_head,
+    format_utc,
+    format_utc_clock,
+    format_utc_date,
+)
 from console.model.ticket import Ticket, TicketAct, TicketEntry
 
 from .incident_course import IncidentReport
@@ -129,12 +136,11 @@ def _build_timeline(case: PostmortemCase) -> list[str]:
         began = case.report.began_wall
         rows.append((began, "Beginning (estimated from later findings)"))
         rows += [(began + t, f"{f.vantage.value}: {f.text}") for t, f in case.report.findings[:MAX_FINDINGS]]
-    shown = [f"| {format_utc(wall)[11:19]} | {_escape_cell(text)} |" for wall, text in sorted(rows, key=lambda r: r[0])]
+    shown = [f"| {format_utc_clock(wall)} | {_escape_cell(text)} |" for wall, text in sorted(rows, key=lambda r: r[0])]
     return [
-        f"## Timeline of {format_utc(case.ticket.began_wall)[:10]} (UTC)",
+        f"## Timeline of {format_utc_date(case.ticket.began_wall)} (UTC)",
         "",
-        "| time | event |",
-        "| --- | --- |",
+        *format_table_head("time", "event"),
         *shown,
         "",
     ]
@@ -151,7 +157,7 @@ def _build_detection(case: PostmortemCase) -> list[str]:
         return ["## Detection", "", f"Not known: {_escape_text(case.why_no_report)}.", ""]
     seen = dict(case.report.detected)
     rows = [f"| {v.value} | {f'{seen[v.value]:.1f} s' if v.value in seen else 'never'} |" for v in Vantage]
-    return ["## Detection", "", "| vantage point | detected after |", "| --- | --- |", *rows, ""]
+    return ["## Detection", "", *format_table_head("vantage point", "detected after"), *rows, ""]
 
 
 def _build_explanation(case: PostmortemCase) -> list[str]:
@@ -181,7 +187,7 @@ def _format_hypothesis(h: Hypothesis) -> list[str]:
 def _build_actions(case: PostmortemCase) -> list[str]:
     """List the acts in the ticket and of the injector; the console cannot know what else was done."""
     acts = case.injector + [(e.at_wall, _describe_entry(e)) for e in case.occurrence if e.what in _OPERATOR_ACTS]
-    rows = [f"- {format_utc(wall)[11:19]} {_escape_text(text)}" for wall, text in sorted(acts)]
+    rows = [f"- {format_utc_clock(wall)} {_escape_text(text)}" for wall, text in sorted(acts)]
     return ["## What was done", "", *(rows or ["The ticket has no entry about it."]), ""]
 
 

@@ -9,7 +9,7 @@ from console.model.experiment import shorten_status
 from console.model.listed_rows import Comparison, ComparisonRow, ReportEntry
 from console.model.run_behaviour import format_number
 from console.model.run_facts import PHASES, CriterionFacts, RunFacts
-from console.model.text import clean_line, escape_markdown_cell, format_utc
+from console.model.text import clean_line, escape_markdown_cell, format_table_head, format_utc
 from console.storage.runs import StoredRun
 
 _STATUS_ORDER = ("HYPOTHESIS_CONFIRMED", "HYPOTHESIS_REJECTED", "EXPERIMENT_FAILED")
@@ -59,7 +59,7 @@ def build_entry(run: StoredRun) -> ReportEntry:
 def to_markdown(comparison: Comparison) -> str:
     """Return the comparison as Markdown."""
     head = [f"# {comparison.first.id} and {comparison.second.id}", ""]
-    table = ["| | first | second | second minus first |", "| --- | --- | --- | --- |"]
+    table = format_table_head("", "first", "second", "second minus first")
     rows = [
         f"| {_escape_cell(r.name)} | {_escape_cell(r.first)} | {_escape_cell(r.second)} | {_describe_difference(r)} |"
         for r in comparison.rows

@@ -13,7 +13,14 @@ from console.model.consistency import format_counts
 from console.model.experiment import CONTEXT_LABELS, ERROR_CLASSES, Run, StoreEffect
 from console.model.incident import Vantage
 from console.model.run_behaviour import format_number, summarize_behaviour
-from console.model.text import clean_line, escape_markdown, escape_markdown_cell, format_utc, pluralize
+from console.model.text import (
+    clean_line,
+    escape_markdown,
+    escape_markdown_cell,
+    format_table_head,
+    format_utc,
+    pluralize,
+)
 
 MAX_ROWS = 20
 LANE_CELLS = 100
@@ -45,8 +52,7 @@ def build_stores_section(run: Run) -> list[str]:
         "",
         "Right before the fault, and at its end:",
         "",
-        "| store | state under the fault | leaders | CPU, % of its cores | disk used, % |",
-        "| --- | --- | --- | --- | --- |",
+        *format_table_head("store", "state under the fault", "leaders", "CPU, % of its cores", "disk used, %"),
         *map(_format_store, listed[:MAX_ROWS]),
         "",
         *([f"- Not listed: {pluralize(len(stores) - MAX_ROWS, 'less busy store')}"] if len(stores) > MAX_ROWS else []),
@@ -81,8 +87,7 @@ def build_connections_section(run: Run) -> list[str]:
     table = [
         "Errors in the client's log, with their times since the injection:",
         "",
-        "| connection to | error | class | lines, at least | first | last |",
-        "| --- | --- | --- | --- | --- | --- |",
+        *format_table_head("connection to", "error", "class", "lines, at least", "first", "last"),
         *rows,
     ]
     return [
@@ -124,7 +129,7 @@ def _build_consistency(run: Run) -> list[str]:
     if check["reason"]:
         lines += [f"**{_format_sentence(check['reason'])}**", ""]
     if evidence := run.check.judgement.evidence:
-        lines += ["| client | key | operation | store | outcome | began, s | ended, s |", "| --- " * 7 + "|"]
+        lines += format_table_head("client", "key", "operation", "store", "outcome", "began, s", "ended, s")
         for op in evidence:
             operation = f"{op.function} {clean_line(json.dumps(op.value), 60)}" + "".join(
                 f", found {v}" for v in op.found
@@ -210,7 +215,7 @@ def _describe_fault_duration(run: Run) -> str:
 def _build_execution(run: Run) -> list[str]:
     zero = run.start
     rows = [f"| {m.t - zero:.1f} s | {m.what} | {_escape_cell(m.said)} |" for m in run.marks]
-    return ["## Execution Summary", "", "| time | event | details |", "| --- | --- | --- |", *rows, ""]
+    return ["## Execution Summary", "", *format_table_head("time", "event", "details"), *rows, ""]
 
 
 def _format_sentence(text: str) -> str:
@@ -219,7 +224,7 @@ def _format_sentence(text: str) -> str:
 
 
 def _build_results(run: Run) -> list[str]:
-    lines = ["## Results", "", "| Metric | Expected | Actual | Pass/Fail |", "| --- | --- | --- | --- |"]
+    lines = ["## Results", "", *format_table_head("Metric", "Expected", "Actual", "Pass/Fail")]
     for v in run.verdicts:
         metric, _, expected = v.criterion.partition(" ")
         name = f"{metric}: {_escape_cell(v.meaning)}" if v.meaning else metric
@@ -246,8 +251,9 @@ def _build_load_steps(run: Run) -> list[str]:
     return [
         "## Load steps",
         "",
-        "| step | of the peak | offered, ops/s | reached, ops/s | client latency, mean ms | client errors, % |",
-        "| --- | --- | --- | --- | --- | --- |",
+        *format_table_head(
+            "step", "of the peak", "offered, ops/s", "reached, ops/s", "client latency, mean ms", "client errors, %"
+        ),
         *rows,
         "",
         "Offered and reached are sums over all clients; reached comes from the stores' request counters, read "
@@ -269,7 +275,7 @@ def _build_detection(run: Run) -> list[str]:
     diagnosis = (
         f"Diagnosis, made without knowledge of the injection: {_escape_text(run.explained)}." if run.explained else ""
     )
-    table = ["## Detection", "", "| vantage point | detected after |", "| --- | --- |", *rows, ""]
+    table = ["## Detection", "", *format_table_head("vantage point", "detected after"), *rows, ""]
     return [*table, diagnosis, ""] if diagnosis else table
 
 
@@ -288,7 +294,7 @@ def _build_behaviour(run: Run) -> list[str]:
         rows.append(
             f"| {name} | {format_number(b.baseline)} | {format_number(b.fault)} | {format_number(b.after)} | {delta} |"
         )
-    head = ["## Behaviour", "", "| median of | baseline | fault | after | delta |", "| --- | --- | --- | --- | --- |"]
+    head = ["## Behaviour", "", *format_table_head("median of", "baseline", "fault", "after", "delta")]
     return [*head, *rows, "", *_describe_gap(run), "![throughput and level](plot.svg)", ""]
 
 
@@ -359,7 +365,7 @@ def _build_gates(run: Run) -> list[str]:
         f"{_escape_cell(g.said)} |"
         for g in run.gates
     ]
-    return ["## Gates", "", "| gate | | passed | why |", "| --- | --- | --- | --- |", *rows, ""] if rows else []
+    return ["## Gates", "", *format_table_head("gate", "", "passed", "why"), *rows, ""] if rows else []
 
 
 def _build_files(run: Run) -> list[str]:

@@ -11,7 +11,7 @@ from email.utils import format_datetime, make_msgid
 
 from console.model.experiment import Status
 from console.model.listed_rows import TrialOutcome
-from console.model.text import escape_markdown_cell, format_utc, pluralize
+from console.model.text import escape_markdown_cell, format_table_head, format_utc_date, pluralize
 from console.model.ticket import TicketState
 from console.storage import Database, diary, runs, trials
 from console.storage.diary import WatchedTime
@@ -65,7 +65,7 @@ def format_week_context(week: PeriodFigures, context: WeekContext) -> str:
 def _list_open_tickets(week: PeriodFigures) -> list[str]:
     unresolved = [t for t, _ in week.histories if t.state is not TicketState.RESOLVED]
     lines = [
-        f"- {t.id}, {t.severity}, {t.state}, since {format_utc(t.began_wall)[:10]}: "
+        f"- {t.id}, {t.severity}, {t.state}, since {format_utc_date(t.began_wall)}: "
         + escape_markdown_cell(f"{t.component} {t.symptom}{' (from an injected fault)' if t.injection else ''}", 200)
         for t in sorted(unresolved, key=lambda t: (t.severity != "critical", t.began_wall))
     ]
@@ -74,7 +74,7 @@ def _list_open_tickets(week: PeriodFigures) -> list[str]:
 
 
 def _build_trend(week: PeriodFigures, context: WeekContext) -> list[str]:
-    rows = ["| week from | watched | runs | confirmed | incidents |", "| --- " * 5 + "|"]
+    rows = format_table_head("week from", "watched", "runs", "confirmed", "incidents")
     for back in range(TREND_WEEKS):
         since = week.since - back * WEEK_S
         until = min(week.until, since + WEEK_S)
@@ -82,7 +82,7 @@ def _build_trend(week: PeriodFigures, context: WeekContext) -> list[str]:
         watched_s = sum_watched_seconds(context.watched, since, until)
         outages = week.list_outages_between(since, until)
         incidents = summarize_outages(outages) if watched_s or outages else "unknown"
-        cells = (format_utc(since)[:10], format_length(watched_s), len(confirmed), sum(confirmed), incidents)
+        cells = (format_utc_date(since), format_length(watched_s), len(confirmed), sum(confirmed), incidents)
         rows.append(f"| {' | '.join(map(str, cells))} |")
     return rows
 
@@ -100,7 +100,7 @@ def _describe_trials(results: Sequence[TrialResult]) -> str:
         return "The failure modes were never tested here."
     defended = sum(r.result == TrialOutcome.DEFENDED for r in results)
     failed = ", ".join(r.scenario for r in results if r.result == TrialOutcome.FAILED) or "none"
-    oldest = format_utc(min(r.at_wall for r in results))[:10]
+    oldest = format_utc_date(min(r.at_wall for r in results))
     return f"Failure modes, simulated since {oldest}: {defended} of {len(results)} defended; failed: {failed}."
 
 

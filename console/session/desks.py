@@ -12,7 +12,7 @@ from typing import Any
 from console.extras import load_extra
 from console.model.listed_rows import AuditEntry, Kpi, ServiceStatus
 from console.model.session_api import TrialsApi, UnavailableError
-from console.model.text import clean_line, clean_lines, format_utc, pluralize
+from console.model.text import clean_line, clean_lines, format_utc_second, pluralize
 from console.settings import Settings, get_state_dir
 from console.storage import Database, StorageError, audit
 from console.storage.audit_rows import find_related, format_brief, parse_data
@@ -83,10 +83,10 @@ class AuditReader:
         row = next((r for r in rows if r.seq == seq), None)
         if row is None:
             return ("this row no longer exists",)
-        head = f"{format_utc(row.at_wall)[:19]}Z  {row.action}  by {row.actor}"
+        head = f"{format_utc_second(row.at_wall)}Z  {row.action}  by {row.actor}"
         said = [head, *json.dumps(parse_data(row), indent=2).split("\n")]
         with_it = [
-            f"{r.seq}  {format_utc(r.at_wall)[:19]}Z  {r.action}: {format_brief(r)}" for r in find_related(row, rows)
+            f"{r.seq}  {format_utc_second(r.at_wall)}Z  {r.action}: {format_brief(r)}" for r in find_related(row, rows)
         ]
         return clean_lines([*said, *(["", "rows of the same request:", *with_it] if with_it else [])], 600)
 

@@ -157,7 +157,7 @@ def _start_recording(options: Options, mode: Mode, project: str, clock: Clock) -
     """Return the flight record, or why there is none although one was requested: a session also works without it."""
     if not options.record or options.brief:
         return None, ""
-    stamp = _format_time(clock.started_wall)
+    stamp = _format_record_start(clock.started_wall)
     header = {"started_at": stamp, "cluster": {"project": project, "mode": mode.value}}
     try:
         return Recording(options.home / RECORD_FOLDER, project, header, megabytes=options.settings.record.megabytes), ""
@@ -165,7 +165,7 @@ def _start_recording(options: Options, mode: Mode, project: str, clock: Clock) -
         return None, str(error)
 
 
-def _format_time(wall: float) -> str:
+def _format_record_start(wall: float) -> str:
     return datetime.datetime.fromtimestamp(wall, datetime.UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 

@@ -10,7 +10,7 @@ from functools import cache
 from console.faults.platform import load_platform
 from console.model.listed_rows import FoundIn, SearchResult
 from console.model.session_api import UnavailableError
-from console.model.text import clean_lines, format_utc
+from console.model.text import clean_lines, format_utc_second
 from console.storage import Database, StorageError, advice, tickets, watch_news
 from console.storage.search import search_texts, split_words
 
@@ -139,7 +139,7 @@ class SearchDesk:
         if ticket is None:
             return ("this row no longer exists",)
         said = [str(ticket.diagnosis.get("narrative") or "")]
-        past = [f"{format_utc(e.at_wall)[:19]} {e.what}: {e.text} ({e.who})" for e in entries]
+        past = [f"{format_utc_second(e.at_wall)} {e.what}: {e.text} ({e.who})" for e in entries]
         return clean_lines([*ticket.evidence, *said, ticket.injection, *past], 1000)
 
     async def _format_event(self, db: Database, number: int) -> tuple[str, ...]:
@@ -150,7 +150,7 @@ class SearchDesk:
         if event is None:
             return ("this event no longer exists",)
         return clean_lines(
-            [f"{format_utc(event.at_wall)[:19]} {event.kind} by {event.who}", event.text, event.url], 1000
+            [f"{format_utc_second(event.at_wall)} {event.kind} by {event.who}", event.text, event.url], 1000
         )
 
     async def _format_turn(self, db: Database, number: int) -> tuple[str, ...]:
@@ -160,7 +160,7 @@ class SearchDesk:
             return (str(error),)
         if turn is None:
             return ("this question no longer exists",)
-        head = f"answered by {turn.author} at {format_utc(turn.at_wall)[:19]}:"
+        head = f"answered by {turn.author} at {format_utc_second(turn.at_wall)}:"
         return clean_lines([turn.question, head, *turn.text.splitlines()], 1000)
 
     async def _format_audit_row(self, db: Database, number: int) -> tuple[str, ...]:

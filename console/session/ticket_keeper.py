@@ -30,7 +30,7 @@ from console.model.session_events import (
     RunEnded,
     SessionEvent,
 )
-from console.model.text import clean_line, format_utc, pluralize
+from console.model.text import clean_line, format_utc_minute, pluralize
 from console.model.ticket import Ticket, format_end, identify_cause
 from console.model.view import Level
 from console.model.vocabulary import Symptom
@@ -351,8 +351,8 @@ def _build_diagnosis_data(author: str, diagnosis: Diagnosis) -> Mapping[str, obj
 
 def _describe_ticket(t: Ticket, *, present: bool) -> str:
     if present:
-        return f"{t.component} {t.symptom}: the same for the {t.count}. time since {format_utc(t.first_wall)[:16]}"
-    times = f"seen {pluralize(t.count, 'time')}, last {format_utc(t.began_wall)[:16]}"
+        return f"{t.component} {t.symptom}: the same for the {t.count}. time since {format_utc_minute(t.first_wall)}"
+    times = f"seen {pluralize(t.count, 'time')}, last {format_utc_minute(t.began_wall)}"
     lasted = "lasts" if t.over_wall is None else f"lasted {max(0.0, t.over_wall - t.began_wall):.0f} s the last time"
     return f"{t.component} {t.symptom}: {times}, {lasted}" + (
         f"; diagnosed as {t.diagnosis_summary}" if t.diagnosis_summary else ""

@@ -7,7 +7,7 @@ from console.faults.fault_catalogue import FAULTS
 from console.model.diagnosis import Diagnosis, Proposal
 from console.model.incident import Incident
 from console.model.session_api import UnavailableError
-from console.model.text import format_utc
+from console.model.text import format_utc_minute
 
 from .checks import log_text
 from .fact import AdviceRequest, Fact, format_live_source
@@ -69,7 +69,7 @@ async def _describe_past_detection(request: AdviceRequest) -> Fact:
     ticket = max(meant, key=lambda t: t.began_wall)
     head = (
         f"The last incident was **{ticket.id}** ({ticket.component}: {ticket.symptom}, "
-        f"{format_utc(ticket.began_wall)[:16]} UTC). Detected, in seconds after it began:"
+        f"{format_utc_minute(ticket.began_wall)} UTC). Detected, in seconds after it began:"
     )
     return Fact("\n".join([head, "", *(f"- {line}" for line in ticket.evidence)]), f"ticket {ticket.id}")
 

@@ -17,7 +17,7 @@ from console.model.experiment import Experiment, Status
 from console.model.finite_number import parse_whole
 from console.model.listed_rows import FoundIn, ReportEntry
 from console.model.session_api import UnavailableError
-from console.model.text import format_utc, pluralize
+from console.model.text import format_utc_minute, pluralize
 from console.model.ticket import Ticket
 from console.model.view import Mode, View
 from console.storage import StorageError, drill_attempts
@@ -227,7 +227,7 @@ def _format_ticket(ticket: Ticket) -> str:
     times = f"{ticket.count} times, last " if ticket.count > 1 else "once, "
     return (
         f"**{ticket.id}** {ticket.component}: {ticket.diagnosis.get('fault') or ticket.symptom}, "
-        f"{times}{format_utc(ticket.began_wall)[:16]} UTC, {over}, {ticket.state.value}"
+        f"{times}{format_utc_minute(ticket.began_wall)} UTC, {over}, {ticket.state.value}"
         f"{', injected on purpose' if ticket.injection else ''}"
     )
 
@@ -295,7 +295,7 @@ def _format_run(run: ReportEntry) -> str:
     seen = "" if run.detection_s is None else f", detected after {run.detection_s:.1f} s"
     back = "" if run.recovery_s is None else f", recovered after {run.recovery_s:.1f} s"
     why = f": {run.why}" if run.why else ""
-    return f"**{run.experiment}** ({format_utc(run.began_wall)[:16]}): {run.status}{seen}{back}{why}"
+    return f"**{run.experiment}** ({format_utc_minute(run.began_wall)}): {run.status}{seen}{back}{why}"
 
 
 async def _list_readable_runs(request: AdviceRequest) -> tuple[ReportEntry, ...]:

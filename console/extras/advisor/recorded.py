@@ -12,7 +12,7 @@ import msgspec
 
 from console.boundary import caps, text_file
 from console.model.diagnosis import RULES_AUTHOR, Advice, DiagnosisStatus
-from console.model.text import find_nearest, format_utc
+from console.model.text import find_nearest, format_utc_date
 
 WORD_PERIOD_S = 0.02  # a word
 
@@ -67,7 +67,7 @@ async def play_recording(path: Path, by_rules: Advice) -> AsyncGenerator[Advice,
     if found is None:
         yield replace(by_rules, note="answered by rules: there is no recording for this question")
         return
-    day = format_utc(found.at_wall)[:10]
+    day = format_utc_date(found.at_wall)
     shown = replace(
         by_rules,
         author=f"{found.author}, recorded",

@@ -8,7 +8,7 @@ from textual.message import Message
 
 from console.model.listed_rows import TrialEntry, TrialOutcome
 from console.model.session_api import UnavailableError
-from console.model.text import format_utc
+from console.model.text import format_utc_minute
 from console.ui.keys import Where, build_bindings
 from console.ui.screens.kinds import LoadedScreen
 from console.ui.styled_text import EMPTY_LINE, Line, line, wrap
@@ -40,7 +40,7 @@ def _build_cells(e: TrialEntry) -> dict[str, Cell]:
         "name": (e.name, "strong" if e.result is TrialOutcome.FAILED else "t"),
         "critical": ("critical" if e.critical else "", "dim"),
         "trend": ("".join(OUTCOME_GLYPHS[r][0] for r in e.history), "dim"),
-        "at": (format_utc(e.at_wall)[:16] if e.at_wall else "", "dim"),
+        "at": (format_utc_minute(e.at_wall) if e.at_wall else "", "dim"),
     }
 
 

@@ -40,7 +40,7 @@ from console.extras.drills.veil import build_learner_session
 from console.model.exit_codes import ExitCode
 from console.model.session_api import SessionApi
 from console.model.session_events import Noted
-from console.model.text import format_utc
+from console.model.text import format_utc_minute
 from console.model.view import DrillEntry
 from console.storage import Database, StorageError
 from console.storage.audit import read_login
@@ -269,7 +269,7 @@ def show_score(as_json: bool) -> int:
             last = attempts[-1]
             click.echo(
                 f"{last.drill}, seed {last.seed}: {last.points} points on "
-                f"{format_utc(last.at_wall)[:16]} ({last.answer})"
+                f"{format_utc_minute(last.at_wall)} ({last.answer})"
             )
         return ExitCode.OK
     if as_json:

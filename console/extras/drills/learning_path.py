@@ -10,7 +10,7 @@ from pathlib import Path
 
 from console.extras.synthesis import notary
 from console.model.data_folder import make_private_folder, refuse_link
-from console.model.text import escape_markdown, format_utc
+from console.model.text import escape_markdown, format_table_head, format_utc, format_utc_date
 from console.storage import Database
 from console.storage.drill_attempts import PASSING_POINTS, REPEAT_AFTER_S, Attempt, list_repeats
 
@@ -25,7 +25,7 @@ def build_page(user: str, level: int, attempts: Sequence[Attempt], drills: dict[
     rows = []
     for drill in (d for d in drills.values() if d.level == level):
         best = max((a for a in attempts if a.drill == drill.name), key=lambda a: a.points)
-        day = format_utc(best.at_wall)[:10]
+        day = format_utc_date(best.at_wall)
         took = f"{best.seconds:.0f} s"
         rows.append(f"| {drill.title} | {best.points} | {took} | {best.hints} | {best.seed} | {day} |")
     return "\n".join(
@@ -35,8 +35,7 @@ def build_page(user: str, level: int, attempts: Sequence[Attempt], drills: dict[
             f"Every drill of this level was passed ({PASSING_POINTS} of 100 points or more) on simulated clusters of "
             "Chaos Console.",
             "",
-            "| drill | points | time | hints | seed | day |",
-            "| --- | --- | --- | --- | --- | --- |",
+            *format_table_head("drill", "points", "time", "hints", "seed", "day"),
             *rows,
             "",
             f"Written {format_utc(now)}. `SHA256SUMS` beside this page holds its sum; the audit log of the machine "

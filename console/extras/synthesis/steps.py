@@ -16,7 +16,13 @@ import msgspec
 
 from console.boundary import caps, text_file, yaml_text
 from console.model.data_folder import make_private_folder, refuse_link
-from console.model.text import clean_line, escape_markdown_cell, format_utc, redact_secrets
+from console.model.text import (
+    clean_line,
+    escape_markdown_cell,
+    format_table_head,
+    format_utc_date,
+    redact_secrets,
+)
 from console.storage import Database
 from console.storage.audit_rows import CONTRADICTIONS_FOUND, CONTRADICTIONS_SETTLED
 from console.storage.runs import StoredRun
@@ -215,8 +221,7 @@ def write_summary(files: SessionFiles, record: Decision, found: Sequence[Contrad
         *(["## Open questions", "", *open_ones, ""] if open_ones else []),
         "## Files and their SHA-256",
         "",
-        "| file | sum |",
-        "| --- | --- |",
+        *format_table_head("file", "sum"),
         *(f"| `{_escape_text(row[66:])}` | `{row[:64]}` |" for row in sums),
         "",
         "Sealed in the audit log of the machine that wrote it: `chaos-console synth verify` checks the files by it.",
@@ -250,7 +255,7 @@ async def seal_files(
 def choose_session_name(topic: str) -> str:
     """Return a name for a session without one: the day and the first words of its topic."""
     words = "".join(c if c.isascii() and c.isalnum() else " " for c in topic.lower()).split()[:5]
-    return "-".join([format_utc(time.time())[:10], *words])[:80]
+    return "-".join([format_utc_date(time.time()), *words])[:80]
 
 
 def _escape_text(text: str) -> str:

@@ -27,7 +27,7 @@ from console.extras.watch.chat.discord import build_registration
 from console.extras.watch.chat.slash_commands import build_commands
 from console.extras.watch.scheduled_jobs import list_jobs
 from console.model.exit_codes import ExitCode
-from console.model.text import clean_line, format_utc, pluralize
+from console.model.text import clean_line, format_utc_minute, pluralize
 from console.session.options import Options
 from console.settings import Settings
 
@@ -44,8 +44,8 @@ def show_schedule(as_json: bool) -> int:
         rows = [
             (
                 job.name,
-                format_utc(job.due_wall)[:16] if job.due_wall > time.time() else "due",
-                format_utc(job.last.at_wall)[:16] if job.last else "never",
+                format_utc_minute(job.due_wall) if job.due_wall > time.time() else "due",
+                format_utc_minute(job.last.at_wall) if job.last else "never",
                 job.last.message if job.last else "-",
             )
             for job in jobs

@@ -16,7 +16,7 @@ from textual.reactive import reactive
 from console.model.cluster import Cluster, name_vantage
 from console.model.diagnosis import Diagnosis
 from console.model.incident import Finding, Incident, Vantage
-from console.model.text import format_utc, pluralize
+from console.model.text import format_utc_minute, format_utc_second, pluralize
 from console.model.ticket import Ticket, TicketAct, TicketEntry, TicketState
 from console.model.view import View
 from console.ui.formatting import format_clock, format_clock_tenths, format_seconds
@@ -66,8 +66,8 @@ def build_ticket_cells(ticket: Ticket) -> dict[str, Cell]:
         "said": (ticket.diagnosis_summary or "—", "t" if ticket.diagnosis_summary else "dim"),
         "count": (str(ticket.count), "t"),
         "severity": (ticket.severity, _SEVERITY_STYLES.get(ticket.severity, "dim")),
-        "last": (format_utc(ticket.last_wall)[:16], "dim"),
-        "first": (format_utc(ticket.first_wall)[:16], "dim"),
+        "last": (format_utc_minute(ticket.last_wall), "dim"),
+        "first": (format_utc_minute(ticket.first_wall), "dim"),
     }
 
 
@@ -90,7 +90,7 @@ def build_ticket_lines(ticket: Ticket, entries: Sequence[TicketEntry], columns: 
     rows += _build_labelled_lines("record", ticket.record, columns)
     for entry in entries:
         text = f"{entry.text or '—'}  ({entry.who})"
-        head = line((f"{format_utc(entry.at_wall)[:19]} ", "dim"), (f"{entry.what:<13}", "info"))
+        head = line((f"{format_utc_second(entry.at_wall)} ", "dim"), (f"{entry.what:<13}", "info"))
         rows += _build_hanging_lines(head, text, columns)
     return rows
 

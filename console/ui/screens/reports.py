@@ -11,7 +11,7 @@ from textual.app import ComposeResult
 from console.model.experiment import shorten_status
 from console.model.listed_rows import Comparison, ComparisonRow, ReportEntry
 from console.model.session_api import UnavailableError
-from console.model.text import format_utc, pluralize
+from console.model.text import format_utc_minute, pluralize
 from console.ui.formatting import format_count
 from console.ui.keys import Where, build_bindings
 from console.ui.markdown import render_markdown
@@ -103,7 +103,7 @@ def _build_row(row: ComparisonRow, table: Grid) -> list[Line]:
 
 def format_wall_time(wall: float) -> str:
     """Format a wall time for a list."""
-    return format_utc(wall)[:16]
+    return format_utc_minute(wall)
 
 
 def _build_seconds(value: float | None) -> Cell:

@@ -7,7 +7,7 @@ from textual.app import ComposeResult
 
 from console.model.listed_rows import FoundIn, SearchResult
 from console.model.session_api import UnavailableError
-from console.model.text import format_utc, pluralize
+from console.model.text import format_utc_minute, pluralize
 from console.ui.keys import Where, build_bindings
 from console.ui.markdown import render_markdown
 from console.ui.styled_text import EMPTY_LINE, Line, line, wrap
@@ -32,7 +32,7 @@ def _build_cells(found: SearchResult) -> dict[str, Cell]:
         "where": (found.where.value, "info"),
         # For a run, show only the last part of its id: the time that the id begins with has its own column.
         "name": (found.name.rpartition("-")[2] if found.where is FoundIn.REPORT else found.name, "strong"),
-        "at": (format_utc(found.at_wall)[:16] if found.at_wall else "", "dim"),
+        "at": (format_utc_minute(found.at_wall) if found.at_wall else "", "dim"),
         "title": (found.title, "t"),
         "text": (found.snippet, "dim"),
     }
