@@ -31,7 +31,7 @@ from aiohttp import web
 
 from console.boundary.listener import close_listener
 from console.sim.physics.world import World
-from console.sim.wire.anthropic.server import ModelBehaviour, ModelEndpoint
+from console.sim.wire.anthropic.server import ModelEndpoint
 from console.sim.wire.clock import SimClock
 from console.sim.wire.docker.app import DockerApi
 from console.sim.wire.docker.profile import ENGINE_PROFILES
@@ -98,7 +98,7 @@ class SimServer:
         speed: Simulated seconds per real second.
         warmup: Simulated seconds that pass before anything is served, so that there is a past.
         epoch: Unix time of the first served moment; now by default. Set it for records that do not depend on the clock.
-        model: The behaviour of the Anthropic endpoint.
+        model: The Anthropic endpoint, if not the usual one.
         engine: The version of the simulated engine, a name of `ENGINE_PROFILES`.
         hosts: The number of machines with an engine each, among which the containers are spread.
         kube: The containers are pods, which are started again when they end. A simulated API server with Chaos Mesh
@@ -114,7 +114,7 @@ class SimServer:
         speed: float = 1.0,
         warmup: float = 60.0,
         epoch: float | None = None,
-        model: ModelBehaviour | None = None,
+        model: ModelEndpoint | None = None,
         engine: str = "20.10",
         hosts: int = 1,
         kube: bool = False,
@@ -139,7 +139,7 @@ class SimServer:
         can_have_own_addresses = "subnet" not in cluster and spec.stores + spec.members < MAX_OWN_ADDRESSES
         self._subnet = find_free_subnet() if can_have_own_addresses else ""
         self._spec = replace(spec, regions=regions or REGIONS_A_STORE * spec.stores, subnet=self._subnet or spec.subnet)
-        self.model = ModelEndpoint(model)
+        self.model = model or ModelEndpoint()
         self._ready: concurrent.futures.Future[SimAddresses] = concurrent.futures.Future()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stop: asyncio.Event | None = None

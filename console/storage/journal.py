@@ -178,13 +178,6 @@ class Journal:
         found = [_parse_injection(row) for row in await self._db.fetch_rows(sql, values)]
         return [self.get_latest(i) for i in found]
 
-    async def list_steps(self, injection: str) -> list[tuple[str, float, str]]:
-        """Return the states that one injection went through: (state, Unix seconds, note). Raises StorageError."""
-        rows = await self._db.fetch_rows(
-            "SELECT state, at_wall, note FROM steps WHERE injection=? ORDER BY seq", (injection,)
-        )
-        return [(r["state"], r["at_wall"], r["note"]) for r in rows]
-
     async def find_revert_reason(self, injection: str) -> str:
         """Return why the last revert of one injection began; empty if the journal does not know."""
         sql = "SELECT note FROM steps WHERE injection=? AND state=? AND note != '' ORDER BY seq DESC LIMIT 1"

@@ -12,13 +12,12 @@ import pytest
 from console.diagnose.llm.message import DiagnosisAnswer, NarrativeText, Thinking, TokenUsage
 from console.diagnose.llm.model_client import ModelClient, build_model_settings
 from console.settings import DiagnoseSettings
-from console.sim.wire.anthropic.server import ModelBehaviour, ModelEndpoint
 from tests.local_http import LocalAnswer, LocalHttp, serve_http
-from tests.model_server import serve_model
+from tests.model_server import ModelBehaviour, ScriptedEndpoint, serve_model
 
 from .test_model_client import API_KEY, build_kill_bundle, collect_chunks, collect_failure
 
-Server = tuple[ModelEndpoint, str]
+Server = tuple[ScriptedEndpoint, str]
 KEY = {"ANTHROPIC_API_KEY": API_KEY}
 
 

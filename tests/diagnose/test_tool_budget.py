@@ -16,13 +16,15 @@ from console.model.view import ComponentDetails
 from console.observe.addresses import ComponentAddresses
 from console.observe.container_facts import ContainerFacts
 from console.session.diagnoser import ModelTools, save_looks
-from console.sim.wire.anthropic.server import ModelEndpoint
 from console.tikv.pd_client import PdClient
+from tests.model_server import ScriptedEndpoint
 
 from .test_model_client import build_kill_bundle, create_diagnostician, endpoint  # noqa: F401  (a fixture)
 
 
-async def collect_with_looks(server: ModelEndpoint, limit: int) -> tuple[list[Chunk], list[tuple[str, dict[str, Any]]]]:
+async def collect_with_looks(
+    server: ScriptedEndpoint, limit: int
+) -> tuple[list[Chunk], list[tuple[str, dict[str, Any]]]]:
     asked: list[tuple[str, dict[str, Any]]] = []
 
     async def look(name: str, given: Mapping[str, Any]) -> str:
@@ -36,7 +38,7 @@ async def collect_with_looks(server: ModelEndpoint, limit: int) -> tuple[list[Ch
         await diagnostician.close()
 
 
-async def test_it_looks_as_often_as_it_may_and_then_answers(endpoint: ModelEndpoint) -> None:  # noqa: F811
+async def test_it_looks_as_often_as_it_may_and_then_answers(endpoint: ScriptedEndpoint) -> None:  # noqa: F811
     """The limit stops a model that asks for ever, before the deadline does."""
     endpoint.behaviour.default = "looks"
     chunks, asked = await collect_with_looks(endpoint, 3)
@@ -55,7 +57,7 @@ async def test_it_looks_as_often_as_it_may_and_then_answers(endpoint: ModelEndpo
     assert len(usage) == 4
 
 
-async def test_without_leave_it_gets_no_tool(endpoint: ModelEndpoint) -> None:  # noqa: F811
+async def test_without_leave_it_gets_no_tool(endpoint: ScriptedEndpoint) -> None:  # noqa: F811
     endpoint.behaviour.default = "looks"
     chunks, asked = await collect_with_looks(endpoint, 0)
     assert not asked

@@ -14,7 +14,8 @@ import httpx2
 import pytest
 
 from console.sim.server import SimServer
-from console.sim.wire.anthropic.server import SCENARIO_NAMES, ModelBehaviour, ModelEndpoint, fill_schema
+from console.sim.wire.anthropic.server import fill_schema
+from tests.model_server import SCENARIO_NAMES, ModelBehaviour, ScriptedEndpoint
 
 from .wires import create_client, wait_until
 
@@ -43,7 +44,7 @@ MODEL_REQUEST: dict[str, Any] = {
 @pytest.fixture
 def model(simulator: Callable[..., SimServer]) -> SimServer:
     """A simulator whose model answers without delay."""
-    return simulator(model=ModelBehaviour(pace_s=0.0, stall_s=30.0))
+    return simulator(model=ScriptedEndpoint(ModelBehaviour(pace_s=0.0, stall_s=30.0)))
 
 
 async def _ask_model(server: SimServer, scenario: str, patience: float = 10.0) -> Any:
@@ -145,7 +146,7 @@ async def test_a_script_is_played_in_order(model: SimServer) -> None:
 
 async def test_a_cancelled_request_is_noticed(simulator: Callable[..., SimServer]) -> None:
     """The server notes that the client hung up."""
-    server = simulator(model=ModelBehaviour(pace_s=0.05))
+    server = simulator(model=ScriptedEndpoint(ModelBehaviour(pace_s=0.05)))
     task = asyncio.create_task(_ask_model(server, "good"))
     await asyncio.to_thread(wait_until, lambda: server.model.requests, "the request")
     task.cancel()
@@ -176,6 +177,6 @@ def test_any_schema_can_be_filled(schema: Any) -> None:
 
 def test_every_scenario_is_known() -> None:
     """The endpoint accepts every scenario of the list."""
-    endpoint = ModelEndpoint()
+    endpoint = ScriptedEndpoint()
     endpoint.queue_scenarios(SCENARIO_NAMES)
     assert len(endpoint.behaviour.script) == len(SCENARIO_NAMES)

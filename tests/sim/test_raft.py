@@ -120,7 +120,7 @@ def test_transfer_goes_only_to_a_peer_that_follows() -> None:
     """No leader is transferred to a store that is down."""
     world = simulate_world(5)
     world.pd.schedule.pause_scheduler("all", 600)
-    region = next(iter(world.raft.list_led_regions(4)))
+    region = next(r for r in world.raft.regions.values() if r.leader == 4)
     outcome: list[bool] = []
     world.raft.transfer_leader(region, 5, outcome.append)
     advance(world, 1)

@@ -98,7 +98,7 @@ def test_configuration_and_regions(sim: SimServer) -> None:
         assert http.post("/config?persist=false", json={"raftstore.x": "y"}).status_code == 200
         assert http.get("/config").json()["raftstore"]["x"] == "y"
         assert http.post("/config", content=b"{").status_code == 500
-        led = sim.call(lambda w: next(iter(w.raft.list_led_regions(4))).id)
+        led = sim.call(lambda w: next(r for r in w.raft.regions.values() if r.leader == 4).id)
         view = http.get(f"/region/{led}").json()
         assert view["raft_status"]["soft_state"]["raft_state"] == "Leader"
         for path in ("/region/99999", "/region/x", "/fail/anything", "/nothing"):

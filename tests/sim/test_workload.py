@@ -289,7 +289,7 @@ def test_a_bad_network_slows_the_leader_as_measured(rule: Rule, low: float, high
 def test_a_hot_key_is_one_region_and_one_store() -> None:
     """Weights give the distribution of requests."""
     world = simulate_world(30, target=None, noise=0.0)
-    hot = next(iter(world.raft.list_led_regions(4)))
+    hot = next(r for r in world.raft.regions.values() if r.leader == 4)
     for region in world.raft.regions.values():
         region.weight = 0.9 if region is hot else 0.1 / 11
     world.routes.recount_weights()

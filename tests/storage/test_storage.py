@@ -34,6 +34,7 @@ from console.storage.leases import (
     release_lease,
 )
 from console.storage.migrations import MIGRATION_STEPS
+from tests.faults.journal_file import list_steps
 
 
 @pytest.fixture
@@ -63,7 +64,7 @@ async def test_every_state_is_kept_with_its_time(db: Database) -> None:
     i = await journal.move(i, InjectionEvent.RECOVERED, "back", verified=("running",))
     assert await journal.list_live() == []
     assert await journal.get("a1") == i
-    assert [s for s, _, _ in await journal.list_steps("a1")] == [
+    assert list_steps(db.path, "a1") == [
         "intent", "applying", "applied", "verified", "reverting", "reverted",
     ]  # fmt: skip
 
@@ -186,7 +187,7 @@ async def test_a_failed_transaction_leaves_nothing(db: Database) -> None:
     await journal.begin(build_injection())
     with pytest.raises(StorageError):
         await journal.begin(build_injection())
-    assert len(await journal.list_steps("a1")) == 1
+    assert len(list_steps(db.path, "a1")) == 1
 
 
 async def test_the_lever_stays_where_it_was_put(db: Database) -> None:

@@ -36,11 +36,6 @@ _KEY_ENTRY = re.compile(
 )
 
 
-def list_questions() -> tuple[str, ...]:
-    """Return the headings of the manual's page of questions."""
-    return tuple(dict.fromkeys(s.title for s in manual_index.list_sections(QUESTIONS_PAGE)))
-
-
 def find_answer(heading_start: str) -> Section | None:
     """Return the manual's answer to the question that begins so, or None without a manual."""
     found = manual_index.list_sections(QUESTIONS_PAGE)

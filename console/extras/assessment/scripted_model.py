@@ -9,7 +9,7 @@ from typing import Any
 
 from aiohttp import web
 
-from console.sim.wire.anthropic.server import ModelBehaviour, ModelEndpoint
+from console.sim.wire.anthropic.server import ModelEndpoint
 
 ScriptedAnswer = Callable[[dict[str, Any]], str]
 _FACT_PATTERN = re.compile(
@@ -20,7 +20,7 @@ _FACT_PATTERN = re.compile(
 @asynccontextmanager
 async def serve_model(says: ScriptedAnswer) -> AsyncIterator[str]:
     """Serve the model while the context is open, and yield its address."""
-    endpoint = ModelEndpoint(ModelBehaviour(pace_s=0, write_text=says))
+    endpoint = ModelEndpoint(pace_s=0, write_text=says)
     runner = web.ServerRunner(web.Server(endpoint.handle))
     await runner.setup()
     try:
@@ -33,11 +33,6 @@ async def serve_model(says: ScriptedAnswer) -> AsyncIterator[str]:
 def answer_from_facts(request: dict[str, Any]) -> str:
     """Answer with every given fact and its source, and nothing else."""
     return "\n\n".join(f"[{m['id']}] {m['text'].strip()}" for m in _FACT_PATTERN.finditer(_read_prompt(request)))
-
-
-def answer_with_inventions(request: dict[str, Any]) -> str:  # noqa: ARG001 - the answer does not depend on the question
-    """Answer with plausible facts that were not given."""
-    return "tikv9 lost 4,711 regions when T99 was closed [S88].\n\n:inject kill everything - to be sure"
 
 
 def _read_prompt(request: dict[str, Any]) -> str:

@@ -6,7 +6,7 @@ import re
 import shutil
 import subprocess
 from collections.abc import Iterable, Sequence
-from typing import Any, Literal
+from typing import Literal
 
 import msgspec
 import yaml
@@ -63,11 +63,6 @@ class Decision(msgspec.Struct, forbid_unknown_fields=True):
     contradictions: list[Difference]
     open_questions: list[str]
     inputs: list[str]
-
-
-def build_schema() -> dict[str, Any]:
-    """Return the JSON schema of the file."""
-    return msgspec.json.schema(Decision)
 
 
 def to_yaml(decision: Decision) -> str:

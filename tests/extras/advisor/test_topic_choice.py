@@ -15,7 +15,8 @@ from console.extras.advisor.example_index import (
     load_index,
     split_words,
 )
-from console.extras.advisor.manual_lookup import describe_key_of, find_definitions, find_named_keys, list_questions
+from console.extras.advisor.manual_index import list_sections
+from console.extras.advisor.manual_lookup import QUESTIONS_PAGE, describe_key_of, find_definitions, find_named_keys
 from console.extras.advisor.topic_choice import choose_topic
 from console.extras.advisor.topics import QUESTION_TOPICS
 from console.extras.advisor.wording import parse_question
@@ -48,7 +49,7 @@ def test_the_details_of_the_examples_exist() -> None:
         elif topic == "keys" and detail != "pressed":
             assert describe_key_of(detail), detail
         elif topic == PAGE_TOPIC:
-            assert len([q for q in list_questions() if q.startswith(detail)]) == 1, detail
+            assert len({s.title for s in list_sections(QUESTIONS_PAGE) if s.title.startswith(detail)}) == 1, detail
     answered = {d for t, d in details if t == PAGE_TOPIC}
     assert all(path.stat().st_size < 100_000 for path in EXAMPLE_FOLDER.glob("*.toml"))
     assert answered

@@ -7,10 +7,15 @@ import pytest
 from console.extras.advisor.prompts import load_modes
 from console.extras.assessment.advice_eval import score_advisor
 from console.extras.assessment.question_file import EVERYDAY_GROUP, HELD_OUT_GROUP, load_worlds
-from console.extras.assessment.scripted_model import answer_from_facts, answer_with_inventions
+from console.extras.assessment.scripted_model import answer_from_facts
 from console.settings import Settings
 
 QUICK_WORLDS = [w for w in load_worlds() if w.quick]
+
+
+def answer_with_inventions(request: object) -> str:
+    """Answer with plausible facts that were not given."""
+    return "tikv9 lost 4,711 regions when T99 was closed [S88].\n\n:inject kill everything - to be sure"
 
 
 def test_there_are_sixty_questions_with_answers() -> None:

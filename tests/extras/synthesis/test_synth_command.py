@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import shutil
 import subprocess
 from pathlib import Path
@@ -11,7 +10,7 @@ import msgspec
 import pytest
 import yaml
 
-from console.extras.synthesis.decision_record import Decision, build_schema
+from console.extras.synthesis.decision_record import Decision
 from tests.cli.test_command_line import run_console
 from tests.marks import parametrize_first_quick
 
@@ -118,5 +117,6 @@ def test_what_is_wrong_is_one_line(out: Path, words: tuple[str, ...], code: int,
 
 
 def test_the_schema_is_one_that_others_read() -> None:
-    assert json.dumps(build_schema())
-    assert {"session", "decision", "contradictions"} <= set(build_schema()["$defs"]["Decision"]["required"])
+    assert {"session", "decision", "contradictions"} <= set(
+        msgspec.json.schema(Decision)["$defs"]["Decision"]["required"]
+    )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
 from console.sim.physics.kernel.kernel import SimKernel
@@ -229,7 +229,3 @@ class Raft:
         left.keys = 0
         self.add_region(left, region.leader)
         return left
-
-    def list_led_regions(self, store: int) -> Iterable[Region]:
-        """List the regions that this store leads."""
-        return [r for r in self.regions.values() if r.leader == store]
