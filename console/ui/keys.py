@@ -62,10 +62,13 @@ class Key:
     fault: bool = False
     verb: str = ""
     usage: str = ""
+    opens_screen: bool = False  # its action only opens the screen that has its id as its name
 
     @property
     def action(self) -> str:
         """The name of the Textual action."""
+        if self.opens_screen:
+            return f"show_screen({self.id!r})"
         name, bracket, arguments = self.id.partition("(")
         return name.replace("-", "_") + bracket + arguments
 
@@ -103,20 +106,23 @@ KEY_TABLE: tuple[Key, ...] = (
     Key("check", "C", "check", "check whether data is lost; once it runs: its clients' operations", _W.SCREEN, show=67,
         verb="check", usage="[start|raw|stale|fresh|stop]"),
     Key("incidents", "i", "incidents", "incidents with their detection times, and earlier tickets", _W.SCREEN, show=40,
-        verb="incidents"),
-    Key("timeline", "t", "timeline", "the whole event timeline", _W.SCREEN, show=44, verb="timeline"),
+        verb="incidents", opens_screen=True),
+    Key("timeline", "t", "timeline", "the whole event timeline", _W.SCREEN, show=44, verb="timeline",
+        opens_screen=True),
     Key("experiments", "e", "experiments", "experiments: hypothesis, steady state, proof", _W.SCREEN, show=42,
         verb="experiments"),
     Key("reports", "R", "reports", "reports of past runs, and a comparison of two", _W.SCREEN, show=41,
-        verb="reports"),
+        verb="reports", opens_screen=True),
     Key("audit", "L", "audit log", "the audit log, and whether it was changed", _W.SCREEN,
-        verb="audit"),
-    Key("kpis", "K", "figures", "key figures and targets: uptime, detection, recovery and more", _W.SCREEN, verb="kpi"),
+        verb="audit", opens_screen=True),
+    Key("kpis", "K", "figures", "key figures and targets: uptime, detection, recovery and more", _W.SCREEN, verb="kpi",
+        opens_screen=True),
     Key("services", "o", "services", "the services around the console: Prometheus, chats, mail, the model", _W.SCREEN,
-        verb="services"),
-    Key("trial", "M", "modes", "failure modes: which are defended, with evidence and trend", _W.SCREEN, verb="trial"),
+        verb="services", opens_screen=True),
+    Key("trial", "M", "modes", "failure modes: which are defended, with evidence and trend", _W.SCREEN, verb="trial",
+        opens_screen=True),
     Key("drill", "w", "drill", "the drill's question with clock and hints, and a form for the answer", _W.SCREEN,
-        verb="drill"),
+        verb="drill", opens_screen=True),
     Key("filter", "slash", "filter", "show only rows that contain a text (!text: rows without it)", _W.SCREEN, show=50,
         verb="filter", usage="[TEXT]", priority=True),
     Key("search", "ctrl+f", "search", "find words in tickets, reports, notes, the audit log, faults and scenarios",

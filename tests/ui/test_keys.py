@@ -83,7 +83,7 @@ def test_the_product_keys_are_there() -> None:
 
 def test_every_verb_is_carried_out_by_something() -> None:
     for key in list_command_keys():
-        assert key.verb in _COMMAND_HANDLERS or hasattr(Dashboard, f"action_{key.action}"), key.verb
+        assert key.verb in _COMMAND_HANDLERS or hasattr(Dashboard, f"action_{key.action.split('(')[0]}"), key.verb
 
 
 def test_a_keymap_renames_keys_but_never_takes_the_kill_switch_away() -> None:

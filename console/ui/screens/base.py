@@ -283,35 +283,15 @@ class ConsoleScreen(Screen[None], inherit_bindings=False):
 
         await self.open_overlay(ArmPrompt())
 
-    def action_incidents(self) -> None:
-        self.console.show_screen("incidents")
-
     def action_experiments(self) -> None:
+        """Show the experiments. It is an action of its own, because the screen of a run overrides it."""
         self.console.show_screen("experiments")
 
-    def action_reports(self) -> None:
-        self.console.show_screen("reports")
-
-    def action_audit(self) -> None:
-        self.console.show_screen("audit")
-
-    def action_kpis(self) -> None:
-        self.console.show_screen("kpis")
-
-    def action_services(self) -> None:
-        self.console.show_screen("services")
-
-    def action_trial(self) -> None:
-        self.console.show_screen("trial")
-
-    def action_drill(self) -> None:
-        self.console.show_screen("drill")
+    def action_show_screen(self, name: str) -> None:
+        self.console.show_screen(name)
 
     def action_other_list(self) -> None:
         self.focus_next(Listing)
-
-    def action_timeline(self) -> None:
-        self.console.show_screen("timeline")
 
     def action_screenshot(self) -> None:
         from console.ui.screen_copies import save_screenshot
