@@ -1,8 +1,8 @@
 """Check on real programs that watching changes nothing: `make bystander PROGRAMS=DIR`.
 
 It starts three PD members and three stores on the loopback, once without and once with TLS. Each kind of server is then
-stopped in order and started again, and PD's leader is changed: first alone, then beside a console that watches and
-reads. The check fails if the console changes an exit code, or makes a step take clearly longer.
+stopped in order and started again, and PD's leader is changed: in turn alone, and beside a console that watches and
+reads. The check fails if the console changes an exit code, or clearly changes the time of a step.
 """
 
 from __future__ import annotations
@@ -35,8 +35,10 @@ STOP_GRACE_S = 30.0
 MEMORY_LIMIT_BYTES = 6 * 2**30  # of a server's data segment
 MAX_FACTOR, MAX_EXTRA_S = 1.5, 2.0  # a step may take so much longer by chance
 STORE_CONFIG = """
+memory-usage-limit = "1500MB"
 [storage]
 reserve-space = "0MB"
+reserve-raft-space = "0MB"
 [storage.block-cache]
 capacity = "128MB"
 [rocksdb]
@@ -120,6 +122,17 @@ class RealCluster:
         leader = self.ask_pd("/leader")
         return leader["name"] if leader and self.ask_pd("/stores") else None
 
+    def is_replicated(self) -> bool:
+        """Return whether every region has a voter on each store that is up to date."""
+        regions = (self.ask_pd("/regions") or {}).get("regions") or []
+        voters = [[peer for peer in region["peers"] if not peer.get("is_learner")] for region in regions]
+        is_lagging = any(region.get("pending_peers") or region.get("down_peers") for region in regions)
+        return bool(regions) and not is_lagging and all(len(peers) == SERVERS_OF_A_ROLE for peers in voters)
+
+    def find_busiest_store(self) -> Server:
+        busiest = max(self.ask_pd("/stores")["stores"], key=lambda row: row["status"].get("leader_count", 0))
+        return next(store for store in self.stores if f"--addr={busiest['store']['address']}" in store.command)
+
     def wait_for_health(self, server: Server) -> None:
         wait_until(lambda: self.ask(server.health_url) is not None, f"an answer of {server.name}")
 
@@ -174,11 +187,13 @@ class RealCluster:
 @contextlib.contextmanager
 def run_console(cluster: RealCluster) -> Iterator[None]:
     """Run a console that watches, from the moment at which its own reads are served."""
-    home = cluster.folder / "console"
+    home = Path(tempfile.mkdtemp(prefix="console-", dir=cluster.folder))
     environment = {"CHAOS_CONSOLE_HOME": str(home), "CHAOS_CONSOLE_CONFIG": str(cluster.folder / "console.toml")}
     cluster_id = cluster.ask_pd("/members")["header"]["cluster_id"]
     command = [sys.executable, "-m", "console", "watch", "--local", str(cluster_id)]
-    with subprocess.Popen(command, env=os.environ | environment, stdout=subprocess.DEVNULL) as console:
+    with subprocess.Popen(
+        command, env=os.environ | environment, stdout=subprocess.DEVNULL, start_new_session=True
+    ) as console:
         try:
             wait_until(lambda: any('"round"' in p.read_text() for p in home.glob("records/*.jsonl")), "a read")
             yield
@@ -196,11 +211,15 @@ class Steps:
         self.seconds: dict[str, list[float]] = defaultdict(list)
         self.codes: dict[str, set[int]] = defaultdict(set)
 
-    def take_all(self, turn: int) -> None:
+    def restart_store(self) -> None:
+        """Restart the store that leads most regions: one without leaders would stop sooner."""
+        wait_until(self._cluster.is_replicated, "a replica of each region on each store")
+        self._restart("a store", self._cluster.find_busiest_store())
+
+    def restart_members(self) -> None:
         cluster = self._cluster
         self._restart("PD's follower", cluster.members[self._find_follower()])
         self._restart("PD's leader", cluster.members[cluster.find_leader()])
-        self._restart("a store", cluster.stores[turn % SERVERS_OF_A_ROLE])
         heir = self._find_follower()
         with self._measure("change PD's leader"):
             cluster.ask_pd(f"/leader/transfer/{heir}", "POST")
@@ -239,21 +258,23 @@ def check_cluster(programs: Path, turns: int, *, has_tls: bool) -> bool:
         stack.enter_context(cluster.run())
         alone = Steps(cluster)
         watched = Steps(cluster)
-        for turn in range(turns):
-            alone.take_all(turn)
-        with run_console(cluster):
-            for turn in range(turns):
-                watched.take_all(turn)
+        # A store hands its leaders over through PD, which a new leader of PD delays. So the stores come first.
+        for take_steps in (Steps.restart_store, Steps.restart_members):
+            for _ in range(turns):  # the halves alternate, so that a change of the machine's load hits both
+                take_steps(alone)
+                with run_console(cluster):
+                    take_steps(watched)
     print(f"{'with TLS' if has_tls else 'without TLS':<22}{'alone':<20}watched")
     changed = [step for step in alone.seconds if is_changed(step, alone, watched)]
     for step in alone.seconds:
         print(f"{step:<22}{alone.describe(step):<20}{watched.describe(step):<20}{'CHANGED' if step in changed else ''}")
+    print(f"medians of {turns} turns; {os.cpu_count()} cores, with a load of {os.getloadavg()[1]:.1f}", flush=True)
     return not changed
 
 
 def is_changed(step: str, alone: Steps, watched: Steps) -> bool:
-    limit_s = MAX_FACTOR * statistics.median(alone.seconds[step]) + MAX_EXTRA_S
-    return statistics.median(watched.seconds[step]) > limit_s or watched.codes[step] != alone.codes[step]
+    shorter_s, longer_s = sorted(statistics.median(steps.seconds[step]) for steps in (alone, watched))
+    return longer_s > MAX_FACTOR * shorter_s + MAX_EXTRA_S or watched.codes[step] != alone.codes[step]
 
 
 def main() -> int:
@@ -261,6 +282,7 @@ def main() -> int:
     parser.add_argument("programs", type=Path, help="the folder with pd-server and tikv-server")
     parser.add_argument("--turns", type=int, default=3, help="how often each step is taken")
     options = parser.parse_args()
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("bystander: ended by SIGTERM"))  # which stops its servers
     results = [check_cluster(options.programs.resolve(), options.turns, has_tls=has_tls) for has_tls in (False, True)]
     return 0 if all(results) else 1
 
