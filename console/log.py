@@ -45,8 +45,11 @@ class RedactingFormatter(logging.Formatter):
 
 
 def _limit_entry(entry: dict[str, object]) -> str:
-    """Return the entry as a line of limited length. Quotes and line breaks take two characters in JSON, so message and
-    traceback get a quarter of the room each; the end of a traceback matters most, and the beginning of a message."""
+    """Return the entry as a line of limited length.
+
+    Quotes and line breaks take two characters in JSON, so message and traceback get a quarter of the room each; the end
+    of a traceback matters most, and the beginning of a message.
+    """
     line = json.dumps(entry, ensure_ascii=False)
     if len(line) <= MAX_ENTRY:
         return line

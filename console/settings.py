@@ -94,8 +94,11 @@ class ScreenSettings(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class RecordSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """Flight records. They are removed after `days`, or when all of them exceed `total_megabytes`; `keep` also limits
-    their number. Each has at most four parts of `megabytes`."""
+    """The table `[record]`: how long flight records are kept.
+
+    They are removed after `days`, or when all of them exceed `total_megabytes`; `keep` also limits their number. Each
+    has at most four parts of `megabytes`.
+    """
 
     keep: int | None = None
     days: float = 30.0
@@ -112,18 +115,19 @@ class MapSettings(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class TlsSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """TLS for PD and TiKV's status ports: files in PEM form. `cert` and `key` are for mutual TLS; `server_name`: the
-    name in the certificates, if it is not the address."""
+    """TLS for PD and TiKV's status ports: files in PEM form. `cert` and `key` are for mutual TLS."""
 
     ca: str | None = None
     cert: str | None = None
     key: str | None = None
-    server_name: str | None = None
+    server_name: str | None = None  # the name in the certificates, if it is not the address
 
 
 class SqlSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """The login at TiDB for the check and the load. `password` is a reference: `env:NAME`, `secret:PATH` or
-    `vault:PATH#KEY`."""
+    """The login at TiDB for the check and the load.
+
+    `password` is a reference: `env:NAME`, `secret:PATH` or `vault:PATH#KEY`.
+    """
 
     user: str = "root"
     password: str = ""
@@ -171,8 +175,10 @@ class DiscordSettings(msgspec.Struct, forbid_unknown_fields=True):
 
     @property
     def invitation_url(self) -> str:
-        """The address where an administrator adds the bot, or an empty text without an application. The bot asks for
-        the right to have commands only."""
+        """The address where an administrator adds the bot, or an empty text without an application.
+
+        The bot asks for the right to have commands only.
+        """
         query = f"client_id={self.application}&scope=bot+applications.commands"
         return f"https://discord.com/oauth2/authorize?{query}" if self.application else ""
 
@@ -200,8 +206,10 @@ class GitHubSettings(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class ServiceSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """Addresses of the services beside the console, for the screen `o`: `http://HOST:PORT`. Empty: the address in the
-    Compose profile `observability`, if that is running."""
+    """Addresses of the services beside the console, for the screen `o`: `http://HOST:PORT`.
+
+    Empty: the address in the Compose profile `observability`, if that is running.
+    """
 
     prometheus: str = ""
     grafana: str = ""

@@ -17,8 +17,11 @@ _SCALAR_TYPES = {
 
 
 def build_messages(schema: Mapping[str, str]) -> dict[str, Any]:
-    """Return a class for each message. Its fields are `NUMBER NAME TYPE`, joined by commas; `TYPE[]` is repeated, and a
-    type is a scalar or another message of the schema."""
+    """Return a class for each message.
+
+    Its fields are `NUMBER NAME TYPE`, joined by commas; `TYPE[]` is repeated, and a type is a scalar or another message
+    of the schema.
+    """
     file = descriptor_pb2.FileDescriptorProto(name="schema.proto", syntax="proto3")
     for message_name, fields in schema.items():
         message = file.message_type.add(name=message_name)

@@ -47,8 +47,10 @@ def resolve_secret(reference: str, environ: Mapping[str, str] | None = None) -> 
 
 
 def _read_from_vault(reference: str, environ: Mapping[str, str]) -> str:
-    """Read a field of a secret. The path is that of Vault's API: `secret/data/chaos` for KV version 2, which is the
-    default at `secret/`."""
+    """Read a field of a secret.
+
+    The path is that of Vault's API: `secret/data/chaos` for KV version 2, which is the default at `secret/`.
+    """
     path, _, key = reference.partition("#")
     if not path or not key:
         raise NoSecret(f"vault:{reference} does not have the form vault:PATH#KEY")

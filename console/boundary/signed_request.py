@@ -92,8 +92,10 @@ class Reply:
 
 
 class Forbidden(Exception):
-    """A request with a wrong signature or time, or a repeated one. The message is for the log; the sender gets no
-    reason."""
+    """A request with a wrong signature or time, or a repeated one.
+
+    The message is for the log; the sender gets no reason.
+    """
 
 
 def lower_header_names(headers: Mapping[str, str]) -> dict[str, str]:

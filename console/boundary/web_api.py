@@ -40,8 +40,10 @@ def call_api(
     deadline_s: float = DEADLINE_S,
     cap: caps.Cap = caps.WEB_API,
 ) -> Any:
-    """Send one request and return the decoded answer; None for an empty one and for text that is not JSON. Raises
-    ApiError."""
+    """Send one request and return the decoded answer; None for an empty one and for text that is not JSON.
+
+    Raises ApiError.
+    """
     import httpx
 
     end = time.monotonic() + deadline_s

@@ -31,8 +31,10 @@ class NoYaml(ValueError):
 
 
 def decode_yaml(text: str, cap: Cap) -> tuple[Any, Any]:
-    """Return the value, and PyYAML's nodes, which know their lines (None for an empty text). Raises NoYaml, and Excess
-    for too much data."""
+    """Return the value, and PyYAML's nodes, which know their lines (None for an empty text).
+
+    Raises NoYaml, and Excess for too much data.
+    """
     documents = decode_yaml_documents(text, cap)
     if len(documents) > 1:
         raise NoYaml("expected a single document, but another one begins", documents[1][1].start_mark.line + 1)

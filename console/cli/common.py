@@ -150,8 +150,13 @@ def platform_options(*platforms: str) -> Callable[[F], F]:
 
 
 def build_platform_address(**values: object) -> str:
-    """Return the address that a platform's own options stand for; empty without any. `values`: of all options that
-    name a cluster. Raises Failure if they contradict each other."""
+    """Return the address that a platform's own options stand for; empty without any.
+
+    Raises Failure if they contradict each other.
+
+    Args:
+        values: Of all options that name a cluster.
+    """
     given = {name: value for name, value in values.items() if value not in (None, (), False)}
     try:
         for name in reversed(list_platform_names()):  # the default platform is asked last

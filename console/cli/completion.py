@@ -29,7 +29,11 @@ COMPLETION_VARIABLE = "_CHAOS_CONSOLE_COMPLETE"
 
 
 def _complete_from(names: Callable[[], Iterable[str]], *, or_file: bool = False) -> CompletionFunction:
-    """Complete with the names that begin with the typed text; `or_file`: with a file's path if none does."""
+    """Complete with the names that begin with the typed text.
+
+    Args:
+        or_file: With a file's path if none does.
+    """
 
     def complete_value(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
         del ctx, param

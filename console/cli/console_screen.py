@@ -83,8 +83,10 @@ def show_console(
     read_drills: Callable[[], tuple[DrillEntry, ...]] = tuple,
     open_drill: Callable[[str], int] | None = None,
 ) -> int:
-    """Run the screen and return the exit code. `open_drill` opens the drill that was chosen on the screen, if any, once
-    the console has closed."""
+    """Run the screen and return the exit code.
+
+    `open_drill` opens the drill that was chosen on the screen, if any, once the console has closed.
+    """
     with pause_garbage_collection():
         from console.boundary.login_prompts import show_prompts_by
         from console.settings import get_state_dir

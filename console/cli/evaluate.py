@@ -164,8 +164,10 @@ def _add_model_diagnoses(result: EvalResult, flown: list[FlightResult], model: M
 
 
 def _score_records(places: tuple[Path, ...], blind: bool, as_json: bool) -> int:
-    """Compare flight records of real clusters with what is expected of them. They are never counted together with
-    simulated flights."""
+    """Compare flight records of real clusters with what is expected of them.
+
+    They are never counted together with simulated flights.
+    """
     result: dict[str, RecordsResult] = {}
     for mode in ("data-plane",) if blind else ("host-aware", "data-plane"):
         records = [_score_record(path, mode == "data-plane") for place in places for path in _list_record_files(place)]

@@ -66,9 +66,12 @@ def record_refusal(name: str, why: str) -> None:
 def load_experiment(
     name: str, runtime_fields: Mapping[str, Any] | None = None, with_library_checks: bool = False, approved_by: str = ""
 ) -> Experiment:
-    """Load an experiment by its path or its name in the library. `asked`: fields of `Runtime` that the command gave;
-    `whole`: check it by Chaos Toolkit's own rules too, which imports the modules that the file names; `approved_by`:
-    the person who approves this run. Raises Failure with every problem."""
+    """Load an experiment by its path or its name in the library.
+
+    `asked`: fields of `Runtime` that the command gave; `whole`: check it by Chaos Toolkit's own rules too, which
+    imports the modules that the file names; `approved_by`: the person who approves this run. Raises Failure with every
+    problem.
+    """
     path = find_file(name, library.find_experiment, "experiment", "experiment list")
     document = add_approval(read_or_fail(read_document, path), clean_line(approved_by, 100))
     checked = check_experiment(document, runtime_fields)

@@ -101,8 +101,10 @@ async def _list_faults(options: Options) -> Any:
 
 
 def parse_params(pairs: tuple[str, ...], fault: Fault) -> dict[str, float]:
-    """Parse `name=value` pairs, where the parameters of a kind may have a unit. Raises Failure naming the first wrong
-    one."""
+    """Parse `name=value` pairs, where the parameters of a kind may have a unit.
+
+    Raises Failure naming the first wrong one.
+    """
     units = {p.name: p.unit for p in fault.params}
     params = {}
     for pair in pairs:

@@ -54,8 +54,11 @@ def set_exit_code(code: int) -> int:
 
 
 class OutputStream(CleanStream):
-    """Standard output. A failed write raises Lost, which no command mistakes for an error of a file or an engine.
-    Every later use raises it again, because the caller may swallow the first one."""
+    """Standard output.
+
+    A failed write raises Lost, which no command mistakes for an error of a file or an engine. Every later use raises it
+    again, because the caller may swallow the first one.
+    """
 
     def __init__(self, stream: TextIO) -> None:
         super().__init__(stream)
@@ -109,8 +112,11 @@ class ErrorStream(CleanStream):
 
 
 def open_standard_streams() -> tuple[Any, Any]:
-    """Return standard output and error for a command. A closed one (`>&-`) is replaced by the null device: otherwise
-    the next opened file, which may be the journal, would get its number and receive the output."""
+    """Return standard output and error for a command.
+
+    A closed one (`>&-`) is replaced by the null device: otherwise the next opened file, which may be the journal, would
+    get its number and receive the output.
+    """
     for number in range(3):
         try:
             os.fstat(number)

@@ -192,8 +192,10 @@ def _map_stores_by_id(cluster: Cluster) -> dict[int, Store]:
 
 
 def _rename_store(stores: Mapping[str, Store], store_id: int, name: str, probed: Collection[str]) -> dict[str, Store]:
-    """Move PD's data of a store id to a new name. The name changes when its container becomes known, or when a second
-    store appears on the same host."""
+    """Move PD's data of a store id to a new name.
+
+    The name changes when its container becomes known, or when a second store appears on the same host.
+    """
     renamed = dict(stores)
     for other, store in stores.items():
         if other == name or store.pd is None or store.pd.id != store_id:
@@ -280,8 +282,10 @@ def _build_pd_store(
 
 
 def _date_heartbeat(before: PdStore | None, beat_ns: int | None, clock: float | None) -> float | None:
-    """Return when a heartbeat came, by the session clock. One from before a jump of PD's clock keeps its time, or has
-    that of the last look, if it came after that."""
+    """Return when a heartbeat came, by the session clock.
+
+    One from before a jump of PD's clock keeps its time, or has that of the last look, if it came after that.
+    """
     if beat_ns is None or clock is None:
         return None
     beat_at = beat_ns / 1e9 - clock

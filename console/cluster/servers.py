@@ -106,7 +106,11 @@ SQL_SILENT_S = 660.0  # longer than any fault; after so long without a statement
 
 
 def add_served_interval(cluster: Cluster, t: float) -> Cluster:
-    """Add an interval with what TiDB or else the stores served, unless a client is heard. `t`: time of a scrape."""
+    """Add an interval with what TiDB or else the stores served, unless a client is heard.
+
+    Args:
+        t: Time of a scrape.
+    """
     load = cluster.workload
     if not load.by_stores and _is_client_heard(cluster, t):
         return cluster
@@ -153,8 +157,10 @@ def add_check_interval(cluster: Cluster, check: CheckState, t: float) -> Cluster
 
 
 def _count_statements(cluster: Cluster, t: float, latest: float | None) -> Interval | None:
-    """Return what the TiDBs served; None without a load of SQL, or while a live one has no fresh figures. A lost one
-    serves nothing."""
+    """Return what the TiDBs served; None without a load of SQL, or while a live one has no fresh figures.
+
+    A lost one serves nothing.
+    """
     live = [h.name for h in judge_components(cluster, Role.TIDB) if h.condition is not Condition.LOST]
     known = (cluster.sql_servers[name].metrics for name in live if name in cluster.sql_servers)
     counted = [m for m in known if m is not None and _is_current(m, t, "sql_n")]

@@ -98,8 +98,11 @@ class _Event(msgspec.Struct):
 
 
 class History:
-    """The operations of a file. As in Jepsen the order of the events is their time, so `began` and `ended` are the
-    numbers of events, from 0. Only a file whose times do not follow its order is put in the order of its times."""
+    """The operations of a file.
+
+    As in Jepsen the order of the events is their time, so `began` and `ended` are the numbers of events, from 0. Only a
+    file whose times do not follow its order is put in the order of its times.
+    """
 
     def __init__(self, path: Path, model: Model) -> None:
         """Read events in JSON or EDN, also packed by gzip. Raises OSError and HistoryError."""
@@ -187,8 +190,10 @@ class History:
         return "If this bank allows that, say so with --negative-balances."
 
     def _suggest_initial(self, judgement: Judgement) -> str | None:
-        """Return the option by which a first value would explain the violation. Raises HistoryError if the history
-        itself shows that the register did not begin empty."""
+        """Return the option by which a first value would explain the violation.
+
+        Raises HistoryError if the history itself shows that the register did not begin empty.
+        """
         of_key = [each for each in self.operations if each.key == judgement.evidence[0].key]
         if self._model is Model.SET or any(each.function == "add" for each in of_key):
             return None

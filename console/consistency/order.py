@@ -144,8 +144,10 @@ def remove_old_histories(database: Path, settings: RecordSettings) -> None:
 
 
 async def remove_abandoned_keys(lab: Lab, db: Database, settings: Settings) -> list[tuple[str, bool]]:
-    """Remove the keys of checks and loads whose process has died. Returns a message for each, and whether keys
-    remain. Raises StorageError, OSError."""
+    """Remove the keys of checks and loads whose process has died.
+
+    Returns a message for each, and whether keys remain. Raises StorageError, OSError.
+    """
     messages = []
     for run, parts in await list_abandoned_keys(db, lab.id):
         order = msgspec.structs.replace(

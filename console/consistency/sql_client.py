@@ -273,8 +273,10 @@ def _read_login(settings: SqlSettings) -> dict[str, Any]:
 
 
 def _build_tls(settings: SqlSettings) -> ssl.SSLContext | None:
-    """TiDB is reached at forwarded ports, and makes its own certificate by default. So its name is never checked, and
-    its certificate only against `ca`."""
+    """TiDB is reached at forwarded ports, and makes its own certificate by default.
+
+    So its name is never checked, and its certificate only against `ca`.
+    """
     if not (settings.tls or settings.ca):
         return None
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

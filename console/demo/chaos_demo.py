@@ -109,8 +109,10 @@ def _check_run(code: int, run: Run | None) -> Run:
 async def play_and_store(
     session: Session, home: Path, script: Script, options: PlayOptions, report_unsaved: ReportUnsaved
 ) -> tuple[int, Run | None]:
-    """Play a demo over a session and store it as a run, also if it is interrupted. Returns its exit code and the run,
-    which is None where it cannot be stored."""
+    """Play a demo over a session and store it as a run, also if it is interrupted.
+
+    Returns its exit code and the run, which is None where it cannot be stored.
+    """
     told = _begin_run(script, options.target)
     run = None
 

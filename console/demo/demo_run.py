@@ -30,14 +30,13 @@ RECOVERY_CRITERION = "recovery < 90 s"
 
 @dataclass(frozen=True, slots=True)
 class DemoEnd:
-    """How a demo ended. `deviations` from its script make it a failure, `skipped` waits do not; `detect_s`: how long it
-    was to wait for detection, `fault_s`: how long a fault might last."""
+    """How a demo ended. `deviations` from its script make it a failure, `skipped` waits do not."""
 
     code: int
     deviations: Sequence[str]
     reverts: Sequence[Revert]
     skipped: Sequence[str] = ()
-    detect_s: float = 30.0
+    detect_s: float = 30.0  # how long it was to wait for detection, `fault_s`: how long a fault might last
     fault_s: float = 0.0
 
 

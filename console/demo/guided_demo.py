@@ -218,8 +218,11 @@ class GuidedDemo:
         return None if healthy else ExitCode.NOT_RUN
 
     async def _repair_lab(self, part: ScriptChapter) -> bool:
-        """Say what is not well. The presenter can have the stopped containers started; an automatic demo starts nothing
-        that somebody may have stopped on purpose. Returns whether the cluster may still become healthy."""
+        """Say what is not well.
+
+        The presenter can have the stopped containers started; an automatic demo starts nothing that somebody may have
+        stopped on purpose. Returns whether the cluster may still become healthy.
+        """
         stopped = await list_stopped_containers(self._session)
         names = ", ".join(c.service for c in stopped)
         if not stopped:

@@ -64,8 +64,10 @@ def follow_demo(
     print_clock: Callable[[str], None] | None = None,
     sleep: Callable[[float], None] = time.sleep,
 ) -> None:
-    """Print the presenter's notes until the demo ends; wait for a demo that has not begun. `print_clock` updates the
-    time in one place; without it the time is printed every 15 seconds."""
+    """Print the presenter's notes until the demo ends; wait for a demo that has not begun.
+
+    `print_clock` updates the time in one place; without it the time is printed every 15 seconds.
+    """
     path = home / NOTES_FILE_NAME
     before = ""
     at = 0.0

@@ -79,7 +79,7 @@ class BadScript(ValueError):
 
 
 class ScriptChapter(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One chapter."""
+    """One chapter of a demo's script: what the demo does in it, and what it says."""
 
     does: ChapterAct
     title: str = ""

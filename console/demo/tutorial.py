@@ -19,7 +19,7 @@ PRAISE_PERIOD_S = 2.5
 
 @dataclass(frozen=True, slots=True)
 class TutorialStep:
-    """A step."""
+    """One thing that the tutorial asks its user to do."""
 
     title: str
     instruction: str  # the action to take

@@ -114,8 +114,11 @@ class Cause:
             self.add_episode(episode)
 
     def find_beginning(self) -> float:
-        """Return when it began. A fact has its own time. Otherwise the earliest exact onset counts, unless a witness
-        that reports once a period saw the cause clearly before that."""
+        """Return when it began.
+
+        A fact has its own time. Otherwise the earliest exact onset counts, unless a witness that reports once a period
+        saw the cause clearly before that.
+        """
         if self.is_stated:
             return self.founder.finding.onset
         is_logged = self.founder.row.witness is Witness.CLIENT  # a client complains long after it has stalled

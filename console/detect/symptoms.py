@@ -113,7 +113,7 @@ _HARM_KINDS = ~Kind.SETTING
 
 @dataclass(frozen=True, slots=True)
 class SymptomRow:
-    """One symptom.
+    """What the table knows about one symptom.
 
     `words` is a template: `[is|was]` gives both tenses, and `{it}`, `{its}` and `{container}` name the component.
     """

@@ -69,8 +69,10 @@ def format_evidence(finding: Finding, began: float, text: str = "", *, platform:
 
 
 def list_candidates(incident: Incident, cluster: Cluster) -> tuple[str, ...]:
-    """Return the components that an explanation may name: those of the incident. Where it has none: the client that
-    stands for all load, the store that carries it, and those that are a little slow."""
+    """Return the components that an explanation may name: those of the incident.
+
+    Where it has none: the client that stands for all load, the store that carries it, and those that are a little slow.
+    """
     if incident.components:
         return incident.components
     client = next((c.service for c in cluster.containers.values() if c.role is Role.LOAD), "ycsb")
@@ -80,8 +82,10 @@ def list_candidates(incident: Incident, cluster: Cluster) -> tuple[str, ...]:
 
 
 def list_findings(incident: Incident, component: str) -> list[Finding]:
-    """List the findings that say something about the cause on a component, which its aftermath does not. Of what is
-    left over from the cause before, only the clients' trouble counts."""
+    """List the findings that say something about the cause on a component, which its aftermath does not.
+
+    Of what is left over from the cause before, only the clients' trouble counts.
+    """
     here = (f for f in incident.findings if f.component is None or (f.component == component and not f.is_left_over))
     return [f for f in here if not f.is_aftermath]
 

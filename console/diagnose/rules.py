@@ -79,8 +79,11 @@ FITTED_LINE = Platt(1.21, -0.40)
 
 
 def calibrate_confidence(probability: float, incident: Incident, *, is_settled: bool) -> float:
-    """Return the confidence of an explanation with this share of the evidence. `is_settled` False: its name may still
-    change, so it is not sure yet."""
+    """Return the confidence of an explanation with this share of the evidence.
+
+    Args:
+        is_settled: False means that its name may still change, so it is not sure yet.
+    """
     strong = [f for f in incident.findings if f.alone and not f.is_aftermath]
     is_conclusive = any(SYMPTOMS[f.symptom].timing.needs_s == 0 for f in strong)
     vantages = len(_LIMIT_BY_VANTAGES) if is_conclusive else len({f.vantage for f in strong})

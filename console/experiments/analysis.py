@@ -136,7 +136,9 @@ def measure_run(state: RunState) -> tuple[float | None, float | None, tuple[Crit
 
 def _measure_store_fault(state: RunState) -> float | None:
     """Return the seconds from the first fault until the revert or the newest sample; None if no store was a target.
-    The targets of a file's own actions are not known, so these count."""
+
+    The targets of a file's own actions are not known, so these count.
+    """
     services = {t.service for i in state.injections for t in i.targets}
     if state.began is None or (services and not services & state.stores):
         return None

@@ -73,8 +73,10 @@ def calculate_target_seconds(state: RunState, now: float, speed: float = 1.0) ->
 
 
 def calculate_seconds_outside(samples: Sequence[Sample], slo: Slo) -> tuple[float, float]:
-    """Return the seconds outside the SLO, and the seconds for which that is unknown. A sample stands for the time since
-    the sample before it, because it describes an interval that has just ended."""
+    """Return the seconds outside the SLO, and the seconds for which that is unknown.
+
+    A sample stands for the time since the sample before it, because it describes an interval that has just ended.
+    """
     lowest = None if (before := measure_baseline(samples)) is None else before * slo.throughput_percent / 100
     bad = blind = 0.0
     for one, following in itertools.pairwise(samples):

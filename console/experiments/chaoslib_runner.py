@@ -56,8 +56,10 @@ class ToolkitProcess:
         return [(clean_line(path, 200), _format_line(said)) for path, said in answer["complaints"]]
 
     async def open(self) -> tuple[str, ...]:
-        """Load configuration, secrets and controls; the secrets are redacted from then on. Returns the configuration
-        keys that could not be loaded. Raises RuntimeError."""
+        """Load configuration, secrets and controls; the secrets are redacted from then on.
+
+        Returns the configuration keys that could not be loaded. Raises RuntimeError.
+        """
         async with self._opening:
             if self._open and self._alive:
                 return ()
@@ -111,8 +113,10 @@ class ToolkitProcess:
     async def apply_controls(
         self, level: str, scope: str, path: str = "", state: Mapping[str, Any] | None = None
     ) -> None:
-        """Apply the file's controls of a level (experiment, method, rollback, activity), `before` or `after` it. Raises
-        RuntimeError, or its subclass Interrupted."""
+        """Apply the file's controls of a level (experiment, method, rollback, activity), `before` or `after` it.
+
+        Raises RuntimeError, or its subclass Interrupted.
+        """
         await self.open()
         await self._ask_process(DEADLINE_S, op="control", level=level, scope=scope, path=path, state=state)
 

@@ -62,8 +62,10 @@ def remove_inline_secrets(experiment: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def restore_inline_secrets(written: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a stored file with the secrets that `remove_inline_secrets` removed, taken from the original file. Raises
-    KeyError if that does not have them any more."""
+    """Return a stored file with the secrets that `remove_inline_secrets` removed, taken from the original file.
+
+    Raises KeyError if that does not have them any more.
+    """
     return {k: _restore_value(v, file, k) if k in ("secrets", "configuration") else v for k, v in written.items()}
 
 

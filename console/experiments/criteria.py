@@ -54,8 +54,10 @@ def take_sample(cluster: Cluster, t: float, phase: str, incidents: Sequence[Inci
 
 
 def list_deviations(samples: Sequence[Sample], limits: SteadyStateLimits) -> list[str]:
-    """Return why these samples are not a steady state, a message each; empty if they are. A measure without any value
-    is one of the reasons: without a baseline there is no experiment."""
+    """Return why these samples are not a steady state, a message each; empty if they are.
+
+    A measure without any value is one of the reasons: without a baseline there is no experiment.
+    """
     why = [sentence for m in measures.SAMPLED_MEASURES if (sentence := m.describe_deviation(samples, limits))]
     open_ones = sorted({c for s in samples[-1:] for c in s.deviating})
     return [*why, f"an incident is open: {', '.join(open_ones)}"] if open_ones else why

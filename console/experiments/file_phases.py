@@ -52,8 +52,11 @@ class FileHypothesis:
             await self._context.sleep(self._runtime.frequency_s)
 
     async def evaluate_after(self) -> None:
-        """Evaluate the hypothesis after the method and before the file's rollbacks. If the console has just reverted a
-        fault of its own, the cluster may need time to recover, so `evaluate_again` does it later."""
+        """Evaluate the hypothesis after the method and before the file's rollbacks.
+
+        If the console has just reverted a fault of its own, the cluster may need time to recover, so `evaluate_again`
+        does it later.
+        """
         state = self._state
         due = self._runtime.asks_after and state.hypothesis_due and state.steady_before is True
         if not due or state.refusal is not None or state.aborted or state.interrupted or state.broken:

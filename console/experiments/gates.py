@@ -53,8 +53,10 @@ def judge_all_gates(state: RunState, verdicts: Sequence[CriterionVerdict], endin
 
 
 def find_blast_radius(state: RunState) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Return the intended components and those that deviated so far. If the file's own actions are the fault, its
-    target is the intended component."""
+    """Return the intended components and those that deviated so far.
+
+    If the file's own actions are the fault, its target is the intended component.
+    """
     intended = tuple(sorted({i.component for i in state.injections}))
     if not intended and state.began is not None:
         intended = (state.experiment.target,)

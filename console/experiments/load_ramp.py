@@ -156,8 +156,10 @@ def _has_request_count(cluster: Cluster, name: str) -> bool:
 
 
 class LoadRamp:
-    """The load steps of one run. `wait` sleeps for some seconds and returns False if the run was stopped; the results
-    are added to `loads`."""
+    """The load steps of one run.
+
+    `wait` sleeps for some seconds and returns False if the run was stopped; the results are added to `loads`.
+    """
 
     def __init__(
         self,
@@ -185,8 +187,10 @@ class LoadRamp:
         self._meter.add_metrics(self._cluster())
 
     async def calibrate(self) -> bool:
-        """Measure the watched client's throughput and the requests per operation, before any other load. Returns False
-        if the run was stopped. Raises LoadNotMeasured."""
+        """Measure the watched client's throughput and the requests per operation, before any other load.
+
+        Returns False if the run was stopped. Raises LoadNotMeasured.
+        """
         if not await self._wait_until_measured():
             return False
         cluster = self._cluster()

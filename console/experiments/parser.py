@@ -195,7 +195,7 @@ def _note_lines(node: Any, path: str, lines: dict[str, int]) -> None:
 
 @dataclass(frozen=True, slots=True)
 class FileProblem:
-    """One problem."""
+    """A reason why an experiment's file cannot be run, with its place."""
 
     where: str
     field: str

@@ -96,8 +96,10 @@ class Execution:
             state.minor_failures.append(f"controls after the experiment: {error}")
 
     async def _note_crashes(self) -> None:
-        """Note the servers that have crashed. The file's own actions, and a fault that was applied in part, may have
-        killed any of them."""
+        """Note the servers that have crashed.
+
+        The file's own actions, and a fault that was applied in part, may have killed any of them.
+        """
         state = self.state
         steps = (*state.experiment.method, *state.experiment.rollbacks)
         has_own_actions = any(step.acts and not step.injects and not step.reverts for step in steps)
@@ -248,8 +250,10 @@ class Execution:
         return first
 
     async def _write_canary(self) -> bool:
-        """Write the canary records; return False if the run may not go on without them. Clients elsewhere are no reason
-        for that, unless the file asks for the records."""
+        """Write the canary records; return False if the run may not go on without them.
+
+        Clients elsewhere are no reason for that, unless the file asks for the records.
+        """
         state = self.state
         written, missing = await self._context.write_canary()
         if written:
@@ -309,8 +313,10 @@ class Execution:
                 return
 
     async def _perform_activity(self, step: Step) -> bool:
-        """Run another provider's activity; an action may be the fault itself. A failed probe is noted, and the method
-        goes on; a failed action ends it, because its effect is missing."""
+        """Run another provider's activity; an action may be the fault itself.
+
+        A failed probe is noted, and the method goes on; a failed action ends it, because its effect is missing.
+        """
         state = self.state
         dry = is_dry(step.raw, self._dry)
         if step.acts and state.began is None and not dry:
@@ -428,8 +434,10 @@ class Execution:
         return True
 
     async def _recover(self) -> None:
-        """Wait until the steady state has held for some samples. Stop when the time for recovery is over, or
-        when an abort condition of this phase is met."""
+        """Wait until the steady state has held for some samples.
+
+        Stop when the time for recovery is over, or when an abort condition of this phase is met.
+        """
         state = self.state
         experiment = self.state.experiment
         state.phase = "recovery"

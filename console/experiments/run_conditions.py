@@ -34,8 +34,10 @@ def describe_drift(samples: Sequence[Sample]) -> str | None:
 
 
 def describe_catch_up(samples: Sequence[Sample], load: Workload) -> str | None:
-    """Return how far a client was above its usual rate. After a stall go-ycsb runs flat out until it has caught up,
-    which can look steady for a long time."""
+    """Return how far a client was above its usual rate.
+
+    After a stall go-ycsb runs flat out until it has caught up, which can look steady for a long time.
+    """
     usual = _find_usual_rate(load)
     rates = [sample.ops for sample in samples if sample.ops is not None]
     if not usual or not rates:

@@ -162,12 +162,16 @@ class RunContext(Protocol):
         """Return whether all of these are still in effect: none has expired or was reverted."""
 
     async def perform_activity(self, step: Step) -> str:
-        """Run another provider's activity; return one line of result. Raises RuntimeError, or its subclass Interrupted
-        if a control ended it."""
+        """Run another provider's activity; return one line of result.
+
+        Raises RuntimeError, or its subclass Interrupted if a control ended it.
+        """
 
     async def evaluate_hypothesis(self, sample: Sample, when: str) -> HypothesisState | None:
-        """Evaluate the file's own hypothesis: before, during or after the method; return None if it has none. Raises
-        RuntimeError, or its subclass Interrupted."""
+        """Evaluate the file's own hypothesis: before, during or after the method; return None if it has none.
+
+        Raises RuntimeError, or its subclass Interrupted.
+        """
 
     async def apply_controls(
         self, level: str, scope: str, step: Step | None = None, state: Mapping[str, Any] | None = None

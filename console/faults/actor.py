@@ -32,8 +32,10 @@ from .revert_scheduler import RevertScheduler, UndoneListener
 
 
 class Actor(LabControl):
-    """Injects and reverts faults in one lab. `before_first` must have returned before the first change: it starts the
-    watchdog."""
+    """Injects and reverts faults in one lab.
+
+    `before_first` must have returned before the first change: it starts the watchdog.
+    """
 
     def __init__(
         self,
@@ -137,8 +139,11 @@ class Actor(LabControl):
         progress: Progress | None = None,
         on_undone: UndoneListener | None = None,
     ) -> tuple[Revert, ...]:
-        """Revert these in parallel. If one is already being reverted, wait for that revert. `reason`: what ends them,
-        for the journal and the audit log."""
+        """Revert these in parallel. If one is already being reverted, wait for that revert.
+
+        Args:
+            reason: What ends them, for the journal and the audit log.
+        """
         return await self._scheduler.revert_injections(ids, reason, progress, on_undone)
 
     def list_due(self) -> list[Injection]:
@@ -194,7 +199,9 @@ class Actor(LabControl):
 
     async def ensure_leftovers_watched(self) -> None:
         """Start a watchdog if injections of earlier consoles are unfinished: this console may end before they do.
-        Raises OSError, StorageError."""
+
+        Raises OSError, StorageError.
+        """
         if self._before_first is not None and any(not i.state.stuck for i in self.live):
             await self._before_first()
 

@@ -62,8 +62,10 @@ def find_refusal(situation: Situation) -> Refusal | None:
 
 
 def describe_disarmed(reason: str) -> str:
-    """Return the message for a request to a disarmed console, with the ways to arm it. The reason comes last,
-    because a screen cuts a long message."""
+    """Return the message for a request to a disarmed console, with the ways to arm it.
+
+    The reason comes last, because a screen cuts a long message.
+    """
     return f"the console is disarmed; arm it first with the key A or `chaos-console arm REASON` (cause: {reason})"
 
 
@@ -98,7 +100,11 @@ def _check_any_target(situation: Situation) -> str | None:
 
 
 def describe_forbidden(containers: Sequence[ContainerFacts], targets: Sequence[ContainerFacts], missing: str) -> str:
-    """Return why labels forbid to touch these targets; empty if they allow it. `missing`: why one has no permission."""
+    """Return why labels forbid to touch these targets; empty if they allow it.
+
+    Args:
+        missing: Why one has no permission.
+    """
     for container in containers:
         if container.labels.get(ENVIRONMENT_LABEL, "").strip().lower() in ("production", "prod"):
             return f"{container.service} is labelled {ENVIRONMENT_LABEL}=production; nothing is ever injected there"

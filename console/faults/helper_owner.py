@@ -30,7 +30,8 @@ class _Owner(NamedTuple):
 def build_owner_labels(folder: Path | None, seconds: float) -> dict[str, str]:
     """Return the labels of a helper that is needed for `seconds`.
 
-    `folder`: the data folder with the journal that lists the injection; None for a helper that runs one command.
+    Args:
+        folder: The data folder with the journal that lists the injection; None for a helper that runs one command.
     """
     return {
         OWNER_LABEL: f"{_identify_machine()} {os.getpid()} {folder.resolve() if folder else ''}",

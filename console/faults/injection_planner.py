@@ -237,8 +237,11 @@ class InjectionPlanner:
 
 
 def _choose_lifetime_s(situation: Situation) -> float:
-    """Return the seconds until an injection expires. A fault that ends with its call gets the time that the call may
-    take: expiring sooner would end nothing, and report a slow stop as a failure."""
+    """Return the seconds until an injection expires.
+
+    A fault that ends with its call gets the time that the call may take: expiring sooner would end nothing, and report
+    a slow stop as a failure.
+    """
     if situation.fault.momentary and not situation.fault.one_by_one:
         return max(situation.duration_s, situation.params.get("grace", 0.0) + CALL_AFTER_GRACE_S)
     return situation.duration_s

@@ -156,8 +156,10 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
         """Read back whether the fault is really gone. Raises TargetGone."""
 
     async def find_end(self, lab: LabT, undo: UndoT) -> str:
-        """Return why a fault that was in force no longer is; empty while it is, or if that cannot be told. It is asked
-        every few seconds, so it has to be cheap. Raises PlatformError, TargetGone."""
+        """Return why a fault that was in force no longer is; empty while it is, or if that cannot be told.
+
+        It is asked every few seconds, so it has to be cheap. Raises PlatformError, TargetGone.
+        """
         return ""
 
     def choose_duration(self, targets: Sequence[ContainerFacts]) -> float:
@@ -165,7 +167,11 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
         return self.spec.default_duration_s
 
     def predict_signs(self, cluster: Cluster, targets: Sequence[str], params: Mapping[str, float]) -> str:
-        """Return what observers of these targets should see. `cluster`: its present state."""
+        """Return what observers of these targets should see.
+
+        Args:
+            cluster: Its present state.
+        """
         return self.spec.signature
 
     def describe_revert(self, undo: UndoT) -> str:
@@ -242,8 +248,10 @@ async def find_restart(lab: Lab, undo: ContainerUndo) -> str:
 
 
 async def _read_start_on_pd_clock(lab: Lab, facts: ContainerFacts) -> float | None:
-    """Return when a container started, by the clock of PD's leader, which may be on another host. Raises
-    PlatformError."""
+    """Return when a container started, by the clock of PD's leader, which may be on another host.
+
+    Raises PlatformError.
+    """
     if facts.started_s is None or len(lab.hosts) == 1:
         return facts.started_s
     leader = await find_leader(lab)

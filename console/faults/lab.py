@@ -58,8 +58,10 @@ class _SharedAnswer(NamedTuple):
 
 
 class ProcessControl(Protocol):
-    """Signals for the process of a container: all that kill, stop, restart and pause need of a platform. Each call
-    returns when it has taken effect, or raises PlatformError."""
+    """Signals for the process of a container: all that kill, stop, restart and pause need of a platform.
+
+    Each call returns when it has taken effect, or raises PlatformError.
+    """
 
     async def kill(self, container: str) -> None:
         """End it with SIGKILL."""
@@ -179,8 +181,10 @@ class Lab(ABC):
         return facts, asdict(facts)
 
     async def repair_container(self, repair: str, container: ContainerFacts) -> str:
-        """Unpause, start or restart a container by hand; return one line of result. It belongs to no injection, and
-        nothing reverts it."""
+        """Unpause, start or restart a container by hand; return one line of result.
+
+        It belongs to no injection, and nothing reverts it.
+        """
         control = self.find_control(container.id)
         calls: Mapping[str, Callable[[str], Awaitable[None]]] = {
             "start": control.start,
@@ -224,8 +228,10 @@ class Lab(ABC):
     # -- shared questions -------------------------------------------------------------------------------------------
 
     async def ask_once(self, question: str, ask: Callable[[], Coroutine[Any, Any, T]], keep_s: float = math.inf) -> T:
-        """Return the answer to a question; callers within `keep_s` of the first share it. An error is raised and not
-        kept."""
+        """Return the answer to a question; callers within `keep_s` of the first share it.
+
+        An error is raised and not kept.
+        """
         shared = self._answers.get(question)
         if shared is None or shared.task.cancelled() or read_loop_time() - shared.asked_at > keep_s:
             shared = _SharedAnswer(read_loop_time(), asyncio.create_task(ask(), name=question))
@@ -264,8 +270,10 @@ class Lab(ABC):
         await self.pd.close()
 
     async def check_health(self, container: ContainerFacts) -> tuple[bool, str]:
-        """Return whether the container's own health port answers, and a sentence about it. A port that is not published
-        counts as healthy, and the sentence says that it was not checked."""
+        """Return whether the container's own health port answers, and a sentence about it.
+
+        A port that is not published counts as healthy, and the sentence says that it was not checked.
+        """
         port = container.role.health_port
         path = container.role.traits.path
         base = self.build_url(container, port) if port else None

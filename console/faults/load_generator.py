@@ -77,8 +77,10 @@ def calculate_usual_rate(summaries: list[Summary]) -> float:
 
 
 async def set_load(lab: Lab, on: bool, live: Sequence[Injection]) -> tuple[bool, str]:
-    """Start or stop the load generator. Returns whether anything was done, and one line about it. Raises
-    PlatformError."""
+    """Start or stop the load generator.
+
+    Returns whether anything was done, and one line about it. Raises PlatformError.
+    """
     generators = [c for c in await lab.list_containers() if c.role is Role.LOAD]
     if not generators:
         return False, "this project has no load generator"

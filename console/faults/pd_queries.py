@@ -61,7 +61,9 @@ class PdQueries:
 
     async def list_stores(self) -> list[dict[str, Any]]:
         """Return PD's stores, `{id, addr, state, component, ...}`; `component` is the container reached at the address.
-        Empty where no PD member answers."""
+
+        Empty where no PD member answers.
+        """
         keep_s = max(SHARED_ANSWER_S, self._store_count / VERIFIED_STORES_PER_S)
         return await self._lab.ask_once("stores", self._read_stores, keep_s)
 
@@ -159,8 +161,10 @@ class PdQueries:
         return next((row for row in await self.list_stores() if row["component"] == service), None)
 
     async def _ask_pd(self, path: str) -> Any:
-        """Return the decoded JSON answer of the first member that has one, or None. Simultaneous callers share one
-        request."""
+        """Return the decoded JSON answer of the first member that has one, or None.
+
+        Simultaneous callers share one request.
+        """
         return await self._lab.ask_once(path, lambda: self._read_pd(path), SHARED_ANSWER_S)
 
     async def _read_pd(self, path: str) -> Any:

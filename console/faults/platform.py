@@ -71,8 +71,10 @@ Sweep = list[tuple[Orphan, str]]  # each leftover with the error if it could not
 
 
 def describe_sweep(swept: Iterable[tuple[Orphan, str]]) -> list[tuple[str, bool]]:
-    """Return one message per leftover, and whether it reports a problem. Containers that could not be scanned for the
-    same reason share one message."""
+    """Return one message per leftover, and whether it reports a problem.
+
+    Containers that could not be scanned for the same reason share one message.
+    """
     found = []
     unseen = defaultdict[str, list[str]](list)
     for orphan, failed in swept:
@@ -89,8 +91,11 @@ class Platform(ABC, Generic[LabT]):
     """The base of platforms: it opens a lab by its address, and offers the faults that work there."""
 
     def __init__(self, kinds: Iterable[FaultKind[Any, Any]], reasons: Mapping[str, str] | None = None) -> None:
-        """Offer these kinds, in the order of the catalogue. Of two with one word the later counts. `reasons`: why
-        others cannot be had."""
+        """Offer these kinds, in the order of the catalogue. Of two with one word the later counts.
+
+        Args:
+            reasons: Why others cannot be had.
+        """
         by_word = {kind.spec.kind: kind for kind in kinds}
         self.kinds: Mapping[str, FaultKind[LabT, Any]] = {word: by_word[word] for word in FAULTS if word in by_word}
         # For each fault of the catalogue that is not in `kinds`, why it cannot be had.
@@ -102,8 +107,10 @@ class Platform(ABC, Generic[LabT]):
 
     @abstractmethod
     def open_lab(self, lab_id: str, address: str, project: str, settings: Settings) -> LabT:
-        """Return a lab without asking anything, as a revert in another process needs it. Raises PlatformError,
-        TlsError."""
+        """Return a lab without asking anything, as a revert in another process needs it.
+
+        Raises PlatformError, TlsError.
+        """
 
     async def find_lab(self, wanted: WantedLab) -> LabT:
         """Return the lab for a session. Raises OpenError, NoCluster, PlatformError, TlsError."""
@@ -125,8 +132,13 @@ class Platform(ABC, Generic[LabT]):
             await lab.disconnect()
 
     async def find_orphans(self, lab: LabT, live: Collection[str], containers: Collection[str]) -> Sweep:
-        """Return everything with this console's mark that belongs to none of the `live` injections. `containers`: ids
-        of the containers that carry live injections. Raises PlatformError."""
+        """Return everything with this console's mark that belongs to none of the `live` injections.
+
+        Raises PlatformError.
+
+        Args:
+            containers: Ids of the containers that carry live injections.
+        """
         return []
 
     async def sweep(self, lab: LabT, live: Collection[str], containers: Collection[str]) -> Sweep:

@@ -384,5 +384,9 @@ _CLASS_BY_WORD: Mapping[FaultWord, type[ProcessKind]] = {
 
 
 def build_process_kinds(platform: str, mechanisms: Mapping[FaultWord, str]) -> list[ProcessKind]:
-    """Return the process faults that a platform offers. `mechanisms`: how each is done there, for the preview."""
+    """Return the process faults that a platform offers.
+
+    Args:
+        mechanisms: How each is done there, for the preview.
+    """
     return [_CLASS_BY_WORD[word](FAULTS[word].done_by(how), platform) for word, how in mechanisms.items()]

@@ -87,8 +87,11 @@ async def revert_one(
     on_undone: Callable[[Injection], None] | None = None,
     pace: RevertPace | None = None,
 ) -> Revert:
-    """Revert one injection, whatever its state, even a half-applied one. Failures of the cluster or the engine are in
-    the result and never raised. A revert that is repeated keeps its first reason."""
+    """Revert one injection, whatever its state, even a half-applied one.
+
+    Failures of the cluster or the engine are in the result and never raised. A revert that is repeated keeps its first
+    reason.
+    """
     pace = pace or RevertPace()
     lab = lab.at_host(injection.host)
     if injection.state is InjectionState.REVERTING or injection.state.undone or not reason:
@@ -154,8 +157,10 @@ def get_landing_seconds(injection: Injection) -> float:
 
 
 async def _mark_reverting(journal: Journal, injection: Injection, reason: str) -> Injection:
-    """Write to the journal that the revert begins. A journal that cannot be written does not delay the revert. Raises
-    Overtaken."""
+    """Write to the journal that the revert begins.
+
+    A journal that cannot be written does not delay the revert. Raises Overtaken.
+    """
     try:
         return await journal.move(injection, InjectionEvent.REVERT_BEGAN, reason)
     except Overtaken:
@@ -176,8 +181,10 @@ class _ResultRecorder:
         self._began = read_loop_time()
 
     async def record(self, event: InjectionEvent, detail: str, verified: tuple[str, ...] = ()) -> Revert:
-        """Write the result to the journal; the injection stays open while a late call may still take effect. Raises
-        Overtaken."""
+        """Write the result to the journal; the injection stays open while a late call may still take effect.
+
+        Raises Overtaken.
+        """
         outcome = _OUTCOME_TABLE.get(event, Outcome.COMPLETE)
         detail = "; ".join(filter(None, (detail, self.remains)))
         left = get_landing_seconds(self.injection)
@@ -256,7 +263,11 @@ async def _undo_and_verify(
 
 async def is_container_removed(lab: Lab, injection: Injection, *, with_data: bool = False) -> bool:
     """Return whether the injection's container was removed, so that nothing is left of the fault and no call can reach
-    it. `with_data`: the volumes were removed too, and with them what PD had stored."""
+    it.
+
+    Args:
+        with_data: The volumes were removed too, and with them what PD had stored.
+    """
     kind = find_kind(lab, injection)
     container = str(injection.undo.get("container", ""))
     if kind is None or not container:
@@ -282,8 +293,10 @@ async def close_removed(
 
 
 async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: RevertPace) -> PlatformError | None:
-    """Return None if the fault was reverted, else the last error. An engine that answers with an error gets a few
-    attempts; one that does not answer is retried until the deadline."""
+    """Return None if the fault was reverted, else the last error.
+
+    An engine that answers with an error gets a few attempts; one that does not answer is retried until the deadline.
+    """
     last_error: PlatformError = PlatformError("no attempt was made")
     deadline = read_loop_time() + pace.undo_s
     refusals = 0

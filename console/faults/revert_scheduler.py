@@ -181,8 +181,10 @@ class RevertScheduler:
         await self._registry.read_result(injection)
 
     async def _wait_for_call(self, call: asyncio.Task[None], injection: Injection) -> Injection:
-        """Give an engine call that is still applying the fault some seconds to end. Returns the injection, without its
-        time of landing if the engine has answered."""
+        """Give an engine call that is still applying the fault some seconds to end.
+
+        Returns the injection, without its time of landing if the engine has answered.
+        """
         kind = find_kind(self._lab, injection)
         if kind is not None and kind.interruptible:
             call.cancel()

@@ -83,8 +83,10 @@ def select_targets(
     """Return the selected containers, sorted by service; empty if there is none. A name selects at most one container.
 
     Random selectors and shares choose among the running containers that the fault can target. A name, a role or a label
-    is taken as it is, and the guard checks the result. `region_holders`: the stores of the region that `parse_region`
-    returned, or, as its leader, the hottest store. Raises SelectorError.
+    is taken as it is, and the guard checks the result. Raises SelectorError.
+
+    Args:
+        region_holders: The stores of the region that `parse_region` returned, or, as its leader, the hottest store.
     """
     text = selector.strip()
     if SIDES_PATTERN.fullmatch(text):

@@ -34,8 +34,11 @@ class RegionChange(Struct, frozen=True):
 
 
 class PdRegion(Struct, frozen=True):
-    """One region. Keys are hexadecimal, and empty at the ends of the key space. `leader` is the last one that PD
-    heard of, even if its store is dead (docs/facts/tikv.md 1.3)."""
+    """One region as PD lists it.
+
+    Keys are hexadecimal, and empty at the ends of the key space. `leader` is the last one that PD heard of, even if its
+    store is dead (docs/facts/tikv.md 1.3).
+    """
 
     id: int
     start: str = ""

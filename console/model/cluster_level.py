@@ -213,8 +213,10 @@ def is_console_delayed(cluster: Cluster) -> bool:
 
 
 def is_host_busy(cluster: Cluster) -> bool:
-    """Return whether processes of this machine wait for a CPU most of the time. A cluster beside the console is then
-    slow too, and late by seconds, without a fault."""
+    """Return whether processes of this machine wait for a CPU most of the time.
+
+    A cluster beside the console is then slow too, and late by seconds, without a fault.
+    """
     return cluster.observer.is_host_busy
 
 

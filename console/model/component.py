@@ -25,8 +25,10 @@ class RoleTraits(NamedTuple):
 
 
 class Role(StrEnum):
-    """The role of a service in the cluster: its word in records and settings, and its traits. A new server is one more
-    row (docs/extending.md)."""
+    """The role of a service in the cluster: its word in records and settings, and its traits.
+
+    A new server is one more row (docs/extending.md).
+    """
 
     traits: RoleTraits
 

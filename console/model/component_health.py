@@ -340,8 +340,10 @@ def _sort_names(names: frozenset[str]) -> tuple[str, ...]:
 
 
 class _Judgements:
-    """The judgements on the cluster that was asked about last. A cluster never changes, and level, guard and panes ask
-    about the same one many times."""
+    """The judgements on the cluster that was asked about last.
+
+    A cluster never changes, and level, guard and panes ask about the same one many times.
+    """
 
     last: tuple[Cluster | None, dict[tuple[Role, bool], list[ComponentHealth]]] = (None, {})
     by_store: Mapping[str, tuple[object, object, object, ComponentHealth]] = {}  # after its store, container and probes
@@ -363,8 +365,10 @@ def judge_components(cluster: Cluster, role: Role, *, voters: bool = True) -> li
 
 
 def _judge_stores(cluster: Cluster, names: list[str]) -> list[ComponentHealth]:
-    """Judge anew only the stores that have changed, or whose container or probes have. `judge_store` looks at nothing
-    else, except at the load of the host for a silent one."""
+    """Judge anew only the stores that have changed, or whose container or probes have.
+
+    `judge_store` looks at nothing else, except at the load of the host for a silent one.
+    """
     before = _Judgements.by_store
     judged = {}
     for name in names:

@@ -63,7 +63,10 @@ SEVERITIES = ("info", "warning", "critical")  # in ascending order
 
 @dataclass(frozen=True, slots=True)
 class Hypothesis:
-    """One explanation. `confidence` is a probability; each line of evidence is a short sentence with its source."""
+    """One possible explanation of an incident, with its evidence.
+
+    `confidence` is a probability; each line of evidence is a short sentence with its source.
+    """
 
     fault: str
     component: str

@@ -183,12 +183,12 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class ProbeResult:
-    """One probe of a file's own hypothesis. `met` None: it was not run; `failed`: it ended without a result."""
+    """One probe of a file's own hypothesis."""
 
     name: str
-    met: bool | None
+    met: bool | None  # None if it was not run
     said: str
-    failed: bool = False
+    failed: bool = False  # it ended without a result
 
 
 @dataclass(frozen=True, slots=True)
@@ -294,8 +294,11 @@ class Sample:
 
 @dataclass(frozen=True, slots=True)
 class MeasuredLoad:
-    """One load step as measured. Rates are operations/s of all clients together; `percent` of the peak and `offered`
-    are None for the peak itself, which is unthrottled. Latency and errors are those of the watched client."""
+    """One load step as measured.
+
+    Rates are operations/s of all clients together; `percent` of the peak and `offered` are None for the peak itself,
+    which is unthrottled. Latency and errors are those of the watched client.
+    """
 
     step: str
     percent: float | None
@@ -307,21 +310,21 @@ class MeasuredLoad:
 
 @dataclass(frozen=True, slots=True)
 class CriterionVerdict:
-    """The result of one criterion. `passed` None: it could not be measured."""
+    """The result of one criterion."""
 
     criterion: str
     actual: str
-    passed: bool | None
+    passed: bool | None  # None if it could not be measured
     meaning: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class GateResult:
-    """The result of one gate of the protocol. `passed` None: it cannot be judged here, so a mandatory gate fails."""
+    """The result of one gate of the protocol."""
 
     name: str
     mandatory: bool
-    passed: bool | None
+    passed: bool | None  # None if it cannot be judged here, so a mandatory gate fails
     said: str
 
 

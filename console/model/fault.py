@@ -71,12 +71,12 @@ class Fault:
 
 @dataclass(frozen=True, slots=True)
 class Availability:
-    """Whether a kind can be injected here, else the reason and a remedy. `known` False: not checked yet."""
+    """Whether a kind can be injected here, else the reason and a remedy."""
 
     ok: bool
     reason: str = ""
     remedy: str = ""
-    known: bool = True
+    known: bool = True  # False until it was checked
 
 
 @dataclass(frozen=True, slots=True)

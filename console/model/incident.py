@@ -62,8 +62,6 @@ class Finding:
 class Incident:
     """One cause with three times: it `began`, at `cause_ended` it was gone, and at `ended` component and clients had
     recovered.
-
-    `ended` None: the incident is open.
     """
 
     id: str
@@ -71,7 +69,7 @@ class Incident:
     opened: float
     findings: tuple[Finding, ...]
     components: tuple[str, ...] = ()
-    ended: float | None = None
+    ended: float | None = None  # None if the incident is open
     # It is a fact, several vantage points saw it, or it lasted for more than a moment; an incident that ended without
     # being sure is a flicker.
     sure: bool = True

@@ -67,7 +67,7 @@ class FoundIn(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class SearchResult:
-    """One result."""
+    """One text that a search has found."""
 
     where: FoundIn
     name: str  # identifies it for opening: a ticket, a run, a row of the audit log, a kind or a scenario
@@ -98,16 +98,15 @@ class KpiResult(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Kpi:
-    """One figure. `value` None: nothing was measured; `n`: the number of cases, or of hours; `course`: the figure for
-    equal parts of the period, oldest first, if requested."""
+    """One key figure of a period, with its target."""
 
     name: str
-    value: float | None
+    value: float | None  # None if nothing was measured
     unit: str
     target: str
     result: KpiResult
-    n: str
-    course: tuple[float | None, ...] = ()
+    n: str  # the number of cases, or of hours
+    course: tuple[float | None, ...] = ()  # the figure for equal parts of the period, oldest first, if requested
 
     @property
     def value_text(self) -> str:

@@ -195,8 +195,10 @@ def _measure_coverage(cluster: Cluster) -> float | None:
 
 
 def measure_outdated_coverage(cluster: Cluster) -> float:
-    """Return the percentage of regions whose leader PD still counts on a store that cannot lead. PD corrects the count
-    only when a new leader reports, which never happens without a majority."""
+    """Return the percentage of regions whose leader PD still counts on a store that cannot lead.
+
+    PD corrects the count only when a new leader reports, which never happens without a majority.
+    """
     counts = [s.pd.leaders or 0 for name, s in cluster.stores.items() if s.pd and is_unable_to_lead(cluster, name)]
     return 100 * sum(counts) / cluster.regions.total if cluster.regions.total else 0.0
 

@@ -100,8 +100,10 @@ def _map_store_names(cluster: Cluster) -> dict[int, str]:
 
 
 def judge_regions(cluster: Cluster) -> list[RegionHealth]:
-    """Judge all regions in the order of their keys. Where they are too many to list, judge the troubled, hot and
-    moving ones, the worst first."""
+    """Judge all regions in the order of their keys.
+
+    Where they are too many to list, judge the troubled, hot and moving ones, the worst first.
+    """
     listed = cluster.region_list
     names = _map_store_names(cluster)
     holders = {store for region in listed.regions for store in (*region.voters, *region.learners)}

@@ -19,8 +19,10 @@ from .view import ComponentDetails, ExperimentEntry, View
 
 
 class UnavailableError(Exception):
-    """Stored data cannot be shown: it cannot be read, the session has none, or it is a secret for now. The message is
-    one line for the operator."""
+    """Stored data cannot be shown: it cannot be read, the session has none, or it is a secret for now.
+
+    The message is one line for the operator.
+    """
 
 
 class ReportsApi(Protocol):
@@ -188,8 +190,10 @@ class Live(Protocol):
         """Allow injections again after a kill switch; the reason goes to the audit log."""
 
     async def detach(self) -> tuple[bool, str]:
-        """Let the injected faults outlive this session: the watchdog reverts each at the end of its duration. Returns
-        whether that is so, and one line for the operator."""
+        """Let the injected faults outlive this session: the watchdog reverts each at the end of its duration.
+
+        Returns whether that is so, and one line for the operator.
+        """
 
     @property
     def check(self) -> ConsistencyApi:
@@ -245,8 +249,10 @@ class Demo(Protocol):
 
 
 class Capabilities(Protocol):
-    """The acts that a session may offer besides being looked at. The app has the same
-    properties, all None before it has a session."""
+    """The acts that a session may offer besides being looked at.
+
+    The app has the same properties, all None before it has a session.
+    """
 
     @property
     def live(self) -> Live | None:

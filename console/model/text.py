@@ -58,8 +58,10 @@ def clean_lines(lines: Iterable[str], limit: int) -> tuple[str, ...]:
 
 
 class CleanStream:
-    """A text stream that removes known secrets and escape sequences. It replaces standard output and error while a
-    command runs, because a command prints names and texts from outside."""
+    """A text stream that removes known secrets and escape sequences.
+
+    It replaces standard output and error while a command runs, because a command prints names and texts from outside.
+    """
 
     def __init__(self, stream: Any) -> None:
         self._stream = stream
@@ -158,8 +160,10 @@ def redact_known_secrets(text: str, *, words: bool | None = None) -> str:
 
 
 def redact_known_secrets_in(data: Any) -> Any:
-    """Redact the known secrets in every text of a structure. Data is redacted before it is encoded as JSON, because a
-    secret of digits would otherwise remove numbers from it."""
+    """Redact the known secrets in every text of a structure.
+
+    Data is redacted before it is encoded as JSON, because a secret of digits would otherwise remove numbers from it.
+    """
     if not _KNOWN_SECRETS:
         return data
     if isinstance(data, str):
@@ -198,8 +202,10 @@ def describe_not_found(what: str, word: str, choices: Collection[str]) -> str:
 
 
 def redact_secrets(text: str) -> str:
-    """Return the text with `[redacted]` in place of everything that looks like a secret, and of all known secrets. The
-    number of lines stays the same."""
+    """Return the text with `[redacted]` in place of everything that looks like a secret, and of all known secrets.
+
+    The number of lines stays the same.
+    """
     return _redact_cached(text) if len(text) < MAX_CACHED_LENGTH else _redact_cached.__wrapped__(text)
 
 

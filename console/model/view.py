@@ -140,15 +140,18 @@ class Sight(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Chapter:
-    """The caption of a guided demo: `number` of `total`; `waiting`: `space` continues. `notes` are for the presenter,
-    `following` is the title of the next chapter, `figure` a large number beside the caption, `passes`: `space` skips
-    the present task, `until`: when the demo stops waiting for the cluster (session time)."""
+    """The caption of a guided demo: `number` of `total`.
+
+    `notes` are for the presenter, `following` is the title of the next chapter, `figure` a large number beside the
+    caption, `passes`: `space` skips the present task, `until`: when the demo stops waiting for the cluster (session
+    time).
+    """
 
     number: int
     total: int
     title: str
     caption: str
-    waiting: bool = False
+    waiting: bool = False  # `space` continues
     notes: str = ""
     following: str = ""
     figure: str = ""

@@ -16,7 +16,9 @@ from console.tikv.tls import NO_TLS, TlsAccess
 
 class ComponentAddresses:
     """The address book of one session: written by the engine source (or from given URLs), read by the other sources.
-    `changed` is set after each change."""
+
+    `changed` is set after each change.
+    """
 
     def __init__(self, pd: dict[str, str] | None = None, tls: TlsAccess = NO_TLS) -> None:
         self._tls = tls  # of the ports of PD and the stores

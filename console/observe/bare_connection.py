@@ -64,8 +64,10 @@ class BareConnection:
             loop.remove_reader(self._number)
 
     def _send(self, loop: asyncio.AbstractEventLoop) -> None:
-        """Send the request, at once or when the connection is open. On the same host most connections open
-        immediately."""
+        """Send the request, at once or when the connection is open.
+
+        On the same host most connections open immediately.
+        """
         try:
             self.socket.send(self._request)
         except BlockingIOError:

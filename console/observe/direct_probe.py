@@ -43,8 +43,11 @@ class TcpInfo:
 
 
 def read_tcp_info(sock: Any) -> TcpInfo | None:
-    """Return the present figures of a connected socket. None on systems other than Linux, which do not provide them,
-    and over this machine's loopback, which is not the network of the process at the other end."""
+    """Return the present figures of a connected socket.
+
+    None on systems other than Linux, which do not provide them, and over this machine's loopback, which is not the
+    network of the process at the other end.
+    """
     option = getattr(socket, "TCP_INFO", None)
     if sock is None or option is None:
         return None
@@ -116,7 +119,11 @@ class DirectProbe:
             self._emit(Observation(self._clock.now(), self._name, "direct", answer))
 
     def get_port_period(self, share: float = 1.0) -> float:
-        """Return the seconds until the next request to the published port; `share`: see `Pace.get_share`."""
+        """Return the seconds until the next request to the published port.
+
+        Args:
+            share: See `Pace.get_share`.
+        """
         return self._pace.get_period(
             RepeatedQuestion.PUBLISHED_PORT if self.answers else RepeatedQuestion.ONLY_PORT, share=share
         )

@@ -33,7 +33,11 @@ class LastWordsSource:
     """Stands between the source of a platform and the session, and adds the last words of the servers that end."""
 
     def __init__(self, read: WordReader, containers: Mapping[str, ContainerFacts], clock: Clock, emit: Emit) -> None:
-        """`containers`: the present facts by component, which the platform's source keeps up to date."""
+        """Create the reader.
+
+        Args:
+            containers: The present facts by component, which the platform's source keeps up to date.
+        """
         self._read = read
         self._containers = containers
         self._clock = clock
@@ -111,6 +115,10 @@ def _is_alive(facts: ContainerFacts) -> bool:
 
 
 def build_last_words(component: str, noticed: float, words: LastWords) -> dict[str, Any]:
-    """Return the data of the observation. `noticed`: when the end was seen, which tells it from a later one."""
+    """Return the data of the observation.
+
+    Args:
+        noticed: When the end was seen, which tells it from a later one.
+    """
     fields = msgspec.structs.asdict(words)
     return {"service": component, "noticed": round(noticed, TIME_DIGITS), **fields, "excerpt": list(words.excerpt)}

@@ -263,8 +263,10 @@ class Pace:
     def get_period(self, question: RepeatedQuestion, *, share: float = 1.0, unit_s: float = 1.0) -> float:
         """Return the seconds between two requests.
 
-        `share`: see `get_share`; where the process of a question shares with others, the period is never shorter than
-        that. `unit_s`: of a question whose periods are in polls.
+        Args:
+            share: See `get_share`; where the process of a question shares with others, the period is never shorter than
+                that.
+            unit_s: Of a question whose periods are in polls.
         """
         periods = PERIODS[question]
         full_s = periods.full * unit_s * share

@@ -125,8 +125,10 @@ class StoreListTurn:
 
 
 class PdMemberProbe:
-    """All requests to one member. Answers served by the leader are read every `poll_s`, the member's own ones more
-    often."""
+    """All requests to one member.
+
+    Answers served by the leader are read every `poll_s`, the member's own ones more often.
+    """
 
     def __init__(
         self,

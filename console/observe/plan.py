@@ -244,8 +244,10 @@ class Sources:
             await self._clock.sleep(SQL_LIST_PERIOD_S)
 
     async def _find_status_ports(self, role: Role) -> None:
-        """Without a platform, look for the status ports at the addresses that PD lists. One that does not
-        answer is not probed: the address may belong to a network that this machine cannot reach."""
+        """Without a platform, look for the status ports at the addresses that PD lists.
+
+        One that does not answer is not probed: the address may belong to a network that this machine cannot reach.
+        """
         while True:
             for name, address in self._status_addresses(role).items():
                 url = f"{self._plan.tls.scheme}://{address}"

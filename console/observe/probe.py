@@ -35,10 +35,14 @@ def parse_address(url: str) -> tuple[str, int]:
 
 
 async def get(url: str, path: str, deadline_s: float, tls: TlsAccess = NO_TLS) -> dict[str, Any]:
-    """Send `GET path` on a new connection. Returns an answer as in a flight record, with `rtt_ms`, without reading the
-    body.
+    """Send `GET path` on a new connection.
 
-    Never raises for network errors. `deadline_s`: real seconds for connecting and the first byte together.
+    Returns an answer as in a flight record, with `rtt_ms`, without reading the body.
+
+    Never raises for network errors.
+
+    Args:
+        deadline_s: Real seconds for connecting and the first byte together.
     """
     connection = Connection(tls)
     try:
@@ -132,7 +136,11 @@ class Connection:
 
 
 def _describe_failure(error: Exception, phase: str, url: str) -> dict[str, Any]:
-    """Return the error as a flight record names it. `phase`: the name of a time-out at that moment."""
+    """Return the error as a flight record names it.
+
+    Args:
+        phase: The name of a time-out at that moment.
+    """
     if isinstance(error, TimeoutError):  # of the deadline, or of the system
         return {"error": phase, "msg": ""}
     if isinstance(error, ssl.SSLError):

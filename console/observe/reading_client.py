@@ -47,7 +47,11 @@ class ReadingClient:
         self._next_page = b""  # the first key of the regions that are sampled next
 
     async def run(self, stores: list[int]) -> None:
-        """Read until cancelled. `stores`: those that should be in reach. Raises SourceError if reads do not work."""
+        """Read until cancelled. Raises SourceError if reads do not work.
+
+        Args:
+            stores: Those that should be in reach.
+        """
         try:
             await self._take_first_sample(stores)
             async with run_meanwhile("sample", self._keep_sampling()):

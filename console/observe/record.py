@@ -37,8 +37,10 @@ decode_line = msgspec.json.Decoder(RecordLine).decode
 
 
 class PackedObservations(Sequence[Observation]):
-    """A sequence of observations in the order of `add`, until `sort` is called. It equals any sequence of equal
-    items."""
+    """A sequence of observations in the order of `add`, until `sort` is called.
+
+    It equals any sequence of equal items.
+    """
 
     def __init__(self) -> None:
         self._times = array("d")
@@ -177,7 +179,11 @@ def find_file(path: Path) -> Path:
 
 
 def list_parts(first: Path) -> list[Path]:
-    """Return the files of a record in their order. `first`: its first part, with or without `.gz`."""
+    """Return the files of a record in their order.
+
+    Args:
+        first: Its first part, with or without `.gz`.
+    """
     stem = first.name.removesuffix(PACKED_SUFFIX).removesuffix(".jsonl")
     pattern = re.compile(rf"{re.escape(stem)}(?:\.(\d+))?\.jsonl(?:\.gz)?")
     parts: dict[int, Path] = {}
@@ -331,8 +337,11 @@ class RecordWriter:
         self._count += 1
 
     def write(self, obs: Observation, *, cleaned: bool = False) -> None:
-        """Add one observation, without its secrets. Raises OSError when the disk is full. `cleaned`: the secrets are
-        already removed."""
+        """Add one observation, without its secrets. Raises OSError when the disk is full.
+
+        Args:
+            cleaned: The secrets are already removed.
+        """
         if not cleaned:
             obs = Observation(obs.t, clean_structure(obs.src), clean_structure(obs.kind), clean_structure(obs.data))
         line = {"t": round(obs.t, TIME_DIGITS), "src": obs.src, "kind": obs.kind, "data": obs.data}

@@ -67,7 +67,8 @@ async def repeat_every(
 ) -> None:
     """Call `once` now and then at every period, for ever. Calls never overlap, and a missed one is not repeated.
 
-    `period_s`: a fixed period, or a function that is called after each call of `once`.
+    Args:
+        period_s: A fixed period, or a function that is called after each call of `once`.
     """
     while True:
         began = clock.now()

@@ -143,8 +143,10 @@ _UNCOUNTED_COMMANDS = ("Ping", "Quit", "Sleep", "InitDB", "StmtPrepare", "StmtCl
 
 
 def reduce_sql_metrics(text: str) -> dict[str, float]:
-    """Return the statements of a TiDB's clients, their errors and their time. Labels differ by version, so all values
-    of a series are added up."""
+    """Return the statements of a TiDB's clients, their errors and their time.
+
+    Labels differ by version, so all values of a series are added up.
+    """
     out = dict.fromkeys(("sql_errors", *_NAME_BY_SQL_SERIES.values()), 0.0)
     for series, labels, value in _SQL_LINE.findall(text):
         if _read_label(labels, "sql_type") == "internal" or _read_label(labels, "type") in _UNCOUNTED_COMMANDS:

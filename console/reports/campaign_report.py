@@ -139,11 +139,11 @@ def _build_item_data(record: CampaignRecord, i: StoredItem) -> dict[str, Any]:
 
 @dataclass(frozen=True, slots=True)
 class BudgetSpending:
-    """One part of the budget. `allowed` None: it was measured but not limited."""
+    """One part of the budget."""
 
     what: str
     spent: float
-    allowed: float | None
+    allowed: float | None  # None if it was measured but not limited
     unit: str
     how: str
 

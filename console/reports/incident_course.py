@@ -50,8 +50,10 @@ def judge_record(
     passed: Callable[[float], None] = _ignore_time,
     until: float | None = None,
 ) -> DiagnosisPipeline:
-    """Run detection and rules over a record, or over its beginning up to `until` (seconds of the record). They never
-    see the injector's observations. `passed` is called with the time of each observation."""
+    """Run detection and rules over a record, or over its beginning up to `until` (seconds of the record).
+
+    They never see the injector's observations. `passed` is called with the time of each observation.
+    """
     hidden = set(without)
     pipeline = DiagnosisPipeline(blind=blind, sparse=record.sparse)
     for obs in record.observations:
@@ -105,8 +107,10 @@ class NotRecordedError(Exception):
 def build_incident_report(
     record: FlightRecord, began_wall: float, over_wall: float | None, components: Sequence[str]
 ) -> IncidentReport:
-    """Return the report of the incident of these components with these times (Unix seconds; None: still open). Raises
-    NotRecordedError."""
+    """Return the report of the incident of these components with these times (Unix seconds; None: still open).
+
+    Raises NotRecordedError.
+    """
     started = _read_start_time(record)
     if started is None:
         raise NotRecordedError("the flight record does not say when it began")

@@ -137,8 +137,11 @@ def count_use(since: float, until: float, counts: Sequence[AuditCount]) -> list[
 
 @dataclass(frozen=True, slots=True)
 class PeriodFigures:
-    """The data and figures of a period, in Unix seconds. `outages`: those that no injection caused; `demos`: how many
-    were played, which are no runs; `minutes`: how clients were served while no injected fault had an effect."""
+    """The data and figures of a period, in Unix seconds.
+
+    `outages`: those that no injection caused; `demos`: how many were played, which are no runs; `minutes`: how clients
+    were served while no injected fault had an effect.
+    """
 
     since: float
     until: float

@@ -42,8 +42,10 @@ class OwnText(str):
 
 
 def build_element(tag: str, /, *content: Element | str | None, **attributes: object) -> Element:
-    """Return an element with cleaned texts. None is left out; `class_` and `text_anchor` name `class` and
-    `text-anchor`."""
+    """Return an element with cleaned texts.
+
+    None is left out; `class_` and `text_anchor` name `class` and `text-anchor`.
+    """
     element = Element(tag, {k.rstrip("_").replace("_", "-"): _clean_text(v) for k, v in attributes.items()})
     for part in content:
         if isinstance(part, Element):

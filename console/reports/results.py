@@ -19,23 +19,25 @@ from .markup import build_element as tag
 
 @dataclass(frozen=True, slots=True)
 class RunCheck:
-    """A criterion or a mandatory gate of a run. `passed` None: it could not be judged."""
+    """A criterion or a mandatory gate of a run."""
 
     name: str
     measured: str
-    passed: bool | None
+    passed: bool | None  # None if it could not be judged
 
 
 @dataclass(slots=True)
 class Results:
-    """`runs` and `left_out` are by name, the latter with the reason; `problem`: why the command did not come to its
-    end, with `problem_code` as its exit code."""
+    """All that a command has run, for its page of results.
+
+    `runs` and `left_out` are by name, the latter with the reason.
+    """
 
     title: str
     runs: list[tuple[str, StoredRun]] = field(default_factory=list)
     left_out: list[tuple[str, str]] = field(default_factory=list)
     campaign: CampaignRecord | None = None
-    problem: str = ""
+    problem: str = ""  # why the command did not come to its end, with `problem_code` as its exit code
     problem_code: int = ExitCode.NOT_RUN
     _names: Counter[str] = field(default_factory=Counter)
 

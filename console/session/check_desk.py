@@ -39,7 +39,10 @@ ALREADY_RUNNING = "a consistency check is running already"
 
 
 class CheckDesk:
-    """Implements `ConsistencyApi`. The state of the check is `Cluster.consistency`."""
+    """Starts and ends the consistency check of a session; implements `ConsistencyApi`.
+
+    The state of the check is `Cluster.consistency`.
+    """
 
     def __init__(self, components: Components, feed: Emit, tell: Callable[[SessionEvent], None]) -> None:
         self._components = components

@@ -43,7 +43,7 @@ StartTask = Callable[[str, Coroutine[Any, Any, object]], None]
 
 
 class AuditReader:
-    """Implements `AuditApi`.
+    """Reads the audit log for a screen; implements `AuditApi`.
 
     Args:
         why_none: The message where there is no log, or none that may be shown.
@@ -110,7 +110,7 @@ def _describe_row(action: str, data: Mapping[str, Any]) -> str:
 
 
 class KpiReader:
-    """Implements `KpiApi`.
+    """Reads the key figures for a screen; implements `KpiApi`.
 
     Args:
         mode: Figures of live and of simulated clusters are never mixed.
@@ -136,7 +136,9 @@ class KpiReader:
 
 
 class Desks:
-    """Implements `DesksApi`. Without arguments all desks are empty, as in a record.
+    """All that an operator can look up beside the cluster; implements `DesksApi`.
+
+    Without arguments all desks are empty, as in a record.
 
     Args:
         keeps_secret: Returns whether the stored data would reveal a fault that is still secret.

@@ -96,8 +96,10 @@ class DiagnosisPolicy:
         return new
 
     def _is_more_urgent(self, worst: JudgedIncident) -> bool:
-        """Return whether the cause of the shown incident has ended, while this one's lasts. An answer that the
-        operator requested also stays until then."""
+        """Return whether the cause of the shown incident has ended, while this one's lasts.
+
+        An answer that the operator requested also stays until then.
+        """
         run = self._diagnoser.run
         shown = next((j for j in self._pipeline.judged if run is not None and j.incident.id == run.incident), None)
         is_over = shown is None or shown.incident.cause_ended is not None
@@ -109,8 +111,10 @@ class DiagnosisPolicy:
         return self._diagnoser.streaming and run is not None and run.author != RULES_AUTHOR
 
     def diagnose_now(self, incident: str = "") -> str:
-        """Diagnose one incident, by default the newest open one, else the newest. The model answers if there is one,
-        else the rules, and the answer says so. Returns one line of reply."""
+        """Diagnose one incident, by default the newest open one, else the newest.
+
+        The model answers if there is one, else the rules, and the answer says so. Returns one line of reply.
+        """
         if not self._pipeline.judged:
             return "nothing to diagnose: no incident has been detected"
         judged = next((j for j in self._pipeline.judged if j.incident.id == incident), None)

@@ -78,8 +78,10 @@ def compress_ended_records(folder: Path) -> None:
 
 
 def compress_part(part: Path) -> int | None:
-    """Replace a closed part by a compressed one. Returns a descriptor that holds the lock of the new file; None if the
-    part stays as it is, as on a full disk."""
+    """Replace a closed part by a compressed one.
+
+    Returns a descriptor that holds the lock of the new file; None if the part stays as it is, as on a full disk.
+    """
     unfinished = part.with_name(f".{part.name}.part")  # left by a process that ended here, and used again by the next
     try:
         descriptor = os.open(unfinished, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -132,7 +134,11 @@ class Recording:
         self.failed: Callable[[str], None] = lambda _: None
 
     def write(self, obs: Observation, *, cleaned: bool = False) -> None:
-        """Add one observation; `cleaned`: its secrets are already removed."""
+        """Add one observation.
+
+        Args:
+            cleaned: Its secrets are already removed.
+        """
         if self._writer is None:
             return
         try:

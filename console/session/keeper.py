@@ -53,8 +53,11 @@ class Keeper:
         return self._db.unwritable or self._write_error
 
     async def claim_lease(self) -> str:
-        """Take the lab's lease. Returns an empty text, or who holds it. If nothing can be written, the last holder
-        keeps it while its process runs."""
+        """Take the lab's lease.
+
+        Returns an empty text, or who holds it. If nothing can be written, the last holder keeps it while its process
+        runs.
+        """
         lab = self._actor.lab.id
         owner = self._actor.policy.owner
         try:

@@ -55,7 +55,10 @@ CLEANUP_TIMEOUT_S = 8.0  # for this console's helper containers to be removed
 
 @dataclass(eq=False, kw_only=True)
 class Session:
-    """Implements `SessionApi`. All methods run on one event loop. `wiring.py` makes and connects the parts."""
+    """One running console: it observes a cluster and acts on it; implements `SessionApi`.
+
+    All methods run on one event loop. `wiring.py` makes and connects the parts.
+    """
 
     components: Components
     changes: ChangeCounter
@@ -159,8 +162,10 @@ class Session:
     # -- observe and judge --------------------------------------------------------------------------------------------
 
     def feed(self, obs: Observation) -> None:
-        """Take one observation from a source through record, fold, detection and rules. Its text is made printable and
-        loses its secrets here, so that all later code may show, send and store it."""
+        """Take one observation from a source through record, fold, detection and rules.
+
+        Its text is made printable and loses its secrets here, so that all later code may show, send and store it.
+        """
         # The session judges the times that its record has, in their order, so that a replay finds the same incidents.
         self._fed_t = max(self._fed_t, round(obs.t, TIME_DIGITS))
         obs = Observation(

@@ -80,8 +80,10 @@ class LoadDesk:
             return CheckPreview(refusal=str(error))
 
     async def start(self, request: LoadRequest) -> str:
-        """Start a load in place of this session's present one, and wait until it sends requests. Returns what runs.
-        Raises LoadRefusedError."""
+        """Start a load in place of this session's present one, and wait until it sends requests.
+
+        Returns what runs. Raises LoadRefusedError.
+        """
         actor = self._components.actor
         async with self._starting:
             preview = await self.preview(request)

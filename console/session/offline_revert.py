@@ -173,8 +173,11 @@ def _is_of(lab: str, project: str | None) -> bool:
 
 
 async def _sweep_labs(db: Database, project: str | None, reverts: RevertReport) -> None:
-    """Remove what a crashed console and its dead watchdog left with this console's mark, in all labs. If the journal
-    was damaged, also report unusual state without a mark. All injections are reverted by now, so nothing waits."""
+    """Remove what a crashed console and its dead watchdog left with this console's mark, in all labs.
+
+    If the journal was damaged, also report unusual state without a mark. All injections are reverted by now, so nothing
+    waits.
+    """
     damaged = bool(await list_unacknowledged_damages(db))
     for known in await list_labs(db):
         if known.id.startswith(EMBEDDED_PREFIX) or not _is_of(known.project, project):
@@ -197,8 +200,10 @@ async def _sweep_labs(db: Database, project: str | None, reverts: RevertReport) 
 
 
 async def close_removed_lab(project: str, *, with_data: bool) -> list[Injection]:
-    """Close the injections that ended with the containers of a removed lab. Returns those that remain, in PD's data.
-    Raises StorageError, PlatformError."""
+    """Close the injections that ended with the containers of a removed lab.
+
+    Returns those that remain, in PD's data. Raises StorageError, PlatformError.
+    """
     left: list[Injection] = []
     async with open_database(get_state_dir(), repair=True) as db:
         for known in await list_labs_with_live(db):
@@ -242,7 +247,9 @@ def _load_settings(reverts: RevertReport) -> Settings:
 
 async def list_injections(everything: bool) -> list[Injection]:
     """Return the injections of all labs, newest first; without `everything` only those that may still be in effect.
-    Raises StorageError."""
+
+    Raises StorageError.
+    """
     async with open_database(get_state_dir()) as db:
         with contextlib.suppress(StorageError):
             await close_ended_simulations(db)
@@ -272,8 +279,10 @@ async def read_damage_warnings() -> list[str]:
 
 @correlate_call
 async def arm_labs(reason: str, project: str | None) -> list[str] | Refusal:
-    """Arm every lab, or those of one project, and acknowledge the damage of a damaged journal. Returns the acts, a line
-    each. Raises StorageError."""
+    """Arm every lab, or those of one project, and acknowledge the damage of a damaged journal.
+
+    Returns the acts, a line each. Raises StorageError.
+    """
     if not reason.strip():
         return Refusal("NO_REASON", "arming needs a reason; it goes to the audit log")
     async with open_database(get_state_dir(), repair=True) as db:

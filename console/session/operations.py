@@ -212,8 +212,10 @@ class Operations:
 
     @correlate_call
     async def revert_all(self, reason: str, *, disarm: bool = True) -> tuple[Revert, ...]:
-        """Revert all live injections in parallel, verify them and disarm: the kill switch. Without `disarm`: revert
-        those of this session."""
+        """Revert all live injections in parallel, verify them and disarm: the kill switch.
+
+        Without `disarm`: revert those of this session.
+        """
         if self.actor is None:
             return ()
         live = self.actor.list_to_revert(disarm=disarm)

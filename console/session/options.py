@@ -12,9 +12,9 @@ from console.settings import Settings, get_state_dir
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """The options from the command line. `sim` None: simulate only if no lab is found."""
+    """The options from the command line."""
 
-    sim: bool | None = None
+    sim: bool | None = None  # None simulates only if no lab is found
     project: str | None = None
     cluster: str = ""  # a component of the wanted cluster, where the project has several
     pd: tuple[str, ...] = ()

@@ -70,7 +70,9 @@ async def read_no_logs() -> Mapping[str, Sequence[str]]:
 
 
 class SearchDesk:
-    """Implements `SearchApi`. Without a database it searches only the console's own texts.
+    """Searches tickets, runs, the audit log and the manual; implements `SearchApi`.
+
+    Without a database it searches only the console's own texts.
 
     Args:
         secret: The game master has injected a fault that the audit log would name.

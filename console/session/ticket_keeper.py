@@ -66,7 +66,7 @@ class _WrittenState:
 
 
 class TicketKeeper:
-    """Implements `Sink`.
+    """Keeps a ticket for each incident of a session; implements `Sink`.
 
     Args:
         judged: Returns all incidents of the session with the rules' diagnosis.
@@ -195,8 +195,11 @@ class TicketKeeper:
         return before != self._build_written_state(before.ticket, judged)
 
     def _has_settled(self, judged: JudgedIncident) -> bool:
-        """Return whether the cause can be named. A lowered memory limit without an effect may still end in an exit,
-        and only a ticket of that name counts as downtime."""
+        """Return whether the cause can be named.
+
+        A lowered memory limit without an effect may still end in an exit, and only a ticket of that name counts as
+        downtime.
+        """
         incident = judged.incident
         is_limit_only = {f.symptom for f in incident.findings if f.alone} == {Symptom.MEMORY_LIMITED}
         return incident.ended is not None or (self._now() - incident.opened >= SETTLE_S and not is_limit_only)
@@ -314,8 +317,10 @@ class TicketKeeper:
         self._next_old_check = self._now() + OLD_CHECK_S
 
     async def describe_earlier_tickets(self, judged: JudgedIncident) -> tuple[str, ...]:
-        """Describe earlier tickets like this incident, for a diagnosis. Injected faults and notes, which may name them,
-        are left out."""
+        """Describe earlier tickets like this incident, for a diagnosis.
+
+        Injected faults and notes, which may name them, are left out.
+        """
         if self._components.db is None:
             return ()
         component, symptom = identify_cause(judged.incident)

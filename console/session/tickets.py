@@ -45,8 +45,10 @@ async def draft_postmortem(db: Database, ticket: str) -> tuple[Ticket, str]:
 
 
 async def write_postmortem(db: Database, who: str, ticket: str, to: Path | None = None) -> tuple[Ticket, Path]:
-    """Write the draft to `to`, by default a new file, and note it in the ticket. Raises TicketError, StorageError,
-    OSError."""
+    """Write the draft to `to`, by default a new file, and note it in the ticket.
+
+    Raises TicketError, StorageError, OSError.
+    """
     found, text = await draft_postmortem(db, ticket)
     path = await asyncio.to_thread(_write_text, to, db.path.parent / POSTMORTEM_FOLDER, found.id, text)
     return await stored.apply_act(db, who, found.id, TicketAct.POSTMORTEM, str(path)), path
@@ -72,7 +74,7 @@ def _write_text(to: Path | None, folder: Path, ticket: str, text: str) -> Path:
 
 
 class Tickets:
-    """Implements `TicketsApi`.
+    """Lists and changes the tickets of a lab; implements `TicketsApi`.
 
     Args:
         lab: The lab of the tickets.
@@ -98,8 +100,11 @@ class Tickets:
 
     @staticmethod
     def create(components: Components) -> Tickets:
-        """Create the tickets of a session's lab. Every simulated cluster is a new one, so their tickets share one name;
-        those of `chaos-console sim`, which others use too and which outlives a console, have another."""
+        """Create the tickets of a session's lab.
+
+        Every simulated cluster is a new one, so their tickets share one name; those of `chaos-console sim`, which
+        others use too and which outlives a console, have another.
+        """
         actor = components.actor
         if actor is None:
             return Tickets()

@@ -45,8 +45,10 @@ class RepositoryFeed:
             await asyncio.sleep(calculate_beat_delay(CHECK_PERIOD_S))
 
     async def report_new_events(self) -> None:
-        """Report the events since the last call; while they could reveal a secret, keep them for later. Raises
-        StorageError."""
+        """Report the events since the last call; while they could reveal a secret, keep them for later.
+
+        Raises StorageError.
+        """
         if self._has_secret():
             return
         db = self._components.database
@@ -59,8 +61,10 @@ class RepositoryFeed:
             self._tell(Noted(max(0.0, t), REPOSITORY_SOURCE, event.summary, "warn" if event.failed else "info"))
 
     async def list_changes_before(self, judged: JudgedIncident) -> tuple[str, ...]:
-        """Return the repository changes before an incident, as evidence. There are none in a blind session or while a
-        fault is secret: a commit that names the drill would reveal it."""
+        """Return the repository changes before an incident, as evidence.
+
+        There are none in a blind session or while a fault is secret: a commit that names the drill would reveal it.
+        """
         if self._components.db is None or self._components.embedded or self._has_secret():
             return ()
         clock = self._components.clock

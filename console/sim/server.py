@@ -152,8 +152,10 @@ class SimServer:
     # -- for the caller ----------------------------------------------------------------------------------------------
 
     def start(self) -> SimAddresses:
-        """Begin to serve, and return when every port listens. Raises OSError or RuntimeError if that is not
-        possible."""
+        """Begin to serve, and return when every port listens.
+
+        Raises OSError or RuntimeError if that is not possible.
+        """
         atexit.register(self.close)
         self._thread.start()
         try:
@@ -187,8 +189,10 @@ class SimServer:
         return future.result(CALL_DEADLINE_S)
 
     def close(self) -> None:
-        """Stop serving. Every socket and the folder are removed when it returns. Idempotent; it takes seconds at the
-        most."""
+        """Stop serving.
+
+        Every socket and the folder are removed when it returns. Idempotent; it takes seconds at the most.
+        """
         if self._closed:
             return
         self._closed = True

@@ -115,8 +115,11 @@ async def append(db: Database, actor: str, action: str, data: Mapping[str, Any])
 
 
 class AuditTrail:
-    """The audit log of one actor. A failing log does not stop anything that protects the cluster: `failed` is called
-    with the reason, so that somebody sees it."""
+    """The audit log of one actor.
+
+    A failing log does not stop anything that protects the cluster: `failed` is called with the reason, so that somebody
+    sees it.
+    """
 
     def __init__(self, db: Database, who: str) -> None:
         self._db = db
@@ -153,8 +156,10 @@ async def read_rows_after(db: Database, seq: int, limit: int) -> list[AuditRow]:
 
 
 async def verify(db: Database) -> AuditCheck:
-    """Check whether the log is intact and was written here. Every problem with the log is part of the result and raises
-    nothing; a database that cannot be opened fails earlier."""
+    """Check whether the log is intact and was written here.
+
+    Every problem with the log is part of the result and raises nothing; a database that cannot be opened fails earlier.
+    """
     anchors = Anchors(db.path.parent)
     try:
         rows = await read_rows(db)

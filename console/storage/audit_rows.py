@@ -28,8 +28,11 @@ class AuditCount(NamedTuple):
 
 
 async def list_counts(db: Database, since: float, until: float) -> list[AuditCount]:
-    """Return the counts of a period, by the minute. A command that a chat was not allowed counts as `refused`; of a
-    synthesis only its newest seal counts. Raises StorageError."""
+    """Return the counts of a period, by the minute.
+
+    A command that a chat was not allowed counts as `refused`; of a synthesis only its newest seal counts. Raises
+    StorageError.
+    """
     rows = await db.fetch_rows(
         "SELECT min(at_wall), CASE WHEN json_extract(data, '$.allowed') = 0 THEN 'refused' ELSE action END,"
         f" total(CASE WHEN action = ? THEN json_extract(data, '$.count') ELSE 1 END) {_PERIOD}"

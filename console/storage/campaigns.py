@@ -22,7 +22,10 @@ LEASE_S = 30.0
 
 @dataclass(frozen=True, slots=True)
 class StoredCampaign:
-    """A campaign. Times are Unix seconds."""
+    """A campaign as the database keeps it.
+
+    Times are Unix seconds.
+    """
 
     id: str
     title: str

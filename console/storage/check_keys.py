@@ -7,8 +7,10 @@ from .leases import ProcessIdentity, identify_this_process
 
 
 async def add_keys(db: Database, lab: str, run: str, parts: int) -> None:
-    """Note that this process is about to write keys in so many ranges, or with 0 a database of TiDB. Raises
-    StorageError, as all these do."""
+    """Note that this process is about to write keys in so many ranges, or with 0 a database of TiDB.
+
+    Raises StorageError, as all these do.
+    """
     me = identify_this_process()
     await db.execute("INSERT INTO check_keys VALUES (?, ?, ?, ?, ?, ?)", (lab, run, parts, me.pid, me.start, me.boot))
 

@@ -33,8 +33,10 @@ class DatabaseDamaged(sqlite3.DatabaseError):
 
 
 def is_damage(error: BaseException) -> bool:
-    """Return whether SQLite calls the file malformed or not a database. A full disk, a lock or a folder without write
-    permission says nothing about the file."""
+    """Return whether SQLite calls the file malformed or not a database.
+
+    A full disk, a lock or a folder without write permission says nothing about the file.
+    """
     code = getattr(error, "sqlite_errorcode", None)
     return isinstance(error, DatabaseDamaged) or (code is not None and code & 0xFF in _DAMAGE_CODES)
 
@@ -132,8 +134,10 @@ def _prepare_connection(connection: sqlite3.Connection, path: Path, *, log: bool
 
 
 def _choose_journal_mode(connection: sqlite3.Connection, path: Path) -> None:
-    """Write ahead, so that others can read meanwhile, except on a network drive, where that is unsafe. Raises
-    sqlite3.Error."""
+    """Write ahead, so that others can read meanwhile, except on a network drive, where that is unsafe.
+
+    Raises sqlite3.Error.
+    """
     kind = find_network_type(path.parent)
     if not kind:
         connection.execute("PRAGMA journal_mode=WAL")

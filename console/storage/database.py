@@ -40,8 +40,10 @@ def find_unfinished(path: Path) -> Path | None:
 
 
 def rebuild_database(path: Path, why: str) -> None:
-    """Replace the damaged database; no other process may have it open. Raises OSError, sqlite3.Error, and then the old
-    file is untouched."""
+    """Replace the damaged database; no other process may have it open.
+
+    Raises OSError, sqlite3.Error, and then the old file is untouched.
+    """
     stamp = f"{int(time.time())}"
     draft = path.with_name(f"{path.name}.draft")
     draft.unlink(missing_ok=True)
@@ -56,8 +58,10 @@ def rebuild_database(path: Path, why: str) -> None:
 
 
 def finish_rebuild(path: Path) -> None:
-    """Move the damaged file aside and a complete rebuilt file into its place. No other process may have the database
-    open."""
+    """Move the damaged file aside and a complete rebuilt file into its place.
+
+    No other process may have the database open.
+    """
     rebuilt = find_unfinished(path)
     if rebuilt is None:
         return
@@ -206,8 +210,10 @@ class Database:
         await self._db.backup(target)
 
     async def check_integrity(self) -> str:
-        """Run SQLite's full integrity check, indexes included. Returns an empty string or the first problem. Raises
-        StorageError."""
+        """Run SQLite's full integrity check, indexes included.
+
+        Returns an empty string or the first problem. Raises StorageError.
+        """
         rows = await self.fetch_rows("PRAGMA integrity_check(1)")
         if rows and rows[0][0] == "ok":
             return ""
@@ -236,8 +242,10 @@ async def open_database(home: Path, *, repair: bool = False) -> AsyncIterator[Da
 
 
 async def _open_locked(path: Path, repair: bool) -> tuple[aiosqlite.Connection, FolderLock]:
-    """Return a connection to the file itself, and the lock on its folder. Raises OSError, sqlite3.Error,
-    StorageError."""
+    """Return a connection to the file itself, and the lock on its folder.
+
+    Raises OSError, sqlite3.Error, StorageError.
+    """
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     lock = FolderLock(path.parent)
     deadline = time.monotonic() + BUSY_TIMEOUT_S

@@ -77,7 +77,7 @@ async def list_minutes(db: Database, since: float, until: float, mode: str) -> l
 
 
 class AnswerTime(NamedTuple):
-    """One answer."""
+    """The time that a service took to answer one check."""
 
     at_wall: float  # Unix seconds
     lab: str  # empty if the answer does not depend on a cluster's health

@@ -14,7 +14,7 @@ REPEAT_AFTER_S = 3 * 86400.0  # a passed drill is repeated after this time
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
-    """One attempt."""
+    """One learner's attempt at a drill, with its score."""
 
     who: str  # a login
     drill: str

@@ -56,7 +56,10 @@ def _subtract(end: float | None, begin: float | None) -> float | None:
 
 @dataclass(frozen=True, slots=True)
 class FaultTime:
-    """One injection. Times are Unix seconds; `ended_wall` is that of its latest step, or its expiry."""
+    """The time in which one injection was live.
+
+    Times are Unix seconds; `ended_wall` is that of its latest step, or its expiry.
+    """
 
     id: str
     kind: str
@@ -136,8 +139,11 @@ async def list_injected_ids(db: Database, candidates: Sequence[Ticket]) -> set[s
 
 
 async def end_reverted_tickets(db: Database) -> None:
-    """End the tickets of faults that were completely reverted. A ticket stays open if it was written after the revert,
-    or if a console that writes the lab's tickets runs and will see the true end. Raises StorageError."""
+    """End the tickets of faults that were completely reverted.
+
+    A ticket stays open if it was written after the revert, or if a console that writes the lab's tickets runs and will
+    see the true end. Raises StorageError.
+    """
     for ticket, fault in await link_to_faults(db, await tickets.list_tickets(db, unresolved=True)):
         if ticket.last_wall <= fault.ended_wall and not await has_living_holder(db, ticket.lab, TICKET_LEASE_PREFIX):
             await tickets.record_end(db, LINKING_ACTOR, ticket.id, fault.ended_wall, REVERTED_REASON)

@@ -37,7 +37,7 @@ LIVE_CONDITION = "state NOT IN ('reverted', 'gone-with-target')"  # InjectionSta
 
 @dataclass(frozen=True, slots=True)
 class Damage:
-    """One damage."""
+    """A damage that was found in the journal."""
 
     at_wall: float  # Unix seconds when it was found
     file: str  # the damaged file that was set aside, or empty
@@ -100,8 +100,10 @@ class Journal:
         return after
 
     async def hand_over(self, injection: Injection, owner: str, note: str) -> Injection:
-        """Write the new owner, and return the changed injection. Raises Overtaken if the journal has another state than
-        `injection`, and StorageError if nothing can be written."""
+        """Write the new owner, and return the changed injection.
+
+        Raises Overtaken if the journal has another state than `injection`, and StorageError if nothing can be written.
+        """
         after = replace(injection, owner=owner, note=note)
         await self._write_change(after, injection.state, note, ("owner", "note"))
         return after
@@ -133,8 +135,11 @@ class Journal:
         self._unwritten.pop(after.id, None)
 
     async def end(self, injection: Injection, event: InjectionEvent, note: str, **changes: Any) -> str:
-        """Write how a revert ended. Returns an empty string, or why it could not be written: then the result is kept in
-        memory until `write_pending` writes it. Raises Overtaken."""
+        """Write how a revert ended.
+
+        Returns an empty string, or why it could not be written: then the result is kept in memory until `write_pending`
+        writes it. Raises Overtaken.
+        """
         try:
             await self.move(injection, event, note, **changes)
         except Overtaken:
@@ -203,8 +208,10 @@ def _build_row(injection: Injection) -> dict[str, Any]:
 
 
 def _parse_injection(row: Row) -> Injection:
-    """Return what can be read of the row. An injection without its undo data counts as failed: only a human can revert
-    it."""
+    """Return what can be read of the row.
+
+    An injection without its undo data counts as failed: only a human can revert it.
+    """
     wrong: list[str] = []
 
     def read_column(name: str, parse: Callable[[str], T], default: T) -> T:

@@ -45,7 +45,7 @@ async def set_disarmed(db: Database, lab: str, disarmed: bool, reason: str, who:
 
 @dataclass(frozen=True, slots=True)
 class KnownLab:
-    """A lab."""
+    """A lab that this machine has opened before."""
 
     id: str  # the engine's own id and the project
     engine_url: str  # how the engine was reached
@@ -100,8 +100,10 @@ async def is_ended_simulation(db: Database, lab: KnownLab) -> bool:
 
 
 async def close_ended_simulations(db: Database) -> int:
-    """Mark injections into simulated clusters that ended with their console as gone. Returns how many. Raises
-    StorageError."""
+    """Mark injections into simulated clusters that ended with their console as gone.
+
+    Returns how many. Raises StorageError.
+    """
     closed = 0
     for lab in await list_labs_with_live(db):
         if not await is_ended_simulation(db, lab):

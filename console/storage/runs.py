@@ -122,8 +122,10 @@ async def find_run(db: Database, run: str) -> StoredRun | None:
 
 
 async def is_confirmed(db: Database, experiment: str, max_targets: int) -> bool:
-    """Return whether the experiment was confirmed with at most this many targets; dry runs do not count. Raises
-    StorageError."""
+    """Return whether the experiment was confirmed with at most this many targets; dry runs do not count.
+
+    Raises StorageError.
+    """
     rows = await db.fetch_rows(
         "SELECT 1 FROM runs WHERE experiment = ? AND max_targets <= ? AND status = 'HYPOTHESIS_CONFIRMED'"
         " AND rollback = 'COMPLETE' AND COALESCE(json_extract(journal, '$.\"chaos-console\".dry'), '') = '' LIMIT 1",

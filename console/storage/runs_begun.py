@@ -86,8 +86,10 @@ async def add_begun_run(
 
 
 async def record_failure(db: Database, run: str, why: str) -> None:
-    """Record that a run ended without a result. A failing database is ignored, because the process reports the error
-    too."""
+    """Record that a run ended without a result.
+
+    A failing database is ignored, because the process reports the error too.
+    """
     with contextlib.suppress(StorageError):
         await db.execute("UPDATE runs_begun SET broke = ? WHERE id = ?", (why, run))
 
@@ -109,8 +111,10 @@ async def find_begun_run(db: Database, run: str) -> BegunRun | None:
 
 
 async def list_injections(db: Database, run: BegunRun, until: float = 1e12) -> list[Injection]:
-    """Return the injections by the run's console in the run's lab, from its beginning to `until` (Unix seconds). Raises
-    StorageError."""
+    """Return the injections by the run's console in the run's lab, from its beginning to `until` (Unix seconds).
+
+    Raises StorageError.
+    """
     rows = await db.fetch_rows(
         "SELECT id FROM injections WHERE lab = ? AND owner = ? AND began_wall >= ? AND began_wall <= ?"
         " ORDER BY began_wall, id",

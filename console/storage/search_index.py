@@ -54,8 +54,10 @@ ALL_INDEXES = (TICKET_INDEX, HISTORY_INDEX, REPORT_INDEX, AUDIT_INDEX, EVENT_IND
 
 
 def ensure_indexes(connection: sqlite3.Connection) -> None:
-    """Create each index that is missing or outdated. A full disk, a missing table or a SQLite without FTS5 is ignored,
-    so that the rest of the database stays usable."""
+    """Create each index that is missing or outdated.
+
+    A full disk, a missing table or a SQLite without FTS5 is ignored, so that the rest of the database stays usable.
+    """
     rows = connection.execute("SELECT name, sql FROM sqlite_schema WHERE name GLOB 'search_*' AND sql IS NOT NULL")
     have = dict(rows.fetchall())
     for indexed in ALL_INDEXES:

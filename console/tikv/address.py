@@ -75,8 +75,10 @@ def name_by_address(address: str) -> str:
 
 
 class AddressBook:
-    """An index of components by address, for many look-ups. If several have the same `host:port`, the first one
-    counts."""
+    """An index of components by address, for many look-ups.
+
+    If several have the same `host:port`, the first one counts.
+    """
 
     def __init__(self, reachable: Iterable[Reachable]) -> None:
         self._at: dict[str, dict[str, None]] = {}  # address -> components, in their order
@@ -85,8 +87,10 @@ class AddressBook:
                 self._at.setdefault(address, {})[candidate.service] = None
 
     def find_component(self, address: str) -> str | None:
-        """Return the component at an address; None if there is none, or if several share the host. The full name of an
-        unknown host counts as its first label: a pod is known by its name alone."""
+        """Return the component at an address; None if there is none, or if several share the host.
+
+        The full name of an unknown host counts as its first label: a pod is known by its name alone.
+        """
         host, port = split_address(address)
         exact = self._at.get(join_address(host, port), ()) if port is not None else ()
         hosted = self._at.get(host, ()) or ((not is_ip_address(host) and self._at.get(host.partition(".")[0])) or ())

@@ -26,8 +26,10 @@ MAX_VARIABLE_LENGTH = 500  # characters of an inserted value; a script may use i
 
 
 def split_command(command: Iterable[object], environment: Mapping[str, str] | None = None) -> list[str]:
-    """Return entrypoint and arguments as words. Shell scripts are split into words too, and variables are replaced by
-    their values in the container's environment."""
+    """Return entrypoint and arguments as words.
+
+    Shell scripts are split into words too, and variables are replaced by their values in the container's environment.
+    """
     split_words: list[str] = []
     for part in command:
         text = str(part)[:20_000]

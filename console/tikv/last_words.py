@@ -91,8 +91,10 @@ def _find_fatal_line(lines: Sequence[str]) -> int | None:
 
 
 def _is_survived(lines: Sequence[str], number: int) -> bool:
-    """Return whether the log went on after a line, without a start. A second process that found the data locked has
-    written such a line too."""
+    """Return whether the log went on after a line, without a start.
+
+    A second process that found the data locked has written such a line too.
+    """
     written_at = _read_time(lines[number])
     if written_at is None:
         return False

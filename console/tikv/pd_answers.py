@@ -92,8 +92,10 @@ def _read_labels(store: Mapping[str, Any]) -> list[Mapping[str, Any]]:
 
 
 def find_superseded(rows: Sequence[Mapping[str, Any]]) -> set[int]:
-    """Return the ids of the stores whose address another has taken, as after the loss of a disk. Of those at one
-    address, the present one is not on its way out, and was heard last."""
+    """Return the ids of the stores whose address another has taken, as after the loss of a disk.
+
+    Of those at one address, the present one is not on its way out, and was heard last.
+    """
 
     def rank(row: Mapping[str, Any]) -> tuple[bool, int]:
         stays = row.get("state") not in (*LEAVING_STATES, TOMBSTONE_STATE)
@@ -146,8 +148,10 @@ def reduce_count(body: Any) -> int:
 
 
 def map_healthy_voters(body: Any) -> dict[int, frozenset[int]]:
-    """Return the regions of a `/regions/check/...` answer by id, each with the stores of its healthy voters. Voters
-    that are down or still catching up do not count for a majority."""
+    """Return the regions of a `/regions/check/...` answer by id, each with the stores of its healthy voters.
+
+    Voters that are down or still catching up do not count for a majority.
+    """
     thin = {}
     for region in (_require_mapping(r) for r in _require_list(_require_mapping(body).get("regions") or [])):
         behind = {
@@ -233,8 +237,10 @@ def reduce_sql_servers(body: Any) -> list[dict[str, Any]]:
 
 
 def reduce_rules(body: Any) -> dict[str, Any]:
-    """Reduce `/config/rules` to `{replicas}`: the required number for every region. Rules for a part of the keys, for
-    learners or for chosen stores do not count."""
+    """Reduce `/config/rules` to `{replicas}`: the required number for every region.
+
+    Rules for a part of the keys, for learners or for chosen stores do not count.
+    """
     rules = [_require_mapping(rule) for rule in _require_list(body or [])]
     everywhere = [r for r in rules if not (r.get("start_key") or r.get("end_key") or r.get("label_constraints"))]
     return {"replicas": sum(parse_whole(r.get("count")) or 0 for r in everywhere if r.get("role") != "learner")}
@@ -261,8 +267,10 @@ def reduce_schedulers(body: Any) -> dict[str, Any]:
 
 
 def reduce_flow(answer: Any) -> dict[int, float]:
-    """Reduce `/hotspot/stores` to requests a second by store id, or to bytes if PD counts no requests. Empty for any
-    other answer: before a cluster is bootstrapped PD sends a panic (docs/facts/tikv.md 1.2)."""
+    """Reduce `/hotspot/stores` to requests a second by store id, or to bytes if PD counts no requests.
+
+    Empty for any other answer: before a cluster is bootstrapped PD sends a panic (docs/facts/tikv.md 1.2).
+    """
     flows = answer if isinstance(answer, Mapping) else {}
     for unit in ("query", "bytes"):
         rates: dict[int, float] = {}

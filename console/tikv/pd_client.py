@@ -35,12 +35,10 @@ Members = Callable[[], Awaitable[Mapping[str, str]]]
 
 @dataclass(frozen=True, slots=True)
 class PdAnswer:
-    """The outcome of one request.
-
-    `status` 0: no answer; then `error` is the name of the error in docs/flight-record.md (`BAD_ANSWER`: not JSON).
-    """
+    """The outcome of one request."""
 
     member: str
+    # 0 without an answer; then `error` is the name of the error in docs/flight-record.md (`BAD_ANSWER`: not JSON).
     status: int = 0
     body: Any = None  # the decoded JSON, or the text of an error answer
     text: str = ""
@@ -285,8 +283,10 @@ def _read_members(body: Any) -> dict[str, tuple[str, str]]:
 
 
 def parse_pd_url(text: str) -> str:
-    """Return a base URL from user input: `host`, `host:port`, `http://...`; credentials stay in it. Raises ValueError
-    with one line for an invalid address."""
+    """Return a base URL from user input: `host`, `host:port`, `http://...`; credentials stay in it.
+
+    Raises ValueError with one line for an invalid address.
+    """
     address = register_credentials(text.strip()).rstrip("/")
     url = address if "://" in address else f"http://{address}"
     try:

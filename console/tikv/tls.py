@@ -31,9 +31,9 @@ class TlsError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class TlsAccess:
-    """The way to reach the cluster's ports. `context` None: without TLS."""
+    """The way to reach the cluster's ports."""
 
-    context: ssl.SSLContext | None = None
+    context: ssl.SSLContext | None = None  # None without TLS
     # The name in the certificates, if it is neither the address nor a name of the container.
     server_name: str | None = None
     _names: dict[str, tuple[str, ...]] = field(default_factory=dict, compare=False, repr=False)
@@ -58,8 +58,10 @@ class TlsAccess:
             self._names[url] = tuple(hosts)[:MAX_NAMES]
 
     async def connect_by_name(self, url: str, connect: Callable[[str], Awaitable[T]]) -> T:
-        """Call `connect` with the names of a URL until one matches its certificate, and return the result. The last
-        matching name comes first. If none matches, raises the first error."""
+        """Call `connect` with the names of a URL until one matches its certificate, and return the result.
+
+        The last matching name comes first. If none matches, raises the first error.
+        """
         if self.server_name:
             return await connect(self.server_name)
         first: Exception | None = None

@@ -75,8 +75,11 @@ def build_terminal_sequence(method: str, text: str) -> str:
 
 
 class ConsoleApp(TerminalApp, inherit_bindings=False):
-    """The console. `session` is a running session, or a function that connects to one after the first paint.
-    `revert_by_process` lets another process revert everything, for the case that the event loop does not answer."""
+    """The full-screen application of the console.
+
+    `session` is a running session, or a function that connects to one after the first paint. `revert_by_process` lets
+    another process revert everything, for the case that the event loop does not answer.
+    """
 
     TITLE = "Chaos Console"
     CSS_PATH = find_style_sheets("base", "dashboard", "overlays")
@@ -224,8 +227,10 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
             self.operator.pull_kill_switch()
 
     async def _poll_feed(self) -> None:
-        """Draw a newer view as often as there may be one. The loop keeps the common beat, which a Textual timer would
-        not."""
+        """Draw a newer view as often as there may be one.
+
+        The loop keeps the common beat, which a Textual timer would not.
+        """
         period_s = 1 / self._fps
         for number in itertools.count():
             if number < FIRST_CHECKS and self.view.cluster.leader is None:  # the first answers do not wait for a beat

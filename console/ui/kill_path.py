@@ -21,9 +21,11 @@ LOOP_TIMEOUT_S = 1.0  # the time in which the event loop has to answer
 
 
 class KillPath:
-    """The path from a key press to a finished revert. `start_revert` begins the revert on the event loop and
-    `is_finished` checks it there; `revert_by_process` lets another process revert, at most once per press. Create it on
-    the event loop."""
+    """The path from a key press to a finished revert.
+
+    `start_revert` begins the revert on the event loop and `is_finished` checks it there; `revert_by_process` lets
+    another process revert, at most once per press. Create it on the event loop.
+    """
 
     def __init__(
         self,

@@ -55,8 +55,10 @@ def arrange_zoomed(columns: int, rows: int, open_pane: int) -> list[Region]:
 
 
 def arrange_accordion(columns: int, rows: int, open_pane: int, has_diagnosis: bool = False) -> list[Region]:
-    """Return the regions for one open pane and one line for each other; without room, each gets one line. A diagnosis
-    gets a second line for its first sentence."""
+    """Return the regions for one open pane and one line for each other; without room, each gets one line.
+
+    A diagnosis gets a second line for its first sentence.
+    """
     heights = [1] * 5
     if has_diagnosis and can_open_pane(rows - 1):
         heights[DIAGNOSIS_PANE] = 2

@@ -136,8 +136,10 @@ def measure_staleness_s(view: View, source: SourceHealth) -> float | None:
 
 
 def is_source_stale(view: View, prefix: str) -> bool:
-    """Return whether the source of this name, or every source whose name begins with it, is stale. False if there is
-    none."""
+    """Return whether the source of this name, or every source whose name begins with it, is stale.
+
+    False if there is none.
+    """
     sources = view.cluster.sources
     matching = [sources[prefix]] if prefix in sources else [s for n, s in sources.items() if n.startswith(prefix)]
     return bool(matching) and all(measure_staleness_s(view, s) is not None for s in matching)

@@ -19,8 +19,10 @@ LATE_HEARTBEAT_S = 12.0  # PD itself reports Disconnected only after 20 s
 
 
 def describe_container(container: Container | None, engine_asked: bool = False) -> Span:
-    """Return the container's state: `running`, `exited 137`, `paused`. Without a container it is `absent` if the
-    engine was asked, and a dash otherwise."""
+    """Return the container's state: `running`, `exited 137`, `paused`.
+
+    Without a container it is `absent` if the engine was asked, and a dash otherwise.
+    """
     if container is None:
         return ("absent" if engine_asked else "—", "dim")
     word = container.state

@@ -66,8 +66,10 @@ class WebConsole(Server):
         return app
 
     async def _check_access(self, request: web.Request, handler: Handler) -> web.StreamResponse:
-        """Admit requests with the token. It opens the first page and becomes a cookie; other sites' pages are
-        refused."""
+        """Admit requests with the token.
+
+        It opens the first page and becomes a cookie; other sites' pages are refused.
+        """
         given = request.query.get("token") or request.cookies.get(COOKIE_NAME, "")
         foreign = (
             request.host != f"{LOOPBACK_HOST}:{self.port}"

@@ -94,7 +94,11 @@ PICTURE_PERIOD_S = 0.25  # as often as the console draws
 
 
 class LoopClock(Clock):
-    """The session's clock, driven by the event loop; `epoch`: its Unix time at the beginning."""
+    """The session's clock, driven by the event loop.
+
+    Args:
+        epoch: Its Unix time at the beginning.
+    """
 
     def __init__(self, epoch: float) -> None:
         super().__init__()
@@ -133,7 +137,11 @@ def play_demo(
 async def open_virtual_session(
     seed: int, *, limit: int = 1, blind: bool = False, cluster: ClusterSpec | None = None
 ) -> AsyncIterator[Session]:
-    """Open a session over a settled cluster, in an event loop with virtual time; `limit`: its blast radius."""
+    """Open a session over a settled cluster, in an event loop with virtual time.
+
+    Args:
+        limit: Its blast radius.
+    """
     world = World(cluster or ClusterSpec(seed=seed))
     world.advance(SETTLE_S)
     clock = LoopClock(world.spec.epoch + world.now)

@@ -52,8 +52,10 @@ class _IntervalDetector(Detector):
 
 
 class ThroughputDetector(_IntervalDetector):
-    """Detector of stalled or fallen throughput. To the stores a client that ends is like one that is stuck, so their
-    counters give only hints."""
+    """Detector of stalled or fallen throughput.
+
+    To the stores a client that ends is like one that is stuck, so their counters give only hints.
+    """
 
     raises = (Symptom.STALLED, Symptom.FALLEN)
     tuning = THROUGHPUT_TUNING

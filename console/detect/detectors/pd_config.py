@@ -75,7 +75,9 @@ class PdConfigDetector(Detector):
 
     def _list_evicted(self, cluster: Cluster) -> Collection[Any]:
         """Return the ids of the evicted stores: PD's own list, or in a record without it those that its operators name.
-        Operators last for a second, but the scheduler stays until leaders return."""
+
+        Operators last for a second, but the scheduler stays until leaders return.
+        """
         if "evicting" in cluster.config:
             listed = _read_part(cluster.config, "evicting").get("stores")
             return listed if isinstance(listed, (list, tuple)) else ()

@@ -81,8 +81,10 @@ MIN_CHANGES = 5  # between the two
 
 
 class PatchyDetector(Detector):
-    """Detector of a process that answers some requests and not others. A silent one misses every request, and a
-    flapping link alternates between whole seconds with and without answers."""
+    """Detector of a process that answers some requests and not others.
+
+    A silent one misses every request, and a flapping link alternates between whole seconds with and without answers.
+    """
 
     raises = (Symptom.PATCHY,)
 

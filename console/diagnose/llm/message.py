@@ -196,11 +196,11 @@ class Block:
 
 
 class Message:
-    """A message that grows with each event. `stop_reason` None: it is not complete."""
+    """A message that grows with each event."""
 
     def __init__(self) -> None:
         self.blocks: dict[int, Block] = {}
-        self.stop_reason: str | None = None
+        self.stop_reason: str | None = None  # None if it is not complete
         self.tokens_in = self.tokens_out = self.cache_written = self.cache_read = 0  # `tokens_in`: beside the cache
         self._narrative = Narrative()
         self._written = 0

@@ -52,7 +52,9 @@ TYPICAL_CLUES = (Symptom.THROTTLED, Symptom.EXITED)  # for the texts of a fault 
 
 
 class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One fault. Its texts are templates; `narrative.py` names their fields.
+    """The signs and the texts of one fault.
+
+    Its texts are templates; `narrative.py` names their fields.
 
     `during`, `after`: the first sentence, while the cause lasts and afterwards. `noun`: the fault as a rival.
     `commands` are for copying, and never run. `confirm`: how a person can check it; `probe`: the read-only check with

@@ -55,8 +55,10 @@ class CampaignListener:
 
 
 async def store_campaign(db: Database, session: Session, planned: Campaign, options: Options) -> str:
-    """Store a campaign with everything it is going to run; return its id. Secrets in its files are not copied. Raises
-    StorageError."""
+    """Store a campaign with everything it is going to run; return its id.
+
+    Secrets in its files are not copied. Raises StorageError.
+    """
     components = session.components
     began = time.time()
     assert components.actor is not None, "a campaign needs something to act through"
@@ -187,8 +189,10 @@ class CampaignRunner:
                 return await self._end_campaign(*stopped)
 
     async def _replan_interrupted(self) -> None:
-        """Plan every unfinished run again. Its injections were reverted by the watchdog, or by this session when it
-        started."""
+        """Plan every unfinished run again.
+
+        Its injections were reverted by the watchdog, or by this session when it started.
+        """
         latest = {i.seq: i for i in await campaigns.list_items(self.db, self.id)}
         for item in latest.values():
             if item.state is ItemState.RUNNING:

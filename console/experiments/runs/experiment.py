@@ -67,8 +67,10 @@ class SessionContext:
         self._controls = '"controls"' in json.dumps(experiment.raw, default=str)
 
     async def prepare_toolkit(self) -> tuple[str, tuple[str, ...]]:
-        """Check the file by Chaos Toolkit's own rules and load its configuration, secrets first. Returns why it cannot
-        be run (empty if it can), and the configuration keys that could not be loaded."""
+        """Check the file by Chaos Toolkit's own rules and load its configuration, secrets first.
+
+        Returns why it cannot be run (empty if it can), and the configuration keys that could not be loaded.
+        """
         try:
             complaints = await self._toolkit.list_complaints()
             if complaints:
@@ -170,7 +172,9 @@ def create_run_id(wall: float) -> str:
 
 def find_disarmed_refusal(session: Session, experiment: Experiment) -> Refusal | None:
     """Return the refusal that a disarmed console would give the experiment's first injection, after the baseline.
-    A run without injections, such as a dry one, needs no arming."""
+
+    A run without injections, such as a dry one, needs no arming.
+    """
     actor = session.components.actor
     injects = any(step.injects and not is_dry(step.raw, experiment.runtime.dry) for step in experiment.method)
     return Refusal("DISARMED", describe_disarmed(actor.disarmed)) if actor and actor.disarmed and injects else None

@@ -78,7 +78,10 @@ def install_experiments(session: Session, home: Path, send_report: ReportSender 
 
 
 class LibraryExperiments:
-    """Implements `Experiments`. `run` is the running experiment, or the last one; None before the first."""
+    """The library's experiments as a session runs them; implements `Experiments`.
+
+    `run` is the running experiment, or the last one; None before the first.
+    """
 
     def __init__(self, session: Session, home: Path, db: Database, send_report: ReportSender | None = None) -> None:
         self._session = session

@@ -55,8 +55,10 @@ class Rehearsal:
         return first + [await self._plan_step(step) for step in self._experiment.method]
 
     async def run(self, hold_s: float) -> list[RehearsedStep]:
-        """Wait for the steady state, then inject each step, hold it for `hold_s` seconds and revert it twice. Ends at
-        the first step that was refused or not completely reverted. Injections are reverted whatever happens."""
+        """Wait for the steady state, then inject each step, hold it for `hold_s` seconds and revert it twice.
+
+        Ends at the first step that was refused or not completely reverted. Injections are reverted whatever happens.
+        """
         if refusal := await self._check_start():
             return [RehearsedStep("steady state", "", refusal=refusal)]
         if self._experiment.approved_by:

@@ -35,10 +35,10 @@ _PANIC_LINE = re.compile(r"^(panic:|fatal error:|thread '.*' panicked)")
 
 @dataclass(frozen=True, slots=True)
 class CheckResult:
-    """The result of one check. `passed` None: the check was not possible, and `said` says why."""
+    """The result of one check."""
 
     name: str
-    passed: bool | None
+    passed: bool | None  # None if the check was not possible, and `said` says why
     said: str
 
 
@@ -134,8 +134,10 @@ async def check_traces(db: Database, lab: Lab) -> CheckResult:
 
 
 async def check_logs(lab: Lab, began_wall: float, ended_wall: float, now_wall: float) -> list[CheckResult]:
-    """Check the ERROR and FATAL lines of every component since the run began. Those during the run are expected; later
-    ones are not. Raises PlatformError."""
+    """Check the ERROR and FATAL lines of every component since the run began.
+
+    Those during the run are expected; later ones are not. Raises PlatformError.
+    """
     for machine in await lab.list_machines():
         skew = None if machine.clock is None else machine.clock - now_wall
         if skew is None or abs(skew) > MAX_SKEW_S:
@@ -165,8 +167,10 @@ async def _check_log(lab: Lab, container: ContainerFacts, began_wall: float, end
 
 
 def find_errors(lines: Sequence[str], began_wall: float, ended_wall: float) -> tuple[list[str], list[str]]:
-    """Return the error lines between two times (Unix seconds), and the later ones. A panic has no time of its own: it
-    gets that of the line before it."""
+    """Return the error lines between two times (Unix seconds), and the later ones.
+
+    A panic has no time of its own: it gets that of the line before it.
+    """
     during = list[str]()
     after = list[str]()
     at = 0.0

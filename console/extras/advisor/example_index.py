@@ -91,7 +91,7 @@ class Example:
 
 @dataclass(frozen=True, slots=True)
 class Match:
-    """A topic."""
+    """A topic that fits a question, with the example that fits best."""
 
     topic: str
     details: tuple[str, ...]  # those of its examples, the nearest first
@@ -154,8 +154,10 @@ class ExampleIndex:
         return tuple(detail for (_, detail), _ in self._detail_counts.reweigh_scores(scores, features, without))
 
     def find_strange_words(self, text: str) -> tuple[list[str], float]:
-        """Return the words of a question that no example about the console has, and their share, 0 to 1. Words that
-        occur in all kinds of questions do not count."""
+        """Return the words of a question that no example about the console has, and their share, 0 to 1.
+
+        Words that occur in all kinds of questions do not count.
+        """
         words = [w for w in split_words(text) if len(w) > 1 and w not in IDLE_WORDS]
         strange = [w for w in words if self._correct_spelling(w) not in self._subject_words]
         return strange, len(strange) / max(1, len(words))

@@ -96,8 +96,10 @@ def plan_change(request: AdviceRequest) -> list[Fact]:
 
 
 def check_material(material: AttachedFile) -> tuple[str, list[Weakness], str]:
-    """Return the kind of the file, judged by its content, its weaknesses, and what was checked. For any other content
-    the kind is empty, and the last item names the content. Raises UnreadableFile."""
+    """Return the kind of the file, judged by its content, its weaknesses, and what was checked.
+
+    For any other content the kind is empty, and the last item names the content. Raises UnreadableFile.
+    """
     text = material.text
     if diff_file.is_diff(text):
         return "a change", [*diff_file.find_weaknesses(text), *diff_file.list_unread(text)], diff_file.CHECKED_POINTS

@@ -64,8 +64,10 @@ def _count_uses(term: str) -> int:
 
 
 def is_definition_question(text: str) -> bool:
-    """Return whether a text asks for a term of the glossary and nothing else. `What is the latency?` asks for a value
-    instead."""
+    """Return whether a text asks for a term of the glossary and nothing else.
+
+    `What is the latency?` asks for a value instead.
+    """
     return _correct_term(normalize_words(_DEFINITION_WORDS.sub(" ", text.lower().replace("'", "")))) in _read_glossary()
 
 

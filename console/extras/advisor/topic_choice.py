@@ -111,8 +111,10 @@ def choose_topic(
 
 
 def _is_undecided(question: Question, best: Match, second: Match) -> bool:
-    """Return whether the second match is nearly as good as the best, and would get another answer. An example itself is
-    always answered, because the advisor offers it."""
+    """Return whether the second match is nearly as good as the best, and would get another answer.
+
+    An example itself is always answered, because the advisor offers it.
+    """
     topics = {best.topic, second.topic}
     describes_kind = bool(question.faults) and best.topic in ("faults", "term") and question.has_match(_MEANING)
     is_close = best.score - second.score < MIN_LEAD and not (topics <= _KINDRED_TOPICS or describes_kind)
@@ -155,8 +157,10 @@ def _choose_detail(match: Match, question: Question) -> str:
 
 def find_page(question: Question, needed: Sequence[str] = (), *, is_outside: bool = False) -> list[Fact]:
     """Return the part of the manual that contains most of a question, and these words of it for certain; or nothing.
+
     One that does not contain all of it is marked as the nearest, and so is any for a question that is no business of
-    the console (`is_outside`): a page has its words by chance."""
+    the console (`is_outside`): a page has its words by chance.
+    """
     if all(w.isdecimal() for w in question.words) or (is_outside and len(question.words) < MIN_PAGE_WORDS):
         return []
     coverages = {

@@ -27,7 +27,7 @@ FactGatherer = Callable[[AdviceRequest], list[Fact] | Awaitable[list[Fact]]]
 
 @dataclass(frozen=True, slots=True)
 class Topic:
-    """A topic."""
+    """A subject that the advisor can answer, with the way to gather its facts."""
 
     name: str
     gather_facts: FactGatherer

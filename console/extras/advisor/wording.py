@@ -45,7 +45,7 @@ _KIND_BY_SYNONYM = {said: kind for kind, words in _SYNONYMS_BY_KIND.items() for 
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """A question."""
+    """A question, with the components, faults and tickets that it names."""
 
     text: str
     words: tuple[str, ...]  # its words in lower case, without those that occur in all kinds of questions

@@ -88,8 +88,11 @@ def score_advisor(
     settings: Settings,
     scripted: ScriptedAnswer | None = None,
 ) -> list[ScoredAnswer]:
-    """Ask every question of these worlds. With a key a model answers: the one of `settings`, or `scripted`.
-    It runs its own event loops, so it cannot be called within one."""
+    """Ask every question of these worlds.
+
+    With a key a model answers: the one of `settings`, or `scripted`. It runs its own event loops, so it cannot be
+    called within one.
+    """
     scored: list[ScoredAnswer] = []
     for world in worlds:
         scored += asyncio.run(_score_world(world, simulate_world(world), settings, scripted))

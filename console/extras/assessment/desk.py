@@ -29,7 +29,7 @@ def is_critical(scenario: Scenario) -> bool:
 
 
 class TrialDesk:
-    """Implements `TrialsApi`.
+    """Runs the trials of failure modes for a screen; implements `TrialsApi`.
 
     Args:
         start: Runs a task beside the session; None if no trial can run.

@@ -43,13 +43,13 @@ class PastTicket(Strict, frozen=True, forbid_unknown_fields=True):
 
 
 class PastRun(Strict, frozen=True, forbid_unknown_fields=True):
-    """A past run of an experiment of the library; `peak`: operations/s if it measured one."""
+    """A past run of an experiment of the library."""
 
     experiment: str
     status: str
     days_ago: float
     why: str
-    peak: float | None = None
+    peak: float | None = None  # operations/s if it measured one
 
 
 class KnownQuestion(Strict, frozen=True, forbid_unknown_fields=True):

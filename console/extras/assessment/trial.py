@@ -42,9 +42,9 @@ _OUTCOME_BY_DEFENCE = {True: TrialOutcome.DEFENDED, False: TrialOutcome.FAILED, 
 
 @dataclass(frozen=True, slots=True)
 class SpecialCheckResult:
-    """The result of a check. `defended` None: it cannot be tried here."""
+    """The result of a check."""
 
-    defended: bool | None
+    defended: bool | None  # None if it cannot be tried here
     evidence: str  # one sentence about what was observed
 
 

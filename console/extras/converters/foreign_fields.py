@@ -127,8 +127,10 @@ class FieldLedger:
 
 
 class ForeignFields:
-    """The fields of one mapping. A field that is read counts as converted, so it is read only where it is used; `data`
-    shows the fields without that effect.
+    """The fields of one mapping.
+
+    A field that is read counts as converted, so it is read only where it is used; `data` shows the fields without that
+    effect.
 
     Args:
         places: The place of each field, where the mapping was made from lists of names and values.
@@ -229,7 +231,11 @@ class ForeignFields:
             self.ledger.ignored_names[name] = None
 
     def report(self, name: str, message: str) -> None:
-        """Note what is different about a field, and so account for it; `name`: empty for a note on the mapping."""
+        """Note what is different about a field, and so account for it.
+
+        Args:
+            name: Empty for a note on the mapping.
+        """
         place = self.locate(name) if name else self.place
         self.ledger.add_difference(place, name if name in self._places else place.path, message)
         if name:

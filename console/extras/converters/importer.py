@@ -36,8 +36,10 @@ _PAUSE_ANNOTATION = "experiment.chaos-mesh.org/pause"
 
 
 def convert_documents(documents: Sequence[FileDocument]) -> tuple[str, Sequence[str]]:
-    """Return the experiment in YAML, and one line for each difference. The text is empty if no fault of the file could
-    be converted."""
+    """Return the experiment in YAML, and one line for each difference.
+
+    The text is empty if no fault of the file could be converted.
+    """
     conversion = Conversion()
     ledger = FieldLedger()
     objects: dict[str, list[ForeignFields]] = {CHAOS_MESH: [], LITMUS_CHAOS: []}
@@ -102,8 +104,10 @@ def _ignore_bookkeeping(thing: ForeignFields) -> None:
 
 
 def import_file(path: Path) -> tuple[str, Sequence[str]]:
-    """Return a file as an experiment in YAML, and one line for each difference between the two. The text is empty if no
-    fault of another tool's file could be converted. Raises ReadingError."""
+    """Return a file as an experiment in YAML, and one line for each difference between the two.
+
+    The text is empty if no fault of another tool's file could be converted. Raises ReadingError.
+    """
     documents = parser.read_documents(path)
     if not any(describe_content(d.data) for d in documents):
         _refuse_unknown_content(documents)
@@ -138,8 +142,9 @@ def _list_differences(document: ExperimentDocument) -> list[str]:
 
 
 def convert_experiment(document: ExperimentDocument) -> str:
-    """Return the file as YAML with the console's block. Fields that cannot be guessed are marked, and `validate` lists
-    them.
+    """Return the file as YAML with the console's block.
+
+    Fields that cannot be guessed are marked, and `validate` lists them.
 
     Raises ReadingError if the file has something other than a list or a mapping where the block belongs.
     """

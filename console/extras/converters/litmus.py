@@ -28,8 +28,10 @@ _DEFINITION_FIELDS = ("scope", "permissions", "image", "imagePullPolicy", "comma
 
 
 def convert_litmus(conversion: Conversion, objects: Sequence[ForeignFields]) -> None:
-    """Add the faults of the engines. Experiments of the same file are their defaults; without engines they stand
-    alone."""
+    """Add the faults of the engines.
+
+    Experiments of the same file are their defaults; without engines they stand alone.
+    """
     definitions: dict[str, ForeignFields] = {}
     engines = []
     for thing in objects:

@@ -26,8 +26,10 @@ _ANY_MEMBER = "any store or PD member is the target instead"
 
 @dataclass(frozen=True, slots=True)
 class PodCondition:
-    """A condition on pods: the label `key` has one of the values, or with `excludes` none. `fields` and `name` are its
-    place in the file; a condition that is not understood has no values."""
+    """A condition on pods: the label `key` has one of the values, or with `excludes` none.
+
+    `fields` and `name` are its place in the file; a condition that is not understood has no values.
+    """
 
     fields: ForeignFields
     name: str
@@ -66,8 +68,10 @@ def parse_label_selector(fields: ForeignFields, name: str) -> list[PodCondition]
 
 
 def guess_role(text: str) -> Role | None:
-    """Return the role that a name such as `basic-tikv-0` suggests. TiDB's is left out: the operator's labels on
-    every pod have that word."""
+    """Return the role that a name such as `basic-tikv-0` suggests.
+
+    TiDB's is left out: the operator's labels on every pod have that word.
+    """
     words = (text, names.extract_service_name(text), *reversed(re.split(r"[^a-z0-9]+", text.lower())))
     return next((role for word in words if (role := names.guess_role(word)) in _ONE_BY_ROLE), None)
 

@@ -181,8 +181,10 @@ def open_drill(name: str, seed: int | None = None) -> int:
 
 
 def list_drill_entries() -> tuple[DrillEntry, ...]:
-    """Return the drills with the user's best results, for the drill screen. Blocks while it reads the database; without
-    one there are no results."""
+    """Return the drills with the user's best results, for the drill screen.
+
+    Blocks while it reads the database; without one there are no results.
+    """
     try:
         attempts = asyncio.run(query_database(lambda db: list_attempts(db, _read_user())))
     except Failure:

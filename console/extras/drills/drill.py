@@ -32,10 +32,13 @@ class DrillEvent(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Deed(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """An action that the learner has to take. `repair`: the cluster is healthy again, and nothing was restarted that
-    only had to be resumed; `abort`: every injected fault is reverted; `inject`: one target has one of `faults` for at
-    most `seconds`, then it is reverted; `refute`: a fault shows that the hypothesis of the goal is wrong, then it is
-    reverted. `within`: seconds from when the deed is due."""
+    """An action that the learner has to take.
+
+    `repair`: the cluster is healthy again, and nothing was restarted that only had to be resumed; `abort`: every
+    injected fault is reverted; `inject`: one target has one of `faults` for at most `seconds`, then it is reverted;
+    `refute`: a fault shows that the hypothesis of the goal is wrong, then it is reverted. `within`: seconds from when
+    the deed is due.
+    """
 
     does: Literal["repair", "abort", "inject", "refute"]
     within: float = 180.0
@@ -44,7 +47,7 @@ class Deed(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Drill(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A drill."""
+    """One exercise for an operator, as its file describes it."""
 
     title: str
     level: int

@@ -85,7 +85,7 @@ def _parse_onset(text: str, now: float) -> float:
 
 @dataclass(frozen=True, slots=True)
 class Truth:
-    """The truth."""
+    """What really happened in a drill, against which an answer is judged."""
 
     components: frozenset[str] = frozenset()  # those that an answer may name, empty if there is none
     began: float | None = None  # second of the session clock

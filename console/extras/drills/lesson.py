@@ -84,8 +84,13 @@ def judge_sections(flawed: FlawedText, answer: str) -> drill_score.DeedResult:
 
 
 class Lesson:
-    """Implements `Demo`: `space` buys a hint. `report_score(score, answer)` is called once, with the result;
-    `run_blocking` runs a blocking function; `tools`: the addresses of the cluster, for another terminal."""
+    """Implements `Demo`: `space` buys a hint.
+
+    `report_score(score, answer)` is called once, with the result; `run_blocking` runs a blocking function.
+
+    Args:
+        tools: The addresses of the cluster, for another terminal.
+    """
 
     def __init__(
         self,

@@ -53,8 +53,11 @@ def play_drill(
     answer: AnswerFunction | None = None,
     answer_delay_s: float = ANSWER_DELAY_S,
 ) -> Score:
-    """Do one drill and return its score. `answer` replaces the operator's own; `answer_delay_s`: seconds from the event
-    to the answer."""
+    """Do one drill and return its score. `answer` replaces the operator's own.
+
+    Args:
+        answer_delay_s: Seconds from the event to the answer.
+    """
     return run_in_virtual_time(_play_drill(drill, seed, right, answer, answer_delay_s))
 
 

@@ -27,8 +27,11 @@ _TELLING_WORDS = tuple(WORDING_BY_ACTION[action][0] for action in _TELLING_ACTIO
 
 
 def _remove_engine_details(view: View) -> View:
-    """Return the view with only whether a container runs. That it is frozen or on no network would be the answer;
-    `docker ps` and `docker inspect` in another terminal tell it."""
+    """Return the view with only whether a container runs.
+
+    That it is frozen or on no network would be the answer; `docker ps` and `docker inspect` in another terminal tell
+    it.
+    """
     containers = {
         name: structs.replace(c, state="running" if c.state == "paused" else c.state, networks=None)
         for name, c in view.cluster.containers.items()

@@ -47,7 +47,7 @@ class Contradiction:
 
 @dataclass(frozen=True, slots=True)
 class Statement:
-    """One sentence."""
+    """One sentence of a source, with its place."""
 
     source: str
     text: str

@@ -54,8 +54,10 @@ def _build_schema() -> dict[str, object]:
 
 
 async def find_contradictions(statements: Sequence[Statement], settings: ModelSettings) -> list[Contradiction] | None:
-    """Return the model's contradictions; None if there is no model. Raises DiagnosisFailed with a one-line
-    reason."""
+    """Return the model's contradictions; None if there is no model.
+
+    Raises DiagnosisFailed with a one-line reason.
+    """
     if not settings.is_available or len(statements) < 2:
         return None
     model = ModelClient(settings)

@@ -25,7 +25,9 @@ def hash_file(path: Path) -> str:
 
 def build_sums(files: Iterable[Path], folder: Path) -> str:
     """Return one line per file: its checksum, and its path relative to `folder`, or the absolute path outside it.
-    Raises OSError, ValueError for a name that the format cannot hold."""
+
+    Raises OSError, ValueError for a name that the format cannot hold.
+    """
     rows = []
     for path in files:
         resolved = path.resolve()

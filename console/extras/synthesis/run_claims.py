@@ -81,8 +81,10 @@ def _check_control_plane(facts: RunFacts) -> Iterator[Contradiction]:
 
 
 def _check_diagnosis(run: StoredRun, facts: RunFacts) -> Iterator[Contradiction]:
-    """Compare the diagnosis with the fault. `explained` ends with the verdict: kind, component, time, each with a
-    mark."""
+    """Compare the diagnosis with the fault.
+
+    `explained` ends with the verdict: kind, component, time, each with a mark.
+    """
     diagnosis, colon, verdict = str(facts.get("explained") or "").rpartition(": ")
     if not colon or "✗" not in verdict:
         return

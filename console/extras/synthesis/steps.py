@@ -171,8 +171,10 @@ def write_decision(files: SessionFiles, given: SynthesisInput, found: Sequence[C
 
 
 def write_map(files: SessionFiles, record: Decision, found: Sequence[Contradiction], run: StoredRun | None) -> None:
-    """Write the session's fragment, merge all fragments of the folder into the map, and draw that. Raises OSError, and
-    NotDrawnError if only the drawing is missing."""
+    """Write the session's fragment, merge all fragments of the folder into the map, and draw that.
+
+    Raises OSError, and NotDrawnError if only the drawing is missing.
+    """
     files.write_file(files.fragment, cognitive_map.build_fragment(record, found, run))
     dots = [
         p.read_text(encoding="utf-8", errors="replace") for p in sorted(files.folder.glob("cognitive_update_*.dot"))
@@ -192,8 +194,10 @@ def list_notarized_inputs(files: SessionFiles) -> list[Path]:
 
 
 def notarize_files(files: SessionFiles, more: Sequence[Path] = ()) -> list[str]:
-    """Write and return the checksums of the existing files and of `more` (inputs, flight record). Raises OSError,
-    ValueError."""
+    """Write and return the checksums of the existing files and of `more` (inputs, flight record).
+
+    Raises OSError, ValueError.
+    """
     existing = [p for p in files.artefacts if p.exists()]
     text = notary.build_sums([*existing, *more], files.folder)
     files.write_file(files.sums, text)

@@ -29,7 +29,7 @@ LabelledValues = Iterable[tuple[str, float]]
 
 
 class Tally:
-    """Implements `Sink`."""
+    """Counts the events of a session for the metrics; implements `Sink`."""
 
     def __init__(self) -> None:
         self.injections: Counter[str] = Counter()
@@ -76,14 +76,13 @@ class LoopLag:
 
 @dataclass(frozen=True, slots=True, eq=False)  # a registry keeps collectors by identity
 class MetricsCollector:
-    """A Prometheus collector. `read_view` returns the newest view; `routes`: why nothing reaches each alert route,
-    empty while it works; `command_counts`: how often each chat command was used."""
+    """A Prometheus collector. `read_view` returns the newest view."""
 
     read_view: Callable[[], View]
-    routes: Callable[[], Mapping[str, str]] = dict
+    routes: Callable[[], Mapping[str, str]] = dict  # why nothing reaches each alert route, empty while it works
     tally: Tally = field(default_factory=Tally)
     lag: LoopLag = field(default_factory=LoopLag)
-    command_counts: Mapping[str, int] = field(default_factory=dict)
+    command_counts: Mapping[str, int] = field(default_factory=dict)  # how often each chat command was used
 
     def collect(self) -> Iterator[Metric]:
         """Build all metrics for one scrape."""

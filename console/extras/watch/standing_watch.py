@@ -36,9 +36,11 @@ NO_ESCALATION = "no escalation: there are no tickets to acknowledge without a da
 
 
 class Watch:
-    """A running watch. `print_line` prints a line on its output; `advisor` answers free questions from a chat, by
-    default the session's own. Raises BadRoute for a route that cannot be used, OSError for a data folder that cannot be
-    written."""
+    """A running watch.
+
+    `print_line` prints a line on its output; `advisor` answers free questions from a chat, by default the session's
+    own. Raises BadRoute for a route that cannot be used, OSError for a data folder that cannot be written.
+    """
 
     def __init__(
         self,
@@ -138,8 +140,10 @@ class Watch:
         return [*await asyncio.to_thread(list_due), *troubles, *await self._list_audit_alerts()]
 
     async def _read_journal_once(self, incident: str) -> None:
-        """Read the journal for a new incident, whose cause another process may have injected a moment ago. A journal
-        that cannot be read delays no alert; the session reports it."""
+        """Read the journal for a new incident, whose cause another process may have injected a moment ago.
+
+        A journal that cannot be read delays no alert; the session reports it.
+        """
         before = self._newest_incident
         self._newest_incident = incident
         if incident != before and (actor := self._session.components.actor) is not None:
@@ -148,8 +152,11 @@ class Watch:
                     await actor.refresh()
 
     async def _list_audit_alerts(self) -> list[Alert]:
-        """List the alerts from the audit log. A database that is locked or damaged must not delay those on incidents;
-        the session reports it, and the rows are read with the next check."""
+        """List the alerts from the audit log.
+
+        A database that is locked or damaged must not delay those on incidents; the session reports it, and the rows are
+        read with the next check.
+        """
         with suppress(StorageError, TimeoutError):
             if self._audit_alerts is not None:
                 async with asyncio.timeout(CHECK_PERIOD_S):

@@ -36,8 +36,10 @@ WARNING = "PD may keep all leaders away from a slow store for 30 minutes or more
 
 
 async def plan_release(lab: Lab) -> SettingsUndo:
-    """Return the scheduler's settings for the journal. Empty if it does not run, or already holds a store: such an
-    eviction is not the fault's."""
+    """Return the scheduler's settings for the journal.
+
+    Empty if it does not run, or already holds a store: such an eviction is not the fault's.
+    """
     try:
         config = await _read_config(lab)
     except PlatformError:  # the result of the revert then names the eviction

@@ -94,8 +94,10 @@ class DockerPlatform(Platform[DockerLab]):
 
 
 async def _ask_hosts(lab: DockerLab, ask: Callable[[DockerLab], Awaitable[Sweep]]) -> Sweep:
-    """Return the answers of all hosts. One that does not answer is reported among them; raises EngineError if none
-    does."""
+    """Return the answers of all hosts.
+
+    One that does not answer is reported among them; raises EngineError if none does.
+    """
     answers = await asyncio.gather(*(ask(lab.at_host(h)) for h in lab.hosts), return_exceptions=True)
     swept: Sweep = []
     for host, answer in zip(lab.hosts, answers, strict=True):

@@ -38,7 +38,11 @@ class DockerSource:
         emit: Emit,
         probes: Pace = FIXED_PACE,
     ) -> None:
-        """Create the source. `probes`: the pace of the cluster's own ports, which tells whether all is calm."""
+        """Create the source.
+
+        Args:
+            probes: The pace of the cluster's own ports, which tells whether all is calm.
+        """
         self._project = project
         self._directory = directory
         self._clock = clock

@@ -31,8 +31,10 @@ def parse_kube_address(address: str) -> tuple[str, str, str]:
 
 
 class KubePods:
-    """The pods of one namespace that belong to one cluster. `cluster` empty: all PD members, stores and load
-    clients."""
+    """The pods of one namespace that belong to one cluster.
+
+    `cluster` empty: all PD members, stores and load clients.
+    """
 
     def __init__(self, api: KubeApi, cluster: str = "") -> None:
         self.api = api
@@ -50,8 +52,10 @@ class KubePods:
 
     @staticmethod
     def find(address: str) -> KubePods:
-        """Return the pods at an address `kube://CONTEXT/NAMESPACE/CLUSTER`, of which each part may be empty. Raises
-        PlatformError."""
+        """Return the pods at an address `kube://CONTEXT/NAMESPACE/CLUSTER`, of which each part may be empty.
+
+        Raises PlatformError.
+        """
         context, namespace, cluster = parse_kube_address(address)
         return KubePods(KubeApi(load_access(context, namespace)), cluster)
 
@@ -61,8 +65,10 @@ class KubePods:
         return format_kube_address(self.api.access.context, self.namespace, self.cluster)
 
     async def read_permissions(self) -> None:
-        """Read the labels of the namespace. Without the right to do so nothing may be injected. Raises
-        PlatformError if the API server does not answer."""
+        """Read the labels of the namespace.
+
+        Without the right to do so nothing may be injected. Raises PlatformError if the API server does not answer.
+        """
         try:
             answer = read_mapping(await self.api.ask("GET", f"/api/v1/namespaces/{self.namespace}"))
         except PlatformError as error:
@@ -121,8 +127,10 @@ class KubePods:
         return replace(facts, published=ports, zone=zone)
 
     async def list_containers(self) -> list[ContainerFacts]:
-        """Return the cluster's pods, sorted by name, with the namespace's present permissions. Raises
-        PlatformError."""
+        """Return the cluster's pods, sorted by name, with the namespace's present permissions.
+
+        Raises PlatformError.
+        """
         (pods, _), _ = await asyncio.gather(self.list_pods(), self.read_permissions())
         return await self.adopt(pods)
 

@@ -38,7 +38,11 @@ _FACTOR_BY_SUFFIX = {
 
 
 def parse_pod(pod: Mapping[str, Any], permissions: Mapping[str, str]) -> ContainerFacts:
-    """Read one pod. `permissions`: the console's own labels on its namespace, which the pod's own may narrow."""
+    """Read one pod.
+
+    Args:
+        permissions: The console's own labels on its namespace, which the pod's own may narrow.
+    """
     metadata = read_mapping(pod.get("metadata"))
     spec = read_mapping(pod.get("spec"))
     status = read_mapping(pod.get("status"))

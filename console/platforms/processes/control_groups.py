@@ -42,8 +42,10 @@ def is_plain_group(path: str) -> bool:
 
 
 def find_unit(group: str) -> Unit | None:
-    """Return the service that a control group belongs to. Names below a unit are its own choice, and count only below
-    the systemd of a user."""
+    """Return the service that a control group belongs to.
+
+    Names below a unit are its own choice, and count only below the systemd of a user.
+    """
     manager_uid = None
     for name in group.split("/"):
         if manager_uid is None and (manager := _USER_MANAGER.fullmatch(name)):

@@ -174,8 +174,10 @@ def _may_be_server(pid: int) -> bool:
 
 
 def find_servers(known: frozenset[ProcessId] = frozenset()) -> list[LocalServer]:
-    """Return the servers that run outside containers, except known ones, in the order of their addresses. A
-    microservice of PD has the role OTHER, and the name of its service."""
+    """Return the servers that run outside containers, except known ones, in the order of their addresses.
+
+    A microservice of PD has the role OTHER, and the name of its service.
+    """
     found = []
     for pid in psutil.pids():
         with contextlib.suppress(psutil.Error, OSError):

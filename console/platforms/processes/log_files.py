@@ -113,8 +113,10 @@ class LogFiles:
         return next((mark for mark in self._marks.get(facts.id, ()) if mark.started_at == facts.started_at), None)
 
     async def read_last_words(self, ended: ContainerFacts, started_s: float) -> LastWords | None:
-        """Return the last words of a process that began at this time of its host. Raises PlatformError if there are
-        none and a file cannot be read."""
+        """Return the last words of a process that began at this time of its host.
+
+        Raises PlatformError if there are none and a file cannot be read.
+        """
         instance = self._get_instance(ended.id)
         mark = self._find_mark(ended)
         offsets: Sequence[int | None] = [None] * len(instance.files)

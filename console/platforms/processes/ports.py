@@ -54,7 +54,11 @@ class OwnPorts:
                 self._status[server.instance.id] = ""
 
     def _locate(self, server: LocalServer, *, is_contested: bool) -> None:
-        """`is_contested`: the command of another server names the same status port."""
+        """Find the ports on which a server really listens.
+
+        Args:
+            is_contested: The command of another server names the same status port.
+        """
         instance = server.instance
         sockets = _list_listening(server.process)
         if sockets is None:

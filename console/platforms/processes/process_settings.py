@@ -54,8 +54,11 @@ def is_setuid(pid: int) -> bool:
 
 
 def read_user(process: psutil.Process) -> User:
-    """Return the user whose rights a process has. Of differing ids it is one that is not root's, who did not choose the
-    command line then. Raises OSError and psutil.Error."""
+    """Return the user whose rights a process has.
+
+    Of differing ids it is one that is not root's, who did not choose the command line then. Raises OSError and
+    psutil.Error.
+    """
     uid = next((number for number in process.uids() if number), 0)
     gid = next((number for number in process.gids() if number), 0)
     if sys.platform != "linux":

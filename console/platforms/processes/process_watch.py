@@ -193,7 +193,11 @@ class OomCounter:
         self._counts: list[int | None] = []
 
     def look(self, group: str) -> None:
-        """Note the counts while the process runs. `group`: the folder of its memory's control group."""
+        """Note the counts while the process runs.
+
+        Args:
+            group: The folder of its memory's control group.
+        """
         own = [Path(group, name) for name in ("memory.events", "memory.oom_control")] if group else []
         self._files = [*own, Path("/proc/vmstat")]
         self._counts = [_read_oom_kills(file) for file in self._files]

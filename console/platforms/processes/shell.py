@@ -71,7 +71,11 @@ class Shell:
         return self.host or "this machine"
 
     async def arm_timer(self, injection: str, seconds: int, undo: str, *, as_root: bool, helper: str = "") -> None:
-        """Let the host run `undo` in so many seconds. `helper`: a command that runs until then, and says `ready`."""
+        """Let the host run `undo` in so many seconds.
+
+        Args:
+            helper: A command that runs until then, and says `ready`.
+        """
         folder = self._name_timer(injection)
         in_background = f"{helper} &" if helper else ""
         script = _RUN_TIMER.format(helper=in_background, seconds=seconds, folder=folder, undo=undo)

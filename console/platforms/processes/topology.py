@@ -212,8 +212,11 @@ def _list_unwatched(topology: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _choose_names(folder: Path, instances: Sequence[Instance]) -> dict[str, str]:
-    """Return the names by id. A member that PD numbers has that number. Any other server keeps its name when rows
-    before its own are removed, for which the names are stored."""
+    """Return the names by id.
+
+    A member that PD numbers has that number. Any other server keeps its name when rows before its own are removed, for
+    which the names are stored.
+    """
     path = get_cluster_folder() / f"{hashlib.sha256(os.fsencode(folder)).hexdigest()[:16]}.names"
     try:
         stored = msgspec.json.decode(read_file(path, caps.OWN_FILE), type=dict[str, str])

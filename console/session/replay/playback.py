@@ -80,8 +80,10 @@ class _Frame:
 
 
 class ReplaySession(ShownSession):
-    """Implements `SessionApi` and `Transport` over a record. Frames exist up to `ready`; a seek beyond that stops
-    there."""
+    """Implements `SessionApi` and `Transport` over a record.
+
+    Frames exist up to `ready`; a seek beyond that stops there.
+    """
 
     def __init__(self, record: FlightRecord, *, blind: bool = False, reveal: bool = False) -> None:
         self._record = record

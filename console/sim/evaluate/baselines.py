@@ -35,8 +35,10 @@ class BaselineGuess:
 
 
 class SimpleMethod(Protocol):
-    """A simple method over the same stream. `mark_fault_start` tells it when the act began, only to separate earlier
-    alarms."""
+    """A simple method over the same stream.
+
+    `mark_fault_start` tells it when the act began, only to separate earlier alarms.
+    """
 
     def feed(self, obs: Observation, cluster: Cluster) -> None:
         """Take one observation, and the cluster that was folded with it."""

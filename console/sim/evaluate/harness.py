@@ -36,8 +36,10 @@ def build_quiet_case(seed: int, hours: float, style: Style = "session") -> EvalC
 def run_flights(
     cases: Sequence[EvalCase], *, processes: int = DEFAULT_PROCESSES, progress: Progress | None = None
 ) -> list[FlightResult]:
-    """Run every case, longest first, in `processes` processes (1: in this one). The results have the order of the
-    cases."""
+    """Run every case, longest first, in `processes` processes (1: in this one).
+
+    The results have the order of the cases.
+    """
     modes = DETECTION_MODES
     order = sorted(range(len(cases)), key=lambda i: -cases[i].lasts_s)
     results: dict[int, FlightResult] = {}

@@ -125,8 +125,10 @@ class RecordScore:
 
 
 def read_expectations(folder: Path) -> dict[str, RecordExpectation]:
-    """Read the expectations of a folder's records, by file name; none without an `expected.toml`. Raises
-    BadExpectation."""
+    """Read the expectations of a folder's records, by file name; none without an `expected.toml`.
+
+    Raises BadExpectation.
+    """
     path = folder / EXPECTATION_FILE
     if not path.is_file():
         return {}
@@ -231,8 +233,10 @@ def _mark_fault(expected: ExpectedFault, best: Mapping[str, Any] | None) -> Faul
 
 
 def _is_component_right(expected: ExpectedFault, incident: Mapping[str, Any]) -> bool:
-    """Return whether the incident names the component. A rolling restart is injected into several, and the incident of
-    the last one names those before it."""
+    """Return whether the incident names the component.
+
+    A rolling restart is injected into several, and the incident of the last one names those before it.
+    """
     rolled = {incident["component"], *incident.get("restarted_before", ())}
     return incident["component"] == expected.component or (
         len(rolled) > 1 and set(expected.component.split(",")) <= rolled

@@ -95,7 +95,7 @@ RELIABILITY_BINS = 5
 
 @dataclass(frozen=True, slots=True)
 class FlightScore:
-    """One flight in one mode. Times in seconds after the act; `false_alarms`: incidents that should wake nobody."""
+    """One flight in one mode. Times in seconds after the act."""
 
     name: str
     family: str
@@ -115,7 +115,7 @@ class FlightScore:
     fault_top3: bool
     component_top1: bool
     live_right: bool
-    false_alarms: int
+    false_alarms: int  # incidents that should wake nobody
     needless: tuple[str, ...]
     simulated_s: float
     busy: bool = False

@@ -360,8 +360,10 @@ def _reduce_answer(question: _ObserverQuestion, outcome: Outcome) -> dict[str, A
 
 
 class _IdleConnectionWatch:
-    """The idle connection of one process. Its end is reported after a new request, which shows whether a connection
-    works."""
+    """The idle connection of one process.
+
+    Its end is reported after a new request, which shows whether a connection works.
+    """
 
     def __init__(
         self,

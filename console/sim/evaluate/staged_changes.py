@@ -247,7 +247,11 @@ def remove_labels(world: World, targets: Sequence[SimContainer], _severity: floa
 
 
 def build_load_act(threads: int, hot: bool) -> Act:
-    """Return an act that adds a load which nobody has announced; `hot`: all of it on the same keys."""
+    """Return an act that adds a load which nobody has announced.
+
+    Args:
+        hot: All of it on the same keys.
+    """
 
     def act(world: World, _targets: Sequence[SimContainer], severity: float) -> Undo:
         wanted = threads if severity >= 1 else threads // 2

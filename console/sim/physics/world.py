@@ -110,8 +110,10 @@ class World:
         return self.kernel.timeline.get_next_time()
 
     def update_counters(self) -> None:
-        """Update the counters of the load to the present time, before they are read. In a large cluster this would take
-        most of the time, and they are up to a second old."""
+        """Update the counters of the load to the present time, before they are read.
+
+        In a large cluster this would take most of the time, and they are up to a second old.
+        """
         if len(self.stores) <= MAX_PROMPT_STORES:
             self.workload.catch_up()
 
@@ -137,8 +139,10 @@ class World:
     def create_container(
         self, name: str, image: Image, labels: Mapping[str, str], limits: ContainerLimits, kind: str = "other"
     ) -> SimContainer:
-        """Create a container that runs one of the known programs. It is not started, and the caller sets the other
-        fields."""
+        """Create a container that runs one of the known programs.
+
+        It is not started, and the caller sets the other fields.
+        """
         helper = HelperProcess(self)
         container = self.register_container(name, image, dict(labels), limits, helper, kind)
         helper.container = container

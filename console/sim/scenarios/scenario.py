@@ -62,7 +62,7 @@ class CorrectDiagnosis:
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """One scenario."""
+    """A failure mode of the catalogue, with the way to stage it and its right diagnosis."""
 
     number: int
     id: str

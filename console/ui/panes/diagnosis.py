@@ -51,8 +51,10 @@ def find_rules_answer(view: View) -> DiagnosisRun | None:
 
 
 def find_standing_diagnosis(view: View) -> Diagnosis | None:
-    """Return the diagnosis to act on: that of the rules, until a model has given a valid one. No model overrules a
-    fact, and only the rules' text tells that the cause has ended."""
+    """Return the diagnosis to act on: that of the rules, until a model has given a valid one.
+
+    No model overrules a fact, and only the rules' text tells that the cause has ended.
+    """
     rules = find_rules_answer(view)
     if rules and rules.diagnosis:
         is_stated = any(i.facts for i in view.incidents if i.id == rules.incident)
@@ -294,8 +296,10 @@ def _build_severity(diagnosis: Diagnosis) -> Span:
 
 
 def build_story(diagnosis: Diagnosis, columns: int, *, is_of_rules: bool, is_beside_model: bool) -> list[Line]:
-    """Return the headline with its confidence, and the rest of the narrative. A model's first sentence may be
-    anything, so its headline is made of its fault and component."""
+    """Return the headline with its confidence, and the rest of the narrative.
+
+    A model's first sentence may be anything, so its headline is made of its fault and component.
+    """
     if not is_of_rules:
         head = join_parts([line((diagnosis.summary, "strong")), line(_build_severity(diagnosis))], columns, ("  ", "t"))
         return [head, *_wrap_paragraph(diagnosis.narrative, columns)]

@@ -144,8 +144,10 @@ class Faults(Pane):
     # catalogue
 
     def _get_catalogue(self, columns: int) -> list[Row]:
-        """Return the rows of the catalogue. They are cached, because a view comes every second and rarely changes
-        them."""
+        """Return the rows of the catalogue.
+
+        They are cached, because a view comes every second and rarely changes them.
+        """
         if (
             self._catalogue_cache is None
             or self._catalogue_cache[0] is not self.view.faults

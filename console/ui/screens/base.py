@@ -101,8 +101,11 @@ class ConsoleScreen(Screen[None], inherit_bindings=False):
         self.call_after_refresh(self.refresh_chrome)
 
     def on_resize(self, event: events.Resize) -> None:
-        """Ignore an outdated size. Textual reports every size of a layout to the screen again; two pending ones, as
-        while a window is dragged, would trigger each other without end."""
+        """Ignore an outdated size.
+
+        Textual reports every size of a layout to the screen again; two pending ones, as while a window is dragged,
+        would trigger each other without end.
+        """
         if event.size != self.app.size:
             event.prevent_default()
         elif self.overlay is not None:

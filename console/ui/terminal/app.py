@@ -179,8 +179,10 @@ class TerminalApp(App[int], inherit_bindings=False):
         self.refresh(layout=True)
 
     def on_resize(self) -> None:
-        """Write everything again once the size has settled. Each terminal rearranges its cells in its own way, and
-        output for the old width wraps."""
+        """Write everything again once the size has settled.
+
+        Each terminal rearranges its cells in its own way, and output for the old width wraps.
+        """
         self._image.forget_cells()
         if self._resized is not None:
             self._resized.stop()

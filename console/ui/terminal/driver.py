@@ -56,8 +56,11 @@ MAX_ROWS = 500
 
 
 class Keystrokes:
-    """A filter for terminal input. It calls `kill` at once for every ctrl+r, even inside an unfinished paste, and
-    returns only whole sequences and whole pastes, so that any piece of its output may be dropped."""
+    """A filter for terminal input.
+
+    It calls `kill` at once for every ctrl+r, even inside an unfinished paste, and returns only whole sequences and
+    whole pastes, so that any piece of its output may be dropped.
+    """
 
     def __init__(self, kill: Callable[[], None]) -> None:
         self._kill = kill
@@ -244,8 +247,11 @@ class TerminalDriver(LinuxDriver):
         super().write(data)
 
     def suspend_process_group(self) -> None:
-        """Release the terminal and then stop the process group. The order matters: a shell that has its terminal back
-        lets no other process write to it. Returns when the group is resumed."""
+        """Release the terminal and then stop the process group.
+
+        The order matters: a shell that has its terminal back lets no other process write to it. Returns when the group
+        is resumed.
+        """
         self.suspend_application_mode()
         self._must_signal_resume = True
         handler = signal.signal(signal.SIGTSTP, signal.SIG_DFL)
@@ -260,8 +266,10 @@ class TerminalDriver(LinuxDriver):
         return 0 if self._writer_thread is None else self._writer_thread._queue.qsize()
 
     def run_input_thread(self) -> None:
-        """Read until the console ends or the terminal is closed. Another thread parses the input; it may lag behind,
-        and input that exceeds its queue is dropped."""
+        """Read until the console ends or the terminal is closed.
+
+        Another thread parses the input; it may lag behind, and input that exceeds its queue is dropped.
+        """
         sent: Queue[str | None] = Queue(MAX_CHUNKS)
         parsing = Thread(target=self._parse_input, args=(sent,), name="keys", daemon=True)
         parsing.start()

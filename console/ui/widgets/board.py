@@ -168,8 +168,11 @@ class Board(Widget):
         return self.app.get_component_styles(f"{TEXT_STYLE}{name}").partial_rich_style
 
     def render_lines(self, crop: Region) -> list[Strip]:
-        """Return the rows of a region. Textual's own method would also look for borders, padding and links in each
-        picture, which a board does not have."""
+        """Return the rows of a region.
+
+        Textual's own method would also look for borders, padding and links in each picture, which a board does not
+        have.
+        """
         return [self._get_strip(y).crop(*crop.column_span) for y in crop.line_range]
 
     def _get_strip(self, y: int) -> Strip:

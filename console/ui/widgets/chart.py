@@ -55,8 +55,10 @@ def draw_large_digits(text: str, style: str) -> tuple[Line, Line, Line]:
 
 
 def draw_sparkline(values: Sequence[float | None]) -> str:
-    """Draw one cell for each value between the lowest and the highest. A missing value is a gap; equal values are a
-    line."""
+    """Draw one cell for each value between the lowest and the highest.
+
+    A missing value is a gap; equal values are a line.
+    """
     known = [v for v in values if v is not None]
     if not known:
         return ""
@@ -118,8 +120,10 @@ def read_mean_ms(interval: Interval) -> float | None:
 def fill_columns(
     intervals: Sequence[Interval], now: float, columns: int, step: int, measure: IntervalMeasure = read_ops
 ) -> list[float | None]:
-    """Return one value for each column, newest last, or None where no interval covers it. Columns begin at multiples of
-    `step`."""
+    """Return one value for each column, newest last, or None where no interval covers it.
+
+    Columns begin at multiples of `step`.
+    """
     end = find_right_end(intervals, now, step)
     start = end - columns * step
     sums = [0.0] * columns
@@ -152,8 +156,11 @@ def draw_plot(
     points: Points = (),
     reach_s: float = PLOT_REACH_S,
 ) -> list[Line]:
-    """Draw `rows` lines of `columns` cells: plot, axis and time scale. Columns with failed operations have another
-    colour; `points` are a line over the area; the words of the marks have their own row where there is room."""
+    """Draw `rows` lines of `columns` cells: plot, axis and time scale.
+
+    Columns with failed operations have another colour; `points` are a line over the area; the words of the marks have
+    their own row where there is room.
+    """
     width = columns - AXIS_WIDTH
     height = rows - 2
     if width < 8 or height < 1:

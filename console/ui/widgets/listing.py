@@ -124,8 +124,10 @@ class _DrawnState(NamedTuple):
 
 
 class Listing(Board, can_focus=True):
-    """Rows in a frame. Subclasses implement `build_rows`, and optionally `build_heading`, `build_status` and
-    `build_footer`."""
+    """Rows in a frame.
+
+    Subclasses implement `build_rows`, and optionally `build_heading`, `build_status` and `build_footer`.
+    """
 
     BINDINGS = build_bindings(Where.LIST)
     follows_end = False  # whether the list follows its end from the beginning

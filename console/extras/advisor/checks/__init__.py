@@ -19,7 +19,7 @@ MAX_UNREAD = 12
 
 @dataclass(frozen=True, slots=True)
 class Weakness:
-    """A weakness."""
+    """A weakness that a check has found in a file, with its remedy."""
 
     gravity: str
     where: str  # its place, as `docker-compose.yaml: services.pd0.ports` or a line
@@ -35,8 +35,10 @@ class Weakness:
 
 
 def format_weaknesses(found: Sequence[Weakness], checked_points: str) -> str:
-    """Return the weaknesses as a list, the most serious first, and then the parts that were not read. Only a file that
-    has neither is said to have no weakness."""
+    """Return the weaknesses as a list, the most serious first, and then the parts that were not read.
+
+    Only a file that has neither is said to have no weakness.
+    """
     if not found:
         return f"No weakness was found. Checked: {checked_points}."
     unread = [w for w in found if w.gravity == UNREAD]

@@ -214,8 +214,10 @@ def find_weaknesses(data: Mapping[str, Any]) -> list[Weakness]:
 
 
 def _extend_service(service: ComposeService, services: Mapping[str, Any]) -> ComposeService:
-    """Return a service with the single values that it inherits within the file. Lists and mappings are checked at the
-    service that has them. `extends` stays where it cannot be followed."""
+    """Return a service with the single values that it inherits within the file.
+
+    Lists and mappings are checked at the service that has them. `extends` stays where it cannot be followed.
+    """
     for _ in range(MAX_EXTENDS):
         extends = service.get("extends")
         name = extends.get("service") if isinstance(extends, Mapping) and "file" not in extends else extends

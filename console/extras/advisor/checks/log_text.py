@@ -90,7 +90,7 @@ _ORDERLY_END = re.compile(r"receive[ds]? signal.{0,30}stopping server|[Gg]ot sig
 
 
 class ParsedLogLine(NamedTuple):
-    """One line."""
+    """One line of a log, split into its parts."""
 
     level: str  # empty without one
     prefix: str  # the text before it

@@ -38,8 +38,10 @@ class Phase(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Alert:
-    """One message. `key` is the same in all messages about one incident; `at`: Unix seconds; `source`: the kind of
-    event, by which routes select; `has_end`: False for an event that no later message ends."""
+    """One message about an incident or an event, which routes deliver.
+
+    `key` is the same in all messages about one incident.
+    """
 
     key: str
     phase: Phase
@@ -48,9 +50,9 @@ class Alert:
     component: str
     title: str
     text: str
-    at: float
-    source: str = INCIDENT_SOURCE
-    has_end: bool = True
+    at: float  # Unix seconds
+    source: str = INCIDENT_SOURCE  # the kind of event, by which routes select
+    has_end: bool = True  # False for an event that no later message ends
 
 
 class IncidentAlerts:
@@ -200,8 +202,10 @@ class BadRoute(ValueError):
 
 
 def should_send(route: AlertRoute, alert: Alert, now: datetime) -> bool:
-    """Return whether to send an alert to a route. In quiet hours only critical alerts are. The end of a reported
-    incident is always sent, without this check."""
+    """Return whether to send an alert to a route.
+
+    In quiet hours only critical alerts are. The end of a reported incident is always sent, without this check.
+    """
     if alert.source not in route.sources:
         return False
     if SEVERITIES.index(alert.severity) < SEVERITIES.index(route.severity):
@@ -232,8 +236,10 @@ def parse_quiet_hours(route: AlertRoute) -> tuple[time, time]:
 
 
 def resolve_address(route: AlertRoute, environ: Mapping[str, str] | None = None) -> str:
-    """Return the route's address. The settings may contain a reference to it instead (`secret_reference.py`). It
-    blocks. Raises BadRoute."""
+    """Return the route's address.
+
+    The settings may contain a reference to it instead (`secret_reference.py`). It blocks. Raises BadRoute.
+    """
     try:
         return resolve_secret(route.to, environ)
     except NoSecret as error:

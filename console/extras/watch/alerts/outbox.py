@@ -71,8 +71,10 @@ class Outbox:
             old.unlink(missing_ok=True)
 
     def list_alerts(self, route: str) -> list[QueuedAlert]:
-        """List the alerts for a route that have not arrived yet, oldest first. Unreadable files, and old ones of all
-        routes, are removed."""
+        """List the alerts for a route that have not arrived yet, oldest first.
+
+        Unreadable files, and old ones of all routes, are removed.
+        """
         found = []
         for path in self._list_files():
             try:

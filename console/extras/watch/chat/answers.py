@@ -125,8 +125,10 @@ async def diagnose_incident(desk: ChatDesk, request: ChatRequest) -> str:
 
 
 async def answer_question(desk: ChatDesk, request: ChatRequest) -> str:
-    """Let the advisor answer, if there is one. Otherwise return the rules' diagnoses of the named components, and
-    search results."""
+    """Let the advisor answer, if there is one.
+
+    Otherwise return the rules' diagnoses of the named components, and search results.
+    """
     view = desk.session.view()
     if desk.advisor is not None:
         return await desk.advisor.answer_question(request.command, request.text, view)

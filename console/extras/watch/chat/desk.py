@@ -18,8 +18,10 @@ class ChatAdvisorApi(Protocol):
 
     @property
     def topics(self) -> Mapping[str, str]:
-        """Further commands beside `ask` (`review`, `security`, ...) with their descriptions. A name has at most 32
-        lowercase letters, digits, `-` and `_`."""
+        """Further commands beside `ask` (`review`, `security`, ...) with their descriptions.
+
+        A name has at most 32 lowercase letters, digits, `-` and `_`.
+        """
 
     async def answer_question(self, topic: str, question: str, view: View) -> str:
         """Answer a question. An error is returned as text.

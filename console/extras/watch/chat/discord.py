@@ -44,8 +44,10 @@ class Discord:
         self._request_memory = RequestMemory()
 
     async def handle_request(self, headers: Mapping[str, str], body: bytes) -> Reply:
-        """Handle one request. Raises Forbidden, which Discord expects as a 401, and ValueError if the body is not an
-        interaction."""
+        """Handle one request.
+
+        Raises Forbidden, which Discord expects as a 401, and ValueError if the body is not an interaction.
+        """
         lowercase_headers = lower_header_names(headers)
         stamp = lowercase_headers.get("x-signature-timestamp", "")
         check_ed25519(

@@ -34,8 +34,10 @@ async def acknowledge_ticket(desk: ChatDesk, request: ChatRequest) -> str:
 
 
 async def revert_with_code(desk: ChatDesk, request: ChatRequest) -> str:
-    """List what would be reverted, and return a code. When the same user sends the code within a minute, revert
-    everything."""
+    """List what would be reverted, and return a code.
+
+    When the same user sends the code within a minute, revert everything.
+    """
     code, valid_until = desk.revert_codes.get(request.who, ("", 0.0))
     if request.text:
         desk.revert_codes.pop(request.who, None)  # a code can be tried only once
@@ -60,7 +62,7 @@ async def revert_with_code(desk: ChatDesk, request: ChatRequest) -> str:
 
 @dataclass(frozen=True, slots=True)
 class SlashCommand:
-    """A command."""
+    """A command that can be typed in a chat."""
 
     name: str
     help: str

@@ -57,7 +57,9 @@ def find_pull_request(body: Mapping[str, Any]) -> PullRequest | None:
 
 def review_pull_request(settings: GitHubSettings, token: str, pull: PullRequest) -> str:
     """Comment on a pull request and return the comment's address; an empty text if it changes none of these files.
-    Blocks. Raises ApiError."""
+
+    Blocks. Raises ApiError.
+    """
     readable = list(filter(_is_readable, list_items(settings, token, f"pulls/{pull.number}/files")))
     readable.sort(key=lambda file: not _is_likely_reviewed(file))
     reviews = list[str]()
@@ -94,8 +96,10 @@ def _format_name(file: Mapping[str, Any]) -> str:
 
 
 def _review_file(settings: GitHubSettings, token: str, pull: PullRequest, file: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the findings in one file and in its change, if it is of a kind that the console knows. Raises ApiError, and
-    ValueError for a file that cannot be read."""
+    """Yield the findings in one file and in its change, if it is of a kind that the console knows.
+
+    Raises ApiError, and ValueError for a file that cannot be read.
+    """
     name = str(file["filename"])
     answer = read_mapping(ask_github(settings, token, "GET", f"contents/{quote(name)}?ref={pull.head}"))
     if answer.get("encoding") == "none" or "content" not in answer:

@@ -27,7 +27,7 @@ _PULL_REQUEST_ACTIONS = ("opened", "reopened", "closed", "ready_for_review")
 
 
 class Webhook:
-    """Receives deliveries.
+    """Receives the deliveries of GitHub's webhook.
 
     Args:
         secret: The signing secret.

@@ -38,8 +38,11 @@ class _CappedStream:
 
 
 def build_response_hook(whole_s: float) -> Any:
-    """Return the hook, which raises EngineError. `whole_s`: seconds for a whole answer; `requests` itself limits only
-    the time between two pieces."""
+    """Return the hook, which raises EngineError.
+
+    Args:
+        whole_s: Seconds for a whole answer; `requests` itself limits only the time between two pieces.
+    """
 
     def check_response(response: Any, *, stream: bool = False, **_: Any) -> None:
         try:
@@ -77,8 +80,10 @@ def _join_pieces(pieces: Iterable[bytes], cap: caps.Cap, whole_s: float) -> byte
 
 
 def collect_output(pieces: Iterable[bytes], cap: caps.Cap, whole_s: float) -> bytes:
-    """Return the output of a command while it runs. Raises EngineError for more bytes than the cap allows, or for more
-    than `whole_s` seconds."""
+    """Return the output of a command while it runs.
+
+    Raises EngineError for more bytes than the cap allows, or for more than `whole_s` seconds.
+    """
     try:
         return _join_pieces(pieces, cap, whole_s)
     except caps.Excess as error:

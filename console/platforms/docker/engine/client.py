@@ -41,7 +41,10 @@ CREATE_FACTOR = 3  # a busy engine needs longer to create a container
 
 
 class Engine:
-    """One engine. It is safe to use from one event loop; blocking work never runs in the loop's own threads."""
+    """A client of one Docker engine.
+
+    It is safe to use from one event loop; blocking work never runs in the loop's own threads.
+    """
 
     def __init__(self, where: EngineEndpoint, *, deadline_s: float | None = None) -> None:
         self.where = where
@@ -179,8 +182,11 @@ class Engine:
 
     @property
     def samples_at_once(self) -> bool:
-        """Whether a sample is taken when it is asked for. Before Docker 25, requests wait for the next round of a
-        collector, which serves all waiting ones once a second (moby pull request 46448)."""
+        """Whether a sample is taken when it is asked for.
+
+        Before Docker 25, requests wait for the next round of a collector, which serves all waiting ones once a second
+        (moby pull request 46448).
+        """
         return _is_api_at_least(self._api_version, PROMPT_STATS_API)
 
     async def read_stats(self, containers: Sequence[str]) -> dict[str, dict[str, Any]]:
@@ -318,7 +324,11 @@ class Engine:
         )
 
     async def connect(self, network: str, container: str, **how: Any) -> None:
-        """Connect a container to a network; `how`: aliases, links, ipv4_address, ipv6_address, driver_opt."""
+        """Connect a container to a network.
+
+        Args:
+            how: Aliases, links, ipv4_address, ipv6_address, driver_opt.
+        """
         await self._call(
             f"connect {shorten_id(container)}",
             lambda api: api.connect_container_to_network(container, network, **how),
@@ -429,8 +439,10 @@ def _read_sample(api: docker.APIClient, container: str) -> dict[str, Any] | None
 
 
 def _wait_for_exit_code(api: docker.APIClient, made: str) -> int:
-    """Return the exit code of a command whose output has ended; the engine may report it a moment later. Raises
-    EngineError."""
+    """Return the exit code of a command whose output has ended; the engine may report it a moment later.
+
+    Raises EngineError.
+    """
     until = time.monotonic() + EXIT_CODE_TIMEOUT_S
     while (code := api.exec_inspect(made).get("ExitCode")) is None:
         if time.monotonic() > until:

@@ -28,8 +28,10 @@ class ComposeError(Exception):
 
 
 def find_compose_file() -> Path:
-    """Return the shipped file: at the top of a checkout, or inside the package of an installed wheel. Raises
-    ComposeError."""
+    """Return the shipped file: at the top of a checkout, or inside the package of an installed wheel.
+
+    Raises ComposeError.
+    """
     for path in (PACKAGE_FOLDER.parent / "docker-compose.yaml", PACKAGE_FOLDER / "docker-compose.yaml"):
         if path.exists():
             return path
@@ -54,8 +56,9 @@ async def run_compose(
 ) -> AsyncIterator[str]:
     """Run Compose on the shipped file and yield its output line by line. Raises ComposeError if it fails.
 
-    `console_data`: the data folder, whose log the profile `observability` collects. `has_sql`: on the volumes of
-    the lab with TiDB.
+    Args:
+        console_data: The data folder, whose log the profile `observability` collects.
+        has_sql: On the volumes of the lab with TiDB.
     """
     program = await find_compose_command()
     command = [*program, "-f", str(find_compose_file()), "-p", project, *arguments]

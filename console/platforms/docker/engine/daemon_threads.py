@@ -44,8 +44,10 @@ async def run_in_thread(name: str, work: Callable[[], T]) -> T:
 async def iterate_in_thread(
     name: str, produce: Callable[[], Iterable[T]], stop: threading.Event
 ) -> AsyncGenerator[T, None]:
-    """Yield the items of a blocking iterable, in order, read in a thread of this name until `stop` is set. Raises what
-    the iterable raises."""
+    """Yield the items of a blocking iterable, in order, read in a thread of this name until `stop` is set.
+
+    Raises what the iterable raises.
+    """
     items: queue.Queue[T | Exception | None] = queue.Queue(MAX_WAITING_ITEMS)
     ready = asyncio.Event()
     loop = asyncio.get_running_loop()

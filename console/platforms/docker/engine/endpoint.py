@@ -41,8 +41,10 @@ class EngineEndpoint:
 
     @property
     def chosen(self) -> bool:
-        """Return whether somebody chose the address, by an argument, the environment or a context. If such an engine
-        cannot be used, that is an error."""
+        """Return whether somebody chose the address, by an argument, the environment or a context.
+
+        If such an engine cannot be used, that is an error.
+        """
         return self.source != DEFAULT_SOCKET
 
 

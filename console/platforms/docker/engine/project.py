@@ -72,8 +72,10 @@ class ComposeProject:
         return format_addresses(e.where for e in self.engines.values())
 
     def adopt(self, host: str, containers: Iterable[ContainerFacts]) -> list[ContainerFacts]:
-        """Remember what a host's engine shows now. Returns the containers of all hosts with their component names: an
-        engine that does not answer changes no name."""
+        """Remember what a host's engine shows now.
+
+        Returns the containers of all hosts with their component names: an engine that does not answer changes no name.
+        """
         self._containers[host] = list(containers)
         named = name_components((c for found in self._containers.values() for c in found), self.mapping)
         self._names.update((c.id, (c.host, c.service)) for c in named)
@@ -90,8 +92,10 @@ class ComposeProject:
         return len(rows) > 1 and (len(peers) > 1 or peers.pop().count("=") < len(rows))
 
     async def list_containers(self, *, reachable: bool = False) -> list[ContainerFacts]:
-        """Return every container, sorted by component. Raises EngineError if an engine does not answer; with
-        `reachable` its containers are left out instead."""
+        """Return every container, sorted by component.
+
+        Raises EngineError if an engine does not answer; with `reachable` its containers are left out instead.
+        """
         answers = await asyncio.gather(*(self._list_host(host) for host in self.engines), return_exceptions=True)
         named = []
         away = []
@@ -150,7 +154,9 @@ async def inspect_container(engine: Engine, container: str) -> ContainerFacts | 
 
 async def list_project_containers(engine: Engine, project: str, mapping: ComponentMap = NO_MAP) -> list[dict[str, Any]]:
     """Return the project's containers as the engine lists them, without helpers and without those of `compose run`.
-    Raises EngineError."""
+
+    Raises EngineError.
+    """
     if project != NO_COMPOSE_PROJECT:
         rows = await engine.list_containers({PROJECT_LABEL: project, SERVICE_LABEL: None})
     else:
@@ -164,8 +170,10 @@ async def list_project_containers(engine: Engine, project: str, mapping: Compone
 
 
 async def find_projects(engine: Engine, mapping: ComponentMap = NO_MAP) -> dict[str, bool]:
-    """Return the clusters on an engine: project names, and whether one of the containers allows faults. Raises
-    EngineError."""
+    """Return the clusters on an engine: project names, and whether one of the containers allows faults.
+
+    Raises EngineError.
+    """
     allowed: dict[str, bool] = {}
     for row in await engine.list_containers():
         labels = _read_labels(row)
@@ -185,8 +193,11 @@ def name_components(containers: Iterable[ContainerFacts], mapping: ComponentMap 
 
 
 def _drop_replaced(containers: Iterable[ContainerFacts]) -> list[ContainerFacts]:
-    """Return one container per name. While Compose recreates a container there are two, one with a prefix; the running
-    one counts, else the one that ran last."""
+    """Return one container per name.
+
+    While Compose recreates a container there are two, one with a prefix; the running one counts, else the one that ran
+    last.
+    """
     newest: dict[tuple[str, str], ContainerFacts] = {}
     for container in containers:
         name = container.host, _RECREATED_PREFIX.sub("", container.name)

@@ -52,10 +52,12 @@ async def revert(lab: DockerLab, undo: HelperUndo, held: HeldFault) -> None:
 
 
 async def verify(lab: DockerLab, undo: HelperUndo, held: HeldFault, clean: str) -> list[Check]:
-    """Check that neither the fault nor its helper is left, and that the target is well. `clean`: the message if nothing
-    is left.
+    """Check that neither the fault nor its helper is left, and that the target is well.
 
     A fault that `revert` has seen gone can only come back with its helper, so it is not looked for again.
+
+    Args:
+        clean: The message if nothing is left.
     """
     if await _read_state(lab, helper.build_helper_name(undo["id"])):
         return [Check(False, "its helper is still there", final=False)]

@@ -62,8 +62,11 @@ class HelperSpec:
 
 
 def build_labels(lab: DockerLab, injection: str, seconds: float, *, held: bool = True) -> dict[str, str]:
-    """Return the labels of a helper that is needed for `seconds`. `held`: the journal lists it; False for one
-    command."""
+    """Return the labels of a helper that is needed for `seconds`.
+
+    Args:
+        held: The journal lists it; False for one command.
+    """
     owner = helper_owner.build_owner_labels(lab.folder if held else None, seconds + REMOVAL_GRACE_S)
     return {HELPER_LABEL: injection, LAB_LABEL: lab.id, **owner}
 
@@ -109,7 +112,11 @@ async def start_helper(lab: DockerLab, undo: HelperUndo, spec: HelperSpec) -> No
 
 
 async def run_once(lab: DockerLab, injection: str, command: tuple[str, ...], spec: HelperSpec) -> str:
-    """Run one `chx` command in a short-lived helper and return its output. `injection`: the id that marks it."""
+    """Run one `chx` command in a short-lived helper and return its output.
+
+    Args:
+        injection: The id that marks it.
+    """
     engine = lab.engine
     name = build_helper_name(injection, f"once-{time.monotonic_ns() % 10**9}")
     labels = build_labels(lab, injection, ONE_SHOT_TIMEOUT_S, held=False)

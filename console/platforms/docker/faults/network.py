@@ -109,7 +109,10 @@ class Partition(FaultKind[DockerLab, PartitionUndo]):
 
 def _read_endpoint(target: ContainerFacts, endpoint: Mapping[str, Any], keeps_address: bool) -> Endpoint:
     """Return what identifies the container on a network, without the short id that the engine adds to the aliases.
-    `keeps_address`: its present address counts as fixed."""
+
+    Args:
+        keeps_address: Its present address counts as fixed.
+    """
     aliases = [a for a in endpoint.get("Aliases") or () if a and not target.id.startswith(a)]
     ipam = endpoint.get("IPAMConfig") or {}
     return {

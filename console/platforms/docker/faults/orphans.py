@@ -32,8 +32,10 @@ T = TypeVar("T")
 async def sweep(lab: DockerLab, live: Collection[str], containers: Collection[str]) -> Sweep:
     """Remove every leftover that belongs to none of the `live` injections.
 
-    Returns what was found, each with the error if it could not be removed. `containers`: ids of the containers that
-    carry live injections; they are not scanned.
+    Returns what was found, each with the error if it could not be removed.
+
+    Args:
+        containers: Ids of the containers that carry live injections; they are not scanned.
     """
     swept = await sweep_helpers(lab, live)
     injections, joined_containers = await _find_owned_elsewhere(lab)
@@ -107,7 +109,8 @@ async def _list_helper_rows(lab: DockerLab) -> list[dict[str, Any]]:
 def _may_be_in_use(row: Mapping[str, Any], name: str, lead: float) -> bool:
     """Return whether the helper is new and its maker runs, and may still write to the journal or read the output.
 
-    `lead`: seconds by which the engine's clock is ahead.
+    Args:
+        lead: Seconds by which the engine's clock is ahead.
     """
     in_use = row.get("State") in ("created", "running") or helper.is_one_shot(name)
     young = -1 <= time.time() + lead - float(row.get("Created") or 0) < HELPER_GRACE_S

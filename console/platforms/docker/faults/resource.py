@@ -142,8 +142,10 @@ class CpuQuota(_LimitFault[CpuUndo]):
 
 
 def _find_changed_limit(target: ContainerFacts, undo: LimitUndo) -> str:
-    """Return the first limit that differs from its former value, or an empty string. CPU quotas of 0 and -1 both mean
-    no limit."""
+    """Return the first limit that differs from its former value, or an empty string.
+
+    CPU quotas of 0 and -1 both mean no limit.
+    """
     for name, value in undo["before"].items():
         now = target.limits.get(name) or 0
         if now != value and not (name == "CpuQuota" and now <= 0 and value <= 0):

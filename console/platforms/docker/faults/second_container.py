@@ -50,7 +50,11 @@ async def plan_container(lab: DockerLab, target: ContainerFacts, order: Order) -
 
 
 async def start_container(lab: DockerLab, undo: SecondContainerUndo, role: str, memory: int) -> None:
-    """Create and start the container. `memory`: its limit in bytes, swap included. Raises EngineError."""
+    """Create and start the container. Raises EngineError.
+
+    Args:
+        memory: Its limit in bytes, swap included.
+    """
     name = build_helper_name(undo["id"], role)
     body: dict[str, Any] = {
         "Entrypoint": undo["entrypoint"],

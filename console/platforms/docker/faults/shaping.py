@@ -97,8 +97,11 @@ def _get_direction(order: Order) -> str:
 
 
 def list_addresses(target: ContainerFacts, others: Iterable[ContainerFacts], order: Order) -> str:
-    """Return the others' addresses as the target reaches them, comma separated. Raises PlatformError if there is none,
-    if one on another host is unknown, or if they cannot be told apart from those of containers that are not meant."""
+    """Return the others' addresses as the target reaches them, comma separated.
+
+    Raises PlatformError if there is none, if one on another host is unknown, or if they cannot be told apart from those
+    of containers that are not meant.
+    """
     meant = [o for o in others if o.id != target.id]
     for other in meant:
         if other.running and other.host != target.host and not _list_reached(target, other):

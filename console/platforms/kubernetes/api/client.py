@@ -45,8 +45,10 @@ LogIn = Callable[[], Awaitable[Credentials]]
 
 
 class KubeApi:
-    """One API server. `path` of a request begins with `/api` or `/apis`. Raises PlatformError for credentials that
-    cannot be used."""
+    """One API server.
+
+    `path` of a request begins with `/api` or `/apis`. Raises PlatformError for credentials that cannot be used.
+    """
 
     def __init__(self, access: KubeAccess) -> None:
         self.access = access
@@ -64,8 +66,11 @@ class KubeApi:
         headers: Mapping[str, str] | None = None,
         deadline_s: float = DEADLINE_S,
     ) -> Any:
-        """Return the decoded answer. Waits as long as a busy server asks for. The time of a login does not count
-        against the deadline. Raises PlatformError."""
+        """Return the decoded answer.
+
+        Waits as long as a busy server asks for. The time of a login does not count against the deadline. Raises
+        PlatformError.
+        """
         what = f"{method} {path}"
         status = None
         loop = asyncio.get_running_loop()
@@ -103,9 +108,12 @@ class KubeApi:
         headers: Mapping[str, str] | None = None,
         waits_for_login: bool = True,
     ) -> contextlib.AbstractAsyncContextManager[aiohttp.ClientResponse]:
-        """Yield an answer whose body has not been read yet. `body`: sent as JSON_TYPE, or as it is if it is bytes.
+        """Yield an answer whose body has not been read yet.
 
         Raises PlatformError if there is no answer, if it is a gateway's, or if the credentials are refused.
+
+        Args:
+            body: Sent as JSON_TYPE, or as it is if it is bytes.
         """
         log_in = self._login.wait_for_credentials if waits_for_login else self._get_credentials
         return self._open(method, path, body, parameters, headers, log_in)
@@ -159,8 +167,10 @@ class KubeApi:
             raise self._build_failure(error, credentials) from error
 
     async def _read_refusal(self, answer: aiohttp.ClientResponse, credentials: Credentials, what: str) -> PlatformError:
-        """Return the error for a 401, a gateway's answer or a refused WebSocket. A gateway's status says nothing about
-        an object."""
+        """Return the error for a 401, a gateway's answer or a refused WebSocket.
+
+        A gateway's status says nothing about an object.
+        """
         raw = b""
         with contextlib.suppress(caps.Excess, TimeoutError):
             async with asyncio.timeout(MAX_WAIT_S):

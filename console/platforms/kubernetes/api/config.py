@@ -112,8 +112,13 @@ class KubeAccess:
 
 def load_access(context: str = "", namespace: str = "", files: Sequence[Path] = ()) -> KubeAccess:
     """Return the access of a context, or of the current one; in a pod without a kubeconfig, that of its service
-    account. `files`: instead of the ones that kubectl reads. Raises PlatformError with one line that names file and
-    field."""
+    account.
+
+    Raises PlatformError with one line that names file and field.
+
+    Args:
+        files: Instead of the ones that kubectl reads.
+    """
     files = files or list_files()
     merged = _MergedFiles(files)
     if not merged.entries and (own := _load_service_account(namespace)):

@@ -61,8 +61,9 @@ class KubeLogin:
             self._adopt(_handed_over.pop()[1], 0.0)
 
     def get_credentials(self) -> Credentials:
-        """Return the present credentials without waiting, and begin a renewal that is due. Raises PlatformError if
-        there are none.
+        """Return the present credentials without waiting, and begin a renewal that is due.
+
+        Raises PlatformError if there are none.
 
         Expired ones serve until the next are there: the server decides whether they still hold.
         """

@@ -160,8 +160,10 @@ async def _receive_messages(
 async def forward_connection(
     api: KubeApi, pod_path: str, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> None:
-    """Carry the bytes of a local connection to a pod's port and back, until either side ends. It lends the console's
-    credentials, so it serves no other user."""
+    """Carry the bytes of a local connection to a pod's port and back, until either side ends.
+
+    It lends the console's credentials, so it serves no other user.
+    """
 
     async def write_piece(piece: bytes) -> None:
         writer.write(piece)

@@ -77,8 +77,10 @@ class PortBridge:
         return self._servers[pod_path, port][0]
 
     async def forward(self, pod_path: str, port: int) -> int:
-        """Return a local port whose connections are passed on as they are, each by a port-forward. Raises
-        PlatformError if the API server gives none."""
+        """Return a local port whose connections are passed on as they are, each by a port-forward.
+
+        Raises PlatformError if the API server gives none.
+        """
         async with self._api.connect(f"{pod_path}/portforward", {"ports": str(port)}, TUNNEL_PROTOCOL):
             pass  # a client would only see a connection that is closed
         if (pod_path, port) not in self._forwards:

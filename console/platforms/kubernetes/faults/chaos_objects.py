@@ -80,7 +80,11 @@ def get_path(pods: KubePods, kind: str, name: str = "") -> str:
 
 
 async def create(pods: KubePods, chaos: Mapping[str, Any], *, dry: bool = False) -> None:
-    """Create an object; `dry`: only let the server, its webhooks and the rights judge it. Raises PlatformError."""
+    """Create an object. Raises PlatformError.
+
+    Args:
+        dry: Only let the server, its webhooks and the rights judge it.
+    """
     asked = {"fieldValidation": "Strict"} | ({"dryRun": "All"} if dry else {})
     try:
         await pods.api.ask("POST", get_path(pods, chaos["kind"]), chaos, parameters=asked)

@@ -79,8 +79,10 @@ class PodClockSkew(ChaosFault):
 
 
 async def _read_lead(lab: KubeLab, undo: ChaosUndo) -> float | None:
-    """Return how many seconds a pod's clock is ahead of the API server's; None if its date stands still. Raises
-    PlatformError."""
+    """Return how many seconds a pod's clock is ahead of the API server's; None if its date stands still.
+
+    Raises PlatformError.
+    """
     date = await _read_pod_date(lab, undo)
     if undo["role"] == Role.STORE.value:
         await asyncio.sleep(TICK_S)

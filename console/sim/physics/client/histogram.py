@@ -30,7 +30,11 @@ class YcsbRun:
         self._pending[key] = self._pending.get(key, 0.0) + n
 
     def flush_operations(self, chance: Random, began: float, read_share: float) -> None:
-        """Add the operations that were put aside to the histograms; `began`: when the first operation started."""
+        """Add the operations that were put aside to the histograms.
+
+        Args:
+            began: When the first operation started.
+        """
         if not self._pending:
             return
         self._randomize_mix(chance, read_share)

@@ -17,11 +17,11 @@ BASE_LATENCY_S = 0.95e-3  # duration of an operation of one thread at usual spee
 
 @dataclass(frozen=True, slots=True)
 class ForeignLoad:
-    """One foreign load. `target` 0: as fast as possible; `hot`: all operations go to the region of record 0."""
+    """One foreign load."""
 
     threads: int
-    target: float
-    hot: bool
+    target: float  # 0 for as fast as possible
+    hot: bool  # all operations go to the region of record 0
 
     @property
     def demand(self) -> float:

@@ -15,7 +15,7 @@ NO_TIMESTAMP_REGION = 0  # the region of a transaction that waits for a timestam
 
 
 class LoadThread:
-    """A thread."""
+    """One thread of the simulated load generator."""
 
     __slots__ = ("blocked_at", "done", "region", "timer", "write")
 

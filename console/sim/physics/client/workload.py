@@ -124,8 +124,10 @@ def calculate_speed(
 
 
 class SimWorkload:
-    """Derives operations from the state of the world. It calculates on demand, so nothing runs between changes and
-    ticks."""
+    """Derives operations from the state of the world.
+
+    It calculates on demand, so nothing runs between changes and ticks.
+    """
 
     def __init__(
         self,

@@ -136,8 +136,10 @@ class EngineCalls:
     # -- stop ------------------------------------------------------------------------------------------------------
 
     def stop(self, container: SimContainer, grace: float | None = None) -> SimOperation | None:
-        """`POST /containers/x/stop`; None if the container does not run (304). A paused one is unpaused, as the engine
-        does."""
+        """`POST /containers/x/stop`; None if the container does not run (304).
+
+        A paused one is unpaused, as the engine does.
+        """
         if container.status == "restarting" and container.restart_timer:
             container.restart_timer.cancel()
             container.status = "exited"
@@ -252,8 +254,10 @@ class EngineCalls:
         op.finish()
 
     def unpause(self, container: SimContainer) -> SimOperation:
-        """`POST /containers/x/unpause`. For a container that is not paused, the real engine answers 500, not 409
-        (measured)."""
+        """`POST /containers/x/unpause`.
+
+        For a container that is not paused, the real engine answers 500, not 409 (measured).
+        """
         if container.status != "paused":
             raise EngineRefusal(500, f"Container {container.id} is not paused")
         op = SimOperation()

@@ -142,7 +142,10 @@ class ContainerProcess(Protocol):
 
 @dataclass(slots=True, eq=False)
 class SimContainer:
-    """A container. `status` is the engine's word: created, running, paused, restarting, exited, dead."""
+    """A container of the simulated engine.
+
+    `status` is the engine's word: created, running, paused, restarting, exited, dead.
+    """
 
     id: str
     name: str

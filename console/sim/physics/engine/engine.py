@@ -16,7 +16,7 @@ MAX_PAST_EVENTS = 2_000  # the real engine keeps the last 256 for `since`; more 
 
 @dataclass(frozen=True, slots=True)
 class SimEngineEvent:
-    """An event."""
+    """An event that the simulated engine reports."""
 
     kind: str  # container or network; `attributes` as in Actor.Attributes
     action: str
@@ -84,8 +84,10 @@ class SimEngine:
         return f"{self.kernel.chance('ids').getrandbits(256):064x}"
 
     def find_container(self, ref: str) -> SimContainer:
-        """Find a container by id, unique prefix of the id, or name. Raises EngineRefusal 404 (400 if a prefix is
-        ambiguous)."""
+        """Find a container by id, unique prefix of the id, or name.
+
+        Raises EngineRefusal 404 (400 if a prefix is ambiguous).
+        """
         ref = ref.removeprefix("/")
         if ref in self.containers:
             return self.containers[ref]

@@ -55,8 +55,10 @@ class NetworkCalls:
     def connect(
         self, network: Network, container: SimContainer, aliases: tuple[str, ...] = (), address: str = ""
     ) -> SimOperation:
-        """Connect the container. Without `aliases` only its own name and its short id resolve, and its service name
-        does not."""
+        """Connect the container.
+
+        Without `aliases` only its own name and its short id resolve, and its service name does not.
+        """
         if network.name in container.endpoints:
             raise EngineRefusal(403, f"endpoint with name {container.name} already exists in network {network.name}")
         if container.shares_netns_of:
@@ -102,8 +104,10 @@ class NetworkCalls:
         return {e.reserved for e in seats if e.network == network.name} | {network.gateway}
 
     def _find_free_address(self, network: Network) -> str:
-        """Return the lowest address that is neither used nor reserved. A single gap is the former address of the
-        container."""
+        """Return the lowest address that is neither used nor reserved.
+
+        A single gap is the former address of the container.
+        """
         taken = self._list_taken_addresses(network)
         return next(a for a in list_addresses(network.subnet) if a not in taken)
 

@@ -16,8 +16,10 @@ MAX_THROTTLED_S = 0.95  # tests/records/cpu_quota_leader: 0.9 s of throttled tim
 
 @dataclass(frozen=True, slots=True)
 class UsageProfile:
-    """The usual consumption of a kind of process. Rates per second; memory in bytes, growing towards `warm` within
-    `warm_s`."""
+    """The usual consumption of a kind of process.
+
+    Rates per second; memory in bytes, growing towards `warm` within `warm_s`.
+    """
 
     cores: float
     rx: float

@@ -20,7 +20,11 @@ FREEZE_DURATION_S = (0.08, 1.1)
 
 
 class HostStrain:
-    """The shortage of CPU time. `level` 0: none; 1: as recorded. Must be asked in the order of time."""
+    """The shortage of CPU time. Must be asked in the order of time.
+
+    Args:
+        level: 0 means: none; 1: as recorded.
+    """
 
     def __init__(self, chance: Random, level: float) -> None:
         self._chance = chance

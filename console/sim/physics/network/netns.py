@@ -16,7 +16,7 @@ Action = Literal["drop", "reject", "delay", "limit", "shake"]
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """A rule.
+    """A packet rule of a simulated network namespace.
 
     drop and reject: with `probability`; delay: `delay_s` +- `jitter_s`; limit: `rate` bytes/s; shake: a share
     `probability` of packets is reordered, duplicated or corrupted (TCP repairs it, which takes time).
@@ -43,8 +43,10 @@ class Rule:
 
 
 class Netns:
-    """The rules of one namespace, in order. Every change is reported to the world, which then refreshes all its
-    parts."""
+    """The rules of one namespace, in order.
+
+    Every change is reported to the world, which then refreshes all its parts.
+    """
 
     def __init__(self, on_change: Callable[[], None] = lambda: None) -> None:
         self._rules: list[Rule] = []
@@ -60,8 +62,10 @@ class Netns:
         return len(self._rules)
 
     def list_matching(self, peer: str, port: int | None) -> list[Rule]:
-        """Return the rules for packets to or from this address and port, in order. A partition of a large cluster has
-        hundreds of rules, and each peer has few."""
+        """Return the rules for packets to or from this address and port, in order.
+
+        A partition of a large cluster has hundreds of rules, and each peer has few.
+        """
         if self._by_peer is None:
             self._by_peer = {}
             for placed in enumerate(self._rules):

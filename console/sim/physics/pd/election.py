@@ -173,8 +173,10 @@ class Elections:
     # -- orderly change ----------------------------------------------------------------------------------------------
 
     def transfer_leadership(self, to: str | None = None, wait: tuple[float, float] = RESIGN_S) -> bool:
-        """Transfer the leadership to the member `to`, or to one that etcd chooses. Return False if no member can take
-        it."""
+        """Transfer the leadership to the member `to`, or to one that etcd chooses.
+
+        Return False if no member can take it.
+        """
         old = self.leader
         candidates = [m for m in self.list_candidates() if m.name != old and (to is None or m.name == to)]
         if not candidates:

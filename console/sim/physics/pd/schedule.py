@@ -20,7 +20,10 @@ KIND_BITS = {"leader": 8, "region": 16, "admin": 2, "replica": 4, "split": 32}
 
 @dataclass(slots=True)
 class PdOperator:
-    """An operator. `brief` is the text in braces, `step` the change itself; wall times are in Unix seconds."""
+    """A change of a region that the simulated PD has ordered.
+
+    `brief` is the text in braces, `step` the change itself; wall times are in Unix seconds.
+    """
 
     desc: str
     kind: str
@@ -100,7 +103,10 @@ EVICTION_BATCH = 3  # docs/facts/tikv.md 1.3: batch of evict-leader-scheduler
 
 
 class Scheduling:
-    """The schedulers. They work only while PD has a leader."""
+    """The schedulers of the simulated PD.
+
+    They work only while PD has a leader.
+    """
 
     def __init__(
         self,
@@ -132,8 +138,10 @@ class Scheduling:
         return until > self.kernel.now
 
     def pause_scheduler(self, name: str, seconds: float) -> bool:
-        """Pause a scheduler or checker for `seconds`; 0 resumes it, and `all` means every scheduler. Return False if
-        unknown."""
+        """Pause a scheduler or checker for `seconds`; 0 resumes it, and `all` means every scheduler.
+
+        Return False if unknown.
+        """
         table = self.checkers if name in self.checkers else self.schedulers
         names = list(self.schedulers) if name == "all" else [name]
         if any(n not in table for n in names):

@@ -32,7 +32,10 @@ CATCH_UP_DURATION_S = (
 
 
 class Raft:
-    """All regions. `on_leader(region, old store id)` is called after every change of a leader."""
+    """The elections and the replication of all simulated regions.
+
+    `on_leader(region, old store id)` is called after every change of a leader.
+    """
 
     def __init__(self, kernel: SimKernel, fabric: Fabric, stores: Mapping[int, StoreNode]) -> None:
         self.kernel = kernel
@@ -171,8 +174,10 @@ class Raft:
         self._plan_election(region, self._draw_delay(ELECTION_S))
 
     def _install_leader(self, region: Region, store: int) -> None:
-        """Make the store the region's leader. Only this region changes, so only the listeners for regions are
-        called."""
+        """Make the store the region's leader.
+
+        Only this region changes, so only the listeners for regions are called.
+        """
         self.kernel.update_counters()
         old = region.leader
         if old:
@@ -215,8 +220,10 @@ class Raft:
         self.leaders[leader] += 1
 
     def split_region(self, region: Region, key: bytes) -> Region:
-        """Give the keys before `key` to a new region with the same leader, and return it. The load stays with the old
-        one, which keeps its id as in TiKV."""
+        """Give the keys before `key` to a new region with the same leader, and return it.
+
+        The load stays with the old one, which keeps its id as in TiKV.
+        """
         self._last_id += len(region.peers) + 1
         peers = {store: self._last_id - n for n, store in enumerate(region.peers, 1)}
         left = Region(self._last_id, region.start, key, peers)

@@ -71,8 +71,11 @@ class RawData:
         raft.on_leader.append(self._handle_new_leader)
 
     def serve(self, store: int, request: RawRequest, reply: Callable[[RawAnswer], None]) -> None:
-        """Serve a request that has reached a store. `reply` is called at most once, now or later; a write that was
-        proposed takes its course whether or not anybody still waits."""
+        """Serve a request that has reached a store.
+
+        `reply` is called at most once, now or later; a write that was proposed takes its course whether or not anybody
+        still waits.
+        """
         counters = self.raft.stores[store].counters
         if request.is_load:
             (counters.get if request.changes is None else counters.put).add(1, SERVICE_S)
@@ -105,8 +108,11 @@ class RawData:
         return None if all(map(region.holds, request.changes or [request.start])) else RegionError.KEY_NOT_IN_REGION
 
     def _propose(self, region: Region, request: RawRequest, reply: Callable[[RawAnswer], None]) -> None:
-        """Commit when the leader has a majority. If it is replaced first, the outcome is hidden from the client: the
-        next leader applies the entry only if the followers had received it."""
+        """Commit when the leader has a majority.
+
+        If it is replaced first, the outcome is hidden from the client: the next leader applies the entry only if the
+        followers had received it.
+        """
         store = region.leader
         term = region.term
         has_reached_followers = region.healthy

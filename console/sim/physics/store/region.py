@@ -49,7 +49,7 @@ def _shorten_split_key(left: str, right: str) -> str:
 
 
 class Region:
-    """A region."""
+    """A simulated region with its replicas and its leader."""
 
     __slots__ = (
         "awake_until",

@@ -125,8 +125,10 @@ class ServiceModel:
             service.max_ops = min(service.max_ops, disk.write_rate / DISK_BYTES_PER_UPDATE / write_share)
 
     def _list_neighbours(self, node: StoreNode) -> list[StoreNode]:
-        """Return the next stores, which hold the other replicas of its regions. All others would be too many to check
-        in a large cluster."""
+        """Return the next stores, which hold the other replicas of its regions.
+
+        All others would be too many to check in a large cluster.
+        """
         stores = self.raft.stores
         if len(self._neighbours) != len(stores) or node.id not in self._neighbours:
             ring = [*stores, *stores]

@@ -29,7 +29,11 @@ MAX_COUNTED_REGIONS = 2000  # the regions of a store are not counted one by one 
 
 
 def write_gauges(node: StoreNode, raft: Raft, pd_regions: int, spec: ClusterSpec, now: float) -> None:
-    """Write the gauges of a store, every 10 s; `pd_regions`: how many of its regions PD knows."""
+    """Write the gauges of a store, every 10 s.
+
+    Args:
+        pd_regions: How many of its regions PD knows.
+    """
     numbers = node.counters
     numbers.gauges = _collect_gauges(node, raft, pd_regions, spec)
     if not numbers.sizes or now - numbers.sizes["at"] >= SIZE_PERIOD_S - 0.5:

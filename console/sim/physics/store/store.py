@@ -35,7 +35,10 @@ SIGTERM = 15
 
 
 class StoreNode:
-    """A store. It is the `ContainerProcess` of its container."""
+    """A simulated TiKV store.
+
+    It is the `ContainerProcess` of its container.
+    """
 
     def __init__(self, kernel: SimKernel, engine: SimEngine, id: int, name: str) -> None:  # noqa: A002 - PD's word
         self.kernel = kernel
@@ -79,8 +82,10 @@ class StoreNode:
         )
 
     def is_listening(self, port: int, /) -> bool:
-        """Return whether the port is open. Both open when the store has joined; the gRPC port can be closed separately
-        (3.1)."""
+        """Return whether the port is open.
+
+        Both open when the store has joined; the gRPC port can be closed separately (3.1).
+        """
         if port == STATUS_PORT:
             return self.joined
         return port == STORE_PORT and self.joined and not self.grpc_paused

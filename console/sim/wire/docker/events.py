@@ -38,8 +38,10 @@ def _format_line(event: SimEngineEvent) -> bytes:
 
 
 def parse_timestamp_ns(text: str) -> int | None:
-    """Parse `1700000000` or `1700000000.5` as nanoseconds; None if empty. Raises EngineRefusal 500 as the engine
-    does."""
+    """Parse `1700000000` or `1700000000.5` as nanoseconds; None if empty.
+
+    Raises EngineRefusal 500 as the engine does.
+    """
     if not text:
         return None
     whole, _, fraction = text.partition(".")

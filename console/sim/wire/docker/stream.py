@@ -63,8 +63,10 @@ def build_frame(stream: int, payload: bytes) -> bytes:
 
 
 class _UpgradedProtocol(asyncio.Protocol):
-    """The protocol of an upgraded connection. It ignores received data, and continues after the client's half is
-    closed."""
+    """The protocol of an upgraded connection.
+
+    It ignores received data, and continues after the client's half is closed.
+    """
 
     def __init__(self, before: asyncio.BaseProtocol) -> None:
         self._before = before

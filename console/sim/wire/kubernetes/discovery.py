@@ -41,8 +41,10 @@ def describe_api(path: str) -> dict[str, Any]:
 
 
 def describe_schema(path: str) -> dict[str, Any]:
-    """Return the OpenAPI document at a path. It says only that the server itself checks the fields of an object, so
-    that `kubectl apply` asks for no schema."""
+    """Return the OpenAPI document at a path.
+
+    It says only that the server itself checks the fields of an object, so that `kubectl apply` asks for no schema.
+    """
     versions = {
         "apis/" + RIGHTS_VERSION: (RIGHTS_VERSION, RIGHTS_KINDS),
         "apis/" + CHAOS_VERSION: (CHAOS_VERSION, KIND_BY_RESOURCE),
