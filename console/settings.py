@@ -287,7 +287,7 @@ def load_settings(path: Path | None = None) -> Settings:
         return Settings()
     except OSError as error:
         raise SettingsError(f"{path}: {error.strerror}") from error
-    except caps.Excess as error:
+    except caps.ExcessError as error:
         raise SettingsError(f"{path}: {error}; too large for a settings file") from error
     try:
         tables = toml_text.decode_toml(raw, caps.SETTINGS_FILE)

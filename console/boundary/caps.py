@@ -6,10 +6,10 @@ from dataclasses import dataclass
 
 from console.model.text import MAX_DEPTH
 
-__all__ = ["MAX_DEPTH", "Cap", "Excess"]
+__all__ = ["MAX_DEPTH", "Cap", "ExcessError"]
 
 
-class Excess(ValueError):
+class ExcessError(ValueError):
     """Input exceeds its limit, or holds a number beyond every counter; the message is one line."""
 
 
@@ -22,14 +22,14 @@ class Cap:
     most_items: int = 200_000
 
     def check_size(self, size: int) -> None:
-        """Raise Excess for more bytes than the limit."""
+        """Raise ExcessError for more bytes than the limit."""
         if size > self.most_bytes:
-            raise Excess(f"more than {self.size_text}")
+            raise ExcessError(f"more than {self.size_text}")
 
     def check_count(self, number: int, what: str = "items") -> None:
-        """Raise Excess for more items than the limit."""
+        """Raise ExcessError for more items than the limit."""
         if number > self.most_items:
-            raise Excess(f"more than {self.most_items:,} {what}")
+            raise ExcessError(f"more than {self.most_items:,} {what}")
 
     @property
     def size_text(self) -> str:

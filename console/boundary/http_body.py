@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping
 from typing import Protocol
 
-from .caps import Cap, Excess
+from .caps import Cap, ExcessError
 
 # A compressed kilobyte may hold a gigabyte, and all servers are near enough to do without compression.
 PLAIN_ONLY = {"Accept-Encoding": "identity"}
@@ -25,14 +25,17 @@ class HttpResponse(Protocol):
 
 
 def refuse_compressed(headers: Mapping[str, str]) -> None:
-    """Raise Excess for a compressed body."""
+    """Raise ExcessError for a compressed body."""
     encoding = headers.get("content-encoding") or "identity"
     if encoding.strip().lower() != "identity":
-        raise Excess(f"compressed ({encoding[:20]!r}), although that was not requested")
+        raise ExcessError(f"compressed ({encoding[:20]!r}), although that was not requested")
 
 
 async def read_body(response: HttpResponse, cap: Cap, enough: int | None = None) -> bytes:
-    """Return the whole body, or at least its first `enough` bytes. Raises Excess. The caller has to limit the time."""
+    """Return the whole body, or at least its first `enough` bytes.
+
+    Raises ExcessError. The caller has to limit the time.
+    """
     refuse_compressed(response.headers)
     parts = []
     size = 0

@@ -9,11 +9,11 @@ import msgspec
 
 from console.model.finite_number import is_in_counter_range
 
-from .caps import MAX_DEPTH, Cap, Excess
+from .caps import MAX_DEPTH, Cap, ExcessError
 
 
 def decode_json(content: bytes | str, cap: Cap) -> Any:
-    """Return the decoded value. Raises Excess for too much data, and ValueError for text that is not JSON."""
+    """Return the decoded value. Raises ExcessError for too much data, and ValueError for text that is not JSON."""
     raw = content.encode(errors="replace") if isinstance(content, str) else content
     cap.check_size(len(raw))
     # Every item but the first of its container follows a comma, so items can be counted before they are decoded.
@@ -21,14 +21,17 @@ def decode_json(content: bytes | str, cap: Cap) -> Any:
     try:
         value = msgspec.json.decode(raw.removeprefix(BOM_UTF8))  # some editors on Windows write it
     except RecursionError as error:
-        raise Excess(f"nested deeper than {MAX_DEPTH} levels") from error
+        raise ExcessError(f"nested deeper than {MAX_DEPTH} levels") from error
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise ValueError(f"not JSON: {error}") from error
     return check_value(value)
 
 
 def check_value(value: Any) -> Any:
-    """Return the value unchanged. Raises Excess if it is nested too deeply or holds a number beyond every counter."""
+    """Return the value unchanged.
+
+    Raises ExcessError if it is nested too deeply or holds a number beyond every counter.
+    """
     level = [value]
     for _ in range(MAX_DEPTH + 2):  # the depth that `clean_structure` keeps, and the values in the innermost part
         inner: list[Any] = []
@@ -39,8 +42,8 @@ def check_value(value: Any) -> Any:
             elif kind is list:
                 inner += item
             elif (kind is int or kind is float) and not is_in_counter_range(item):
-                raise Excess("a number that exceeds 64 bits")
+                raise ExcessError("a number that exceeds 64 bits")
         if not inner:
             return value
         level = inner
-    raise Excess(f"nested deeper than {MAX_DEPTH} levels")
+    raise ExcessError(f"nested deeper than {MAX_DEPTH} levels")

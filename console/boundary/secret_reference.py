@@ -19,24 +19,24 @@ from .web_api import ApiError, call_api
 DEFAULT_VAULT_ADDRESS = "http://127.0.0.1:8200"
 
 
-class NoSecret(ValueError):
+class MissingSecretError(ValueError):
     """A reference without a secret; the message names it on one line and holds no secret."""
 
 
 def resolve_secret(reference: str, environ: Mapping[str, str] | None = None) -> str:
-    """Return the secret that a reference leads to; any other text is returned as it is. Raises NoSecret."""
+    """Return the secret that a reference leads to; any other text is returned as it is. Raises MissingSecretError."""
     environ = os.environ if environ is None else environ
     kind, _, rest = reference.partition(":")
     if kind == "env":
         found = environ.get(rest, "").strip()
         if not found:
-            raise NoSecret(f"environment variable {rest} is not set")
+            raise MissingSecretError(f"environment variable {rest} is not set")
     elif kind == "secret":
         try:
             found = text_file.read_text_file(Path(rest).expanduser(), caps.SECRET_FILE).strip()
         except (OSError, ValueError) as error:
             reason = error.strerror if isinstance(error, OSError) else error
-            raise NoSecret(f"{rest} cannot be read: {reason}") from error
+            raise MissingSecretError(f"{rest} cannot be read: {reason}") from error
     elif kind == "vault":
         found = _read_from_vault(rest, environ)
     else:
@@ -53,18 +53,18 @@ def _read_from_vault(reference: str, environ: Mapping[str, str]) -> str:
     """
     path, _, key = reference.partition("#")
     if not path or not key:
-        raise NoSecret(f"vault:{reference} does not have the form vault:PATH#KEY")
+        raise MissingSecretError(f"vault:{reference} does not have the form vault:PATH#KEY")
     token = environ.get("VAULT_TOKEN", "")
     if not token:
-        raise NoSecret(f"vault:{reference} needs VAULT_TOKEN")
+        raise MissingSecretError(f"vault:{reference} needs VAULT_TOKEN")
     address = environ.get("VAULT_ADDR", DEFAULT_VAULT_ADDRESS).rstrip("/")
     try:
         answer = call_api("GET", f"{address}/v1/{path.strip('/')}", headers={"X-Vault-Token": token})
     except ApiError as error:
         said = f"answered {error.status}" if error.status else str(error)
-        raise NoSecret(f"vault:{reference}: Vault {said}") from error
+        raise MissingSecretError(f"vault:{reference}: Vault {said}") from error
     data = read_mapping(read_mapping(answer).get("data"))
     fields = read_mapping(data.get("data")) or data  # version 2 has another `data` within
     if not isinstance(fields.get(key), str) or not fields[key]:
-        raise NoSecret(f"vault:{reference}: the secret has no text field of that name")
+        raise MissingSecretError(f"vault:{reference}: the secret has no text field of that name")
     return str(fields[key])

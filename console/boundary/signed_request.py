@@ -91,7 +91,7 @@ class Reply:
     body: Any = None
 
 
-class Forbidden(Exception):
+class ForbiddenError(Exception):
     """A request with a wrong signature or time, or a repeated one.
 
     The message is for the log; the sender gets no reason.
@@ -106,20 +106,20 @@ def lower_header_names(headers: Mapping[str, str]) -> dict[str, str]:
 def check_hmac(secret: str, message: bytes, given: str) -> None:
     """Check that a message was signed with the secret.
 
-    Raises Forbidden.
+    Raises ForbiddenError.
 
     Args:
         given: The hexadecimal SHA-256 HMAC.
     """
     right = hmac.new(secret.encode(), message, "sha256").hexdigest()
     if not secret or not hmac.compare_digest(right.encode(), given.encode()):
-        raise Forbidden("a wrong signature")
+        raise ForbiddenError("a wrong signature")
 
 
 def check_ed25519(public_key: str, message: bytes, given: str) -> None:
     """Check that a message was signed with the private half of the key.
 
-    Raises Forbidden.
+    Raises ForbiddenError.
 
     Args:
         public_key, given: Hexadecimal.
@@ -130,20 +130,20 @@ def check_ed25519(public_key: str, message: bytes, given: str) -> None:
     try:
         Ed25519PublicKey.from_public_bytes(bytes.fromhex(public_key)).verify(bytes.fromhex(given), message)
     except (ValueError, InvalidSignature) as error:
-        raise Forbidden("a wrong signature") from error
+        raise ForbiddenError("a wrong signature") from error
 
 
 def check_time(stamp: str, now: float | None = None) -> None:
     """Check that a signed request is recent.
 
-    Raises Forbidden.
+    Raises ForbiddenError.
 
     Args:
         stamp: Unix seconds, as signed.
     """
     sent = int(stamp) if stamp.isascii() and stamp.isdecimal() and len(stamp) < 12 else 0
     if abs((time.time() if now is None else now) - sent) > MAX_REQUEST_AGE_S:
-        raise Forbidden("an old request, or a clock that is wrong")
+        raise ForbiddenError("an old request, or a clock that is wrong")
 
 
 class RequestMemory:
@@ -154,9 +154,9 @@ class RequestMemory:
         self._most = most
 
     def check_new(self, name: str) -> None:
-        """Remember a request by its unique `name`. Raises Forbidden for a repeated one."""
+        """Remember a request by its unique `name`. Raises ForbiddenError for a repeated one."""
         if not name or name in self._names:
-            raise Forbidden("a repeated request")
+            raise ForbiddenError("a repeated request")
         self._names[name] = None
         if len(self._names) > self._most:
             self._names.popitem(last=False)

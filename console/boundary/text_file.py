@@ -13,7 +13,7 @@ from .caps import Cap
 
 
 def read_file(path: Path, cap: Cap) -> bytes:
-    """Return the file's bytes. Raises OSError, and Excess for a file beyond its limit."""
+    """Return the file's bytes. Raises OSError, and ExcessError for a file beyond its limit."""
     with path.open("rb") as file:
         raw = file.read(cap.most_bytes + 1)
     cap.check_size(len(raw))
@@ -45,7 +45,7 @@ def read_text_file(path: Path, cap: Cap) -> str:
 
 
 def decode_text(raw: bytes, cap: Cap) -> str:
-    """Return the text of a file's bytes. Raises Excess, and ValueError with the encoding and the remedy."""
+    """Return the text of a file's bytes. Raises ExcessError, and ValueError with the encoding and the remedy."""
     if raw.startswith(GZIP_MARK):
         raw = _decompress(raw, cap)
     cap.check_size(len(raw))

@@ -13,7 +13,7 @@ import msgspec
 from console.model.text import describe_not_found
 
 from . import text_file
-from .caps import MAX_DEPTH, Cap, Excess
+from .caps import MAX_DEPTH, Cap, ExcessError
 from .json_text import check_value
 from .text_file import decode_text
 
@@ -57,12 +57,12 @@ T = TypeVar("T")
 
 
 def decode_toml(content: bytes, cap: Cap) -> dict[str, Any]:
-    """Return the tables. Raises Excess for too much data, and ValueError for text that is not TOML."""
+    """Return the tables. Raises ExcessError for too much data, and ValueError for text that is not TOML."""
     text = decode_text(content, cap)
     try:
         tables = tomllib.loads(text)
     except RecursionError as error:
-        raise Excess(f"nested deeper than {MAX_DEPTH} levels") from error
+        raise ExcessError(f"nested deeper than {MAX_DEPTH} levels") from error
     except ValueError as error:
         raise ValueError(f"not TOML: {error}") from error
     check_value(tables)

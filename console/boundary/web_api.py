@@ -65,7 +65,7 @@ def call_api(
             raw = b"".join(parts)
     except (httpx.HTTPError, httpx.InvalidURL, httpx.StreamError) as error:
         raise ApiError(f"no answer ({type(error).__name__})") from error
-    except caps.Excess as error:
+    except caps.ExcessError as error:
         raise ApiError(f"an answer of {error}") from error
     if response.status_code >= 300:
         raise _build_error(response.status_code, response.headers, raw)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from .caps import MAX_DEPTH, Cap, Excess
+from .caps import MAX_DEPTH, Cap, ExcessError
 from .json_text import check_value
 
 # Errors of PyYAML's constructors for `!!int x`, `!!bool x`, an invalid date and similar values.
@@ -18,7 +18,7 @@ _TAG_PREFIX = "tag:yaml.org,2002:"
 _TAG_BY_NODE = {"scalar": "str", "sequence": "seq", "mapping": "map"}
 
 
-class NoYaml(ValueError):
+class YamlError(ValueError):
     """A text that is not valid YAML.
 
     Args:
@@ -33,11 +33,11 @@ class NoYaml(ValueError):
 def decode_yaml(text: str, cap: Cap) -> tuple[Any, Any]:
     """Return the value, and PyYAML's nodes, which know their lines (None for an empty text).
 
-    Raises NoYaml, and Excess for too much data.
+    Raises YamlError, and ExcessError for too much data.
     """
     documents = decode_yaml_documents(text, cap)
     if len(documents) > 1:
-        raise NoYaml("expected a single document, but another one begins", documents[1][1].start_mark.line + 1)
+        raise YamlError("expected a single document, but another one begins", documents[1][1].start_mark.line + 1)
     return documents[0] if documents else (None, None)
 
 
@@ -63,18 +63,18 @@ def decode_yaml_documents(text: str, cap: Cap, *, as_compose: bool = False) -> l
                 documents.append((loader.construct_document(node), node))
         finally:
             loader.dispose()
-    except (Excess, NoYaml):
+    except (ExcessError, YamlError):
         raise
     except yaml.MarkedYAMLError as error:
-        raise NoYaml(str(error.problem), error.problem_mark.line + 1 if error.problem_mark else 1) from error
+        raise YamlError(str(error.problem), error.problem_mark.line + 1 if error.problem_mark else 1) from error
     except (yaml.YAMLError, *_CONSTRUCTION_ERRORS) as error:
-        raise NoYaml(" ".join(str(error).split())[:300] or type(error).__name__) from error
+        raise YamlError(" ".join(str(error).split())[:300] or type(error).__name__) from error
     return [(check_value(value), node) for value, node in documents]
 
 
 def _adapt_to_compose(node: Any, seen: set[int]) -> None:
     """Give nodes Compose's meaning: `!override` keeps a value, `!reset` removes it, and `2222:22` is no number to the
-    base 60. Raises NoYaml for a key that is there twice, of which PyYAML would drop the first."""
+    base 60. Raises YamlError for a key that is there twice, of which PyYAML would drop the first."""
     if id(node) in seen:
         return
     seen.add(id(node))
@@ -87,13 +87,13 @@ def _adapt_to_compose(node: Any, seen: set[int]) -> None:
     for item in node.value if node.id != "scalar" else ():
         if node.id == "mapping" and item[0].id == "scalar":
             if item[0].value in keys:
-                raise NoYaml(f"the key {item[0].value[:80]!r} is there twice", item[0].start_mark.line + 1)
+                raise YamlError(f"the key {item[0].value[:80]!r} is there twice", item[0].start_mark.line + 1)
             keys.add(item[0].value)
         _adapt_to_compose(item[1] if node.id == "mapping" else item, seen)
 
 
 def _check_events(events: Iterable[Any], cap: Cap) -> None:
-    """Raise Excess for too many items with all aliases expanded, for too much depth, and for recursive structures."""
+    """Raise ExcessError for too many items once aliases are expanded, for too much depth, and for recursion."""
     from yaml import events as kinds
 
     sizes: dict[str, int] = {}  # number of items by anchor; 0 until its end
@@ -104,7 +104,7 @@ def _check_events(events: Iterable[Any], cap: Cap) -> None:
             anchor = event.anchor or ""
             size = sizes.get(anchor, 1)
             if not size:
-                raise Excess(f"a recursive structure (*{anchor[:40]})")
+                raise ExcessError(f"a recursive structure (*{anchor[:40]})")
             total += size
         elif isinstance(event, kinds.CollectionStartEvent):
             begun.append((event.anchor, total))
@@ -112,7 +112,7 @@ def _check_events(events: Iterable[Any], cap: Cap) -> None:
                 sizes[event.anchor] = 0
             total += 1
             if len(begun) > MAX_DEPTH:
-                raise Excess(f"nested deeper than {MAX_DEPTH} levels")
+                raise ExcessError(f"nested deeper than {MAX_DEPTH} levels")
         elif isinstance(event, kinds.CollectionEndEvent):
             opened, before = begun.pop()
             if opened:

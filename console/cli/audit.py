@@ -16,7 +16,7 @@ from console.storage import audit as log
 from console.storage.audit import AuditRow, read_rows
 from console.storage.audit_rows import find_related, format_brief, parse_data
 
-from .common import Failure, emit_json, print_table, query_database, run_async
+from .common import CommandError, emit_json, print_table, query_database, run_async
 
 _last = click.option("--last", type=click.IntRange(1, 100_000), default=30, help="How many rows.")
 _json = click.option("--json", "as_json", is_flag=True, help="JSON.")
@@ -63,7 +63,7 @@ def show_row(row: int | None, last: int, as_json: bool) -> int:
     rows = run_async(_read_rows())
     selected = next((r for r in rows if r.seq == row), None)
     if selected is None:
-        raise Failure(f"there is no row {row} (the log has {len(rows)})", ExitCode.USAGE)
+        raise CommandError(f"there is no row {row} (the log has {len(rows)})", ExitCode.USAGE)
 
     related_rows = find_related(selected, rows)
     if as_json:

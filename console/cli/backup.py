@@ -17,7 +17,7 @@ from console.storage import Database
 from console.storage.backup import back_up as copy
 from console.storage.backup import create_private_file, export_tables
 
-from .common import Failure, emit_json, query_database, run_async
+from .common import CommandError, emit_json, query_database, run_async
 
 
 @click.command()
@@ -32,7 +32,7 @@ def backup(file: Path | None) -> int:
         try:
             make_private_folder(get_state_dir() / "backups")
         except OSError as error:
-            raise Failure(f"{error.filename}: {error.strerror}", ExitCode.NOT_RUN) from error
+            raise CommandError(f"{error.filename}: {error.strerror}", ExitCode.NOT_RUN) from error
     target = file or _choose_free_name(
         get_state_dir() / "backups" / time.strftime("console-%Y%m%dT%H%M%S.db", time.gmtime())
     )
@@ -74,4 +74,4 @@ def export(out: Path | None) -> int:
 
 def _require_new_file(target: Path) -> None:
     if target.exists() or target.is_symlink():
-        raise Failure(f"{target} exists already and is not overwritten", ExitCode.USAGE)
+        raise CommandError(f"{target} exists already and is not overwritten", ExitCode.USAGE)

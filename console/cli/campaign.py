@@ -33,7 +33,7 @@ from console.storage.campaigns import StoredItem
 
 from .common import (
     ClusterCommand,
-    Failure,
+    CommandError,
     build_options,
     cluster_options,
     emit_json,
@@ -76,13 +76,13 @@ async def _run_campaign(
     try:
         actor = session.components.actor
         if actor is None or session.components.read_only:
-            raise Failure(f"READ_ONLY: {session.components.read_only}", ExitCode.REFUSED)
+            raise CommandError(f"READ_ONLY: {session.components.read_only}", ExitCode.REFUSED)
         db = session.components.database
         if planned is not None:
             campaign_id = await store_campaign(db, session, planned, options)
         stored_campaign = await campaigns.find_campaign(db, campaign_id)
         if stored_campaign is not None and stored_campaign.mode == "LIVE" and stored_campaign.lab != actor.lab.id:
-            raise Failure(
+            raise CommandError(
                 f"campaign {stored_campaign.id} runs on another cluster than this one ({stored_campaign.lab})",
                 ExitCode.REFUSED,
             )
@@ -101,9 +101,9 @@ async def _run_campaign(
             results.add_campaign(record)
         raise
     except CampaignError as error:
-        raise Failure(str(error), ExitCode.REFUSED) from error
+        raise CommandError(str(error), ExitCode.REFUSED) from error
     except StorageError as error:
-        raise Failure(f"the campaign could not be stored: {error}", ExitCode.NOT_RUN) from error
+        raise CommandError(f"the campaign could not be stored: {error}", ExitCode.NOT_RUN) from error
     finally:
         await session.close("the campaign has ended")
 
@@ -147,7 +147,7 @@ def campaign() -> None:
 
 
 def load_named_campaign(name: str) -> Campaign:
-    """Load a campaign by its path or its name in the library. Raises Failure with every problem of the file."""
+    """Load a campaign by its path or its name in the library. Raises CommandError with every problem of the file."""
     planned = read_or_fail(
         load_campaign, find_file(name, library.find_campaign, "campaign", "experiment campaign list")
     )
@@ -225,7 +225,7 @@ def _start_campaign(results: Results, file: str, yes: bool, limit: int | None, a
     planned = load_named_campaign(file)
     options = build_options(**given, own=True)
     if options.pd:
-        raise Failure("--pd observes only; a campaign needs something to act through", ExitCode.USAGE)
+        raise CommandError("--pd observes only; a campaign needs something to act through", ExitCode.USAGE)
     if limit is not None:
         options.settings.safety.limit = limit
     _check_blast_radius(planned, options.settings.safety.limit)
@@ -239,17 +239,17 @@ def _check_blast_radius(planned: Campaign, limit: int) -> None:
     too_wide = next((i for i in planned.items if i.experiment.max_targets > limit), None)
     if too_wide is not None:
         excess = f"{too_wide.name} takes {too_wide.experiment.max_targets} targets; the limit here is {limit} (--limit)"
-        raise Failure(f"BLAST_RADIUS: {excess}", ExitCode.REFUSED)
+        raise CommandError(f"BLAST_RADIUS: {excess}", ExitCode.REFUSED)
 
 
 def _confirm_run(planned: Campaign, yes: bool) -> None:
     if yes:
         return
     if not sys.stdin.isatty():
-        raise Failure("there is no terminal to ask for a confirmation; --yes confirms in advance", ExitCode.USAGE)
+        raise CommandError("there is no terminal to ask for a confirmation; --yes confirms in advance", ExitCode.USAGE)
     _print_plan(planned)
     if not click.confirm("Run it?"):
-        raise Failure("nothing was run", ExitCode.USAGE)
+        raise CommandError("nothing was run", ExitCode.USAGE)
 
 
 @campaign.command("resume")
@@ -266,9 +266,9 @@ def _continue_campaign(results: Results, campaign_id: str, docker_host: str | No
     record = _find_campaign(campaign_id)
     stored_campaign = record.campaign
     if stored_campaign.state is CampaignState.RUNNING:
-        raise Failure(f"campaign {stored_campaign.id} is being run by another process", ExitCode.REFUSED)
+        raise CommandError(f"campaign {stored_campaign.id} is being run by another process", ExitCode.REFUSED)
     if not stored_campaign.state.resumable:
-        raise Failure(
+        raise CommandError(
             f"campaign {stored_campaign.id} is {stored_campaign.state.value}: there is nothing left to run",
             ExitCode.REFUSED,
         )
@@ -288,7 +288,7 @@ def _ask_about_remaining_runs(record: CampaignRecord) -> str:
     try:
         remaining = [restore_experiment(i) for i in record.latest if i.state is not ItemState.DONE]
     except CampaignError as error:
-        raise Failure(str(error), ExitCode.REFUSED) from error
+        raise CommandError(str(error), ExitCode.REFUSED) from error
     return ask_for_approval(remaining, required=True)
 
 
@@ -381,5 +381,7 @@ def print_report(campaign_id: str, junit: Path | None, html: Path | None) -> int
 def _find_campaign(campaign_id: str) -> CampaignRecord:
     record = run_async(query_database(lambda db: load_campaign_record(db, campaign_id)))
     if record is None:
-        raise Failure(f"no campaign {campaign_id!r}; `chaos-console experiment campaign list` has them", ExitCode.USAGE)
+        raise CommandError(
+            f"no campaign {campaign_id!r}; `chaos-console experiment campaign list` has them", ExitCode.USAGE
+        )
     return record

@@ -65,7 +65,7 @@ def show_progress(title: str, total: float) -> Iterator[Callable[[float], None]]
             print(file=sys.stderr)
 
 
-class Failure(click.ClickException):
+class CommandError(click.ClickException):
     """A failure of a command: one line on stderr and an exit code."""
 
     def __init__(self, message: str, code: int) -> None:
@@ -152,7 +152,7 @@ def platform_options(*platforms: str) -> Callable[[F], F]:
 def build_platform_address(**values: object) -> str:
     """Return the address that a platform's own options stand for; empty without any.
 
-    Raises Failure if they contradict each other.
+    Raises CommandError if they contradict each other.
 
     Args:
         values: Of all options that name a cluster.
@@ -163,7 +163,7 @@ def build_platform_address(**values: object) -> str:
             if address := load_traits(name).build_address(given):
                 return address
     except OpenError as error:
-        raise Failure(str(error), error.code) from error
+        raise CommandError(str(error), error.code) from error
     return ""
 
 
@@ -197,7 +197,7 @@ def build_options(
     simulate: bool = False,
     **more: Any,
 ) -> Options:
-    """Build a session's options from the command line and the settings file. Raises Failure.
+    """Build a session's options from the command line and the settings file. Raises CommandError.
 
     Args:
         simulate: A simulated cluster may be used if no cluster was named and none is found.
@@ -205,20 +205,20 @@ def build_options(
     from console.session.options import Options
 
     if pd and (sim or project):
-        raise Failure("--pd observes PD alone; it cannot be combined with --sim or --project", ExitCode.USAGE)
+        raise CommandError("--pd observes PD alone; it cannot be combined with --sim or --project", ExitCode.USAGE)
     try:
         settings = load_settings()
     except SettingsError as error:
-        raise Failure(str(error), ExitCode.USAGE) from error
+        raise CommandError(str(error), ExitCode.USAGE) from error
     for name, value in (("--project", project), ("--docker-host", docker_host)):
         if value is not None and not value.strip():
-            raise Failure(f"{name} {value!r} must not be empty", ExitCode.USAGE)
+            raise CommandError(f"{name} {value!r} must not be empty", ExitCode.USAGE)
     of_platforms = {option.name: more.pop(option.name, None) for option in list_platform_options()}
     address = build_platform_address(docker_host=docker_host, pd=pd, project=project, sim=sim, **of_platforms)
     cluster = of_platforms.get("cluster")
     urls = tuple(u for u in (pd or "").split(",") if u.strip())
     if pd is not None and not urls:
-        raise Failure(f"--pd {pd!r} holds no address (http://HOST:PORT[,...])", ExitCode.USAGE)
+        raise CommandError(f"--pd {pd!r} holds no address (http://HOST:PORT[,...])", ExitCode.USAGE)
     if settings.safety.read_only:
         more["read_only"] = True
     return Options(
@@ -236,9 +236,9 @@ def build_options(
     )
 
 
-def build_not_found_failure(what: str, word: str, choices: Collection[str]) -> Failure:
+def build_not_found_failure(what: str, word: str, choices: Collection[str]) -> CommandError:
     """Build the failure for an unknown name: it suggests the nearest one and lists the choices."""
-    return Failure(describe_not_found(what, word, choices), ExitCode.USAGE)
+    return CommandError(describe_not_found(what, word, choices), ExitCode.USAGE)
 
 
 def run_async(work: Coroutine[Any, Any, T]) -> T:
@@ -270,21 +270,21 @@ async def _run_until_signal(work: Coroutine[Any, Any, T]) -> T:
 
 
 async def start_session(options: Options) -> Session:
-    """Open and start a session. Raises Failure."""
+    """Open and start a session. Raises CommandError."""
     with pause_garbage_collection():
         from console.session.factory import open_session
 
     try:
         session = await open_session(options)
     except OpenError as error:
-        raise Failure(str(error), error.code) from error
+        raise CommandError(str(error), error.code) from error
     await session.start()
     return session
 
 
 @asynccontextmanager
 async def run_session(options: Options, close_reason: str) -> AsyncIterator[Session]:
-    """Start a session for a block, and close it however the block ends. Raises Failure."""
+    """Start a session for a block, and close it however the block ends. Raises CommandError."""
     session = await start_session(options)
     try:
         yield session
@@ -338,12 +338,12 @@ async def wait_until_judged(session: Session, timeout_s: float = MAX_JUDGING_S) 
 
 
 def check_answered(view: View) -> None:
-    """Raise Failure if nothing at all has answered."""
+    """Raise CommandError if nothing at all has answered."""
     cluster = view.cluster
     answered = any(p.reach.answered for name in cluster.members for p in cluster.get_probes(name).values())
     if not (cluster.stores or cluster.containers or answered):
         reason = "; ".join(list_source_errors(cluster)) or "no store, no container"
-        raise Failure(
+        raise CommandError(
             clean_line(f"nothing answered: neither engine, nor PD, nor a store ({reason})", 600), ExitCode.UNREACHABLE
         )
 
@@ -367,7 +367,7 @@ def _list_unobserved_stores(session: Session) -> list[str]:
     ]
 
 
-def build_unobserved_failure(session: Session) -> Failure:
+def build_unobserved_failure(session: Session) -> CommandError:
     """Build the failure for a cluster that cannot be observed: the cause is this machine's load or a source."""
     from console.model.cluster_level import describe_console_delay
 
@@ -381,7 +381,7 @@ def build_unobserved_failure(session: Session) -> Failure:
         or "not all components have answered yet"
     )
     message = f"monitoring is not working, and faults are injected only into a monitored cluster ({reason})"
-    return Failure(clean_line(message, 600), ExitCode.UNREACHABLE)
+    return CommandError(clean_line(message, 600), ExitCode.UNREACHABLE)
 
 
 def emit_json(value: Any) -> None:
@@ -399,7 +399,7 @@ def print_table(rows: Iterable[Sequence[object]], head: Sequence[str]) -> None:
 
 
 async def query_database(query: Callable[[Database], Awaitable[T]]) -> T:
-    """Open the database and return the query's answer. Raises Failure if the database cannot be used."""
+    """Open the database and return the query's answer. Raises CommandError if the database cannot be used."""
     from console.storage import StorageError
     from console.storage.database import open_database
 
@@ -407,4 +407,4 @@ async def query_database(query: Callable[[Database], Awaitable[T]]) -> T:
         async with open_database(get_state_dir()) as db:
             return await query(db)
     except StorageError as error:
-        raise Failure(str(error), ExitCode.NOT_RUN) from error
+        raise CommandError(str(error), ExitCode.NOT_RUN) from error

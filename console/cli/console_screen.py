@@ -14,7 +14,7 @@ from console.model.text import clean_line, describe_not_found
 from console.model.theme_names import THEME_NAMES
 from console.settings import ScreenSettings, get_config_path, get_state_dir
 
-from .common import Failure
+from .common import CommandError
 
 if TYPE_CHECKING:
     from console.model.view import DrillEntry
@@ -22,9 +22,9 @@ if TYPE_CHECKING:
 
 
 def check_screen_settings(screen: ScreenSettings) -> None:
-    """Raise Failure with the file and the first setting that the screen does not support."""
+    """Raise CommandError with the file and the first setting that the screen does not support."""
     if wrong := find_mistake(screen):
-        raise Failure(wrong, ExitCode.USAGE)
+        raise CommandError(wrong, ExitCode.USAGE)
 
 
 def find_mistake(screen: ScreenSettings) -> str:
@@ -50,26 +50,26 @@ def _iterate_mistakes(screen: ScreenSettings) -> Iterator[str]:
 
 
 def require_terminal() -> None:
-    """Raise Failure if there is no terminal that can show a full screen."""
+    """Raise CommandError if there is no terminal that can show a full screen."""
     if os.environ.get("TEXTUAL_DRIVER"):  # a page in a browser
         return
     if os.environ.get("TERM") == "dumb":
         reason = "this terminal (TERM=dumb) cannot place the cursor"
-        raise Failure(f"{reason}; `status`, `inject` and `demo --auto --plain` print plain lines", ExitCode.USAGE)
+        raise CommandError(f"{reason}; `status`, `inject` and `demo --auto --plain` print plain lines", ExitCode.USAGE)
     require_characters(getattr(sys.__stderr__, "encoding", None))
     if not (sys.stdin.isatty() and sys.stderr.isatty()):
-        raise Failure(
+        raise CommandError(
             "the console needs a terminal; `status`, `inject`, `revert` and `replay --json` do not", ExitCode.USAGE
         )
 
 
 def require_characters(encoding: str | None) -> None:
-    """Raise Failure if the terminal's encoding lacks the lines and blocks that the screen is drawn with."""
+    """Raise CommandError if the terminal's encoding lacks the lines and blocks that the screen is drawn with."""
     try:
         "│●▲✖█".encode(encoding or "ascii")
     except (UnicodeEncodeError, LookupError) as error:
         reason = f"the console draws with characters that {encoding or 'this encoding'} does not have"
-        raise Failure(f"{reason}; set LANG=C.UTF-8 (and no PYTHONIOENCODING)", ExitCode.USAGE) from error
+        raise CommandError(f"{reason}; set LANG=C.UTF-8 (and no PYTHONIOENCODING)", ExitCode.USAGE) from error
 
 
 def show_console(
@@ -111,7 +111,7 @@ def show_console(
     with show_prompts_by(partial(_show_prompt, app)):
         code = run_app(app, mouse=settings.screen.mouse and not no_mouse)
     if settings.alerts and app.view.unsent_alert and code == ExitCode.OK and not app.chosen_drill:
-        raise Failure(app.view.unsent_alert, ExitCode.UNREACHABLE)
+        raise CommandError(app.view.unsent_alert, ExitCode.UNREACHABLE)
     if app.chosen_drill and code == ExitCode.OK and open_drill is not None:
         return open_drill(app.chosen_drill)
     return code

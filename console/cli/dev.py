@@ -10,7 +10,7 @@ from console.diagnose.signatures import load_signatures
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 
-from .common import Failure, emit_json, print_table
+from .common import CommandError, emit_json, print_table
 from .evaluate import evaluate
 
 
@@ -32,7 +32,7 @@ def signatures(faults: tuple[str, ...], as_json: bool) -> int:
     """
     inferred = {name: s for name, s in load_signatures().items() if s.weights}
     if unknown := [name for name in faults if name not in inferred]:
-        raise Failure(f"{unknown[0]!r} has no weights (these have: {', '.join(inferred)})", ExitCode.USAGE)
+        raise CommandError(f"{unknown[0]!r} has no weights (these have: {', '.join(inferred)})", ExitCode.USAGE)
     chosen = {name: inferred[name] for name in faults or inferred}
     if as_json:
         emit_json({n: {"prior": s.prior, "weights": s.weights, "missing": s.missing} for n, s in chosen.items()})

@@ -19,7 +19,7 @@ from console.storage import StorageError
 from console.storage.fault_times import find_fault, list_fault_times
 
 from .common import (
-    Failure,
+    CommandError,
     Seconds,
     build_options,
     check_answered,
@@ -86,7 +86,7 @@ def _print_last_request() -> int:
     try:
         emit_json(read_last_prompt(get_state_dir()))
     except ValueError as error:
-        raise Failure(str(error), ExitCode.NOT_RUN) from error
+        raise CommandError(str(error), ExitCode.NOT_RUN) from error
     return ExitCode.OK
 
 
@@ -104,7 +104,7 @@ async def _diagnose_incident(
         incident_id = next((i.id for i in reversed(incidents) if name in (i.id, i.component)), "")
         if name and not incident_id:
             known = ", ".join(f"{i.id} ({i.component})" for i in incidents)
-            raise Failure(f"no incident {name!r} (there are: {known})", ExitCode.USAGE)
+            raise CommandError(f"no incident {name!r} (there are: {known})", ExitCode.USAGE)
         session.diagnose(incident_id)
         if (run := session.diagnoser.run) is None:
             return None

@@ -20,7 +20,7 @@ from console.sim.evaluate import record_score
 from console.sim.evaluate.record_score import RecordScore
 from console.sim.scenarios import load_scenarios
 
-from .common import Failure, Number, build_options, emit_json, run_async
+from .common import CommandError, Number, build_options, emit_json, run_async
 
 if TYPE_CHECKING:
     from console.sim.evaluate.eval_case import EvalCase
@@ -88,8 +88,8 @@ def evaluate(
     began = time.perf_counter()
     try:
         flown = harness.run_flights(cases, processes=processes, progress=None if as_json else _print_progress)
-    except harness.FlightFailed as broken:
-        raise Failure(str(broken), ExitCode.CHECK_FAILED) from broken
+    except harness.FlightError as broken:
+        raise CommandError(str(broken), ExitCode.CHECK_FAILED) from broken
     result = harness.build_result(flown, modes, chosen)
     if sequence_count is None:
         sequence_count = 0 if ids or blind or style else SEQUENCES_PER_SEED * count
@@ -117,11 +117,11 @@ def _build_cases(ids: tuple[str, ...], seeds: list[int], *, quick: bool, steady:
     by_id = load_scenarios()
     unknown = next((i for i in ids if i not in by_id), None)
     if unknown is not None:
-        raise Failure(f"no scenario {unknown!r}; `chaos-console catalogue list` shows them", ExitCode.USAGE)
+        raise CommandError(f"no scenario {unknown!r}; `chaos-console catalogue list` shows them", ExitCode.USAGE)
     selected = [by_id[i] for i in ids] if ids else list(by_id.values())
     not_checkable = next((s for s in selected if ids and s.not_checkable), None)
     if not_checkable is not None:
-        raise Failure(f"{not_checkable.id} is not checkable: {not_checkable.not_checkable}", ExitCode.USAGE)
+        raise CommandError(f"{not_checkable.id} is not checkable: {not_checkable.not_checkable}", ExitCode.USAGE)
     cases = eval_case.build_suite(selected, seeds, quick=quick, style=style)
     hours = steady
     turn = 0
@@ -140,7 +140,7 @@ def _print_progress(done: int, total: int, flown: FlightResult) -> None:
 def _require_model() -> ModelSettings:
     model = build_model_settings(build_options().settings.diagnose)
     if not model.is_available:
-        raise Failure(f"the model cannot be asked: {NO_MODEL_REASON}", ExitCode.UNREACHABLE)
+        raise CommandError(f"the model cannot be asked: {NO_MODEL_REASON}", ExitCode.UNREACHABLE)
     return model
 
 
@@ -189,7 +189,7 @@ def _score_records(places: tuple[Path, ...], blind: bool, as_json: bool) -> int:
 def _list_record_files(place: Path) -> list[Path]:
     files = sorted(place.glob("*.jsonl*")) if place.is_dir() else [place]
     if not files:
-        raise Failure(f"{place}: no flight record (*.jsonl, *.jsonl.gz) there", ExitCode.USAGE)
+        raise CommandError(f"{place}: no flight record (*.jsonl, *.jsonl.gz) there", ExitCode.USAGE)
     return files
 
 
@@ -199,8 +199,8 @@ def _score_record(path: Path, blind: bool) -> RecordScore:
     try:
         record = read_record(path)
         expected = record_score.read_expectations(path.parent)
-    except (RecordError, record_score.BadExpectation) as error:
-        raise Failure(str(error), ExitCode.USAGE) from error
+    except (RecordError, record_score.ExpectationError) as error:
+        raise CommandError(str(error), ExitCode.USAGE) from error
     reading = record_score.build_expectation(
         expected.get(path.name), list_injections(record.iterate_source(LAB)), record.duration
     )
@@ -215,4 +215,4 @@ def _write_report(folder: Path, result: EvalResult, page: str) -> None:
         (folder / "eval.json").write_text(json.dumps(result, indent=1), encoding="utf-8")
         (folder / "eval.md").write_text(page, encoding="utf-8")
     except OSError as error:
-        raise Failure(f"--out {folder}: {error.strerror or error}", ExitCode.USAGE) from error
+        raise CommandError(f"--out {folder}: {error.strerror or error}", ExitCode.USAGE) from error

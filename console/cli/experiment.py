@@ -16,7 +16,7 @@ from console.boundary import caps, text_file
 from console.boundary.text_file import has_file
 from console.experiments import library
 from console.experiments.analysis import MANUAL_MARK, is_marked_manual, list_manual_steps
-from console.experiments.brief import KnownState, UnknownRun, build_brief, load_known_state
+from console.experiments.brief import KnownState, UnknownRunError, build_brief, load_known_state
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.delegation_prompt import draft_experiment
 from console.experiments.parser import OtherToolError, ReadingError, parse_document
@@ -35,7 +35,7 @@ from console.storage.runs import find_run
 from .campaign import campaign
 from .common import (
     ClusterCommand,
-    Failure,
+    CommandError,
     build_options,
     cluster_options,
     emit_json,
@@ -75,7 +75,7 @@ def validate_files(files: Sequence[str], **given: Any) -> int:
     for name in files:
         try:
             chosen_experiment = load_experiment(name, runtime_fields, with_library_checks=True)
-        except Failure as failure:
+        except CommandError as failure:
             click.echo(f"chaos-console: {failure.message}", err=True)
             worst = max(worst, ExitCode(failure.exit_code))
         else:
@@ -159,7 +159,7 @@ def _run_and_print(
     runtime_fields = build_runtime_fields(**{k: given.pop(k) for k in runtime_names})
     try:
         chosen_experiment = load_experiment(name, runtime_fields, with_library_checks=True, approved_by=approve)
-    except Failure as refusal:
+    except CommandError as refusal:
         if refusal.exit_code == ExitCode.REFUSED:
             record_refusal(name, refusal.message)
         raise
@@ -170,7 +170,7 @@ def _run_and_print(
     options = build_options(**given, own=True)
     options.settings.safety.raw |= is_raw
     if options.pd:
-        raise Failure("--pd observes only; an experiment needs something to act through", ExitCode.USAGE)
+        raise CommandError("--pd observes only; an experiment needs something to act through", ExitCode.USAGE)
     if limit is not None:
         options.settings.safety.limit = limit
     if (required := options.settings.safety.ask_person) or not approve:
@@ -188,14 +188,14 @@ def _run_and_print(
         codes.append(ExitCode.REFUSED)
     worst = max(codes, key=lambda c: (c == 4, c), default=ExitCode.NOT_RUN)
     if refusal_message:
-        raise Failure(refusal_message, worst)
+        raise CommandError(refusal_message, worst)
     return worst
 
 
 async def _execute_runs(
     options: Options, chosen_experiment: Experiment, repeat: int, quiet: bool, results: Results
 ) -> tuple[list[Run], str]:
-    """Return the runs, and why the next one was refused; that message is empty if none was. Raises Failure."""
+    """Return the runs, and why the next one was refused; that message is empty if none was. Raises CommandError."""
     from console.experiments.runs.experiment import audit_refusal, find_disarmed_refusal, run_experiment
 
     session = await start_session(options)
@@ -208,7 +208,7 @@ async def _execute_runs(
     try:
         if session.components.read_only:
             await audit_refusal(session, chosen_experiment, Refusal("READ_ONLY", session.components.read_only))
-            raise Failure(f"READ_ONLY: {session.components.read_only}", ExitCode.REFUSED)
+            raise CommandError(f"READ_ONLY: {session.components.read_only}", ExitCode.REFUSED)
         db = session.components.database
         for _ in range(repeat):
             if (refusal := find_disarmed_refusal(session, chosen_experiment)) is not None:
@@ -224,7 +224,7 @@ async def _execute_runs(
             if ended.exit_code in (3, 4):
                 break
     except StorageError as error:
-        raise Failure(f"the run could not be stored: {error}", ExitCode.NOT_RUN) from error
+        raise CommandError(f"the run could not be stored: {error}", ExitCode.NOT_RUN) from error
     finally:
         await session.close("the experiment has ended")
     return done, ""
@@ -280,17 +280,19 @@ def _print_stored_report(results: Results, run_id: str, as_json: bool) -> int:
         return ExitCode.OK
     path = Path(stored_run.folder) / "report.md"
     if not path.exists():
-        raise Failure(f"{path} does not exist any more; `--json` still prints the journal", ExitCode.NOT_RUN)
+        raise CommandError(f"{path} does not exist any more; `--json` still prints the journal", ExitCode.NOT_RUN)
     click.echo(read_clean_text(path), nl=False)
     return ExitCode.OK
 
 
-def _build_no_report_failure(run_id: str) -> Failure:
+def _build_no_report_failure(run_id: str) -> CommandError:
     begun_run = run_async(query_database(lambda db: runs_begun.find_begun_run(db, run_id)))
     if begun_run is None:
-        return Failure(f"no run {run_id!r}; `chaos-console experiment runs` lists them", ExitCode.USAGE)
+        return CommandError(f"no run {run_id!r}; `chaos-console experiment runs` lists them", ExitCode.USAGE)
     record = f"; its flight record: {begun_run.place.record}" if begun_run.place.record else ""
-    return Failure(f"{begun_run.id} is {begun_run.status}, it has no report: {begun_run.why}{record}", ExitCode.NOT_RUN)
+    return CommandError(
+        f"{begun_run.id} is {begun_run.status}, it has no report: {begun_run.why}{record}", ExitCode.NOT_RUN
+    )
 
 
 @experiment.command("brief")
@@ -304,9 +306,9 @@ def print_brief(name: str, previous: str | None) -> int:
     try:
         if names_runs or has_file(get_state_dir() / DATABASE_FILE):
             known = run_async(query_database(lambda db: load_known_state(db, chosen_experiment, previous)))
-    except UnknownRun as error:
-        raise Failure(str(error), ExitCode.USAGE) from error
-    except Failure as failure:
+    except UnknownRunError as error:
+        raise CommandError(str(error), ExitCode.USAGE) from error
+    except CommandError as failure:
         if previous:
             raise
         click.echo(f"note: the brief lacks baseline, tickets and earlier runs: {failure.message}", err=True)
@@ -325,11 +327,11 @@ def write_draft(prompt: str, out: str | None) -> int:
     try:
         text = text_file.read_text_file(Path(prompt), caps.EXPERIMENT_FILE)
     except (OSError, ValueError) as error:
-        raise Failure(f"{prompt}: {getattr(error, 'strerror', None) or error}", ExitCode.USAGE) from error
+        raise CommandError(f"{prompt}: {getattr(error, 'strerror', None) or error}", ExitCode.USAGE) from error
     try:
         parse_document(text.encode(), prompt, "a prompt")
     except OtherToolError as error:
-        raise Failure(str(error), ExitCode.USAGE) from error
+        raise CommandError(str(error), ExitCode.USAGE) from error
     except ReadingError:
         pass  # a text, as expected
     draft = draft_experiment(text)
@@ -358,16 +360,16 @@ def import_experiment(file: str, out: str | None) -> int:
     for line in differences:
         click.echo(f"different: {line}", err=True)
     if not text:
-        raise Failure(f"{file}: it has no fault that could be converted", ExitCode.USAGE)
+        raise CommandError(f"{file}: it has no fault that could be converted", ExitCode.USAGE)
     return ExitCode.OK
 
 
 def _write_output(text: str, out: str | None) -> None:
-    """Write to a new file, or to standard output. Raises Failure if the file exists."""
+    """Write to a new file, or to standard output. Raises CommandError if the file exists."""
     if out is None:
         click.echo(text, nl=False)
     elif Path(out).exists():
-        raise Failure(f"{out} exists already and is not overwritten", ExitCode.USAGE)
+        raise CommandError(f"{out} exists already and is not overwritten", ExitCode.USAGE)
     else:
         Path(out).write_text(text, encoding="utf-8")
 

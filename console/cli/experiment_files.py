@@ -20,14 +20,15 @@ from console.model.text import clean_line
 from console.storage import StorageError, audit
 from console.storage.audit import read_login
 
-from .common import Failure, T, query_database, run_async
+from .common import CommandError, T, query_database, run_async
 
 NO_TERMINAL = "safety.ask_person is set, and there is no terminal to ask a person; start the run from a terminal"
 
 
 def ask_for_approval(experiments: Iterable[Experiment], *, required: bool) -> str:
     """Ask the person at the terminal about the experiments that need an approval, and return who gave it, or an empty
-    text if nobody was asked. Raises Failure if the person declines, or if one is `required` and there is no terminal.
+    text if nobody was asked. Raises CommandError if the person declines, or if one is `required` and there is no
+    terminal.
     """
     named_by_title = {clean_line(e.title, 200): clean_line(e.approved_by, 200) for e in experiments if e.approved_by}
     has_terminal = _has_terminal()
@@ -39,12 +40,12 @@ def ask_for_approval(experiments: Iterable[Experiment], *, required: bool) -> st
         return ""
     if not has_terminal:
         record_refusal(titles, NO_TERMINAL)
-        raise Failure(f"{titles}: {NO_TERMINAL}", ExitCode.REFUSED)
+        raise CommandError(f"{titles}: {NO_TERMINAL}", ExitCode.REFUSED)
     for title, named in named_by_title.items():
         click.echo(f"{title}: it changes data or concerns security. Approved by: {named}.", err=True)
     if not click.confirm("Do you approve this run?", err=True):
         record_refusal(titles, "not approved at the terminal")
-        raise Failure("not approved, so nothing was run", ExitCode.REFUSED)
+        raise CommandError("not approved, so nothing was run", ExitCode.REFUSED)
     return f"{read_login()['user']}, at the terminal"
 
 
@@ -59,7 +60,7 @@ def record_refusal(name: str, why: str) -> None:
     row = {"experiment": clean_line(name, 200), "why": clean_line(why, 1000)}
     try:
         run_async(query_database(lambda db: audit.append(db, describe_operator(), "refused", row)))
-    except (StorageError, Failure) as error:
+    except (StorageError, CommandError) as error:
         click.echo(f"chaos-console: the refusal is not in the audit log: {error}", err=True)
 
 
@@ -69,8 +70,8 @@ def load_experiment(
     """Load an experiment by its path or its name in the library.
 
     `asked`: fields of `Runtime` that the command gave; `whole`: check it by Chaos Toolkit's own rules too, which
-    imports the modules that the file names; `approved_by`: the person who approves this run. Raises Failure with every
-    problem.
+    imports the modules that the file names; `approved_by`: the person who approves this run. Raises CommandError with
+    every problem.
     """
     path = find_file(name, library.find_experiment, "experiment", "experiment list")
     document = add_approval(read_or_fail(read_document, path), clean_line(approved_by, 100))
@@ -88,27 +89,29 @@ def _list_complaints(data: Mapping[str, Any], runtime_fields: Mapping[str, Any])
 
 
 def find_file(name: str, find: Callable[[str], Path | None], what: str, list_command: str) -> Path:
-    """Return the path, or the library's file of that name. Raises Failure if there is neither."""
+    """Return the path, or the library's file of that name. Raises CommandError if there is neither."""
     path = Path(name)
     if has_file(path):
         return path
     library_file = find(name)
     if library_file is None and path.suffix == "":
-        raise Failure(f"{name}: no such file, and no {what} of that name; `{list_command}` lists them", ExitCode.USAGE)
+        raise CommandError(
+            f"{name}: no such file, and no {what} of that name; `{list_command}` lists them", ExitCode.USAGE
+        )
     return library_file or path
 
 
 def read_or_fail(load: Callable[[Path], T], path: Path) -> T:
-    """Load a file with `load`. Raises Failure if it cannot be read."""
+    """Load a file with `load`. Raises CommandError if it cannot be read."""
     try:
         return load(path)
     except ReadingError as error:
-        raise Failure(str(error), ExitCode.USAGE) from error
+        raise CommandError(str(error), ExitCode.USAGE) from error
 
 
 def raise_problems(problems: Sequence[FileProblem]) -> NoReturn:
-    """Raise Failure with every problem, one a line. A mistake determines the exit code before a refusal does."""
+    """Raise CommandError with every problem, one a line. A mistake determines the exit code before a refusal does."""
     lines = [str(p) if p.code == "INVALID" else f"{p} ({p.code})" for p in problems]
-    raise Failure(
+    raise CommandError(
         "\n  ".join(lines), ExitCode.USAGE if any(p.exit_code == ExitCode.USAGE for p in problems) else ExitCode.REFUSED
     )

@@ -16,7 +16,7 @@ from console.storage import runs_begun
 from console.storage.runs import StoredRun, list_runs
 from console.storage.runs_begun import BegunRun
 
-from .common import Failure, emit_json, print_table, query_database, run_async
+from .common import CommandError, emit_json, print_table, query_database, run_async
 
 
 @click.command()
@@ -28,7 +28,7 @@ def compare(first: str, second: str, as_json: bool) -> int:
     try:
         comparison = run_async(query_database(lambda db: Reports(db).compare(first, second)))
     except UnavailableError as error:
-        raise Failure(f"{error}; `chaos-console experiment runs` lists them", ExitCode.USAGE) from error
+        raise CommandError(f"{error}; `chaos-console experiment runs` lists them", ExitCode.USAGE) from error
     if as_json:
         emit_json(dataclasses.asdict(comparison))
     else:

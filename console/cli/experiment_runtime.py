@@ -14,7 +14,7 @@ from console.experiments.chaoslib_secrets import REDACTED_TEXT, is_secret
 from console.model.exit_codes import ExitCode
 from console.model.experiment import DRY_RUNS, HYPOTHESIS_STRATEGIES, ROLLBACK_STRATEGIES
 
-from .common import Failure, Seconds
+from .common import CommandError, Seconds
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -61,7 +61,7 @@ def build_runtime_fields(
     fail_fast: bool = False,
     rollback_strategy: str | None = None,
 ) -> dict[str, Any]:
-    """Return the given options as fields of `Runtime`; None where an option was not given. Raises Failure."""
+    """Return the given options as fields of `Runtime`; None where an option was not given. Raises CommandError."""
     return {
         "variables": _read_variables(variables, var_files) if variables or var_files else None,
         "dry": dry,
@@ -80,17 +80,17 @@ def _read_variables(variables: Sequence[str], files: Sequence[str]) -> dict[str,
         _check_variable_file(Path(file))
     wrong = next((v for v in variables if "=" not in v), None)
     if wrong is not None:
-        raise Failure(f"--var {wrong}: expected NAME[:TYPE]=VALUE", ExitCode.USAGE)
+        raise CommandError(f"--var {wrong}: expected NAME[:TYPE]=VALUE", ExitCode.USAGE)
     words = [f"--var {shlex.quote(_redact_variable(v))}" for v in variables] + [
         f"--var-file {shlex.quote(f)}" for f in files
     ]
     try:
         configuration, secrets = merge_vars(convert_vars(list(variables)), list(files))
     except (ValueError, TypeError, OSError) as error:
-        raise Failure(f"--var: {error}", ExitCode.USAGE) from error
+        raise CommandError(f"--var: {error}", ExitCode.USAGE) from error
     bytes_variable = next((name for name, value in configuration.items() if isinstance(value, bytes)), None)
     if bytes_variable is not None:
-        raise Failure(
+        raise CommandError(
             f"--var {bytes_variable}:bytes: bytes cannot be passed to an activity here; pass it as str", ExitCode.USAGE
         )
     return {"configuration": configuration, "secrets": secrets, "words": words}
@@ -108,16 +108,16 @@ def _check_variable_file(file: Path) -> None:
         if file.suffix not in (".yaml", ".yml", ".json"):
             wrong = [n for n, line in enumerate(text.splitlines(), 1) if _is_not_assignment(line.strip())]
             if wrong:
-                raise Failure(f"{file}:{wrong[0]}: expected NAME=VALUE", ExitCode.USAGE)
+                raise CommandError(f"{file}:{wrong[0]}: expected NAME=VALUE", ExitCode.USAGE)
             return
         cap = caps.EXPERIMENT_FILE
         data = json_text.decode_json(text, cap) if file.suffix == ".json" else yaml_text.decode_yaml(text, cap)[0]
     except (OSError, ValueError) as error:
-        raise Failure(f"{file}: cannot be read: {' '.join(str(error).split())}", ExitCode.USAGE) from error
+        raise CommandError(f"{file}: cannot be read: {' '.join(str(error).split())}", ExitCode.USAGE) from error
     blocks = data if isinstance(data, Mapping) else {}
     known = {k: v for k, v in blocks.items() if k in ("configuration", "secrets")}
     if not known or not all(isinstance(v, Mapping) for v in known.values()):
-        raise Failure(f"{file}: expected mappings named configuration and secrets", ExitCode.USAGE)
+        raise CommandError(f"{file}: expected mappings named configuration and secrets", ExitCode.USAGE)
 
 
 def _is_not_assignment(line: str) -> bool:

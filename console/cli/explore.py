@@ -20,7 +20,7 @@ from console.storage import StorageError
 
 from .campaign import load_named_campaign
 from .common import (
-    Failure,
+    CommandError,
     Seconds,
     build_options,
     build_unobserved_failure,
@@ -72,7 +72,7 @@ def explore(
     from console.experiments.runs.exploration import FOUND_CODES, Exploration
 
     if out is not None and (out.exists() or not out.parent.is_dir()):
-        raise Failure(f"--out {out}: expected a new file in a folder that exists", ExitCode.USAGE)
+        raise CommandError(f"--out {out}: expected a new file in a folder that exists", ExitCode.USAGE)
     limits = load_named_campaign(budget).budget if budget else Budget()
     limits = replace(limits, time_s=min(seconds, limits.time_s or seconds))
     given["seed"] = random.randrange(1_000_000) if given["seed"] is None else given["seed"]
@@ -80,7 +80,7 @@ def explore(
     is_raw = given.pop("is_raw")
     options = build_options(**given, own=True)
     if options.pd:
-        raise Failure("--pd observes only; an exploration needs something to act through", ExitCode.USAGE)
+        raise CommandError("--pd observes only; an exploration needs something to act through", ExitCode.USAGE)
     options.settings.safety.raw |= is_raw
     run_async(_play_rounds(options, exploration, as_json))
     code = exploration.exit_code
@@ -98,7 +98,7 @@ def explore(
 
 
 async def _play_rounds(options: Options, exploration: Exploration, quiet: bool) -> None:
-    """Raises Failure."""
+    """Raises CommandError."""
     async with run_session(options, "the exploration has ended") as session:
 
         def print_step(what: str, detail: str) -> None:
@@ -115,4 +115,4 @@ async def _play_rounds(options: Options, exploration: Exploration, quiet: bool) 
         try:
             await exploration.play(session, options.home, print_step, print_run)
         except StorageError as error:
-            raise Failure(f"the run could not be stored: {error}", ExitCode.NOT_RUN) from error
+            raise CommandError(f"the run could not be stored: {error}", ExitCode.NOT_RUN) from error

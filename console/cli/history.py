@@ -16,7 +16,7 @@ from console.model.consistency import Model, Operation, format_counts
 from console.model.exit_codes import ExitCode
 from console.model.own_process import pause_garbage_collection
 
-from .common import Failure, emit_json, print_table
+from .common import CommandError, emit_json, print_table
 from .history_record import EXIT_CODE_BY_VERDICT, record
 
 MAX_SHOWN_ELEMENTS = 1_000  # of a set in the evidence
@@ -57,15 +57,15 @@ def check_file(file: Path, model: str, initial: Any, may_overdraw: bool, as_json
     Exit 0 valid, 1 violated, 2 the file cannot be read or is of another model, 6 unknown or not tested.
     """
     if initial is not None and model != Model.REGISTER:
-        raise Failure(f"--initial is the first value of a register, and a {model} has none", ExitCode.USAGE)
+        raise CommandError(f"--initial is the first value of a register, and a {model} has none", ExitCode.USAGE)
     if may_overdraw and model != Model.BANK:
-        raise Failure("--negative-balances needs --model bank", ExitCode.USAGE)
+        raise CommandError("--negative-balances needs --model bank", ExitCode.USAGE)
     with pause_garbage_collection():  # it would walk through millions of operations again and again
         try:
             recorded = History(file, Model(model))
             judgement = recorded.judge(initial, may_overdraw=may_overdraw)
         except (OSError, HistoryError) as error:
-            raise Failure(f"{file}: {getattr(error, 'strerror', None) or error}", ExitCode.USAGE) from error
+            raise CommandError(f"{file}: {getattr(error, 'strerror', None) or error}", ExitCode.USAGE) from error
     if as_json:
         counts = {"operations": len(recorded.operations), "checked": judgement.checked, "unknown": judgement.unknown}
         evidence = [_to_data(each, recorded) for each in judgement.evidence]

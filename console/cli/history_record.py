@@ -12,7 +12,7 @@ from console.model.crash import Crash
 from console.model.exit_codes import ExitCode
 from console.session.options import Options
 
-from .common import Failure, Seconds, build_options, cluster_options, emit_json, run_async, run_session
+from .common import CommandError, Seconds, build_options, cluster_options, emit_json, run_async, run_session
 
 EXIT_CODE_BY_VERDICT = {Verdict.VALID: ExitCode.OK, Verdict.VIOLATED: ExitCode.CHECK_FAILED}
 raw_option = click.option("--raw", "is_raw", is_flag=True, help="Say that the cluster holds no transactional data.")
@@ -68,7 +68,7 @@ def record(seconds: float, is_raw: bool, stale_reads: bool, dry_run: bool, as_js
 
 
 async def _record_history(options: Options, request: CheckRequest, seconds: float, as_json: bool) -> _Recording | None:
-    """Print the preview, and record for so many seconds unless that is 0. Raises Failure."""
+    """Print the preview, and record for so many seconds unless that is 0. Raises CommandError."""
     async with run_session(options, "the history was recorded") as session:
         desk = session.consistency
         preview = await desk.preview(request)
@@ -77,7 +77,7 @@ async def _record_history(options: Options, request: CheckRequest, seconds: floa
         for label, text in () if as_json else preview.rows:
             click.echo(f"{label:<8} {text}", err=bool(seconds))
         if refusal := await desk.start(request) if seconds else preview.refusal:
-            raise Failure(f"refused: {refusal}", ExitCode.REFUSED if preview.refusal else ExitCode.UNREACHABLE)
+            raise CommandError(f"refused: {refusal}", ExitCode.REFUSED if preview.refusal else ExitCode.UNREACHABLE)
         if not seconds:
             return None
         await session.wait_until(lambda: not desk.is_running, session.components.clock.to_real_seconds(seconds))

@@ -25,7 +25,7 @@ from console.storage.database import DATABASE_FILE
 
 from .common import (
     ClusterCommand,
-    Failure,
+    CommandError,
     Seconds,
     build_options,
     build_unobserved_failure,
@@ -103,7 +103,7 @@ async def _list_faults(options: Options) -> Any:
 def parse_params(pairs: tuple[str, ...], fault: Fault) -> dict[str, float]:
     """Parse `name=value` pairs, where the parameters of a kind may have a unit.
 
-    Raises Failure naming the first wrong one.
+    Raises CommandError naming the first wrong one.
     """
     units = {p.name: p.unit for p in fault.params}
     params = {}
@@ -114,9 +114,9 @@ def parse_params(pairs: tuple[str, ...], fault: Fault) -> dict[str, float]:
         except ValueError as error:
             known = f"{fault.kind} takes {', '.join(units) or 'no parameter'}"
             reason = error if name.strip() in units else known
-            raise Failure(f"--param {pair!r}: expected name=number; {reason}", ExitCode.USAGE) from error
+            raise CommandError(f"--param {pair!r}: expected name=number; {reason}", ExitCode.USAGE) from error
         if not name.strip():
-            raise Failure(f"--param {pair!r}: expected name=number", ExitCode.USAGE)
+            raise CommandError(f"--param {pair!r}: expected name=number", ExitCode.USAGE)
     return params
 
 
@@ -153,7 +153,7 @@ def inject(
     fault = _find_fault(kind)
     stay = watch or bool(abort_if)
     if given.get("sim") and not stay and not dry_run:
-        raise Failure(
+        raise CommandError(
             "--sim: the simulated cluster ends with this command; add --watch or --dry-run, "
             "or serve a cluster with `sim` and use --docker-host",
             ExitCode.USAGE,
@@ -187,10 +187,10 @@ def _describe_end(injection: Injection) -> str:
 
 
 def _find_fault(kind: str) -> Fault:
-    """Return the fault of this name. Raises Failure."""
+    """Return the fault of this name. Raises CommandError."""
     known = {**FAULTS, GAME_MASTER: GAME_MASTER_SPEC}
     if kind not in known:
-        raise Failure(f"UNKNOWN_KIND: {describe_not_found('fault kind', kind, sorted(known))}", ExitCode.USAGE)
+        raise CommandError(f"UNKNOWN_KIND: {describe_not_found('fault kind', kind, sorted(known))}", ExitCode.USAGE)
     return known[kind]
 
 
@@ -214,8 +214,8 @@ def _require_injected(answer: tuple[Injection, ...] | Refusal) -> tuple[Injectio
     return answer
 
 
-def _build_refusal_failure(refusal: Refusal) -> Failure:
-    return Failure(f"{refusal.code}: {refusal.reason}", _choose_refusal_code(refusal))
+def _build_refusal_failure(refusal: Refusal) -> CommandError:
+    return CommandError(f"{refusal.code}: {refusal.reason}", _choose_refusal_code(refusal))
 
 
 def _choose_refusal_code(refusal: Refusal) -> ExitCode:

@@ -12,7 +12,7 @@ from console.model.fault import Injection, Outcome, Refusal, Revert
 from console.model.text import clean_line
 from console.storage import StorageError
 
-from .common import Failure, T, emit_json, print_table, run_async
+from .common import CommandError, T, emit_json, print_table, run_async
 from .standard_streams import set_exit_code
 
 if TYPE_CHECKING:
@@ -75,11 +75,13 @@ def revert(injection: str | None, keep_armed: bool, as_json: bool) -> int:
 
 
 def _report_ended(injection: str, as_json: bool) -> None:
-    """Say that a fault had ended before. Raises Failure if the journal does not know it."""
+    """Say that a fault had ended before. Raises CommandError if the journal does not know it."""
     from console.session.offline_revert import find_injection
 
     if (ended := _run_with_journal(find_injection(injection))) is None:
-        raise Failure(f"no live injection {injection!r}; `chaos-console injections --all` lists all", ExitCode.USAGE)
+        raise CommandError(
+            f"no live injection {injection!r}; `chaos-console injections --all` lists all", ExitCode.USAGE
+        )
     message = f"{ended.id}: {ended.kind} on {ended.component} has already ended: {ended.note}"
     click.echo(clean_line(message, 600), err=as_json)
 
@@ -93,11 +95,11 @@ def _choose_exit_code(done: RevertReport) -> int:
 
 
 def _run_with_journal(work: Coroutine[Any, Any, T]) -> T:
-    """Run a coroutine that needs the database. Raises Failure if the database cannot be used."""
+    """Run a coroutine that needs the database. Raises CommandError if the database cannot be used."""
     try:
         return run_async(work)
     except StorageError as error:
-        raise Failure(str(error), ExitCode.NOT_RUN) from error
+        raise CommandError(str(error), ExitCode.NOT_RUN) from error
 
 
 def _revert_to_data(r: Revert) -> dict[str, Any]:
@@ -145,6 +147,6 @@ def arm(reason: str, project: str | None) -> int:
 
     armed = _run_with_journal(arm_labs(reason, project))
     if isinstance(armed, Refusal):
-        raise Failure(armed.reason, ExitCode.USAGE)
+        raise CommandError(armed.reason, ExitCode.USAGE)
     click.echo("\n".join(armed) if armed else "nothing was disarmed")
     return ExitCode.OK

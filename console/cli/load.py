@@ -10,7 +10,7 @@ from console.model.exit_codes import ExitCode
 from console.model.own_load import MAX_RATE, MIN_RATE, READ_SHARE_BY_WORKLOAD, LoadRequest, LoadTick, OwnLoadState
 from console.session.options import Options
 
-from .common import Failure, Seconds, build_options, cluster_options, emit_json, run_async, run_session
+from .common import CommandError, Seconds, build_options, cluster_options, emit_json, run_async, run_session
 from .history_record import raw_option
 
 MAX_SECONDS = 86_400
@@ -57,7 +57,7 @@ def load(
     else:
         click.echo(_format_row("all", total))
     if state.trouble:
-        raise Failure(f"the load has ended: {state.trouble}", ExitCode.UNREACHABLE)
+        raise CommandError(f"the load has ended: {state.trouble}", ExitCode.UNREACHABLE)
     return ExitCode.OK
 
 
@@ -70,13 +70,13 @@ async def _print_preview(options: Options, request: LoadRequest, *, as_json: boo
         for label, text in preview.rows:
             click.echo(f"{label:<8} {text}")
     if preview.refusal:
-        raise Failure(f"refused: {preview.refusal}", ExitCode.REFUSED)
+        raise CommandError(f"refused: {preview.refusal}", ExitCode.REFUSED)
 
 
 async def _run_load(
     options: Options, request: LoadRequest, seconds: float, *, as_json: bool
 ) -> tuple[OwnLoadState, list[LoadTick]]:
-    """Return the last state of the load, and its seconds. Raises Failure."""
+    """Return the last state of the load, and its seconds. Raises CommandError."""
     from console.session.load_desk import LoadFailedError, LoadRefusedError
 
     ticks: list[LoadTick] = []
@@ -85,9 +85,9 @@ async def _run_load(
         try:
             description = await desk.start(request)
         except LoadFailedError as error:
-            raise Failure(f"the load did not begin: {error}", ExitCode.UNREACHABLE) from error
+            raise CommandError(f"the load did not begin: {error}", ExitCode.UNREACHABLE) from error
         except LoadRefusedError as error:
-            raise Failure(f"refused: {error}", ExitCode.REFUSED) from error
+            raise CommandError(f"refused: {error}", ExitCode.REFUSED) from error
         began = session.now()
 
         def add_tick(state: OwnLoadState) -> None:

@@ -18,7 +18,7 @@ from console.model.own_process import pause_garbage_collection
 from console.model.text import clean_line, find_nearest, register_environment_secrets
 from console.settings import get_state_dir
 
-from .standard_streams import SIGPIPE_CODE, ExitDecision, OutputLost, open_standard_streams
+from .standard_streams import SIGPIPE_CODE, ExitDecision, OutputLostError, open_standard_streams
 
 IN_EXTRA = ""  # the table of the extras has the place
 # section of the help -> command -> its "module:attribute" below `console`, and the first sentence of its help
@@ -163,7 +163,7 @@ def run(arguments: list[str]) -> int:
         try:
             code = _run_click(arguments, decision)
             out.flush()
-        except OutputLost as lost:
+        except OutputLostError as lost:
             if lost.reader_closed:
                 return decision.code or SIGPIPE_CODE
             _print_error(str(lost))
@@ -190,7 +190,7 @@ def _run_click(arguments: list[str], decision: ExitDecision) -> int:
         return decision.code or ExitCode.INTERRUPTED
     except SystemExit as ended:  # raised after a signal
         return decision.code or int(ended.code or 0)
-    except OutputLost:
+    except OutputLostError:
         raise
     except Exception as error:
         refused = _describe_system_error(error)

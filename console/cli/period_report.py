@@ -19,7 +19,7 @@ from console.reports.markup import format_plain_text
 from console.reports.period_report import build_period_report, draw_plot
 from console.reports.weekly_letter import load_week_context
 
-from .common import Failure, emit_json, print_table, query_database, run_async
+from .common import CommandError, emit_json, print_table, query_database, run_async
 from .experiment_runs import list_stored_runs
 from .result_output import find_route, send_report
 
@@ -92,11 +92,11 @@ def report(ctx: click.Context, since: str | None, until: str | None) -> int:
         return ExitCode.OK
 
     if since is None or until is None:
-        raise Failure("report needs --from and --to, or `weekly`", ExitCode.USAGE)
+        raise CommandError("report needs --from and --to, or `weekly`", ExitCode.USAGE)
     first = _parse_day(since, "--from")
     last = _parse_day(until, "--to")
     if last < first:
-        raise Failure(f"--to {until} is before --from {since}", ExitCode.USAGE)
+        raise CommandError(f"--to {until} is before --from {since}", ExitCode.USAGE)
     runs = run_async(list_stored_runs(first, last + DAY_S))
     end = min(time.time(), last + DAY_S)
     live = run_async(query_database(lambda db: load_period_figures(db, first, end, "LIVE")))
@@ -113,7 +113,7 @@ def _parse_day(text: str, option: str) -> float:
     try:
         return datetime.datetime.strptime(text, "%Y-%m-%d").replace(tzinfo=datetime.UTC).timestamp()
     except ValueError as error:
-        raise Failure(f"{option} {text!r}: expected a day as YYYY-MM-DD", ExitCode.USAGE) from error
+        raise CommandError(f"{option} {text!r}: expected a day as YYYY-MM-DD", ExitCode.USAGE) from error
 
 
 @report.command("weekly")
@@ -162,4 +162,4 @@ def _write_letter(path: Path, letter: bytes) -> None:
     try:
         path.write_bytes(letter)
     except OSError as error:
-        raise Failure(f"{path}: {error.strerror}", ExitCode.NOT_RUN) from error
+        raise CommandError(f"{path}: {error.strerror}", ExitCode.NOT_RUN) from error

@@ -12,7 +12,7 @@ from console.model.region_health import RegionHealth, RegionState, describe_othe
 from console.tikv.region_answers import format_key
 
 from .common import (
-    Failure,
+    CommandError,
     build_options,
     check_answered,
     cluster_options,
@@ -63,7 +63,7 @@ async def _read_cluster(options: Any) -> Cluster:
         await session.sources.regions.emit_list()
         cluster = session.view().cluster
         if cluster.region_list.at is None:
-            raise Failure(f"PD does not list its regions ({cluster.region_list.error})", ExitCode.UNREACHABLE)
+            raise CommandError(f"PD does not list its regions ({cluster.region_list.error})", ExitCode.UNREACHABLE)
         return cluster
 
 

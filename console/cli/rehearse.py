@@ -15,7 +15,7 @@ from console.storage import Database, StorageError
 
 from .common import (
     ClusterCommand,
-    Failure,
+    CommandError,
     Seconds,
     build_options,
     build_unobserved_failure,
@@ -49,7 +49,7 @@ def rehearse(name: str, hold: float, limit: int | None, dry: bool, as_json: bool
 
     options = build_options(**given, own=True, detached=dry)  # detached: take no lease and revert nobody else's faults
     if options.pd:
-        raise Failure("--pd observes only; a rehearsal needs something to act through", ExitCode.USAGE)
+        raise CommandError("--pd observes only; a rehearsal needs something to act through", ExitCode.USAGE)
     if limit is not None:
         options.settings.safety.limit = limit
     experiment = load_experiment(name)
@@ -78,16 +78,16 @@ async def _rehearse_experiment(
     try:
         actor = session.components.actor
         if actor is None or session.components.read_only:
-            raise Failure(f"READ_ONLY: {session.components.read_only}", ExitCode.REFUSED)
+            raise CommandError(f"READ_ONLY: {session.components.read_only}", ExitCode.REFUSED)
         db = session.components.database
         if not await wait_until_observed(session):
             raise build_unobserved_failure(session)
         rehearsal = Rehearsal(session, experiment, db, print_step)
         return await (rehearsal.plan_steps() if dry else rehearsal.run(hold))
     except PlatformError as error:
-        raise Failure(str(error), ExitCode.UNREACHABLE) from error
+        raise CommandError(str(error), ExitCode.UNREACHABLE) from error
     except StorageError as error:
-        raise Failure(str(error), ExitCode.NOT_RUN) from error
+        raise CommandError(str(error), ExitCode.NOT_RUN) from error
     finally:
         await session.close("the rehearsal has ended")
 

@@ -13,7 +13,7 @@ from console.model.theme_names import THEME_NAMES
 from console.settings import get_state_dir
 
 from .common import (
-    Failure,
+    CommandError,
     Number,
     Seconds,
     build_options,
@@ -76,7 +76,7 @@ def replay(
     hidden = [v.strip() for v in without.split(",") if v.strip()]
     unknown = [v for v in hidden if v not in ALL_VANTAGES]
     if unknown:
-        raise Failure(
+        raise CommandError(
             f"--without: {unknown[0]!r} is not a vantage point (choose from: {', '.join(ALL_VANTAGES)})", ExitCode.USAGE
         )
     record = _read_record(file)
@@ -100,7 +100,7 @@ def _read_record(file: Path) -> FlightRecord:
     try:
         return read_record(file)
     except RecordError as error:
-        raise Failure(str(error), ExitCode.USAGE) from error
+        raise CommandError(str(error), ExitCode.USAGE) from error
 
 
 def _show_record(record: FlightRecord, *, blind: bool, reveal: bool, speed: float, theme: str | None) -> int:
@@ -148,5 +148,5 @@ async def _record_session(options: Any, seconds: float) -> str:
     recording = session.components.recording
     if recording is None or recording.error:
         reason = recording.error if recording else f"nothing was recorded: {session.components.no_record_reason}"
-        raise Failure(reason, ExitCode.NOT_RUN)
+        raise CommandError(reason, ExitCode.NOT_RUN)
     return str(recording.path)

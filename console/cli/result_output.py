@@ -13,7 +13,7 @@ from console.model.exit_codes import ExitCode
 from console.model.text import redact_known_secrets
 from console.settings import AlertRoute
 
-from .common import F, Failure, build_not_found_failure, build_options
+from .common import CommandError, F, build_not_found_failure, build_options
 
 if TYPE_CHECKING:
     from console.model.experiment import Run
@@ -34,13 +34,13 @@ def collect_results(title: str, junit: Path | None, html: Path | None, work: Cal
     """Call `work`, write the results that it has added, and return its exit code.
 
     The files are also written before the work: a bad path then costs no run, and a killed process leaves an error
-    instead of an earlier result. Raises Failure."""
+    instead of an earlier result. Raises CommandError."""
     from console.reports.results import Results
 
     if junit is not None and html is not None and junit.resolve() == html.resolve():
-        raise Failure(f"--junit and --html both name {junit}", ExitCode.USAGE)
+        raise CommandError(f"--junit and --html both name {junit}", ExitCode.USAGE)
     if error := _write_files(Results(title, problem=UNFINISHED), junit, html):
-        raise Failure(error, ExitCode.USAGE)
+        raise CommandError(error, ExitCode.USAGE)
     results = Results(title)
     try:
         code = work(results)
@@ -80,7 +80,7 @@ def _write_files(results: Results, junit: Path | None, html: Path | None) -> str
 
 
 def find_route(name: str) -> AlertRoute:
-    """Return the route of that name. Raises Failure if there is none."""
+    """Return the route of that name. Raises CommandError if there is none."""
     routes = {r.name: r for r in build_options().settings.alerts}
     if name not in routes:
         raise build_not_found_failure("route", name, routes)
@@ -119,7 +119,7 @@ def _list_run_routes(options: Options) -> list[AlertRoute]:
 
 
 def send_report(name: str, title: str, text: str, files: Sequence[Path] = ()) -> None:
-    """Send a report (Markdown) to a route now. Raises Failure."""
+    """Send a report (Markdown) to a route now. Raises CommandError."""
     if error := load_extra("deliver_to_route")(find_route(name), title, text, files):
-        raise Failure(f"{name}: {error}", ExitCode.UNREACHABLE)
+        raise CommandError(f"{name}: {error}", ExitCode.UNREACHABLE)
     click.echo(f"{name} has accepted it", err=True)

@@ -14,7 +14,7 @@ from console.model.own_process import pause_garbage_collection
 from console.model.platform import PlatformError
 from console.model.theme_names import THEME_NAMES
 
-from .common import Failure, Number, build_options, cluster_options, run_async
+from .common import CommandError, Number, build_options, cluster_options, run_async
 from .console_screen import check_screen_settings, require_terminal, show_console
 from .result_output import send_run_report
 
@@ -71,17 +71,17 @@ def run(read_only: bool, theme: str | None, no_mouse: bool, fps: float, web: boo
 
 
 def _log_in_before_screen(address: str) -> None:
-    """Let the platform ask its questions while the terminal is free. Raises Failure."""
+    """Let the platform ask its questions while the terminal is free. Raises CommandError."""
     from console.faults.platform import find_platform
 
     try:
         platform = find_platform(address)
     except PlatformError as error:
-        raise Failure(str(error), ExitCode.USAGE) from error
+        raise CommandError(str(error), ExitCode.USAGE) from error
     try:
         run_async(platform.log_in(address))
     except PlatformError as error:
-        raise Failure(str(error), ExitCode.UNREACHABLE) from error
+        raise CommandError(str(error), ExitCode.UNREACHABLE) from error
 
 
 def _import_session() -> None:
@@ -97,7 +97,7 @@ def _serve_browser(port: int) -> int:
     try:
         serve_console(remove_web_options(sys.argv[1:]), port, click.echo)
     except OSError as error:
-        raise Failure(f"--web: port {port} cannot be used: {error.strerror}", ExitCode.NOT_RUN) from error
+        raise CommandError(f"--web: port {port} cannot be used: {error.strerror}", ExitCode.NOT_RUN) from error
     return ExitCode.OK
 
 

@@ -16,7 +16,7 @@ from console.session.search_desk import SearchDesk
 
 from .common import (
     ClusterCommand,
-    Failure,
+    CommandError,
     build_options,
     check_answered,
     cluster_options,
@@ -61,7 +61,7 @@ def search(words: tuple[str, ...], logs: bool, as_json: bool, **given: Any) -> i
     try:
         found = run_async(query_database(lambda db: SearchDesk(db, read_logs=get_lines).find(question, logs=True)))
     except UnavailableError as error:
-        raise Failure(str(error), ExitCode.NOT_RUN) from error
+        raise CommandError(str(error), ExitCode.NOT_RUN) from error
     if as_json:
         emit_json([asdict(f) for f in found])
     elif found:
@@ -74,7 +74,7 @@ def search(words: tuple[str, ...], logs: bool, as_json: bool, **given: Any) -> i
 
 
 async def _read_logs(options: Options) -> tuple[Mapping[str, Sequence[str]], str]:
-    """Return the end of each component's log, and one line on which logs these are. Raises Failure."""
+    """Return the end of each component's log, and one line on which logs these are. Raises CommandError."""
     from console.session.container_details import LOG_LINES
 
     if options.pd:

@@ -14,7 +14,7 @@ from console.model.exit_codes import ExitCode
 from console.model.platform import PlatformError
 
 from .common import (
-    Failure,
+    CommandError,
     build_options,
     build_unobserved_failure,
     cluster_options,
@@ -65,7 +65,7 @@ async def _read_redundancy(options: Any) -> tuple[ClusterRedundancy, list[str]]:
     try:
         actor = session.components.actor
         if actor is None:
-            raise Failure("--pd alone is not enough: this needs a Docker engine", ExitCode.USAGE)
+            raise CommandError("--pd alone is not enough: this needs a Docker engine", ExitCode.USAGE)
         complete = await wait_until_observed(session)
         cluster = session.view().cluster
         lab = actor.lab
@@ -89,6 +89,6 @@ async def _read_redundancy(options: Any) -> tuple[ClusterRedundancy, list[str]]:
             zones={name: c.zone for name, c in cluster.containers.items() if c.zone},
         ), [m.name for m in await lab.list_machines()]
     except PlatformError as error:
-        raise Failure(f"the engine cannot be asked: {error}", ExitCode.UNREACHABLE) from error
+        raise CommandError(f"the engine cannot be asked: {error}", ExitCode.UNREACHABLE) from error
     finally:
         await session.close("single points of failure were looked for")

@@ -31,7 +31,7 @@ PLAIN_REPLACEMENTS = {
 }
 
 
-class OutputLost(Exception):
+class OutputLostError(Exception):
     """Standard output cannot be written. `reader_gone`: the reader closed it, as `| head` does, which is no failure."""
 
     def __init__(self, error: OSError) -> None:
@@ -56,8 +56,8 @@ def set_exit_code(code: int) -> int:
 class OutputStream(CleanStream):
     """Standard output.
 
-    A failed write raises Lost, which no command mistakes for an error of a file or an engine. Every later use raises it
-    again, because the caller may swallow the first one.
+    A failed write raises OutputLostError, which no command mistakes for an error of a file or an engine. Every later
+    use raises it again, because the caller may swallow the first one.
     """
 
     def __init__(self, stream: TextIO) -> None:
@@ -80,17 +80,17 @@ class OutputStream(CleanStream):
         except OSError as error:
             raise self._discard_output(error) from error
 
-    def _discard_output(self, error: OSError) -> OutputLost:
+    def _discard_output(self, error: OSError) -> OutputLostError:
         """Redirect the stream to the null device; otherwise Python would report its full buffer again at the exit."""
         nowhere = os.open(os.devnull, os.O_WRONLY)
         os.dup2(nowhere, self._stream.fileno())
         os.close(nowhere)
         self._error = error
-        return OutputLost(error)
+        return OutputLostError(error)
 
     def _check_writable(self) -> None:
         if self._error is not None:
-            raise OutputLost(self._error)
+            raise OutputLostError(self._error)
 
 
 class ErrorStream(CleanStream):

@@ -9,7 +9,7 @@ from typing import Any
 
 import click
 
-from console.boundary.secret_reference import NoSecret
+from console.boundary.secret_reference import MissingSecretError
 from console.boundary.web_api import ApiError
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
@@ -22,7 +22,7 @@ from console.storage.audit import append
 from console.storage.fault_times import end_reverted_tickets, list_injected_ids
 from console.storage.tickets import TicketError, apply_act, find_ticket, list_entries, list_tickets
 
-from .common import Failure, emit_json, print_table, query_database, run_async
+from .common import CommandError, emit_json, print_table, query_database, run_async
 
 STILL_INJECTED = "yes; the ticket names the fault after its revert"
 _json = click.option("--json", "as_json", is_flag=True, help="JSON.")
@@ -182,9 +182,9 @@ def save_postmortem(ticket: str, output: str | None, as_json: bool) -> int:
     try:
         done, text = run_async(query_database(write_draft))
     except TicketError as error:
-        raise Failure(str(error), ExitCode.USAGE) from error
+        raise CommandError(str(error), ExitCode.USAGE) from error
     except OSError as error:
-        raise Failure(f"the draft cannot be written: {error.strerror or error}", ExitCode.NOT_RUN) from error
+        raise CommandError(f"the draft cannot be written: {error.strerror or error}", ExitCode.NOT_RUN) from error
     if as_json:
         emit_json({**_to_data([done])[0], "text" if output == "-" else "file": text})
     else:
@@ -205,10 +205,10 @@ def open_issue(ticket: str, as_json: bool) -> int:
     try:
         settings = load_settings().github
         name, url = run_async(query_database(lambda db: load_extra("open_ticket_issue")(db, settings, ticket)))
-    except (TicketError, SettingsError, NoSecret) as error:
-        raise Failure(str(error), ExitCode.USAGE) from error
+    except (TicketError, SettingsError, MissingSecretError) as error:
+        raise CommandError(str(error), ExitCode.USAGE) from error
     except ApiError as error:
-        raise Failure(f"GitHub: {error}", ExitCode.UNREACHABLE) from error
+        raise CommandError(f"GitHub: {error}", ExitCode.UNREACHABLE) from error
     if as_json:
         emit_json({"ticket": name, "issue": url})
     else:
@@ -229,7 +229,7 @@ def _apply_act(ticket: str, what: TicketAct, words: tuple[str, ...], as_json: bo
     try:
         done = run_async(query_database(act_and_audit))
     except TicketError as error:
-        raise Failure(str(error), ExitCode.USAGE) from error
+        raise CommandError(str(error), ExitCode.USAGE) from error
     if as_json:
         emit_json(_to_data([done])[0])
     else:
@@ -240,7 +240,9 @@ def _apply_act(ticket: str, what: TicketAct, words: tuple[str, ...], as_json: bo
 async def _read_ticket(db: Database, ticket: str) -> tuple[Ticket, list[TicketEntry]]:
     found = await find_ticket(db, ticket)
     if found is None:
-        raise Failure(f"there is no ticket {ticket!r}; `chaos-console tickets list --all` shows them", ExitCode.USAGE)
+        raise CommandError(
+            f"there is no ticket {ticket!r}; `chaos-console tickets list --all` shows them", ExitCode.USAGE
+        )
     return found, await list_entries(db, found.id)
 
 

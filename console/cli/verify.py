@@ -23,7 +23,15 @@ from console.storage.labs import EMBEDDED_PREFIX, find_engine_url
 from console.storage.runs import StoredRun
 from console.storage.runs_begun import BegunRun
 
-from .common import Failure, build_options, emit_json, query_database, run_async, start_session, wait_until_observed
+from .common import (
+    CommandError,
+    build_options,
+    emit_json,
+    query_database,
+    run_async,
+    start_session,
+    wait_until_observed,
+)
 
 if TYPE_CHECKING:
     from console.session.live import Session
@@ -71,7 +79,7 @@ async def _check_run(db: Database, run_id: str, docker_host: str | None) -> list
     run = await runs.find_run(db, run_id)
     begun = await runs_begun.find_begun_run(db, run.id if run is not None else run_id)
     if run is None and begun is None:
-        raise Failure(f"no run {run_id!r}; `chaos-console experiment runs` lists them", ExitCode.USAGE)
+        raise CommandError(f"no run {run_id!r}; `chaos-console experiment runs` lists them", ExitCode.USAGE)
     lines = await check_evidence(db, run, begun)
 
     # A simulated cluster that a separate process serves can still be asked; an embedded one ended with its console.
@@ -126,5 +134,5 @@ async def _check_session(
         lines.append(await check_traces(db, actor.lab))
         lines += await check_logs(actor.lab, began, run.ended_wall if run is not None else now, now)
     except PlatformError as error:
-        raise Failure(f"the engine cannot be asked: {error}", ExitCode.UNREACHABLE) from error
+        raise CommandError(f"the engine cannot be asked: {error}", ExitCode.UNREACHABLE) from error
     return lines

@@ -20,7 +20,7 @@ from typing import Any, NamedTuple
 from console.model.consistency import Ending, Judgement, Model, Operation, Verdict
 from console.model.text import clean_line, join_words, pluralize
 
-from .search import NO_VALUE, OutOfBudget, StepBudget, find_effect, search_contradiction
+from .search import NO_VALUE, OutOfBudgetError, StepBudget, find_effect, search_contradiction
 
 DEFAULT_BUDGET = 40_000_000  # steps of the search; unique values and sets need none
 MAX_SHOWN_LENGTH = 40  # of a value or a name in a sentence
@@ -80,7 +80,7 @@ def check_history(
                     violation = _check_bank(of_key, may_overdraw)
                 else:
                     violation = _check_set(of_key) if _is_set(of_key, model) else _check_register(of_key, steps)
-            except OutOfBudget:
+            except OutOfBudgetError:
                 violation = None
                 undecided.append(of_key)
             if violation:

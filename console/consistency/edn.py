@@ -10,7 +10,7 @@ import json
 import re
 from typing import Any
 
-from console.boundary.caps import MAX_DEPTH, Excess
+from console.boundary.caps import MAX_DEPTH, ExcessError
 
 _TOKEN = re.compile(
     r"""(?:[\s,]|;[^\n]*+)*+(?:
@@ -35,7 +35,7 @@ class EdnError(json.JSONDecodeError):
 
 
 def decode_edn(text: str, start: int) -> tuple[Any, int]:
-    """Return the value that begins at `start`, and where it ends. Raises EdnError and Excess."""
+    """Return the value that begins at `start`, and where it ends. Raises EdnError and ExcessError."""
     return _read_value(_find_token(text, start), 0)
 
 
@@ -59,7 +59,7 @@ def _read_value(token: re.Match[str], depth: int) -> tuple[Any, int]:
     if kind == "closing":
         raise EdnError("a bracket closes nothing", token.string, token.start(kind))
     if depth > MAX_DEPTH:
-        raise Excess(f"nested deeper than {MAX_DEPTH} levels")
+        raise ExcessError(f"nested deeper than {MAX_DEPTH} levels")
     if kind == "opening":
         return _read_collection(token, depth + 1)
     value, end = _read_value(_find_token(token.string, token.end()), depth + 1)

@@ -16,7 +16,7 @@ from typing import IO, Any, Self
 import msgspec
 from msgspec.structs import replace
 
-from console.boundary.caps import HISTORY_FILE, HISTORY_VALUES, MAX_DEPTH, Excess
+from console.boundary.caps import HISTORY_FILE, HISTORY_VALUES, MAX_DEPTH, ExcessError
 from console.model.consistency import Ending, Judgement, Model, Operation, Verdict
 from console.model.text import clean_line
 
@@ -270,7 +270,7 @@ class History:
 
     def _add_time(self, time_ns: float) -> None:
         if not abs(time_ns) < 2**64:
-            raise Excess("a time that exceeds 64 bits")
+            raise ExcessError("a time that exceeds 64 bits")
         if self._origin_ns is None:
             self._origin_ns = time_ns if time_ns > MAX_START_S * NS_PER_S else 0
         self._times.append((time_ns - self._origin_ns) / NS_PER_S)
@@ -306,7 +306,7 @@ class History:
         if kind is bool:
             return json.dumps(value)
         if depth > MAX_DEPTH:
-            raise Excess(f"nested deeper than {MAX_DEPTH} levels")
+            raise ExcessError(f"nested deeper than {MAX_DEPTH} levels")
         self._item_count += len(value)
         HISTORY_VALUES.check_count(self._item_count, "items in all values")
         if kind is dict:

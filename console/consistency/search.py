@@ -45,7 +45,7 @@ class _UnknownWrite(NamedTuple):
     began: float
 
 
-class OutOfBudget(Exception):
+class OutOfBudgetError(Exception):
     """The search has used all of its steps."""
 
 
@@ -56,10 +56,10 @@ class StepBudget:
         self.steps = steps
 
     def spend(self, steps: int) -> None:
-        """Take steps from the budget. Raises OutOfBudget."""
+        """Take steps from the budget. Raises OutOfBudgetError."""
         self.steps -= steps
         if self.steps < 0:
-            raise OutOfBudget
+            raise OutOfBudgetError
 
 
 def find_effect(operation: Operation) -> Effect:
@@ -79,7 +79,7 @@ def find_effect(operation: Operation) -> Effect:
 def search_contradiction(operations: Sequence[Operation], budget: StepBudget) -> list[Operation]:
     """Return operations that no order explains, with the one that does not fit first; none if there is an order.
 
-    Raises OutOfBudget.
+    Raises OutOfBudgetError.
     """
     effects = [(operation, *find_effect(operation)) for operation in operations]
     seen = {saw for _, saw, _ in effects}
@@ -116,7 +116,7 @@ def _cut_down(
                     needed = rest
                 else:
                     start += size
-    except OutOfBudget:
+    except OutOfBudgetError:
         pass  # the violation is proven; only its evidence stays longer than it has to be
     evidence = [certain[index] for index in needed[-MAX_EVIDENCE:]]
     return sorted(evidence, key=lambda each: (find_effect(each).saw is NO_VALUE, -each.began))

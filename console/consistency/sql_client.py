@@ -19,7 +19,7 @@ from typing import Any
 
 import aiomysql
 
-from console.boundary.secret_reference import NoSecret, resolve_secret
+from console.boundary.secret_reference import MissingSecretError, resolve_secret
 from console.faults.lab import Lab, read_loop_time
 from console.model.component import Role
 from console.model.consistency import ACCOUNTS, DATABASE_PREFIX, OPENING_BALANCE, Ending, format_database
@@ -49,7 +49,7 @@ _STALE_CLAUSE = "AS OF TIMESTAMP NOW(3) - INTERVAL 1 SECOND"
 _Work = Callable[[Any], Awaitable[tuple[Any, ...] | None]]
 
 
-class _Declined(Exception):
+class _DeclinedError(Exception):
     """A transaction has read that it must not write; `args` is what it found."""
 
 
@@ -164,7 +164,7 @@ class SqlClient:
             rows = await _ask(connection, f"SELECT v FROM {self._kv} WHERE k = %s FOR UPDATE", key.decode())
             found = rows[0][0] if rows else None
             if found != expected:
-                raise _Declined(found)
+                raise _DeclinedError(found)
             await self._write(connection, key, value)
 
         return await self._run(write, commits=True)
@@ -191,7 +191,7 @@ class SqlClient:
                 rows = await _ask(connection, f"SELECT balance FROM {self._bank} WHERE id = %s FOR UPDATE", account)
                 balances[account] = rows[0][0] + (amount if account == target else -amount)
             if balances[source] < 0:
-                raise _Declined
+                raise _DeclinedError
             for account, balance in balances.items():
                 await _ask(connection, f"UPDATE {self._bank} SET balance = %s WHERE id = %s", balance, account)
 
@@ -220,7 +220,7 @@ class SqlClient:
                     if commits:
                         await _ask(connection, "BEGIN PESSIMISTIC")
                     result = RawResult(Ending.DONE, name, await work(connection) or ())
-                except _Declined as declined:
+                except _DeclinedError as declined:
                     await _ask(connection, "ROLLBACK")
                     result = RawResult(Ending.NOT_DONE, name, declined.args)
                 if is_committing := commits and result.ending is Ending.DONE:
@@ -264,7 +264,7 @@ def _read_login(settings: SqlSettings) -> dict[str, Any]:
     """Return the arguments of a connection that come from the settings. Raises PlatformError."""
     try:
         password = os.environ.get(SQL_PASSWORD_VARIABLE) or resolve_secret(settings.password)
-    except NoSecret as error:
+    except MissingSecretError as error:
         raise PlatformError(f"sql.password: {error}") from error
     # aiomysql encodes a password as Latin-1, so each byte of its UTF-8 is given as one character.
     as_sent = password.encode(errors="surrogateescape").decode("latin-1")

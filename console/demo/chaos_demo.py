@@ -27,7 +27,7 @@ from .tape.virtual_session import PlayedDemo, play_demo
 ReportUnsaved = Callable[[Exception], None]
 
 
-class DemoFailed(Exception):
+class DemoFailedError(Exception):
     """The demo did not come to its end; `code` is the exit code that the command would have."""
 
     def __init__(self, message: str, code: int) -> None:
@@ -71,7 +71,10 @@ class ChaosDemo:
         self._options = PlayOptions(print_line or _ignore_line, auto=True, target=target, detect_s=detect_s)
 
     async def run(self) -> Run:
-        """Play the demo, and return the run as it is kept. Raises DemoFailed, OpenError, StorageError and OSError."""
+        """Play the demo, and return the run as it is kept.
+
+        Raises DemoFailedError, OpenError, StorageError and OSError.
+        """
         if self._simulated:
             play = self._options
             script = self._script
@@ -100,9 +103,9 @@ def _raise_error(error: Exception) -> None:
 
 def _check_run(code: int, run: Run | None) -> Run:
     if run is None:
-        raise DemoFailed("the demo was played, and this session keeps no runs", code)
+        raise DemoFailedError("the demo was played, and this session keeps no runs", code)
     if code != ExitCode.OK:
-        raise DemoFailed(run.why, code)
+        raise DemoFailedError(run.why, code)
     return run
 
 
@@ -153,3 +156,6 @@ def _begin_run(script: Script, target: str) -> DemoRun:
     rerun_command = shlex.join(["chaos-console", "demo", "--scenario", script.name, *target_option])
     title = f"{script.name} on {target}" if target else script.title
     return DemoRun(script.name, title, script.blast_radius, rerun_command)
+
+
+DemoFailed = DemoFailedError  # the name under which it was released

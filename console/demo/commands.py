@@ -13,7 +13,15 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from console.cli.common import Failure, Seconds, build_options, cluster_options, run_async, run_session, start_session
+from console.cli.common import (
+    CommandError,
+    Seconds,
+    build_options,
+    cluster_options,
+    run_async,
+    run_session,
+    start_session,
+)
 from console.cli.completion import DEMO_SCENARIO, TARGET
 from console.cli.console_screen import require_terminal, show_console
 from console.cli.result_output import send_run_report
@@ -53,21 +61,21 @@ def tutorial() -> int:
 
 
 def build_tape_format(path: Path, size: str, version: str, theme: str | None = None) -> TapeFormat:
-    """Return the tape's format. Raises Failure for a path, size or format that is not possible."""
+    """Return the tape's format. Raises CommandError for a path, size or format that is not possible."""
     from console.demo.tape import output_file
-    from console.demo.tape.recording import BadSize, TapeFormat, parse_size
+    from console.demo.tape.recording import SizeError, TapeFormat, parse_size
 
     try:
         output_file.check_path(path)
         return TapeFormat(parse_size(size), int(version), theme or "chaos")
-    except output_file.NotWritable as error:
-        raise Failure(f"--record: {error}", ExitCode.USAGE) from error
-    except BadSize as error:
-        raise Failure(f"--size: {error}", ExitCode.USAGE) from error
+    except output_file.NotWritableError as error:
+        raise CommandError(f"--record: {error}", ExitCode.USAGE) from error
+    except SizeError as error:
+        raise CommandError(f"--size: {error}", ExitCode.USAGE) from error
 
 
 def write_replay_tape(path: Path, record: FlightRecord, size: str, version: str, theme: str | None, **how: Any) -> None:
-    """Write the tape of a flight record for `replay --record`. Raises Failure.
+    """Write the tape of a flight record for `replay --record`. Raises CommandError.
 
     Args:
         how: As for `record_replay`.
@@ -79,13 +87,13 @@ def write_replay_tape(path: Path, record: FlightRecord, size: str, version: str,
 
 
 def write_tape(path: Path, make: Callable[[ProgressListener], None]) -> None:
-    """Write a tape, and show the progress on a terminal. Raises Failure if it cannot be written."""
+    """Write a tape, and show the progress on a terminal. Raises CommandError if it cannot be written."""
     hidden = not sys.stderr.isatty()
     with click.progressbar(length=100, label=str(path), file=sys.stderr, hidden=hidden) as bar:
         try:
             make(lambda share: bar.update(int(share * 100) - bar.pos))
         except OSError as error:
-            raise Failure(f"the tape cannot be written: {path}: {error.strerror}", ExitCode.NOT_RUN) from error
+            raise CommandError(f"the tape cannot be written: {path}: {error.strerror}", ExitCode.NOT_RUN) from error
     click.echo(f"{path}  (asciinema play {path})")
 
 
@@ -153,7 +161,7 @@ def demo(
         return _record_tape(tape, script, size, version, target, timeout, **given)
     on_screen = not plain and sys.stdin.isatty() and sys.stderr.isatty()
     if not on_screen and not auto:
-        raise Failure("without a terminal the demo needs --auto, or --record FILE.cast", ExitCode.USAGE)
+        raise CommandError("without a terminal the demo needs --auto, or --record FILE.cast", ExitCode.USAGE)
     if not on_screen and given["sim"]:
         return _play_simulated(script, target, timeout, **given)
     options = build_options(**given, simulate=True, own=not on_screen)
@@ -178,13 +186,13 @@ def demo(
 
 
 def _load_script(scenario: str) -> Script:
-    """Load a script of the console by its name, or another file by its path. Raises Failure."""
-    from console.demo.script import BadScript, find_script
+    """Load a script of the console by its name, or another file by its path. Raises CommandError."""
+    from console.demo.script import ScriptError, find_script
 
     try:
         return find_script(scenario)
-    except BadScript as error:
-        raise Failure(str(error), ExitCode.USAGE) from error
+    except ScriptError as error:
+        raise CommandError(str(error), ExitCode.USAGE) from error
 
 
 # -- plain lines ---------------------------------------------------------------------------------------------------
@@ -312,13 +320,13 @@ def _record_tape(path: Path, script: Script, size: str, version: str, target: st
         or any(given[name] for name in ("project", "pd", "docker_host", "engines", "tiup"))
     ):
         reason = "a demo is recorded on a simulated cluster only"
-        raise Failure(
+        raise CommandError(
             f"{reason}; to record a live session, use its flight record: `replay FILE --record`", ExitCode.USAGE
         )
     form = build_tape_format(path, size, version)
     played = play_demo(script, given["seed"] or 1, target=target, blind=given["blind"], detect_s=timeout)
     if played.code != ExitCode.OK:
-        raise Failure(f"the demo failed, so there is no tape: {_describe_failure(played)}", played.code)
+        raise CommandError(f"the demo failed, so there is no tape: {_describe_failure(played)}", played.code)
     write_tape(path, lambda progress: record_demo(path, script, played, form, progress))
     return ExitCode.OK
 

@@ -27,7 +27,7 @@ from .captions import AudienceGuess, Caption
 from .check_chapters import CheckChapters
 from .demo_run import DemoEnd
 from .script import ChapterAct, Script, ScriptChapter
-from .stage import DemoAborted, DemoStage, PlayOptions, WentBack, show_elections
+from .stage import DemoAbortedError, DemoStage, PlayOptions, WentBackError, show_elections
 
 if TYPE_CHECKING:
     from console.observe.container_facts import ContainerFacts
@@ -117,7 +117,7 @@ class GuidedDemo:
         try:
             async with run_meanwhile("kill switch", self._watch_kill_switch()):
                 code = await self._play_chapters()
-        except DemoAborted:
+        except DemoAbortedError:
             code = ExitCode.INTERRUPTED
         finally:
             self._session.hide_opinion(False)
@@ -188,7 +188,7 @@ class GuidedDemo:
                 if ended is not None:
                     return ended
                 self._stage.number += 1
-            except WentBack:
+            except WentBackError:
                 await self._go_back()
         return ExitCode.OK if all(r.outcome is Outcome.COMPLETE for r in self.reverts) else ExitCode.ROLLBACK
 

@@ -74,7 +74,7 @@ SIGHT_BY_ACT = {
 }
 
 
-class BadScript(ValueError):
+class ScriptError(ValueError):
     """A script cannot be played; the message names the file and the mistake."""
 
 
@@ -113,16 +113,16 @@ class Script(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def read_script(path: Path, name: str = "") -> Script:
-    """Read the script of a file; `name` replaces the file's own name. Raises BadScript."""
+    """Read the script of a file; `name` replaces the file's own name. Raises ScriptError."""
     try:
         tables = clean_structure(
             toml_text.decode_toml(text_file.read_file(path, caps.SETTINGS_FILE), caps.SETTINGS_FILE)
         )
         return msgspec.structs.replace(_build_script(tables), name=name or path.stem)
     except OSError as error:
-        raise BadScript(f"{path}: {error.strerror}") from error
+        raise ScriptError(f"{path}: {error.strerror}") from error
     except ValueError as error:
-        raise BadScript(f"{path}: {error}") from error
+        raise ScriptError(f"{path}: {error}") from error
 
 
 def _build_script(tables: dict[str, Any]) -> Script:
@@ -166,11 +166,11 @@ def _find_mistake(part: ScriptChapter) -> str | None:
 
 
 def find_script(scenario: str) -> Script:
-    """Return a script of the console by its name, or the one in a file by its path. Raises BadScript."""
+    """Return a script of the console by its name, or the one in a file by its path. Raises ScriptError."""
     if "/" in scenario or scenario.endswith(".toml"):
         return read_script(Path(scenario), name=scenario)
     if scenario not in load_scripts():
-        raise BadScript(describe_not_found("scenario", scenario, load_scripts()))
+        raise ScriptError(describe_not_found("scenario", scenario, load_scripts()))
     return load_scripts()[scenario]
 
 

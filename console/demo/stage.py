@@ -50,11 +50,11 @@ DETECTION_TIMEOUT_S = 30.0  # PD may report a fault only after 20 s or more; the
 MIN_SKIP_DELAY_S = 2.0  # an accidental second `space` does not skip the step that has just begun
 
 
-class DemoAborted(Exception):
+class DemoAbortedError(Exception):
     """The presenter stopped the demo."""
 
 
-class WentBack(Exception):
+class WentBackError(Exception):
     """The presenter wants to see the previous chapter again."""
 
 
@@ -72,7 +72,7 @@ class PlayOptions:
 class DemoStage:
     """Shows the audience where a demo is, and lets the presenter set its pace.
 
-    Each wait ends early where the presenter stops the demo (`DemoAborted`) or goes back (`WentBack`).
+    Each wait ends early where the presenter stops the demo (`DemoAbortedError`) or goes back (`WentBackError`).
     """
 
     def __init__(self, session: Session, script: Script, options: PlayOptions) -> None:
@@ -180,6 +180,6 @@ class DemoStage:
 
     def _raise_if_stopped(self) -> None:
         if self._aborted:
-            raise DemoAborted
+            raise DemoAbortedError
         if self._going_back:
-            raise WentBack
+            raise WentBackError

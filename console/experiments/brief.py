@@ -97,13 +97,13 @@ def _list_parameters(step: Step) -> dict[str, float]:
     return {k: v for k, v in step.params.items() if step.percent is None or k != "rate"}
 
 
-class UnknownRun(LookupError):
+class UnknownRunError(LookupError):
     """No run of this machine has the id."""
 
 
 async def load_known_state(db: Database, experiment: Experiment, previous: str | None) -> KnownState:
     """Return the newest baseline, unresolved tickets and repository events, with the runs that the file and `previous`
-    name. Live clusters come before simulated ones. Raises UnknownRun for `previous`, and StorageError."""
+    name. Live clusters come before simulated ones. Raises UnknownRunError for `previous`, and StorageError."""
     earlier: list[str] = []
     names = list(experiment.context.get("previous_runs", ()))
     if previous:
@@ -111,7 +111,7 @@ async def load_known_state(db: Database, experiment: Experiment, previous: str |
     for name in names:
         run = await runs.find_run(db, name)
         if run is None and name == previous:
-            raise UnknownRun(f"no run {previous!r}")
+            raise UnknownRunError(f"no run {previous!r}")
         earlier += _describe_run(run) if run is not None else [f"{name}: not stored on this machine"]
     unresolved = sorted(await tickets.list_tickets(db, unresolved=True), key=lambda t: t.mode != Mode.LIVE.value)
     return KnownState(

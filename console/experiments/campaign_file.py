@@ -311,7 +311,7 @@ def load_campaign(path: Path) -> Campaign | list[FileProblem]:
     document = read_document(path, "a campaign")
     try:
         digest = hashlib.sha256(text_file.read_file(path, caps.EXPERIMENT_FILE)).hexdigest()
-    except (OSError, caps.Excess) as error:  # the file changed since `read_document`
+    except (OSError, caps.ExcessError) as error:  # the file changed since `read_document`
         raise ReadingError(f"{path}: {error}") from error
     return check_campaign(document, digest)
 

@@ -22,7 +22,7 @@ from console.model.experiment import HypothesisState, ProbeResult, Runtime, Samp
 from console.model.own_process import build_own_command, build_own_environment
 from console.model.text import clean_line, register_secret
 
-from .run_state import Interrupted
+from .run_state import RunInterruptedError
 
 DEADLINE_S = 30.0
 START_TIMEOUT_S = 60.0  # for importing the library and the modules that the file names
@@ -77,7 +77,7 @@ class ToolkitProcess:
     async def perform_activity(self, activity: Mapping[str, Any], path: str = "") -> str:
         """Run one activity and return its output as one line.
 
-        Raises RuntimeError with the reason if it failed, Interrupted if a control ended it.
+        Raises RuntimeError with the reason if it failed, RunInterruptedError if a control ended it.
 
         Args:
             path: Its place in the file, as in `method/0`.
@@ -151,7 +151,7 @@ class ToolkitProcess:
         finally:
             self._waiting.pop(number, None)
         if "interrupted" in said:
-            raise Interrupted(_format_line(said["interrupted"]) or "a control interrupted the execution")
+            raise RunInterruptedError(_format_line(said["interrupted"]) or "a control interrupted the execution")
         if "error" in said:
             raise RuntimeError(_format_line(said["error"]) or "it failed without a message")
         return said

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from console.model.experiment import PlayedActivity, Step
 from console.model.fault import Outcome, Revert
 
-from .run_state import Interrupted, RunContext, RunState
+from .run_state import RunContext, RunInterruptedError, RunState
 from .runtime_block import get_pauses
 
 BEFORE_METHOD = 0
@@ -40,7 +40,7 @@ class FileHypothesis:
             try:
                 state = await self._context.evaluate_hypothesis(run_state.samples[-1], "during")
             except RuntimeError as error:
-                run_state.interrupted = str(error) if isinstance(error, Interrupted) else ""
+                run_state.interrupted = str(error) if isinstance(error, RunInterruptedError) else ""
                 run_state.broken = run_state.broken or f"the hypothesis could not be tested: {error}"
                 return self._stop()
             if state is None:
@@ -78,7 +78,7 @@ class FileHypothesis:
         words = ("before", "after")[when]
         try:
             state = await self._context.evaluate_hypothesis(self._state.samples[-1], words)
-        except Interrupted as error:
+        except RunInterruptedError as error:
             self._state.interrupted = str(error)
             return [f"interrupted: {error}"]
         except RuntimeError as error:

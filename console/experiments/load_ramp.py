@@ -26,7 +26,7 @@ _REQUEST_COUNT = "grpc_n"
 _START_TIME = "process_start_time_seconds"
 
 
-class LoadNotMeasured(Exception):
+class LoadNotMeasuredError(Exception):
     """A load step could not be measured; the message is one line with the reason."""
 
     def __init__(self, why: str) -> None:
@@ -189,7 +189,7 @@ class LoadRamp:
     async def calibrate(self) -> bool:
         """Measure the watched client's throughput and the requests per operation, before any other load.
 
-        Returns False if the run was stopped. Raises LoadNotMeasured.
+        Returns False if the run was stopped. Raises LoadNotMeasuredError.
         """
         if not await self._wait_until_measured():
             return False
@@ -197,7 +197,7 @@ class LoadRamp:
         alone = self._meter.measure_client(cluster).ops
         requests = self._meter.measure_requests(cluster)
         if alone <= 0 or requests <= 0:
-            raise LoadNotMeasured(
+            raise LoadNotMeasuredError(
                 "the watched client completes no operations, so the requests per operation are unknown"
             )
         self._client_ops = alone
@@ -212,7 +212,7 @@ class LoadRamp:
         return rate
 
     async def measure_step(self, step: Step) -> MeasuredLoad | None:
-        """Return the load reached since `begin`; None if the run was stopped. Raises LoadNotMeasured."""
+        """Return the load reached since `begin`; None if the run was stopped. Raises LoadNotMeasuredError."""
         if not await self._wait_until_measured():
             return None
         cluster = self._cluster()
@@ -220,7 +220,7 @@ class LoadRamp:
         client = self._meter.measure_client(cluster)
         if step.peak:
             if reached <= 0:
-                raise LoadNotMeasured("the stores answered no requests")
+                raise LoadNotMeasuredError("the stores answered no requests")
             self._peak = reached
         offered = None if step.peak else self._offered
         load = MeasuredLoad(step.name, step.percent, offered, reached, client.latency_ms, client.errors_percent)
@@ -228,12 +228,15 @@ class LoadRamp:
         return load
 
     async def _wait_until_measured(self) -> bool:
-        """Wait until every counter was read twice. Returns False if the run was stopped. Raises LoadNotMeasured."""
+        """Wait until every counter was read twice.
+
+        Returns False if the run was stopped. Raises LoadNotMeasuredError.
+        """
         end = self._now() + MEASURE_GRACE_S
         self.add_metrics()
         while missing := self._meter.find_missing(self._cluster()):
             if self._now() >= end:
-                raise LoadNotMeasured(missing)
+                raise LoadNotMeasuredError(missing)
             if not await self._wait(POLL_S):
                 return False
             self.add_metrics()

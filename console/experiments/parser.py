@@ -137,7 +137,7 @@ def read_documents(path: Path, what: str = "an experiment") -> list[FileDocument
         raw = text_file.read_file(path, caps.EXPERIMENT_FILE)
     except OSError as error:
         raise ReadingError(f"{path}: {error.strerror}") from error
-    except caps.Excess as error:
+    except caps.ExcessError as error:
         raise ReadingError(f"{path}: {error}; too large for {what}") from error
     return parse_documents(raw, str(path), what)
 
@@ -146,9 +146,9 @@ def parse_documents(raw: bytes, source: str, what: str = "an experiment") -> lis
     """Parse every document in the bytes of a file. Raises ReadingError."""
     try:
         decoded = _decode_documents(text_file.decode_text(raw, caps.EXPERIMENT_FILE))
-    except caps.Excess as error:
+    except caps.ExcessError as error:
         raise ReadingError(f"{source}: {error}; too large for {what}") from error
-    except yaml_text.NoYaml as error:
+    except yaml_text.YamlError as error:
         raise ReadingError(f"{source}:{error.line}: neither YAML nor JSON: {error}") from error
     except ValueError as error:
         raise ReadingError(f"{source}: {error}") from error
@@ -165,7 +165,7 @@ def _decode_documents(text: str) -> list[tuple[Any, Any]]:
     """Return each content with YAML's nodes. JSON that is not valid YAML has no nodes, and so no line numbers."""
     try:
         data = json_text.decode_json(text, caps.EXPERIMENT_FILE)
-    except caps.Excess:
+    except caps.ExcessError:
         raise
     except ValueError:
         return yaml_text.decode_yaml_documents(text, caps.EXPERIMENT_FILE)

@@ -18,9 +18,9 @@ from console.observe.supervised_source import run_meanwhile
 
 from . import criteria
 from .file_phases import FileHypothesis, FileRollbacks
-from .load_ramp import SETTLE_S, LoadNotMeasured, LoadRamp
+from .load_ramp import SETTLE_S, LoadNotMeasuredError, LoadRamp
 from .run_conditions import describe_catch_up, describe_drift, list_lost_majorities
-from .run_state import Interrupted, RunContext, RunState
+from .run_state import RunContext, RunInterruptedError, RunState
 from .runtime_block import get_pauses, is_dry
 
 POLL_S = 1.0
@@ -120,7 +120,7 @@ class Execution:
         state = {"status": status, "output": said or None} if after else None
         try:
             await self._context.apply_controls(level, scope, step, state)
-        except Interrupted as error:
+        except RunInterruptedError as error:
             self.state.interrupted = str(error)
             return self._report_failure(f"controls {scope} the {level}", f"interrupted: {error}")
         except RuntimeError as error:
@@ -324,7 +324,7 @@ class Execution:
         begun = next(state.numbers), self._context.now()
         try:
             said = await self._context.perform_activity(step)
-        except Interrupted as error:
+        except RunInterruptedError as error:
             state.interrupted = str(error)
             return self._report_failure(step.name, f"interrupted: {error}")
         except RuntimeError as error:
@@ -368,7 +368,7 @@ class Execution:
         """Measure the watched client alone, before a peak. If that fails, nothing is injected."""
         try:
             return await self._ramp.calibrate()
-        except LoadNotMeasured as error:
+        except LoadNotMeasuredError as error:
             return self._report_failure("load before the peak", str(error))
 
     async def _revert_between(self, step: Step) -> bool:
@@ -384,7 +384,7 @@ class Execution:
             return not self._stop.is_set()
         try:
             load = await self._ramp.measure_step(step)
-        except LoadNotMeasured as error:
+        except LoadNotMeasuredError as error:
             return self._report_failure(step.name, str(error))
         if not self._context.is_still_injected(self.state.injections[-1:]):
             return self._report_failure(step.name, "could not be measured: its load ended before its time")

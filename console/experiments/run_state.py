@@ -123,7 +123,7 @@ def _measure_use(store: Store | None) -> StoreUse:
     return StoreUse(store.pd.leaders, measure_store_cpu(store), disk)
 
 
-class Interrupted(RuntimeError):
+class RunInterruptedError(RuntimeError):
     """A control of the file ended the experiment; the message is one line with the reason."""
 
 

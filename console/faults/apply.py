@@ -13,7 +13,7 @@ from console.model.platform import PlatformError
 from console.storage import StorageError
 from console.storage.leases import read_boot_clock
 
-from .kind import FaultKind, NoEffect, TargetGone, Undo, read_undo
+from .kind import FaultKind, NoEffectError, TargetGoneError, Undo, read_undo
 from .lab import Lab, read_loop_time
 from .pd.down_time import shorten_down_time
 from .registry import Registry
@@ -67,22 +67,22 @@ class Applier:
             effect = await self._wait_for_effect(kind, self._lab.at_host(injection.host), read_undo(injection))
             event = InjectionEvent.ENDED_ITSELF if kind.spec.momentary else InjectionEvent.EFFECT_FOUND
             await self._advance_state(injection, event, effect)
-        except (PlatformError, StorageError, NoEffect, TargetGone, TimeoutError) as error:
+        except (PlatformError, StorageError, NoEffectError, TargetGoneError, TimeoutError) as error:
             return f"{injection.kind} on {injection.component}: {error or 'the engine did not answer in time'}"
         finally:
             self._registry.forget_ended_call(injection.id)
         return None
 
     async def _check_same_container(self, injection: Injection) -> None:
-        """Check that the container is still the chosen one: its name may have been reused. Raises TargetGone."""
+        """Check that the container is still the chosen one: its name may have been reused. Raises TargetGoneError."""
         for target in injection.targets:
             if is_load_run(target.container_id):  # No platform knows it, and its kind tells one run from another.
                 continue
             facts = await self._lab.at_host(injection.host).inspect_container(target.container_id)
             if facts is None:
-                raise TargetGone(f"{target.service} was removed after it was chosen")
+                raise TargetGoneError(f"{target.service} was removed after it was chosen")
             if not target.is_same_container(facts.id, facts.started_at):
-                raise TargetGone(f"{target.service} was restarted after it was chosen")
+                raise TargetGoneError(f"{target.service} was restarted after it was chosen")
 
     async def _call_engine(
         self, kind: FaultKind[Any, Any], injection: Injection
@@ -106,7 +106,7 @@ class Applier:
         while True:
             try:
                 return await kind.check_effect(lab, undo)
-            except NoEffect:
+            except NoEffectError:
                 if kind.spec.one_by_one or read_loop_time() > deadline:
                     raise
             await asyncio.sleep(EFFECT_POLL_S)

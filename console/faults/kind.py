@@ -76,18 +76,18 @@ class MarkedUndo(ContainerUndo):
 UndoT = TypeVar("UndoT", bound=Undo, default=Any)
 
 
-class NotConfirmed(PlatformError):
+class NotConfirmedError(PlatformError):
     """The platform has accepted a revert, but does not say that the fault has ended."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(f"asked, not confirmed: {reason}")
 
 
-class TargetGone(Exception):
+class TargetGoneError(Exception):
     """The target no longer exists, and the fault ended with it; the message says how."""
 
 
-class NoEffect(Exception):
+class NoEffectError(Exception):
     """The call succeeded, but its effect cannot be read back."""
 
 
@@ -145,20 +145,20 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
 
     @abstractmethod
     async def check_effect(self, lab: LabT, undo: UndoT) -> str:
-        """Read the effect back and return one sentence about it. Raises NoEffect."""
+        """Read the effect back and return one sentence about it. Raises NoEffectError."""
 
     @abstractmethod
     async def revert(self, lab: LabT, undo: UndoT) -> None:
-        """Revert the fault; do nothing where it is reverted already. Raises TargetGone, PlatformError."""
+        """Revert the fault; do nothing where it is reverted already. Raises TargetGoneError, PlatformError."""
 
     @abstractmethod
     async def verify(self, lab: LabT, undo: UndoT) -> list[Check]:
-        """Read back whether the fault is really gone. Raises TargetGone."""
+        """Read back whether the fault is really gone. Raises TargetGoneError."""
 
     async def find_end(self, lab: LabT, undo: UndoT) -> str:
         """Return why a fault that was in force no longer is; empty while it is, or if that cannot be told.
 
-        It is asked every few seconds, so it has to be cheap. Raises PlatformError, TargetGone.
+        It is asked every few seconds, so it has to be cheap. Raises PlatformError, TargetGoneError.
         """
         return ""
 
@@ -225,10 +225,10 @@ async def finish_despite_cancel(work: Coroutine[Any, Any, T] | asyncio.Task[T]) 
 
 
 async def require_container(lab: Lab, undo: ContainerUndo) -> ContainerFacts:
-    """Return the target's present state. Raises TargetGone if the container was removed."""
+    """Return the target's present state. Raises TargetGoneError if the container was removed."""
     facts = await lab.inspect_container(str(undo["container"]))
     if facts is None:
-        raise TargetGone(f"container {undo['name']} was removed")
+        raise TargetGoneError(f"container {undo['name']} was removed")
     return replace(facts, service=str(undo.get("service") or facts.service))
 
 
@@ -236,7 +236,7 @@ async def find_lost_effect(kind: FaultKind[LabT, UndoT], lab: LabT, undo: UndoT)
     """Return the end of a fault whose effect can be read back at any time; see `FaultKind.find_end`."""
     try:
         await kind.check_effect(lab, undo)
-    except NoEffect as error:
+    except NoEffectError as error:
         return f"something else has undone it: {error}"
     return ""
 

@@ -17,7 +17,7 @@ from console.observe.container_facts import ALLOW_LABEL, ContainerFacts
 from console.storage.load_files import Beacon, LoadFault, LoadFiles
 
 from .fault_catalogue import FAULTS
-from .kind import Check, FaultKind, NoEffect, Order, TargetGone, Undo, find_lost_effect
+from .kind import Check, FaultKind, NoEffectError, Order, TargetGoneError, Undo, find_lost_effect
 from .lab import Lab, read_loop_time
 from .platform import get_platform
 
@@ -89,7 +89,7 @@ class OwnLoadKind(FaultKind[Lab, OwnLoadUndo]):
 
     async def check_effect(self, lab: Lab, undo: OwnLoadUndo) -> str:
         if not _is_in_force(lab, undo):
-            raise NoEffect("the load works as usual")
+            raise NoEffectError("the load works as usual")
         return "a second client is at work" if undo["threads"] else "the load sends nothing"
 
     async def find_end(self, lab: Lab, undo: OwnLoadUndo) -> str:
@@ -127,10 +127,10 @@ def _open_files(lab: Lab, undo: OwnLoadUndo) -> LoadFiles:
 
 
 def _is_in_force(lab: Lab, undo: OwnLoadUndo) -> bool:
-    """Return whether the load reports that it carries out this fault. Raises TargetGone."""
+    """Return whether the load reports that it carries out this fault. Raises TargetGoneError."""
     beacon = _open_files(lab, undo).read_beacon()
     if beacon is None or beacon.state.run != undo["run"]:
-        raise TargetGone("the load has ended, and the fault with it")
+        raise TargetGoneError("the load has ended, and the fault with it")
     return bool(beacon.fault == undo["id"])
 
 

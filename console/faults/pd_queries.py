@@ -10,7 +10,7 @@ from console.model.component import Role
 from console.model.platform import PlatformError
 from console.observe.container_facts import ContainerFacts
 from console.tikv.address import AddressBook, find_component_at
-from console.tikv.pd_answers import BadAnswer, find_superseded, reduce_flow, reduce_labels, reduce_stores
+from console.tikv.pd_answers import AnswerError, find_superseded, reduce_flow, reduce_labels, reduce_stores
 from console.tikv.placement_rules import Placement, parse_placement
 
 from .replica_shortage import ReplicaShortage, find_short_regions
@@ -70,7 +70,7 @@ class PdQueries:
     async def _read_stores(self) -> list[dict[str, Any]]:
         try:
             rows = reduce_stores(await self._read_pd("/stores"))
-        except BadAnswer:
+        except AnswerError:
             return []
         self._store_count = len(rows)
         book = AddressBook(await self._list_containers())
@@ -115,19 +115,19 @@ class PdQueries:
         has_rules = str(config.get("enable-placement-rules")).lower() == "true"
         try:
             self._placement = await self._read_rules() if has_rules else Placement.from_count(replicas)
-        except BadAnswer as error:
+        except AnswerError as error:
             return Placement.from_count(replicas, f"PD's placement rules cannot be read ({error})")
         return self._placement
 
     async def _read_rules(self) -> Placement:
-        """Return the placement by PD's rules. Raises BadAnswer."""
+        """Return the placement by PD's rules. Raises AnswerError."""
         rules, groups, stores = await asyncio.gather(
             self._lab.pd.ask_any("GET", "/config/rules"),
             self._lab.pd.ask_any("GET", "/config/rule_groups"),
             self._ask_pd("/stores"),
         )
         if not rules.ok or not groups.decided:
-            raise BadAnswer(groups.failure if rules.ok else rules.failure)
+            raise AnswerError(groups.failure if rules.ok else rules.failure)
         names = {row["id"]: row["component"] for row in await self.list_stores()}
         labels = {names[store]: found for store, found in reduce_labels(stores).items() if store in names}
         return parse_placement(rules.body, groups.body if groups.ok else None, labels)

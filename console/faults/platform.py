@@ -113,7 +113,7 @@ class Platform(ABC, Generic[LabT]):
         """
 
     async def find_lab(self, wanted: WantedLab) -> LabT:
-        """Return the lab for a session. Raises OpenError, NoCluster, PlatformError, TlsError."""
+        """Return the lab for a session. Raises OpenError, NoClusterError, PlatformError, TlsError."""
         return self.open_lab(wanted.address, wanted.address, wanted.project or "lab", wanted.settings)
 
     def open_simulated(self, lab_id: str, address: str, project: str) -> LabT:

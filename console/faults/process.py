@@ -21,9 +21,9 @@ from .kind import (
     Check,
     ContainerUndo,
     FaultKind,
-    NoEffect,
+    NoEffectError,
     Order,
-    TargetGone,
+    TargetGoneError,
     build_undo,
     check_running,
     find_lost_effect,
@@ -119,10 +119,10 @@ class ProcessKind(FaultKind[Lab, ProcessUndo]):
 
     @abstractmethod
     async def restore_process(self, lab: Lab, undo: ProcessUndo) -> None:
-        """Let the process run again, unless it does. Raises TargetGone, PlatformError."""
+        """Let the process run again, unless it does. Raises TargetGoneError, PlatformError."""
 
     async def check_recovery(self, lab: Lab, undo: ProcessUndo) -> list[Check]:
-        """Read back that the process runs and answers. Raises TargetGone."""
+        """Read back that the process runs and answers. Raises TargetGoneError."""
         return await check_running(lab, undo)
 
     async def check_availability(self, lab: Lab) -> Availability:
@@ -158,7 +158,7 @@ class _ProcessEnd(ProcessKind):
     async def check_effect(self, lab: Lab, undo: ProcessUndo) -> str:
         facts = await require_container(lab, undo)
         if facts.running and facts.started_at == undo["started_at"]:
-            raise NoEffect(f"{facts.service} is still {facts.state_text}")
+            raise NoEffectError(f"{facts.service} is still {facts.state_text}")
         return f"{facts.service} is {facts.state_text}"
 
     async def find_end(self, lab: Lab, undo: ProcessUndo) -> str:
@@ -198,7 +198,7 @@ class Restart(ProcessKind):
     async def check_effect(self, lab: Lab, undo: ProcessUndo) -> str:
         facts = await require_container(lab, undo)
         if facts.started_at == undo["started_at"]:
-            raise NoEffect(f"{facts.service} still has the start time {facts.started_at[:19]}Z")
+            raise NoEffectError(f"{facts.service} still has the start time {facts.started_at[:19]}Z")
         return f"{facts.service} has a new start time, {facts.started_at[:19]}Z"
 
     async def restore_process(self, lab: Lab, undo: ProcessUndo) -> None:
@@ -221,7 +221,7 @@ class Pause(ProcessKind):
     async def check_effect(self, lab: Lab, undo: ProcessUndo) -> str:
         facts = await require_container(lab, undo)
         if not facts.paused:
-            raise NoEffect(f"{facts.service} is {facts.state_text}")
+            raise NoEffectError(f"{facts.service} is {facts.state_text}")
         return f"{facts.service} is paused"
 
     async def find_end(self, lab: Lab, undo: ProcessUndo) -> str:
@@ -241,12 +241,15 @@ class Pause(ProcessKind):
         return await check_running(lab, undo)
 
     async def _require_same_process(self, lab: Lab, undo: ProcessUndo) -> ContainerFacts:
-        """Return the target if its frozen process still exists. Raises TargetGone if it has exited or was restarted."""
+        """Return the target if its frozen process still exists.
+
+        Raises TargetGoneError if it has exited or was restarted.
+        """
         facts = await require_container(lab, undo)
         if facts.started_at != undo["started_at"] and not facts.paused:
-            raise TargetGone(f"the process that was frozen in {undo['name']} is gone: the container was restarted")
+            raise TargetGoneError(f"the process that was frozen in {undo['name']} is gone: the container was restarted")
         if not facts.running:
-            raise TargetGone(
+            raise TargetGoneError(
                 f"the process that was frozen in {undo['name']} is gone: {facts.state_text}, not by this console"
             )
         return facts
@@ -296,7 +299,9 @@ class RollingRestart(Restart):
         note = ""
         while missing := await recovery.find_missing():
             if read_loop_time() > deadline:
-                raise NoEffect(f"{undo['service']} has not recovered within {RECOVERY_TIMEOUT_S:g} s: {missing}{note}")
+                raise NoEffectError(
+                    f"{undo['service']} has not recovered within {RECOVERY_TIMEOUT_S:g} s: {missing}{note}"
+                )
             if not note and recovery.is_client_stuck() and await _restart_client(lab):
                 note = "; the load generator did not reconnect and was started again"
                 deadline = read_loop_time() + RECOVERY_TIMEOUT_S

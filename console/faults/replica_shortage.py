@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from console.tikv.address import PD_API
-from console.tikv.pd_answers import BadAnswer, map_healthy_voters, reduce_count
+from console.tikv.pd_answers import AnswerError, map_healthy_voters, reduce_count
 from console.tikv.pd_client import PdClient
 
 REGION_CHECKS = ("miss-peer", "down-peer", "pending-peer")  # PD's lists of regions that lack a replica
@@ -46,6 +46,6 @@ async def find_short_regions(pd: PdClient) -> tuple[dict[int, frozenset[int]], s
             if count and not answer.body.get("regions"):  # only the count was read of a longer list
                 answer = await pd.ask_any("GET", path, api=PD_API)
             found.update(map_healthy_voters(answer.body if answer.ok else None))
-        except BadAnswer:
+        except AnswerError:
             unread = unread or f"PD's list of regions that lack a replica ({check}) cannot be read"
     return found, unread

@@ -14,10 +14,10 @@ from typing import Any
 from console.model.fault import ENDED_EARLY, Injection, InjectionEvent, InjectionState, Outcome, Revert
 from console.model.platform import PlatformError
 from console.storage import StorageError
-from console.storage.journal import Journal, Overtaken
+from console.storage.journal import Journal, OvertakenError
 from console.storage.leases import read_boot_clock, read_boot_id
 
-from .kind import Check, FaultKind, NotConfirmed, TargetGone, Undo, read_undo
+from .kind import Check, FaultKind, NotConfirmedError, TargetGoneError, Undo, read_undo
 from .lab import Lab, read_loop_time
 from .own_load import find_kind
 from .pd.down_time import DOWN_TIME, restore_down_time, verify_down_time
@@ -103,7 +103,7 @@ async def revert_one(
         try:
             await journal.move(injection, InjectionEvent.WITHDRAWN, NOT_BEGUN_REASON)
             return recorder.build_result(Outcome.COMPLETE, NOT_BEGUN_REASON)
-        except Overtaken:  # its console has just begun to apply it
+        except OvertakenError:  # its console has just begun to apply it
             injection = recorder.injection = await journal.get(injection.id) or injection
         except StorageError:
             return await recorder.record(InjectionEvent.RECOVERED, NOT_BEGUN_REASON)
@@ -116,7 +116,7 @@ async def revert_one(
         return await recorder.record(InjectionEvent.REVERT_FAILED, reason)
     try:
         return await _undo_and_verify(recorder, kind, reason, on_undone, pace)
-    except Overtaken:
+    except OvertakenError:
         return recorder.build_result(Outcome.COMPLETE, REVERTED_ELSEWHERE)
 
 
@@ -131,7 +131,7 @@ async def is_still_reverted(lab: Lab, journal: Journal, injection: Injection, pa
         return (await revert_one(lab, journal, injection, pace=pace)).outcome is Outcome.COMPLETE
     try:
         return all(c.ok for c in await _read_checks(kind.verify(lab, read_undo(injection)), pace or RevertPace()))
-    except TargetGone:
+    except TargetGoneError:
         return True
 
 
@@ -144,7 +144,7 @@ async def find_early_end(lab: Lab, injection: Injection) -> str:
     try:
         async with asyncio.timeout(END_TIMEOUT_S):
             why = await kind.find_end(lab.at_host(injection.host), read_undo(injection))
-    except TargetGone as gone:
+    except TargetGoneError as gone:
         why = str(gone)
     except (PlatformError, TimeoutError):
         return ""
@@ -159,11 +159,11 @@ def get_landing_seconds(injection: Injection) -> float:
 async def _mark_reverting(journal: Journal, injection: Injection, reason: str) -> Injection:
     """Write to the journal that the revert begins.
 
-    A journal that cannot be written does not delay the revert. Raises Overtaken.
+    A journal that cannot be written does not delay the revert. Raises OvertakenError.
     """
     try:
         return await journal.move(injection, InjectionEvent.REVERT_BEGAN, reason)
-    except Overtaken:
+    except OvertakenError:
         raise
     except StorageError:
         return injection
@@ -183,7 +183,7 @@ class _ResultRecorder:
     async def record(self, event: InjectionEvent, detail: str, verified: tuple[str, ...] = ()) -> Revert:
         """Write the result to the journal; the injection stays open while a late call may still take effect.
 
-        Raises Overtaken.
+        Raises OvertakenError.
         """
         outcome = _OUTCOME_TABLE.get(event, Outcome.COMPLETE)
         detail = "; ".join(filter(None, (detail, self.remains)))
@@ -227,11 +227,11 @@ async def _undo_and_verify(
     on_undone: Callable[[Injection], None] | None,
     pace: RevertPace,
 ) -> Revert:
-    """Revert a fault that may be in effect. Raises Overtaken if another process has done so meanwhile."""
+    """Revert a fault that may be in effect. Raises OvertakenError if another process has done so meanwhile."""
     was_undone = recorder.injection.state.undone
     try:
         injection = recorder.injection = await _mark_reverting(recorder.journal, recorder.injection, reason)
-    except Overtaken:
+    except OvertakenError:
         if on_undone is not None:
             on_undone(recorder.injection)
         raise
@@ -244,12 +244,14 @@ async def _undo_and_verify(
             reason = f"{error}; trying again until the engine answers; this fault {end}"
             return await recorder.record(InjectionEvent.REVERT_POSTPONED, reason)
         if error is not None:
-            event = InjectionEvent.NOT_CONFIRMED if isinstance(error, NotConfirmed) else InjectionEvent.REVERT_FAILED
+            event = (
+                InjectionEvent.NOT_CONFIRMED if isinstance(error, NotConfirmedError) else InjectionEvent.REVERT_FAILED
+            )
             return await recorder.record(event, str(error))
         if on_undone is not None:
             on_undone(injection)
         checks = await _verify_until_stable(lab, kind, undo, pace)
-    except TargetGone as gone:
+    except TargetGoneError as gone:
         return await recorder.record(InjectionEvent.TARGET_REMOVED, str(gone))
     if not was_undone:  # a later eviction is not this fault's
         checks = [*checks, *await release_store(lab, undo)]

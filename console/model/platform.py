@@ -115,7 +115,7 @@ class OpenError(Exception):
         self.code = code
 
 
-class NoCluster(OpenError):
+class NoClusterError(OpenError):
     """No cluster was named, and none runs here."""
 
 

@@ -249,7 +249,7 @@ def read_record(path: Path) -> FlightRecord:
                 _add_line(record, found, number, line)
             if not found and number > MAX_UNREADABLE_LINES:
                 break
-    except caps.Excess as error:
+    except caps.ExcessError as error:
         record.skip_line(f"line {number} and all after it: a record of {error}")
     except RecordError:
         if not found:

@@ -9,7 +9,7 @@ from typing import Any
 from console.boundary import caps
 from console.model.cluster import REGION_LIST_KIND
 from console.model.observation import Observation
-from console.tikv.pd_answers import BadAnswer, reduce_count
+from console.tikv.pd_answers import AnswerError, reduce_count
 from console.tikv.pd_client import BAD_ANSWER, PdAnswer
 from console.tikv.region_answers import list_hot_regions, map_operators, reduce_region, reduce_region_rows
 
@@ -45,7 +45,7 @@ class RegionSource:
         try:
             total = reduce_count(_require_body(counted))
             data = {"status": 200, "body": {"count": total, "regions": await self._read_rows(total)}}
-        except BadAnswer as error:
+        except AnswerError as error:
             data = {"error": counted.error or BAD_ANSWER, "msg": str(error)[:200]}
         self._emit(Observation(self._clock.now(), counted.member, REGION_LIST_KIND, data))
         return total
@@ -85,5 +85,5 @@ class RegionSource:
 
 def _require_body(answer: PdAnswer) -> Any:
     if not answer.ok:
-        raise BadAnswer(answer.failure)
+        raise AnswerError(answer.failure)
     return answer.body

@@ -272,7 +272,7 @@ class StoreMetricsSource:
                     text = await self._tls.connect_by_name(url, lambda name: self._read_page(connections, url, name))
         except (HttpError, TimeoutError):
             return  # the store's health is reported by its probe, so a missing page needs no message
-        except caps.Excess as error:
+        except caps.ExcessError as error:
             raise SourceError(f"{self.name}: a metrics page of {error}") from error
         if text is None:
             await self._clock.sleep(UNSERVED_PERIOD_S)
@@ -284,7 +284,7 @@ class StoreMetricsSource:
         self.health.report_ok()
 
     async def _read_page(self, connections: HttpConnections, url: str, name: str) -> str | None:
-        """Return the page, or None if the store serves none. Raises Excess for a page that is too large."""
+        """Return the page, or None if the store serves none. Raises ExcessError for a page that is too large."""
         deadline = self._clock.to_real_seconds(DEADLINE_S)
         async with connections.stream("GET", f"{url}/metrics", deadline_s=deadline, name=name) as response:
             if response.status_code != 200:

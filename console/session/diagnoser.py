@@ -14,7 +14,7 @@ import msgspec
 
 from console.boundary import caps, json_text, text_file
 from console.diagnose.llm.bundle import Bundle
-from console.diagnose.llm.message import Chunk, DiagnosisAnswer, DiagnosisFailed, ModelLook, NarrativeText, TokenUsage
+from console.diagnose.llm.message import Chunk, DiagnosisAnswer, DiagnosisError, ModelLook, NarrativeText, TokenUsage
 from console.diagnose.llm.model_client import estimate_cost
 from console.diagnose.llm.prompt import MAX_LOG_LINES, PD_PATHS
 from console.diagnose.pipeline import JudgedIncident
@@ -185,7 +185,7 @@ class Diagnoser:
         try:
             async for chunk in chunks:
                 self._add_chunk(chunk)
-        except DiagnosisFailed as failed:
+        except DiagnosisError as failed:
             self._end_run(DiagnosisStatus.FAILED, clean_line(failed, 300))
         except Exception as error:  # whatever a model answers, the pane reports the failure and the session goes on
             LOG.exception("diagnosis")

@@ -21,7 +21,14 @@ from console.faults.platform import Platform, WantedLab, find_platform
 from console.faults.watchdog import ensure_watchdog_running
 from console.model.exit_codes import ExitCode
 from console.model.fault import DETACHED_OWNER
-from console.model.platform import KUBE_SCHEME, NoCluster, OpenError, PlatformError, list_platform_names, load_traits
+from console.model.platform import (
+    KUBE_SCHEME,
+    NoClusterError,
+    OpenError,
+    PlatformError,
+    list_platform_names,
+    load_traits,
+)
 from console.model.session_events import Noted
 from console.model.view import Mode
 from console.observe.clock import Clock
@@ -70,7 +77,7 @@ async def open_session(options: Options) -> Session:
             raise
         nearby = [await asyncio.to_thread(load_traits(name).describe_nearby) for name in list_platform_names()]
         why = "; ".join(filter(None, (*nearby, str(error))))
-        if not isinstance(error, NoCluster):
+        if not isinstance(error, NoClusterError):
             raise OpenError(why, error.code) from error
         if not options.simulate:
             raise OpenError(f"{why}; use --sim for a simulated cluster") from error

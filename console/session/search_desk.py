@@ -28,7 +28,7 @@ def load_texts() -> dict[tuple[FoundIn, str], tuple[str, str]]:
 
 
 def _iterate_texts() -> Iterator[tuple[tuple[FoundIn, str], tuple[str, str]]]:
-    from console.sim.scenarios import BadScenario, load_scenarios  # a session begins without them
+    from console.sim.scenarios import ScenarioError, load_scenarios  # a session begins without them
 
     for name, kind in load_platform().kinds.items():
         spec = kind.spec
@@ -36,7 +36,7 @@ def _iterate_texts() -> Iterator[tuple[tuple[FoundIn, str], tuple[str, str]]]:
         yield (FoundIn.FAULT, str(name)), (spec.title, "\n".join(parts))
     try:
         catalogue = load_scenarios()
-    except BadScenario:
+    except ScenarioError:
         return  # `chaos-console catalogue` reports the error
     for name, s in catalogue.items():
         signs = [f"{where}: {text}" for where, text in s.signature.items()]

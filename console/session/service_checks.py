@@ -17,7 +17,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from console.boundary import caps, json_text, text_file
-from console.boundary.secret_reference import NoSecret, resolve_secret
+from console.boundary.secret_reference import MissingSecretError, resolve_secret
 from console.boundary.shapes import read_mapping
 from console.boundary.web_api import ApiError, call_api
 from console.diagnose.llm.model_client import build_model_settings
@@ -106,7 +106,7 @@ class ServiceChecks:
         for route in self._settings.alerts:
             try:
                 found.append(resolve_secret(route.to, self._environ))
-            except NoSecret:
+            except MissingSecretError:
                 continue
         return found
 

@@ -28,7 +28,7 @@ class StorageError(Exception):
     """The database cannot be used; the message says which file and why."""
 
 
-class DatabaseDamaged(sqlite3.DatabaseError):
+class DatabaseDamagedError(sqlite3.DatabaseError):
     """SQLite's own integrity check has failed."""
 
 
@@ -38,7 +38,7 @@ def is_damage(error: BaseException) -> bool:
     A full disk, a lock or a folder without write permission says nothing about the file.
     """
     code = getattr(error, "sqlite_errorcode", None)
-    return isinstance(error, DatabaseDamaged) or (code is not None and code & 0xFF in _DAMAGE_CODES)
+    return isinstance(error, DatabaseDamagedError) or (code is not None and code & 0xFF in _DAMAGE_CODES)
 
 
 def open_file(path: Path) -> sqlite3.Connection:
@@ -124,7 +124,7 @@ def _prepare_connection(connection: sqlite3.Connection, path: Path, *, log: bool
         connection.execute("PRAGMA secure_delete=ON")  # what the journal drops may be a secret
         check = connection.execute("PRAGMA quick_check(1)").fetchall()
         if not check or check[0][0] != "ok":
-            raise DatabaseDamaged(f"integrity check: {check[0][0] if check else 'no answer'}")
+            raise DatabaseDamagedError(f"integrity check: {check[0][0] if check else 'no answer'}")
         _migrate_schema(connection, path)
         ensure_indexes(connection)
     except BaseException:

@@ -22,7 +22,15 @@ from typing import Any, TypeVar, cast
 
 import aiosqlite
 
-from .connection import BUSY_TIMEOUT_S, DatabaseDamaged, StorageError, is_damage, open_copy, open_file, open_salvaged
+from .connection import (
+    BUSY_TIMEOUT_S,
+    DatabaseDamagedError,
+    StorageError,
+    is_damage,
+    open_copy,
+    open_file,
+    open_salvaged,
+)
 from .folder import FolderLock
 from .snapshot import JOURNAL_SUFFIX, SHM_SUFFIX, WAL_SUFFIX, read_committed
 from .transaction import hold_transaction
@@ -267,7 +275,7 @@ async def _open_locked(path: Path, repair: bool) -> tuple[aiosqlite.Connection, 
                 rebuilt = damage is not None
             elif time.monotonic() > deadline:
                 if damage:
-                    raise DatabaseDamaged(f"{damage}; another process has it open") from damage
+                    raise DatabaseDamagedError(f"{damage}; another process has it open") from damage
                 raise sqlite3.OperationalError("another process is replacing the damaged database")
             else:
                 await asyncio.sleep(LOCK_RETRY_S)

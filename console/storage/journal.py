@@ -62,7 +62,7 @@ async def acknowledge_damages(db: Database, who: str, reason: str) -> list[Damag
     return damages
 
 
-class Overtaken(StorageError):
+class OvertakenError(StorageError):
     """Another process has changed the injection in the meantime."""
 
 
@@ -89,7 +89,7 @@ class Journal:
     async def move(self, injection: Injection, event: InjectionEvent, note: str = "", **changes: Any) -> Injection:
         """Write the event's state and `changes` durably, and return the changed injection.
 
-        Raises Overtaken if the event is not allowed in the journal's state, or if another process has reverted the
+        Raises OvertakenError if the event is not allowed in the journal's state, or if another process has reverted the
         injection meanwhile, and StorageError if nothing can be written.
         """
         if event.after in (InjectionState.REVERTED, InjectionState.GONE) and UNTIL_REVERTED in injection.undo:
@@ -102,7 +102,8 @@ class Journal:
     async def hand_over(self, injection: Injection, owner: str, note: str) -> Injection:
         """Write the new owner, and return the changed injection.
 
-        Raises Overtaken if the journal has another state than `injection`, and StorageError if nothing can be written.
+        Raises OvertakenError if the journal has another state than `injection`, and StorageError if nothing can be
+        written.
         """
         after = replace(injection, owner=owner, note=note)
         await self._write_change(after, injection.state, note, ("owner", "note"))
@@ -128,7 +129,7 @@ class Journal:
                 (*columns.values(), after.id, before, not only_live),
             )
             if (before is not None or only_live) and not done.rowcount:
-                raise Overtaken(f"injection {after.id} was changed by another process in the meantime")
+                raise OvertakenError(f"injection {after.id} was changed by another process in the meantime")
             _add_step(db, after, note)
 
         await self._db.transact(change_row)
@@ -138,11 +139,11 @@ class Journal:
         """Write how a revert ended.
 
         Returns an empty string, or why it could not be written: then the result is kept in memory until `write_pending`
-        writes it. Raises Overtaken.
+        writes it. Raises OvertakenError.
         """
         try:
             await self.move(injection, event, note, **changes)
-        except Overtaken:
+        except OvertakenError:
             raise
         except StorageError as error:
             self._unwritten[injection.id] = replace(injection, state=event.after, note=note, **changes)

@@ -22,19 +22,19 @@ _TTL_PREFIX = b"/config/ttl/"
 MAX_TEMPORARY_LIMITS = 100
 
 
-class BadAnswer(ValueError):
+class AnswerError(ValueError):
     """An answer in a form that PD does not use."""
 
 
 def _require_mapping(value: Any) -> Mapping[str, Any]:
     if not isinstance(value, Mapping):
-        raise BadAnswer(f"expected an object, got {type(value).__name__}")
+        raise AnswerError(f"expected an object, got {type(value).__name__}")
     return value
 
 
 def _require_list(value: Any) -> list[Any]:
     if not isinstance(value, list):
-        raise BadAnswer(f"expected a list, got {type(value).__name__}")
+        raise AnswerError(f"expected a list, got {type(value).__name__}")
     return value
 
 
@@ -43,7 +43,7 @@ def reduce_stores(body: Any) -> list[dict[str, Any]]:
     rows = []
     listed = _require_list(_require_mapping(body).get("stores") or [])
     if len(listed) > caps.MAX_STORES:
-        raise BadAnswer(f"{len(listed):,} stores; at most {caps.MAX_STORES:,} can be followed")
+        raise AnswerError(f"{len(listed):,} stores; at most {caps.MAX_STORES:,} can be followed")
     for item in listed:
         store = _require_mapping(_require_mapping(item).get("store"))
         status = _require_mapping(item.get("status") or {})

@@ -137,7 +137,7 @@ class PdClient:
             answer = decode_answer(member, status, content)
         except TimeoutError:
             answer = PdAnswer(member, error="ReadTimeout", message=f"no complete answer within {2 * deadline:g} s")
-        except caps.Excess as error:
+        except caps.ExcessError as error:
             answer = PdAnswer(member, error=BAD_ANSWER, message=f"{path}: an answer of {error}")
         except HttpError as error:
             answer = PdAnswer(member, error=error.name, message=str(error)[:200])
@@ -188,7 +188,7 @@ def decode_answer(member: str, status: int, content: bytes) -> PdAnswer:
         return PdAnswer(member, status)
     try:
         return PdAnswer(member, status, json_text.decode_json(content, caps.PD_ANSWER), text)
-    except caps.Excess as error:
+    except caps.ExcessError as error:
         return PdAnswer(member, status, None, text, BAD_ANSWER, f"an answer of {error}")
     except ValueError:
         # PD answers commands with a plain sentence.

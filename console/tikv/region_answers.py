@@ -11,16 +11,16 @@ from console.boundary.shapes import read_mapping
 from console.model.finite_number import parse_whole, read_finite
 from console.model.text import clean_line
 
-from .pd_answers import BadAnswer, reduce_operators
+from .pd_answers import AnswerError, reduce_operators
 
 HOT_FACTOR = 2.0  # times the average flow: under an even load PD lists every busy region as hot
 _OPERATOR_REGION = re.compile(r"\bregion:(\d{1,18})\(")
 
 
 def reduce_region_rows(body: Any) -> list[dict[str, Any]]:
-    """Reduce `/regions/key` or `/regions/check/...` to the first regions. Raises BadAnswer."""
+    """Reduce `/regions/key` or `/regions/check/...` to the first regions. Raises AnswerError."""
     if not isinstance(body, Mapping) or "count" not in body:
-        raise BadAnswer("expected a list of regions")
+        raise AnswerError("expected a list of regions")
     return [reduce_region(region) for region in _list_objects(body.get("regions"), caps.MAX_LISTED_REGIONS)]
 
 
@@ -69,7 +69,10 @@ def list_hot_regions(body: Any, total: int) -> list[int]:
 
 
 def map_operators(body: Any) -> dict[int, str]:
-    """Return PD's descriptions in `/operators` by the id of their region, without its bookkeeping. Raises BadAnswer."""
+    """Return PD's descriptions in `/operators` by the id of their region, without its bookkeeping.
+
+    Raises AnswerError.
+    """
     found = ((_OPERATOR_REGION.search(text), text) for text in reduce_operators(body))
     return {int(match[1]): text.partition(" (kind:")[0] for match, text in found if match}
 

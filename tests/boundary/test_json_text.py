@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.boundary.caps import Cap, Excess
+from console.boundary.caps import Cap, ExcessError
 from console.boundary.json_text import decode_json
 from console.boundary.toml_text import decode_toml
 
@@ -24,7 +24,7 @@ SMALL_CAP = Cap(1_000_000, 1000)
     ],
 )
 def test_what_is_beyond_sense_is_one_line(text: str, said: str) -> None:
-    with pytest.raises(Excess, match=said):
+    with pytest.raises(ExcessError, match=said):
         decode_json(text, SMALL_CAP)
 
 

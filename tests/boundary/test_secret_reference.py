@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from console.boundary.secret_reference import NoSecret, resolve_secret
+from console.boundary.secret_reference import MissingSecretError, resolve_secret
 from console.model.text import clean_line
 from tests.local_http import LocalAnswer, LocalHttp, serve_http
 
@@ -33,7 +33,7 @@ def test_a_field_of_a_secret_in_vault(held: object) -> None:
     ],
 )
 def test_what_vault_does_not_give_is_one_line(answer: LocalAnswer, said: str) -> None:
-    with serve_http(LocalHttp(answer)) as url, pytest.raises(NoSecret, match=said) as raised:
+    with serve_http(LocalHttp(answer)) as url, pytest.raises(MissingSecretError, match=said) as raised:
         resolve_secret("vault:secret/data/chaos#pager", {"VAULT_ADDR": url, "VAULT_TOKEN": "t0ken"})
     assert "\n" not in str(raised.value)
 
@@ -44,7 +44,7 @@ def test_other_places(tmp_path: Path) -> None:
     assert resolve_secret("env:KEY", {"KEY": "from outside"}) == "from outside"
     assert resolve_secret("json://x") == "json://x"
     for wrong in ("env:KEY", "secret:/nowhere", "vault:x", "vault:secret/data/x#y"):
-        with pytest.raises(NoSecret):
+        with pytest.raises(MissingSecretError):
             resolve_secret(wrong, {})
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from console.boundary.caps import Cap, Excess
+from console.boundary.caps import Cap, ExcessError
 from console.boundary.text_file import decode_text, read_text_file
 
 TEXT = "Störung in München\n- latency: 5 s\n"
@@ -54,5 +54,5 @@ def test_what_cannot_be_told_is_refused(raw: bytes, said: str) -> None:
 
 
 def test_a_small_file_may_not_become_a_large_one() -> None:
-    with pytest.raises(Excess):
+    with pytest.raises(ExcessError):
         decode_text(gzip.compress(b"0" * 1_000_000), CAP)

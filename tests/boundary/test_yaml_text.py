@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from console.boundary.caps import EXPERIMENT_FILE, Excess
-from console.boundary.yaml_text import NoYaml, decode_yaml
+from console.boundary.caps import EXPERIMENT_FILE, ExcessError
+from console.boundary.yaml_text import YamlError, decode_yaml
 
 ALIAS_BOMB = "a0: &a0 [x, x]\n" + "".join(f"a{n}: &a{n} [{', '.join([f'*a{n - 1}'] * 9)}]\n" for n in range(1, 12))
 
@@ -24,7 +24,7 @@ ALIAS_BOMB = "a0: &a0 [x, x]\n" + "".join(f"a{n}: &a{n} [{', '.join([f'*a{n - 1}
     ],
 )
 def test_what_is_beyond_sense_is_one_line(text: str, said: str) -> None:
-    with pytest.raises(Excess, match=said):
+    with pytest.raises(ExcessError, match=said):
         decode_yaml(text, EXPERIMENT_FILE)
 
 
@@ -37,7 +37,7 @@ def test_what_is_beyond_sense_is_one_line(text: str, said: str) -> None:
     ],
 )  # fmt: skip
 def test_what_is_no_yaml_is_one_line(text: str) -> None:
-    with pytest.raises(NoYaml) as told:
+    with pytest.raises(YamlError) as told:
         decode_yaml(text, EXPERIMENT_FILE)
     assert "\n" not in str(told.value)
     assert str(told.value)

@@ -8,7 +8,7 @@ from click.testing import CliRunner
 
 from console.cli import experiment_files
 from console.cli.audit import audit
-from console.cli.common import Failure
+from console.cli.common import CommandError
 from console.cli.experiment import experiment
 from console.cli.experiment_files import load_experiment
 
@@ -39,5 +39,5 @@ def test_the_person_at_the_terminal_decides(monkeypatch):
     monkeypatch.setattr(experiment_files, "_has_terminal", lambda: True)
     monkeypatch.setattr(click, "confirm", lambda *_, **__: answers.pop())
     assert experiment_files.ask_for_approval(experiments, required=True).endswith("at the terminal")
-    with pytest.raises(Failure, match="not approved"):
+    with pytest.raises(CommandError, match="not approved"):
         experiment_files.ask_for_approval(experiments, required=True)

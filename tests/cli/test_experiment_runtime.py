@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from console.cli.common import Failure
+from console.cli.common import CommandError
 from console.cli.experiment import experiment
 from console.cli.experiment_runtime import build_runtime_fields
 
@@ -61,7 +61,7 @@ def test_what_cannot_be_had_is_one_line(
     files = [str(tmp_path / name)] if name else []
     for file in files:
         Path(file).write_text(content)
-    with pytest.raises(Failure, match=r"(?s)^[^\n]*$") as failed:
+    with pytest.raises(CommandError, match=r"(?s)^[^\n]*$") as failed:
         build_runtime_fields(variables, files)
     assert said in failed.value.message
     assert failed.value.exit_code == 2

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.cli.common import Failure
+from console.cli.common import CommandError
 from console.cli.console_screen import check_screen_settings, find_mistake
 from console.cli.main import run
 from console.settings import ScreenSettings, get_config_path
@@ -26,7 +26,7 @@ from console.settings import ScreenSettings, get_config_path
     ],
 )
 def test_a_mistake_is_one_line_with_the_file(screen: ScreenSettings, said: str) -> None:
-    with pytest.raises(Failure) as raised:
+    with pytest.raises(CommandError) as raised:
         check_screen_settings(screen)
     assert raised.value.exit_code == 2
     assert raised.value.message.startswith(f"{get_config_path()}: {said}")

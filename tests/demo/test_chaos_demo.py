@@ -7,7 +7,7 @@ from contextlib import closing, suppress
 import pytest
 
 from console.cli.main import run
-from console.demo.chaos_demo import ChaosDemo, DemoFailed
+from console.demo.chaos_demo import ChaosDemo, DemoFailedError
 from console.demo.guided_demo import GuidedDemo
 from console.model.exit_codes import ExitCode
 from console.model.fault import DETACHED_OWNER, Injection, InjectionState, Target
@@ -38,7 +38,7 @@ def test_the_fault_of_another_process_outlasts_the_demo(play, monkeypatch):
     monkeypatch.setattr(GuidedDemo, "_play_chapters", add_foreign_fault)
     with closing(SimServer(seed=2)) as server:
         monkeypatch.setenv("DOCKER_HOST", server.start().docker_host)
-        with suppress(DemoFailed):
+        with suppress(DemoFailedError):
             play()
         assert [(i.id, i.state) for i in asyncio.run(list_injections(True))] == [("x1", InjectionState.VERIFIED)]
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from console.demo.script import BadScript, ChapterAct, load_scripts, read_script
+from console.demo.script import ChapterAct, ScriptError, load_scripts, read_script
 from console.demo.tape.virtual_session import play_demo
 from console.session.game_master import GAME_MASTER as GAME_MASTER
 from tests.faults.fixtures import KINDS
@@ -85,7 +85,7 @@ def test_every_kind_that_is_asked_for_exists() -> None:
 def test_a_script_that_cannot_be_played_is_one_line(tmp_path: Path, text: str, why: str) -> None:
     path = tmp_path / "mine.toml"
     path.write_text(text)
-    with pytest.raises(BadScript) as raised:
+    with pytest.raises(ScriptError) as raised:
         read_script(path)
     assert str(path) in str(raised.value)
     assert why in str(raised.value)
@@ -113,7 +113,7 @@ def test_a_script_that_cannot_be_played_is_one_line(tmp_path: Path, text: str, w
 def test_a_mistake_in_a_chapter_is_named_with_its_number(tmp_path: Path, text: str, why: str) -> None:
     path = tmp_path / "mine.toml"
     path.write_text(f'title = "x"\n[[chapter]]\ndoes = "health"\n[[chapter]]\n{text}\n')
-    with pytest.raises(BadScript) as raised:
+    with pytest.raises(ScriptError) as raised:
         read_script(path)
     assert str(raised.value).startswith(f"{path}: chapter 2: ")
     assert why in str(raised.value)

@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 
 from console.diagnose.llm.answer import parse_answer
 from console.diagnose.llm.bundle import CHARS_PER_TOKEN, TOKEN_BUDGET, Bundle, build_bundle, measure_size
-from console.diagnose.llm.message import DiagnosisAnswer, DiagnosisFailed, Message, Narrative
+from console.diagnose.llm.message import DiagnosisAnswer, DiagnosisError, Message, Narrative
 from console.diagnose.llm.model_client import ModelClient, ModelSettings
 from console.diagnose.llm.prompt import build_system_prompt, build_user_text
 from console.faults.fault_catalogue import FAULTS
@@ -98,7 +98,7 @@ def read_outcome(text: str) -> DiagnosisAnswer | str:
     """Return the answer, or the line of its failure."""
     try:
         return parse_answer(text, KILL_BUNDLE)
-    except DiagnosisFailed as failed:
+    except DiagnosisError as failed:
         return str(failed)
 
 
@@ -163,10 +163,10 @@ events = st.dictionaries(fields, anything | st.dictionaries(fields, anything, ma
 @given(st.lists(events, max_size=5), st.lists(st.sampled_from(EVENT_TYPES), min_size=5, max_size=5))
 def test_events_of_any_types_are_taken_or_are_one_line(said: list[dict[str, Any]], kinds: list[str]) -> None:
     message = Message()
-    with contextlib.suppress(DiagnosisFailed):
+    with contextlib.suppress(DiagnosisError):
         for event, kind in zip(said, kinds, strict=False):
             message.add_event(json.dumps({**event, "type": kind}))
-    with contextlib.suppress(DiagnosisFailed):
+    with contextlib.suppress(DiagnosisError):
         for event in said:
             message.add_chat_event(json.dumps({"choices": [event], **event}))
     assert json.dumps([block.build_request_block() for block in message.blocks.values()])
@@ -232,7 +232,7 @@ async def test_what_has_no_end_is_cut(
     serving: Callable[[Handler, int], Awaitable[str]], write: Handler, status: int, is_local: bool
 ) -> None:
     model = ModelClient(ModelSettings(base_url=await serving(write, status), is_local=is_local))
-    with pytest.raises(DiagnosisFailed) as failed:
+    with pytest.raises(DiagnosisError) as failed:
         async for _ in model.stream_diagnosis(KILL_BUNDLE, FAULTS):
             pass
     await model.close()

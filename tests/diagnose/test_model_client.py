@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from console.diagnose.llm.bundle import TOKEN_BUDGET, Bundle, build_bundle
-from console.diagnose.llm.message import Chunk, DiagnosisAnswer, DiagnosisFailed, NarrativeText, Thinking, TokenUsage
+from console.diagnose.llm.message import Chunk, DiagnosisAnswer, DiagnosisError, NarrativeText, Thinking, TokenUsage
 from console.diagnose.llm.model_client import ModelClient, ModelSettings, estimate_cost
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.extras.advisor.advisor import calculate_price
@@ -75,7 +75,7 @@ async def collect_failure(diagnostician: ModelClient) -> tuple[str, str]:
         async for chunk in diagnostician.stream_diagnosis(build_kill_bundle(), FAULTS):
             kept.append(chunk.text if isinstance(chunk, NarrativeText) else "")
 
-    with pytest.raises(DiagnosisFailed) as failed:
+    with pytest.raises(DiagnosisError) as failed:
         await listen()
     await diagnostician.close()
     assert "\n" not in str(failed.value)

@@ -16,7 +16,7 @@ from console.experiments.analysis import RunSetting, judge_run
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.parser import parse_document
 from console.experiments.protocol import Execution
-from console.experiments.run_state import Interrupted, RunState
+from console.experiments.run_state import RunInterruptedError, RunState
 from console.experiments.validation import check_experiment
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Interval, Member, PdStore, Probe, Regions, SourceHealth, Store, Workload
@@ -402,7 +402,7 @@ async def test_a_control_ends_it_and_what_is_in_comes_out() -> None:
             self, level: str, scope: str, step: Step | None = None, state: Mapping[str, Any] | None = None
         ) -> None:
             if (level, scope) == ("activity", "after"):
-                raise Interrupted("it has been enough")
+                raise RunInterruptedError("it has been enough")
 
     world = Controlled()
     run = await run_experiment(world)

@@ -9,7 +9,7 @@ import pytest
 
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
 from console.experiments.runs.experiment import run_experiment
-from console.faults.kind import TargetGone
+from console.faults.kind import TargetGoneError
 from console.faults.platform import get_platform
 from console.model.experiment import Status
 from console.model.fault import InjectionRequest, Outcome, Refusal
@@ -50,7 +50,7 @@ def test_it_is_refused_before_anything_changes(stores: int, target: str, seconds
 @pytest.mark.parametrize("is_target_gone", [False, True])
 def test_the_former_values_return(monkeypatch: pytest.MonkeyPatch, is_target_gone: bool) -> None:
     async def lose_target(*_: Any) -> None:
-        raise TargetGone("it was removed")
+        raise TargetGoneError("it was removed")
 
     async def play() -> None:
         async with open_virtual_session(1, cluster=ClusterSpec(stores=4)) as session:

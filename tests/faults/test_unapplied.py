@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from console.faults import revert_procedure
-from console.faults.kind import FaultKind, Order, TargetGone
+from console.faults.kind import FaultKind, Order, TargetGoneError
 from console.model.fault import InjectionEvent, InjectionState, Outcome, Refusal
 from console.platforms.docker.engine import EngineError
 from console.platforms.docker.lab import DockerLab
@@ -38,7 +38,7 @@ async def test_reverting_any_kind_changes_nothing(bed: Bed, lab: DockerLab) -> N
         try:
             undo = await kind.plan(lab, next(b for b in boxes if b.service == target), Order(name, params, 60, boxes))
             await kind.revert(lab, undo)
-        except TargetGone as gone:
+        except TargetGoneError as gone:
             return str(gone)
         except EngineError as error:
             return f"{name}: {error}"

@@ -19,11 +19,11 @@ from typing import Any
 from hypothesis import strategies as st
 
 from console.boundary import caps, json_text
-from console.boundary.signed_request import Forbidden
+from console.boundary.signed_request import ForbiddenError
 from console.consistency.history import History
 from console.consistency.history_text import HistoryError
 from console.diagnose.llm.answer import parse_answer
-from console.diagnose.llm.message import DiagnosisFailed, Message
+from console.diagnose.llm.message import DiagnosisError, Message
 from console.experiments import campaign_file, library, parser, validation
 from console.experiments.parser import describe_content
 from console.extras.converters.importer import convert_documents
@@ -56,7 +56,7 @@ from console.sim.wire.docker.stats import build_stats
 from console.sim.wire.docker.views import build_inspection
 from console.sim.wire.tikv.metrics import render_tikv_metrics
 from console.tikv import region_answers
-from console.tikv.pd_answers import BadAnswer
+from console.tikv.pd_answers import AnswerError
 from console.tikv.pd_client import decode_answer
 from tests.conftest import RECORDS
 from tests.consistency.histories import format_lines, generate_case
@@ -122,9 +122,9 @@ def reduce_region_answer(said: Any) -> None:
     """Reduce one answer as each of PD's answers about regions."""
     body = decode_answer("pd0", 200, json.dumps(said).encode(errors="surrogatepass")).body
     region_answers.list_hot_regions(body, 12)
-    with contextlib.suppress(BadAnswer):
+    with contextlib.suppress(AnswerError):
         region_answers.map_operators(body)
-    with contextlib.suppress(BadAnswer):
+    with contextlib.suppress(AnswerError):
         for row in region_answers.reduce_region_rows(body):
             region_answers.format_key(row.get("start", ""))
 
@@ -243,10 +243,10 @@ def _history_text() -> st.SearchStrategy[str]:
 def read_model_answer(given: list[Any]) -> None:
     """Read an answer of the model and an event of its stream."""
     said, event = given
-    with contextlib.suppress(DiagnosisFailed):
+    with contextlib.suppress(DiagnosisError):
         parse_answer(json.dumps(said), KILL_BUNDLE)
     message = Message()
-    with contextlib.suppress(DiagnosisFailed):
+    with contextlib.suppress(DiagnosisError):
         message.add_event(json.dumps({"type": "content_block_start", "index": 0, "content_block": {"type": "text"}}))
         message.add_event(json.dumps(event))
 
@@ -260,7 +260,7 @@ def read_webhook(given: Any) -> None:
 
 def answer_interaction(given: Any) -> None:
     """Answer a command of Discord that is signed correctly."""
-    with contextlib.suppress(ValueError, Forbidden):
+    with contextlib.suppress(ValueError, ForbiddenError):
         asyncio.run(
             Discord(DISCORD_SETTINGS, Bench().commands, LateAnswers()).handle_request(*sign_discord_request(given))
         )

@@ -18,7 +18,7 @@ from console.observe.pace import FIXED_PACE
 from console.platforms.kubernetes.checks import NEEDED_RIGHTS, PROXY_RIGHTS, ROLE_FILE, check_all
 from console.platforms.kubernetes.lab import KubeLab
 from console.platforms.kubernetes.namespace import KubePods
-from console.platforms.kubernetes.source import Outdated, PodSource
+from console.platforms.kubernetes.source import OutdatedError, PodSource
 from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import Options
@@ -117,7 +117,7 @@ async def test_a_version_from_before_a_restart_is_too_old(real: RealApiServer, s
             while await source._watch(version) == version:  # 429, until the server has filled its cache
                 continue
 
-    with pytest.raises(Outdated):
+    with pytest.raises(OutdatedError):
         await watch_on()
 
 

@@ -12,7 +12,7 @@ from xml.etree.ElementTree import Element, fromstring
 
 import pytest
 
-from console.cli.common import Failure
+from console.cli.common import CommandError
 from console.cli.main import run as run_command
 from console.cli.result_output import UNFINISHED, collect_results
 from console.experiments.chaoslib_journal import build_journal
@@ -141,7 +141,7 @@ def test_the_file_never_shows_an_earlier_result(tmp_path: Path) -> None:
 
 def test_a_bad_path_costs_no_run(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
-    with pytest.raises(Failure, match="cannot be written"):
+    with pytest.raises(CommandError, match="cannot be written"):
         collect_results("x", tmp_path / "file" / "junit.xml", None, lambda _: pytest.fail("it ran"))
 
 

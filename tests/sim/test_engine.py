@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from console.sim.physics.engine.calls import parse_signal
-from console.sim.physics.engine.engine import EngineRefusal
+from console.sim.physics.engine.engine import EngineRefusalError
 
 from .worlds import advance, finish_call, list_actions, record_events, simulate_world
 
@@ -84,11 +84,11 @@ def test_pause_and_unpause() -> None:
     store, events = world.find_container("tikv1"), record_events(world)
     finish_call(world, world.calls.pause(store))
     assert store.status == "paused"
-    with pytest.raises(EngineRefusal, match="already paused") as refused:
+    with pytest.raises(EngineRefusalError, match="already paused") as refused:
         world.calls.pause(store)
     assert refused.value.status == 409
     finish_call(world, world.calls.unpause(store))
-    with pytest.raises(EngineRefusal, match="is not paused") as refused:
+    with pytest.raises(EngineRefusalError, match="is not paused") as refused:
         world.calls.unpause(store)
     assert refused.value.status == 500
     assert list_actions(events) == ["container pause", "container unpause"]
@@ -117,14 +117,14 @@ def test_a_disconnect_of_a_running_container_is_told_twice() -> None:
     address, events = store.address, record_events(world)
     finish_call(world, world.network_calls.disconnect(network, store))
     assert list_actions(events) == ["network disconnect"] * 2
-    with pytest.raises(EngineRefusal, match="is not connected to network"):
+    with pytest.raises(EngineRefusalError, match="is not connected to network"):
         world.network_calls.disconnect(network, store)
     finish_call(world, world.network_calls.connect(network, store))
     assert store.address == address
     asker = world.find_container("pd0")
     assert world.fabric.resolve_name(asker, "tikv1") is None
     assert world.fabric.resolve_name(asker, store.name) is store
-    with pytest.raises(EngineRefusal, match="already exists in network") as refused:
+    with pytest.raises(EngineRefusalError, match="already exists in network") as refused:
         world.network_calls.connect(network, store)
     assert refused.value.status == 403
 
@@ -155,7 +155,7 @@ def test_a_network_left_while_stopped_is_left_quietly() -> None:
 def test_limits_are_checked_as_the_real_engine_does(changes: dict[str, int | str], status: int, text: str) -> None:
     """Messages and codes are those of the real engine."""
     world = simulate_world(1)
-    with pytest.raises(EngineRefusal, match=text) as refused:
+    with pytest.raises(EngineRefusalError, match=text) as refused:
         world.calls.update(world.find_container("tikv0"), changes)
     assert refused.value.status == status
 
@@ -163,7 +163,7 @@ def test_limits_are_checked_as_the_real_engine_does(changes: dict[str, int | str
 def test_a_quota_is_refused_where_cpus_are_set() -> None:
     """Compose's `cpus:` sets NanoCpus, beside which the engine allows no quota."""
     world = simulate_world(1, store_cores=1.5)
-    with pytest.raises(EngineRefusal, match="NanoCPUs has already been set") as refused:
+    with pytest.raises(EngineRefusalError, match="NanoCPUs has already been set") as refused:
         world.calls.update(world.find_container("tikv0"), {"cpu_quota": 10_000})
     assert refused.value.status == 409
 
@@ -201,7 +201,7 @@ def test_names_ids_and_prefixes_find_a_container() -> None:
     assert world.engine.find_container(store.id) is store
     assert world.engine.find_container(store.id[:12]) is store
     assert world.engine.find_container(f"/{store.name}") is store
-    with pytest.raises(EngineRefusal, match="No such container: nobody") as refused:
+    with pytest.raises(EngineRefusalError, match="No such container: nobody") as refused:
         world.engine.find_container("nobody")
     assert refused.value.status == 404
 
@@ -209,5 +209,5 @@ def test_names_ids_and_prefixes_find_a_container() -> None:
 def test_signals_are_read_as_the_engine_reads_them() -> None:
     """Signals are numbers, or names with or without SIG."""
     assert [parse_signal(x) for x in ("", "9", "KILL", "SIGTERM", "usr1")] == [9, 9, 9, 15, 10]
-    with pytest.raises(EngineRefusal, match="Invalid signal: FOO"):
+    with pytest.raises(EngineRefusalError, match="Invalid signal: FOO"):
         parse_signal("FOO")

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from console.sim.physics.engine.engine import EngineRefusal
+from console.sim.physics.engine.engine import EngineRefusalError
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.network.netns import Rule
 from console.sim.physics.world import World
@@ -55,7 +55,7 @@ def apply_actions(
 ) -> None:
     """Apply the actions in order, and ignore those that the engine refuses."""
     for what, whom, wait in doings:
-        with contextlib.suppress(EngineRefusal):
+        with contextlib.suppress(EngineRefusalError):
             WORLD_ACTIONS[what](world, whom)
         advance(world, wait)
         check(world)
@@ -98,7 +98,7 @@ def revert_all(world: World) -> None:
         container = world.find_container(name)
         container.netns.clear()
         for action in ("unpause", "join", "start"):
-            with contextlib.suppress(EngineRefusal):
+            with contextlib.suppress(EngineRefusalError):
                 WORLD_ACTIONS[action](world, name)
             advance(world, 0.5)
         world.calls.update(container, {"cpu_quota": -1})

@@ -55,23 +55,23 @@ def _build_header(size: tuple[int, int], version: int, title: str, began: int) -
 CAST_VERSIONS = (2, 3)  # of asciicast
 
 
-class NotWritable(ValueError):
+class NotWritableError(ValueError):
     """A tape cannot be written; the message names the path and the reason."""
 
 
 def check_path(path: Path) -> None:
-    """Check that a tape may be written there, before the work of making one. Raises NotWritable."""
+    """Check that a tape may be written there, before the work of making one. Raises NotWritableError."""
     if not path.parent.is_dir():
-        raise NotWritable(f"there is no folder {path.parent} to write the tape into")
+        raise NotWritableError(f"there is no folder {path.parent} to write the tape into")
     try:
         if path.is_dir():
-            raise NotWritable(f"{path} is a folder; the tape needs the name of a file")
+            raise NotWritableError(f"{path} is a folder; the tape needs the name of a file")
         if path.exists() and not _is_replaceable(path):
-            raise NotWritable(f"{path} exists already and is not a tape, so it is not overwritten")
+            raise NotWritableError(f"{path} exists already and is not a tape, so it is not overwritten")
         with _create_temporary(path) as file:
             os.unlink(file.name)
     except OSError as error:
-        raise NotWritable(f"the tape cannot be written: {path}: {error.strerror}") from error
+        raise NotWritableError(f"the tape cannot be written: {path}: {error.strerror}") from error
 
 
 def write_tape(path: Path, text: Iterable[str]) -> None:

@@ -23,7 +23,7 @@ LAST_PICTURE_S = 3.0  # how long the last picture stays
 ProgressListener = Callable[[float], None]  # called with the finished share, 0 to 1
 
 
-class BadSize(ValueError):
+class SizeError(ValueError):
     """A tape cannot have this size; the message says which sizes are possible."""
 
 
@@ -37,13 +37,15 @@ class TapeFormat:
 
 
 def parse_size(text: str) -> tuple[int, int]:
-    """Parse `120x40` as columns and rows. Raises BadSize."""
+    """Parse `120x40` as columns and rows. Raises SizeError."""
     columns, _, rows = text.lower().partition("x")
     if columns.isdecimal() and rows.isdecimal() and len(text) < 10:
         size = (int(columns), int(rows))
         if all(low <= n <= high for low, n, high in zip(MIN_SIZE, size, MAX_SIZE, strict=True)):
             return size
-    raise BadSize(f"{text!r} is no size: COLUMNSxROWS, from {MIN_SIZE[0]}x{MIN_SIZE[1]} to {MAX_SIZE[0]}x{MAX_SIZE[1]}")
+    raise SizeError(
+        f"{text!r} is no size: COLUMNSxROWS, from {MIN_SIZE[0]}x{MIN_SIZE[1]} to {MAX_SIZE[0]}x{MAX_SIZE[1]}"
+    )
 
 
 def record_demo(

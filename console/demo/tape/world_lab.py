@@ -22,9 +22,9 @@ from console.observe.clock import Clock
 from console.observe.container_facts import ContainerFacts
 from console.settings import Settings
 from console.sim.evaluate.engine_view import read_container_facts
-from console.sim.evaluate.staged_changes import Unstageable, throttle_disk
+from console.sim.evaluate.staged_changes import UnstageableError, throttle_disk
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
-from console.sim.physics.engine.engine import EngineRefusal
+from console.sim.physics.engine.engine import EngineRefusalError
 from console.sim.physics.kernel.event_queue import SimOperation
 from console.sim.physics.world import World
 from console.sim.virtual_client import Outcome, VirtualClient
@@ -101,7 +101,7 @@ class _WorldControl:
     async def _call(self, call: Callable[..., SimOperation | None], container: str, *arguments: int) -> None:
         try:
             operation = call(self._world.engine.find_container(container), *arguments)
-        except EngineRefusal as refusal:
+        except EngineRefusalError as refusal:
             raise PlatformError(str(refusal), refusal.status) from refusal
         if operation is not None:
             done = asyncio.Event()
@@ -167,7 +167,7 @@ class _StagedKind(FaultKind[WorldLab, _StagedUndo]):
         act = throttle_disk(undo["params"]["kilobytes"]) if word == FaultWord.DISK_SLOW else ACT_BY_NAME[word]
         try:
             lab.reverts[undo["id"]] = act(world, [world.engine.containers[undo["container"]]], 1.0)
-        except Unstageable as error:
+        except UnstageableError as error:
             raise PlatformError(str(error)) from error
 
     async def check_effect(self, lab: WorldLab, undo: _StagedUndo) -> str:

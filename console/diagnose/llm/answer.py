@@ -13,7 +13,7 @@ from console.model.text import clean_block, clean_line
 from console.model.vocabulary import FaultWord
 
 from .bundle import COMPONENT_GROUPS, Bundle
-from .message import DiagnosisAnswer, DiagnosisFailed, Message
+from .message import DiagnosisAnswer, DiagnosisError, Message
 
 MAX_TOKENS = 4000
 NO_COMPONENT = "unknown"  # shown for a component that does not exist
@@ -47,22 +47,22 @@ def format_error(error: BaseException) -> str:
 
 
 def check_complete(message: Message) -> None:
-    """Raise DiagnosisFailed if the message ended early."""
+    """Raise DiagnosisError if the message ended early."""
     if message.stop_reason == "refusal":
-        raise DiagnosisFailed("the model declined to answer")
+        raise DiagnosisError("the model declined to answer")
     if message.stop_reason == "max_tokens":
-        raise DiagnosisFailed(f"the answer hit the limit of {MAX_TOKENS} tokens, or that of the model's context")
+        raise DiagnosisError(f"the answer hit the limit of {MAX_TOKENS} tokens, or that of the model's context")
     if message.stop_reason is None:
-        raise DiagnosisFailed("the answer ended early; the text so far is kept")
+        raise DiagnosisError("the answer ended early; the text so far is kept")
 
 
 def parse_answer(text: str, bundle: Bundle) -> DiagnosisAnswer:
-    """Return the answer, with a note on what in it the evidence does not support. Raises DiagnosisFailed."""
+    """Return the answer, with a note on what in it the evidence does not support. Raises DiagnosisError."""
     try:
         raw = msgspec.json.decode(text, type=_RawAnswer)
     except (msgspec.DecodeError, ValueError, RecursionError) as error:
         remedy = 'a local server needs diagnose.api = "openai" to enforce it'
-        raise DiagnosisFailed(f"the answer does not match the schema: {format_error(error)}; {remedy}") from error
+        raise DiagnosisError(f"the answer does not match the schema: {format_error(error)}; {remedy}") from error
     given = set(bundle.ids)
     cited = {i for h in raw.hypotheses for i in (*h.supporting, *h.contradicting)}
     doubts = []

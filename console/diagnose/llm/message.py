@@ -65,7 +65,7 @@ class DiagnosisAnswer:
     note: str = ""
 
 
-class DiagnosisFailed(Exception):
+class DiagnosisError(Exception):
     """There is no valid answer; the message is one line. Text that was streamed before stays."""
 
 
@@ -146,11 +146,11 @@ def _decode_event(data: str, form: type[_EventT]) -> _EventT:
     try:
         event = msgspec.json.decode(data, type=form)
     except (msgspec.DecodeError, ValueError, RecursionError) as error:
-        raise DiagnosisFailed(f"the API sent an invalid event: {clean_line(error, 120)}") from error
+        raise DiagnosisError(f"the API sent an invalid event: {clean_line(error, 120)}") from error
     if event.error is not None:
         failure = _Error(message=event.error) if isinstance(event.error, str) else event.error
         said = f"{failure.type}, in the middle of the answer: {failure.message}"
-        raise DiagnosisFailed(f"the API failed: {clean_line(said, 200)}")
+        raise DiagnosisError(f"the API failed: {clean_line(said, 200)}")
     return event
 
 
@@ -222,7 +222,7 @@ class Message:
         return bool(self.blocks) and next(reversed(self.blocks.values())).kind.endswith("thinking")
 
     def add_event(self, data: str) -> list[Chunk]:
-        """Add one event, as JSON, and return the chunks to be shown. Raises DiagnosisFailed with one line."""
+        """Add one event, as JSON, and return the chunks to be shown. Raises DiagnosisError with one line."""
         event = _decode_event(data, _Event)
         self._add_usage(event.message.usage if event.message is not None else event.usage)
         if event.content_block is not None:
@@ -256,7 +256,7 @@ class Message:
 
     def _begin_block(self, index: int, begun: _Block) -> None:
         if len(self.blocks) >= MAX_BLOCKS:
-            raise DiagnosisFailed("the answer has too many parts")
+            raise DiagnosisError("the answer has too many parts")
         parts = [p for p in (begun.text, begun.thinking) if p]
         self.blocks[index] = Block(begun.type, begun.id, clean_line(begun.name, 40), parts, data=begun.data)
 
@@ -271,7 +271,7 @@ class Message:
         block.parts.append(more)
         self._written += len(more)
         if self._written > MAX_TEXT_LENGTH:
-            raise DiagnosisFailed("the answer is too long; the text so far is kept")
+            raise DiagnosisError("the answer is too long; the text so far is kept")
         if block.kind != "text":
             return self._report_thinking()
         said = clean_block(self._narrative.add_text(more))

@@ -22,7 +22,7 @@ from console.settings import DiagnoseSettings
 
 from .answer import MAX_TOKENS, check_complete, format_error, parse_answer
 from .bundle import Bundle
-from .message import Chunk, DiagnosisFailed, Message, ModelLook, TokenUsage, read_error_text
+from .message import Chunk, DiagnosisError, Message, ModelLook, TokenUsage, read_error_text
 from .prompt import MODEL_TOOLS, Looker, build_answer_schema, build_system_prompt, build_user_text, fence_text
 
 DEFAULT_MODEL = DiagnoseSettings().model
@@ -164,13 +164,13 @@ class ModelClient:
     ) -> AsyncIterator[Chunk]:
         """Yield the narrative as it is written, then the validated answer; `look` runs the model's tool calls.
 
-        Raises DiagnosisFailed with one line.
+        Raises DiagnosisError with one line.
         """
         async for said in self.stream_conversation(self.build_request(bundle, faults), bundle.fence, look):
             yield parse_answer(said.text, bundle) if isinstance(said, Message) else said
 
     async def answer(self, system: str, text: str, schema: Mapping[str, Any]) -> str:
-        """Ask one question that is no diagnosis, and return the answer's JSON. Raises DiagnosisFailed with one line."""
+        """Ask one question that is no diagnosis, and return the answer's JSON. Raises DiagnosisError with one line."""
         said = self.stream_conversation(self._build_question(system, text, schema), "")
         return "".join([part.text async for part in said if isinstance(part, Message)])
 
@@ -179,7 +179,7 @@ class ModelClient:
     ) -> AsyncGenerator[Chunk | Message, None]:
         """Send any request.
 
-        Yields the parts to be shown while the answer is written, then the complete last message. Raises DiagnosisFailed
+        Yields the parts to be shown while the answer is written, then the complete last message. Raises DiagnosisError
         with one line.
 
         Args:
@@ -193,13 +193,13 @@ class ModelClient:
                     yield said
         except TimeoutError as error:
             why = f"the answer was not finished within {self.settings.whole_s:g} s; raise diagnose.timeout"
-            raise DiagnosisFailed(why) from error
+            raise DiagnosisError(why) from error
         except (httpx.ConnectError, httpx.ConnectTimeout, httpx.UnsupportedProtocol, httpx.InvalidURL) as error:
-            raise DiagnosisFailed(self._describe_unreachable(error)) from error
+            raise DiagnosisError(self._describe_unreachable(error)) from error
         except httpx.HTTPError as error:
-            raise DiagnosisFailed(f"the connection was lost during the answer ({type(error).__name__})") from error
+            raise DiagnosisError(f"the connection was lost during the answer ({type(error).__name__})") from error
         except (TypeError, ValueError) as error:
-            raise DiagnosisFailed(f"the request could not be made: {format_error(error)}") from error
+            raise DiagnosisError(f"the request could not be made: {format_error(error)}") from error
 
     async def _stream_rounds(
         self, asked: dict[str, Any], fence: str, look: Looker | None
@@ -255,7 +255,7 @@ class ModelClient:
                 except StopAsyncIteration:
                     return
                 except TimeoutError as error:
-                    raise DiagnosisFailed(f"no data for {gap_s:g} s; raise diagnose.silence") from error
+                    raise DiagnosisError(f"no data for {gap_s:g} s; raise diagnose.silence") from error
                 for chunk in add_event(event):
                     yield chunk
 
@@ -267,7 +267,7 @@ class ModelClient:
             if (status := response.status_code) != 200:
                 reason = read_error_text(await response.aread()) or response.reason_phrase
                 remedy = _LOCAL_REMEDY_BY_STATUS.get(status, "see the server's log")
-                raise DiagnosisFailed(f"the model's server answered {status}: {clean_line(reason, 140)}; {remedy}")
+                raise DiagnosisError(f"the model's server answered {status}: {clean_line(reason, 140)}; {remedy}")
             async for line in response.aiter_lines():
                 field, _, data = line.partition(":")
                 if data.strip() == "[DONE]":
@@ -288,15 +288,15 @@ class ModelClient:
                     if event.event not in (None, "ping"):
                         yield event.data
         except anthropic.AuthenticationError as error:
-            raise DiagnosisFailed("the API key was refused (401); check ANTHROPIC_API_KEY") from error
+            raise DiagnosisError("the API key was refused (401); check ANTHROPIC_API_KEY") from error
         except anthropic.RateLimitError as error:
-            raise DiagnosisFailed("rate limited (429); ask again in a moment") from error
+            raise DiagnosisError("rate limited (429); ask again in a moment") from error
         except anthropic.APIStatusError as error:
-            raise DiagnosisFailed(f"the API failed: {_describe_status_error(error)}") from error
+            raise DiagnosisError(f"the API failed: {_describe_status_error(error)}") from error
         except anthropic.APIConnectionError as error:
-            raise DiagnosisFailed(self._describe_unreachable(error)) from error
+            raise DiagnosisError(self._describe_unreachable(error)) from error
         except anthropic.APIError as error:
-            raise DiagnosisFailed(f"the API failed: {format_error(error)}") from error
+            raise DiagnosisError(f"the API failed: {format_error(error)}") from error
 
     def _describe_unreachable(self, error: Exception) -> str:
         address = clean_line(self.settings.base_url, 100)
@@ -362,7 +362,7 @@ def _build_size_hook(httpx: Any) -> Callable[[Any], Awaitable[None]]:
     async def limit_response(response: Any) -> None:
         try:
             http_body.refuse_compressed(response.headers)
-        except caps.Excess as error:
+        except caps.ExcessError as error:
             raise httpx.DecodingError(str(error)) from error
         response.stream = LimitedStream(response.stream)
 

@@ -21,7 +21,7 @@ from console.storage.advice import Turn, add_advice, list_turns, read_cost_today
 
 from . import recorded, rule_answer
 from .fact import AdviceRequest, FactSources
-from .file_facts import LOG_MODE, UnreadableFile, decode_material, read_attachment
+from .file_facts import LOG_MODE, UnreadableFileError, decode_material, read_attachment
 from .model_answer import FactsBySection, ModelAuthor
 from .prompts import DEFAULT_MODE, DOCUMENT_QUESTION, AdviceMode, load_modes
 from .topic_choice import choose_topic, describe_unknown_command
@@ -81,7 +81,7 @@ def _build_turn(advice: Advice, usd: float) -> Turn:
     return Turn(time.time(), advice.conversation, advice.mode, advice.question, advice.author, advice.text, usd)
 
 
-class BadQuestion(Exception):
+class QuestionError(Exception):
     """The question cannot be answered; the message is one line."""
 
 
@@ -122,7 +122,7 @@ class Advisor:
         try:
             advice_mode = _find_mode(mode)
             request = await self._build_request(question, advice_mode, material)
-        except BadQuestion as bad:
+        except QuestionError as bad:
             yield Advice(clean_line(question), mode, status=DiagnosisStatus.FAILED, error=str(bad))
             return
         subject_ticket = ticket or next(iter(request.question.tickets), "")
@@ -143,28 +143,28 @@ class Advisor:
             await self._conversations.save_answer(answer)
 
     async def _build_request(self, text: str, mode: AdviceMode, material: AttachedFile | None) -> AdviceRequest:
-        """Parse the question, and read the file it names if the mode takes one. Raises BadQuestion."""
+        """Parse the question, and read the file it names if the mode takes one. Raises QuestionError."""
         if self._remote and mode.takes == "file":
-            raise BadQuestion(f"{mode.name} reads a local file, which works only on the console's own machine")
+            raise QuestionError(f"{mode.name} reads a local file, which works only on the console's own machine")
         if mode.name == DEFAULT_MODE and (unknown := describe_unknown_command(text)):
-            raise BadQuestion(unknown)
+            raise QuestionError(unknown)
         first, _, rest = text.strip().partition(" ")
         named = mode.takes != "question" and material is None and not self._remote
         if named and (mode.takes == "file" or (first and has_file(Path(first)))):
             if not first:
-                raise BadQuestion(f"{mode.name} reads a file: name one, or `-` for standard input")
+                raise QuestionError(f"{mode.name} reads a file: name one, or `-` for standard input")
             if (number := first.removeprefix("#")).isdecimal() and not has_file(Path(first)):
                 pipe = f"gh pr diff {clean_line(number, 12)} | chaos-console ask --mode {mode.name} -"
-                raise BadQuestion(f"{mode.name} reads a file and fetches no pull request; use `{pipe}`")
+                raise QuestionError(f"{mode.name} reads a file and fetches no pull request; use `{pipe}`")
             material = await _read_file(first, mode.name)
             text = rest
         elif not text.strip() and not mode.section:
-            raise BadQuestion("a question is required")
+            raise QuestionError("a question is required")
         if material is not None and mode.name != LOG_MODE:
             try:
                 decode_material(material)
-            except UnreadableFile as error:
-                raise BadQuestion(str(error)) from error
+            except UnreadableFileError as error:
+                raise QuestionError(str(error)) from error
         view = self._sources.get_view()
         return AdviceRequest(parse_question(text, view), self._sources, view, material)
 
@@ -213,18 +213,18 @@ def _find_mode(name: str) -> AdviceMode:
         return known[name or DEFAULT_MODE]
     near = find_nearest(name, known)
     hint = f"; did you mean {near}?" if near else ""
-    raise BadQuestion(f"there is no mode {clean_line(name, 40)}{hint} (there are: {', '.join(known)})")
+    raise QuestionError(f"there is no mode {clean_line(name, 40)}{hint} (there are: {', '.join(known)})")
 
 
 async def _read_file(name: str, mode: str) -> AttachedFile:
     path = Path(name).expanduser()  # noqa: ASYNC240 - it reads only the environment
     try:
         if path.exists() and not path.is_file():  # reading a pipe or a device might never end
-            raise BadQuestion(f"{clean_line(name, 200)} is not a regular file")
+            raise QuestionError(f"{clean_line(name, 200)} is not a regular file")
         with path.open("rb") as stream:
             return await read_attachment(stream, name, mode)
     except (OSError, ValueError) as error:
-        raise BadQuestion(f"{clean_line(name, 200)}: {getattr(error, 'strerror', None) or error}") from error
+        raise QuestionError(f"{clean_line(name, 200)}: {getattr(error, 'strerror', None) or error}") from error
 
 
 def _carry_over_subject(request: AdviceRequest, earlier: Sequence[Turn]) -> AdviceRequest:

@@ -14,7 +14,7 @@ from typing import Any
 import click
 
 from console.cli.common import (
-    Failure,
+    CommandError,
     build_options,
     cluster_options,
     emit_json,
@@ -99,10 +99,12 @@ def ask(
             load_extra("evaluate_advisor")(quick="quick" in words, scripted="scripted" in words, as_json=as_json)
         )
     if words and words[0] in _SHELL_COMMANDS and not mode:
-        raise Failure(f"{words[0]} is no question; use `chaos-console {_SHELL_COMMANDS[words[0]]}`", ExitCode.USAGE)
+        raise CommandError(
+            f"{words[0]} is no question; use `chaos-console {_SHELL_COMMANDS[words[0]]}`", ExitCode.USAGE
+        )
     mode, question = translate_question(mode, " ".join(words))
     if not mode and (unknown := describe_unknown_command(question, _SHELL_COMMANDS)):
-        raise Failure(unknown, ExitCode.USAGE)
+        raise CommandError(unknown, ExitCode.USAGE)
     options = build_options(**given, read_only=True, record=False)
     if recorded is not None:
         options.settings.advisor.recorded = recorded
@@ -110,7 +112,7 @@ def ask(
         _stream_answer(options, AskRequest(question, mode, ticket), (lambda _: None) if as_json else _write_piece)
     )
     if answer.status is DiagnosisStatus.FAILED:
-        raise Failure(answer.error, ExitCode.NOT_RUN if answer.text else ExitCode.USAGE)
+        raise CommandError(answer.error, ExitCode.NOT_RUN if answer.text else ExitCode.USAGE)
     if to is not None:
         _record_answer(to, answer)
     if as_json:
@@ -152,14 +154,14 @@ async def _read_standard_input(mode: str) -> AttachedFile:
     try:
         return await read_attachment(sys.stdin.buffer, "standard input", mode)
     except (OSError, ValueError) as error:
-        raise Failure(f"standard input: {error}", ExitCode.USAGE) from error
+        raise CommandError(f"standard input: {error}", ExitCode.USAGE) from error
 
 
 @asynccontextmanager
 async def _open_advisor(options: Options, question: str, mode: str) -> AsyncIterator[AdvisorApi]:
     """Open an advisor over the cluster if the question needs one and one answers, else over the database.
 
-    Raises Failure.
+    Raises CommandError.
     """
     reason = ""
     cluster_named = options.sim is not None or options.project or options.pd or options.address
@@ -167,7 +169,7 @@ async def _open_advisor(options: Options, question: str, mode: str) -> AsyncIter
     if cluster_named or has_model or is_cluster_needed(question, mode):
         try:
             session = await start_session(options)
-        except Failure as failure:
+        except CommandError as failure:
             if cluster_named:
                 raise
             reason = failure.message
@@ -187,7 +189,7 @@ async def _open_advisor(options: Options, question: str, mode: str) -> AsyncIter
         async with open_database(get_state_dir()) as db:
             yield build_offline_advisor(db, options.settings, reason)
     except StorageError as error:
-        raise Failure(str(error), ExitCode.NOT_RUN) from error
+        raise CommandError(str(error), ExitCode.NOT_RUN) from error
 
 
 def _is_state_known(view: View) -> bool:
@@ -220,4 +222,4 @@ def _record_answer(file: Path, answer: Advice) -> None:
     try:
         add_recording(file, answer, time.time())
     except OSError as error:
-        raise Failure(f"--record: {file}: {error.strerror}", ExitCode.NOT_RUN) from error
+        raise CommandError(f"--record: {file}: {error.strerror}", ExitCode.NOT_RUN) from error

@@ -57,7 +57,7 @@ async def read_attachment(stream: BinaryIO, name: str, mode: str) -> AttachedFil
     return AttachedFile(name, beginning.decode(errors="replace"), summary.format(log.gaps) if beginning.strip() else "")
 
 
-class UnreadableFile(ValueError):
+class UnreadableFileError(ValueError):
     """A file breaks its format; the message is one line with the place and the reason."""
 
 
@@ -70,7 +70,7 @@ def check_file(request: AdviceRequest) -> list[Fact]:
     name = clean_line(request.material.name, 120)
     try:
         kind, found, checked = check_material(request.material)
-    except UnreadableFile as error:
+    except UnreadableFileError as error:
         return [Fact(f"Nothing was checked: {error}.", name)]
     if kind:
         return [Fact(format_weaknesses(found, checked), f"{name}, checked as {kind}")]
@@ -98,7 +98,7 @@ def plan_change(request: AdviceRequest) -> list[Fact]:
 def check_material(material: AttachedFile) -> tuple[str, list[Weakness], str]:
     """Return the kind of the file, judged by its content, its weaknesses, and what was checked.
 
-    For any other content the kind is empty, and the last item names the content. Raises UnreadableFile.
+    For any other content the kind is empty, and the last item names the content. Raises UnreadableFileError.
     """
     text = material.text
     if diff_file.is_diff(text):
@@ -121,7 +121,7 @@ def check_material(material: AttachedFile) -> tuple[str, list[Weakness], str]:
 def decode_material(material: AttachedFile) -> list[Mapping[str, Any]]:
     """Return the mappings of a file of YAML, JSON or TOML; none for any other text.
 
-    Raises UnreadableFile if the name or the content promises one of these formats, and the text breaks it.
+    Raises UnreadableFileError if the name or the content promises one of these formats, and the text breaks it.
     """
     text = material.text
     reasons = {}
@@ -130,7 +130,7 @@ def decode_material(material: AttachedFile) -> list[Mapping[str, Any]]:
         if mappings := [data for data, _ in documents if isinstance(data, Mapping)]:
             return mappings
     except ValueError as error:
-        line = f"line {error.line} " if isinstance(error, yaml_text.NoYaml) else "it "
+        line = f"line {error.line} " if isinstance(error, yaml_text.YamlError) else "it "
         reasons["yaml"] = f"{line}cannot be read as YAML or JSON: {error}"
     with suppress(ValueError):  # JSON that is indented by tabs is no YAML
         return [read_mapping(json_text.decode_json(text, caps.EXPERIMENT_FILE))]
@@ -144,7 +144,7 @@ def decode_material(material: AttachedFile) -> list[Mapping[str, Any]]:
     if promised is None and (start := _FORMAT_START.search(text)) and not postmortem_text.is_postmortem(text):
         promised = start.lastgroup
     if promised in reasons:
-        raise UnreadableFile(clean_line(f"{material.name}: {reasons[promised]}", 400))
+        raise UnreadableFileError(clean_line(f"{material.name}: {reasons[promised]}", 400))
     return []
 
 

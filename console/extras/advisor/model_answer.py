@@ -9,7 +9,7 @@ from secrets import token_hex
 from typing import Any
 
 from console.diagnose.llm.bundle import CHARS_PER_TOKEN, measure_size
-from console.diagnose.llm.message import Chunk, DiagnosisFailed, Message, ModelLook, NarrativeText, Thinking, TokenUsage
+from console.diagnose.llm.message import Chunk, DiagnosisError, Message, ModelLook, NarrativeText, Thinking, TokenUsage
 from console.diagnose.llm.model_client import ModelClient, build_model_settings, estimate_cost
 from console.diagnose.llm.prompt import MODEL_TOOLS, Looker, fence_text
 from console.model.diagnosis import Advice, DiagnosisStatus
@@ -173,7 +173,7 @@ class ModelAuthor:
                         tool_output += chunk.said
                     answer = self._add_chunk(answer, chunk, size)
                     yield answer
-        except DiagnosisFailed as failed:
+        except DiagnosisError as failed:
             yield _build_failed_answer(by_rules, answer, clean_line(failed, 300))
             return
         finally:

@@ -27,7 +27,7 @@ class RecordedAnswer(msgspec.Struct, frozen=True):
     at_wall: float  # Unix seconds
 
 
-class NoRecording(Exception):
+class NoRecordingError(Exception):
     """The file cannot be used; the message is one line."""
 
 
@@ -41,12 +41,12 @@ def add_recording(path: Path, advice: Advice, now: float) -> None:
 
 
 def find_recording(path: Path, question: str, mode: str) -> RecordedAnswer | None:
-    """Return the newest answer to this question, or to one with almost the same words. Raises NoRecording."""
+    """Return the newest answer to this question, or to one with almost the same words. Raises NoRecordingError."""
     try:
         lines = text_file.read_file(path, caps.OWN_FILE).splitlines()
         kept = [r for line in lines if (r := msgspec.json.decode(line, type=RecordedAnswer)).mode == mode]
     except (OSError, ValueError) as error:
-        raise NoRecording(f"{path}: {getattr(error, 'strerror', None) or error}") from error
+        raise NoRecordingError(f"{path}: {getattr(error, 'strerror', None) or error}") from error
     by_words = {_normalize_question(r.question): r for r in kept}
     return by_words.get(_normalize_question(question)) or by_words.get(
         find_nearest(_normalize_question(question), by_words)
@@ -61,7 +61,7 @@ async def play_recording(path: Path, by_rules: Advice) -> AsyncGenerator[Advice,
     """Yield the recorded answer at reading speed, marked as recorded, or the answer of the rules if there is none."""
     try:
         found = find_recording(path, by_rules.question, by_rules.mode)
-    except NoRecording as error:
+    except NoRecordingError as error:
         yield replace(by_rules, note=f"answered by rules: {error}")
         return
     if found is None:

@@ -9,13 +9,21 @@ from typing import TYPE_CHECKING
 
 import click
 
-from console.cli.common import Failure, build_options, emit_json, print_table, query_database, run_async, show_progress
+from console.cli.common import (
+    CommandError,
+    build_options,
+    emit_json,
+    print_table,
+    query_database,
+    run_async,
+    show_progress,
+)
 from console.cli.completion import FAILURE_MODE, FAILURE_MODE_OR_ALL
 from console.extras.assessment.question_file import HELD_OUT_GROUP, load_worlds
 from console.model.exit_codes import ExitCode
 from console.model.listed_rows import TrialOutcome
 from console.model.text import find_nearest
-from console.sim.scenarios import BadScenario, Scenario, load_scenarios
+from console.sim.scenarios import Scenario, ScenarioError, load_scenarios
 from console.sim.scenarios.scenario import ATTACK_FAMILY
 from console.storage import trials
 
@@ -75,8 +83,8 @@ def catalogue() -> None:
 def _load_scenarios() -> dict[str, Scenario]:
     try:
         return load_scenarios()
-    except BadScenario as bad:
-        raise Failure(str(bad), ExitCode.USAGE) from bad
+    except ScenarioError as bad:
+        raise CommandError(str(bad), ExitCode.USAGE) from bad
 
 
 def _explain_not_checkable(scenario: Scenario) -> str:
@@ -92,7 +100,7 @@ def _find_scenario(name: str) -> Scenario:
     scenario = by_id.get(name) or by_number.get(name)
     if scenario is None:
         near = find_nearest(name, by_id)
-        raise Failure(f"no scenario {name!r}" + (f"; did you mean {near!r}?" if near else ""), ExitCode.USAGE)
+        raise CommandError(f"no scenario {name!r}" + (f"; did you mean {near!r}?" if near else ""), ExitCode.USAGE)
     return scenario
 
 
@@ -167,8 +175,8 @@ def run_scenarios(id_: str, seed: int, blind: bool, as_json: bool) -> int:
     try:
         with show_progress("failure modes", len(chosen)) as report_progress:
             verdicts = run_trials(chosen, seed, mode, lambda done, *_: report_progress(done))
-    except harness.FlightFailed as broken:
-        raise Failure(str(broken), ExitCode.CHECK_FAILED) from broken
+    except harness.FlightError as broken:
+        raise CommandError(str(broken), ExitCode.CHECK_FAILED) from broken
     _save_results(seed, mode, verdicts)
     if as_json:
         emit_json([asdict(v) for v in verdicts])
@@ -188,5 +196,5 @@ def _save_results(seed: int, mode: str, verdicts: list[TrialVerdict]) -> None:
     rows = [(v.id, v.result.value, v.evidence) for v in verdicts]
     try:
         run_async(query_database(lambda db: trials.add_trial(db, seed, mode, rows)))
-    except Failure as failure:
+    except CommandError as failure:
         click.echo(f"the results were not stored: {failure.message}", err=True)

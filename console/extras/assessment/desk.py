@@ -12,7 +12,7 @@ from console.model.listed_rows import TrialEntry, TrialOutcome
 from console.model.session_api import UnavailableError
 from console.model.text import clean_line
 from console.session.desks import StartTask
-from console.sim.scenarios import BadScenario, Scenario, load_scenarios
+from console.sim.scenarios import Scenario, ScenarioError, load_scenarios
 from console.sim.scenarios.scenario import ATTACK_FAMILY
 from console.storage import Database, StorageError, trials
 
@@ -45,7 +45,7 @@ class TrialDesk:
         try:
             catalogue = load_scenarios()
             kept = await trials.list_results(self._db, MAX_RESULTS) if self._db is not None else {}
-        except (BadScenario, StorageError) as error:
+        except (ScenarioError, StorageError) as error:
             raise UnavailableError(str(error)) from error
         return tuple(self._build_entry(s, kept.get(s.id, [])) for s in catalogue.values())
 

@@ -18,7 +18,7 @@ QUESTION_GROUPS = ("", EVERYDAY_GROUP, HELD_OUT_GROUP)
 Strict = msgspec.Struct
 
 
-class BadQuestions(ValueError):
+class QuestionFileError(ValueError):
     """A file of questions cannot be used; the message names the file and the mistake."""
 
 
@@ -88,7 +88,7 @@ class AskedWorld(Strict, frozen=True, forbid_unknown_fields=True):
 
 @cache
 def load_worlds(group: str = "") -> tuple[AskedWorld, ...]:
-    """Load the worlds of a group of questions, one of `QUESTION_GROUPS`. Raises BadQuestions."""
+    """Load the worlds of a group of questions, one of `QUESTION_GROUPS`. Raises QuestionFileError."""
     return tuple(map(_read_world, sorted((QUESTION_FOLDER / group).glob("*.toml"))))
 
 
@@ -96,4 +96,4 @@ def _read_world(path: Path) -> AskedWorld:
     try:
         return msgspec.structs.replace(toml_text.read_as(path, caps.SETTINGS_FILE, AskedWorld), name=path.stem)
     except (OSError, ValueError) as error:
-        raise BadQuestions(f"{path.name}: {error}") from error
+        raise QuestionFileError(f"{path.name}: {error}") from error

@@ -13,7 +13,7 @@ from typing import Any
 import click
 
 from console.cli.common import (
-    Failure,
+    CommandError,
     build_not_found_failure,
     build_options,
     emit_json,
@@ -31,7 +31,7 @@ from console.extras.drills.learning_path import choose_next_drill, list_finished
 from console.extras.drills.other_terminal import (
     DrillReply,
     DrillRequest,
-    NoDrill,
+    NoDrillError,
     read_sheet,
     send_request,
     serve_drill,
@@ -89,7 +89,7 @@ def run_drill_screen(chosen: Drill, seed: int) -> int:
     finally:
         server.close()
     if records:
-        with suppress(Failure):  # the drill is finished even if its tickets cannot be written
+        with suppress(CommandError):  # the drill is finished even if its tickets cannot be written
             run_async(query_database(lambda db: end_drill_tickets(db, records[0], chosen.name)))
     for line in results:
         click.echo(line)
@@ -187,7 +187,7 @@ def list_drill_entries() -> tuple[DrillEntry, ...]:
     """
     try:
         attempts = asyncio.run(query_database(lambda db: list_attempts(db, _read_user())))
-    except Failure:
+    except CommandError:
         attempts = []
     rows = list_progress(attempts, load_drills(), time.time())
     return tuple(DrillEntry(r.drill.name, r.drill.title, LEVEL_NAMES[r.drill.level], r.best) for r in rows)
@@ -227,8 +227,8 @@ def _run_scripted(names: list[str], seed: int, as_json: bool) -> int:
 def _send_to_drill(act: str, text: str = "") -> DrillReply:
     try:
         return send_request(build_options().home, DrillRequest(act, text))
-    except NoDrill as error:
-        raise Failure(str(error), ExitCode.USAGE) from error
+    except NoDrillError as error:
+        raise CommandError(str(error), ExitCode.USAGE) from error
 
 
 @drill.command("hint")
@@ -261,10 +261,10 @@ def show_score(as_json: bool) -> int:
     """Show the state of the running drill, or else the result of the last one."""
     try:
         sheet = read_sheet(build_options().home)
-    except NoDrill:
+    except NoDrillError:
         attempts = _list_attempts(_read_user())
         if not attempts:
-            raise Failure("no drill was tried yet", ExitCode.USAGE) from None
+            raise CommandError("no drill was tried yet", ExitCode.USAGE) from None
         if as_json:
             emit_json(asdict(attempts[-1]))
         else:
@@ -360,7 +360,7 @@ def write_certificate(level: str | None, path: Path | None) -> int:
     levels = list_finished_levels(attempts, load_drills())
     if not levels or (level is not None and numbers[level] not in levels):
         finished_levels = ", ".join(LEVEL_NAMES[n] for n in levels) or "none yet"
-        raise Failure(
+        raise CommandError(
             f"a level is finished when each of its drills was passed (you have: {finished_levels})",
             ExitCode.CHECK_FAILED,
         )
@@ -371,6 +371,6 @@ def write_certificate(level: str | None, path: Path | None) -> int:
             query_database(lambda db: learning_path.write_certificate(db, build_options().home, user, text, chosen))
         )
     except (StorageError, OSError, ValueError) as error:
-        raise Failure(f"the certificate cannot be written: {error}", ExitCode.NOT_RUN) from error
+        raise CommandError(f"the certificate cannot be written: {error}", ExitCode.NOT_RUN) from error
     click.echo(str(written))
     return ExitCode.OK

@@ -25,25 +25,25 @@ WorldRunner = Callable[
 ]  # runs a function on the world, in the world's thread if it has one
 
 
-class NoRepair(ValueError):
+class RepairError(ValueError):
     """The order cannot be understood; the message is one line."""
 
 
 def parse_repair(text: str) -> tuple[str, str]:
-    """Return the repair and the component that a text like `unpause tikv1` names. Raises NoRepair."""
+    """Return the repair and the component that a text like `unpause tikv1` names. Raises RepairError."""
     words = text.split()
     if len(words) != 2:
-        raise NoRepair(f"a repair is two words, as in `unpause tikv1`; there are {', '.join(REPAIRS)}")
+        raise RepairError(f"a repair is two words, as in `unpause tikv1`; there are {', '.join(REPAIRS)}")
     if words[0] not in REPAIRS:
-        raise NoRepair(describe_not_found("repair", words[0], REPAIRS))
+        raise RepairError(describe_not_found("repair", words[0], REPAIRS))
     return words[0], words[1]
 
 
 async def repair_component(lab: Lab, repair: str, component: str) -> str:
-    """Carry out a repair, and return one line of result. Raises NoRepair and PlatformError."""
+    """Carry out a repair, and return one line of result. Raises RepairError and PlatformError."""
     containers = {c.service: c for c in await lab.list_containers()}
     if component not in containers:
-        raise NoRepair(describe_not_found("component", component, containers))
+        raise RepairError(describe_not_found("component", component, containers))
     return await lab.repair_container(repair, containers[component])
 
 

@@ -16,7 +16,7 @@ LEVEL_NAMES = {1: "beginner", 2: "operator", 3: "expert", 4: "master"}
 NO_FAULT = "none"
 
 
-class BadDrill(ValueError):
+class DrillFileError(ValueError):
     """A file is not a valid drill; the message names the file and the mistake."""
 
 
@@ -69,11 +69,11 @@ class Drill(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def read_drill(path: Path) -> Drill:
-    """Read a drill from a file. Raises BadDrill."""
+    """Read a drill from a file. Raises DrillFileError."""
     try:
         drill = toml_text.read_as(path, caps.SETTINGS_FILE, Drill)
     except (OSError, ValueError) as error:
-        raise BadDrill(f"{path}: {error}") from error
+        raise DrillFileError(f"{path}: {error}") from error
     known = {*FaultWord, NO_FAULT}
     for ok, reason in (
         (drill.level in LEVEL_NAMES, "level must be 1 to 4"),
@@ -82,7 +82,7 @@ def read_drill(path: Path) -> Drill:
         (bool(drill.event) or drill.reads or drill.deed is not None, "event is required"),
     ):
         if not ok:
-            raise BadDrill(f"{path}: {reason}")
+            raise DrillFileError(f"{path}: {reason}")
     return msgspec.structs.replace(drill, name=path.stem.partition("-")[2])
 
 

@@ -35,7 +35,7 @@ EARLY_ABORT_SHARE = 0.3  # the share for aborting an experiment before there was
 MIN_REFUTING_CHECKS = 4  # consecutive checks that refute the hypothesis
 
 
-class NoAnswer(ValueError):
+class DrillAnswerError(ValueError):
     """An answer cannot be judged; the message is one line with the reason."""
 
 
@@ -53,7 +53,7 @@ class DrillAnswer:
 
 
 def parse_answer(text: str, now: float) -> DrillAnswer:
-    """Parse an answer. Raises NoAnswer.
+    """Parse an answer. Raises DrillAnswerError.
 
     Args:
         now: Second of the session clock.
@@ -61,13 +61,13 @@ def parse_answer(text: str, now: float) -> DrillAnswer:
     first, *rest = (part.strip() for part in clean_line(text, 2000).split(";"))
     fault, _, component = first.partition(" ")
     if not fault:
-        raise NoAnswer(MISSING_ANSWER)
+        raise DrillAnswerError(MISSING_ANSWER)
     if fault not in {*FaultWord, NO_FAULT}:
         near = find_nearest(fault, FaultWord)
-        raise NoAnswer(f"no fault is called {fault}{f'; did you mean {near}?' if near else ''}")
+        raise DrillAnswerError(f"no fault is called {fault}{f'; did you mean {near}?' if near else ''}")
     details = {name: value.strip() for name, _, value in (part.partition(" ") for part in rest if part)}
     if unknown := details.keys() - {"since", "evidence", "action"}:
-        raise NoAnswer(f"{min(unknown)} is unknown: after the component you can add since, evidence and action")
+        raise DrillAnswerError(f"{min(unknown)} is unknown: after the component you can add since, evidence and action")
     since = _parse_onset(details["since"], now) if details.get("since") else None
     return DrillAnswer(fault, component.strip(), since, details.get("evidence", ""), details.get("action", ""))
 
@@ -77,7 +77,7 @@ def _parse_onset(text: str, now: float) -> float:
     if (clock := _CLOCK_PATTERN.fullmatch(text)) is not None:
         return int(clock[1]) * 60 + float(clock[2])
     if (ago := _AGO_PATTERN.fullmatch(text)) is None:
-        raise NoAnswer(f"since {text}: a time as on the timeline (0:42), or how long ago (30 s)")
+        raise DrillAnswerError(f"since {text}: a time as on the timeline (0:42), or how long ago (30 s)")
     unit = ago[2] or ""
     unit_s = 60 if unit.startswith("min") else 1
     return now - float(ago[1]) * unit_s

@@ -14,9 +14,9 @@ from console.model.platform import PlatformError
 from console.model.view import ANSWER_FIELDS, Chapter, DrillSheet, Level
 
 from . import drill_score
-from .curtain import HiddenEvents, NoRepair, parse_repair, repair_component
+from .curtain import HiddenEvents, RepairError, parse_repair, repair_component
 from .drill import LEVEL_NAMES
-from .drill_score import HINT_PRICE, DeedWatch, DrillAnswer, NoAnswer, Score, Truth, judge_drill, parse_answer
+from .drill_score import HINT_PRICE, DeedWatch, DrillAnswer, DrillAnswerError, Score, Truth, judge_drill, parse_answer
 
 if TYPE_CHECKING:
     from console.session.live import Session
@@ -73,11 +73,11 @@ def build_text(seed: int) -> FlawedText:
 
 
 def judge_sections(flawed: FlawedText, answer: str) -> drill_score.DeedResult:
-    """Judge the named sections. Raises NoAnswer if a word is not a section."""
+    """Judge the named sections. Raises DrillAnswerError if a word is not a section."""
     named_sections = set(answer.lower().replace(",", " ").split())
     if not named_sections or (unknown := named_sections - SECTION_TEXTS.keys()):
         complaint = f"{min(unknown)} is not a section; " if named_sections else ""
-        raise NoAnswer(f"{complaint}name the sections that are wrong: {', '.join(SECTION_TEXTS)}")
+        raise DrillAnswerError(f"{complaint}name the sections that are wrong: {', '.join(SECTION_TEXTS)}")
     share = max(0.0, (len(named_sections & flawed.wrong) - len(named_sections - flawed.wrong)) / len(flawed.wrong))
     truth = ", ".join(sorted(flawed.wrong))
     return drill_score.DeedResult(share, "every mistake found" if share == 1 else f"the mistakes were in {truth}")
@@ -251,7 +251,7 @@ class Lesson:
     def _order_repair(self, text: str) -> str:
         try:
             repair, component = parse_repair(text)
-        except NoRepair as problem:
+        except RepairError as problem:
             return str(problem)
         self._session.start_task("repair", self._repair(repair, component))
         return f"{repair} {component} …"
@@ -262,7 +262,7 @@ class Lesson:
             return
         try:
             self._last_reply = await repair_component(actor.lab, repair, component)
-        except (NoRepair, PlatformError) as problem:
+        except (RepairError, PlatformError) as problem:
             self._last_reply = f"{repair} {component}: {problem}"
         self._session.report_act(self._last_reply)
 
@@ -274,7 +274,7 @@ class Lesson:
         if self._reading is not None:
             try:
                 result = judge_sections(self._reading, text)
-            except NoAnswer as problem:
+            except DrillAnswerError as problem:
                 return str(problem)
             self._reading_result = result
             return result.message
@@ -282,7 +282,7 @@ class Lesson:
             return "this drill has no question: it asks you to act"
         try:
             answer = parse_answer(text, self._session.now())
-        except NoAnswer as problem:
+        except DrillAnswerError as problem:
             return str(problem)
         if self.began is None and answer.fault != "none":
             return "nothing has happened yet"

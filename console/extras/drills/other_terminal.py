@@ -25,7 +25,7 @@ REPLY_TIMEOUT_S = 10.0  # a busy machine answers late
 MAX_SHEET_AGE_S = 15.0  # if a sheet is not written for this long, its drill has crashed
 
 
-class NoDrill(Exception):
+class NoDrillError(Exception):
     """No drill answers; the message is one line."""
 
 
@@ -85,18 +85,18 @@ def _write_file(path: Path, content: bytes) -> None:
 
 
 def read_sheet(home: Path) -> DrillSheet:
-    """Read the state of the running drill. Raises NoDrill."""
+    """Read the state of the running drill. Raises NoDrillError."""
     path = home / EXCHANGE_FOLDER / SHEET_FILE
     try:
         if time.time() - path.stat().st_mtime > MAX_SHEET_AGE_S:
-            raise NoDrill("the drill that ran here has crashed")
+            raise NoDrillError("the drill that ran here has crashed")
         return msgspec.json.decode(text_file.read_file(path, caps.OWN_FILE), type=DrillSheet)
     except (OSError, ValueError) as error:
-        raise NoDrill("no drill is running; `chaos-console drill run` opens one") from error
+        raise NoDrillError("no drill is running; `chaos-console drill run` opens one") from error
 
 
 def send_request(home: Path, request: DrillRequest) -> DrillReply:
-    """Send a request to the running drill, and wait for its reply. Raises NoDrill."""
+    """Send a request to the running drill, and wait for its reply. Raises NoDrillError."""
     read_sheet(home)
     name = uuid.uuid4().hex
     folder = home / EXCHANGE_FOLDER
@@ -110,4 +110,4 @@ def send_request(home: Path, request: DrillRequest) -> DrillReply:
             return told
         time.sleep(CHECK_PERIOD_S / 2)
     (folder / f"asked-{name}.json").unlink(missing_ok=True)
-    raise NoDrill(f"the drill did not answer within {REPLY_TIMEOUT_S:g} s")
+    raise NoDrillError(f"the drill did not answer within {REPLY_TIMEOUT_S:g} s")

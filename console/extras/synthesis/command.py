@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from console.boundary import caps, text_file
-from console.cli.common import Failure, emit_json, query_database, run_async
-from console.diagnose.llm.message import DiagnosisFailed
+from console.cli.common import CommandError, emit_json, query_database, run_async
+from console.diagnose.llm.message import DiagnosisError
 from console.diagnose.llm.model_client import build_model_settings
 from console.extras.synthesis import local_reader, model_reader, notary, steps
 from console.extras.synthesis.claim import Contradiction
@@ -78,7 +78,7 @@ def synth(context: click.Context, /, **given: Any) -> int:
     """
     if context.invoked_subcommand is not None:
         if _is_local(given):  # a step ignores these options, and could send the texts to Anthropic
-            raise Failure("--local-model and --model-folder belong after the name of the step", ExitCode.USAGE)
+            raise CommandError("--local-model and --model-folder belong after the name of the step", ExitCode.USAGE)
         return ExitCode.OK
     return _run_step("all", given)
 
@@ -139,25 +139,25 @@ def _create_session_files(session: str, out: str) -> SessionFiles:
     try:
         return SessionFiles(Path(out), check_session_name(session))
     except ValueError as error:
-        raise Failure(str(error), ExitCode.USAGE) from error
+        raise CommandError(str(error), ExitCode.USAGE) from error
 
 
 def _run_step(step: str, given: dict[str, Any]) -> int:
     """Run one step and the earlier steps that it needs, or all steps."""
     topic = (given["topic"] or "").strip()
     if not topic and (step in ("all", "contradictions", "decision") or not given["session"]):
-        raise Failure("--topic is required", ExitCode.USAGE)
+        raise CommandError("--topic is required", ExitCode.USAGE)
     files = _create_session_files(given["session"] or choose_session_name(topic), given["out"])
     if step == "all" and files.present and not given["force"]:
-        raise Failure(
+        raise CommandError(
             f"session {files.session} already exists: {files.present[0]}; --force overwrites it", ExitCode.REFUSED
         )
     try:
         result = _execute_step(step, files, topic, given)
     except OSError as error:
-        raise Failure(f"the files cannot be written: {error}", ExitCode.NOT_RUN) from error
+        raise CommandError(f"the files cannot be written: {error}", ExitCode.NOT_RUN) from error
     except ValueError as error:
-        raise Failure(str(error), ExitCode.USAGE) from error
+        raise CommandError(str(error), ExitCode.USAGE) from error
     if given["as_json"]:
         emit_json(result)
     else:
@@ -172,7 +172,7 @@ def _is_local(given: dict[str, Any]) -> bool:
 
 
 def _execute_step(step: str, files: SessionFiles, topic: str, given: dict[str, Any]) -> dict[str, Any]:
-    """Read the input if the step needs it, and write the step's files. Raises OSError, ValueError, Failure."""
+    """Read the input if the step needs it, and write the step's files. Raises OSError, ValueError, CommandError."""
     material = SynthesisInput(topic)
     findings = None
     always_reads = step in ("all", "contradictions")
@@ -253,7 +253,7 @@ def _ask_local_model(material: SynthesisInput, folder: str | None) -> TextFindin
     try:
         models = LocalModels(None if folder is None else Path(folder), lambda message: click.echo(message, err=True))
     except LocalModelError as error:
-        raise Failure(str(error), ExitCode.UNREACHABLE) from error
+        raise CommandError(str(error), ExitCode.UNREACHABLE) from error
     return local_reader.find_contradictions(material.statements, models)
 
 
@@ -261,7 +261,7 @@ async def _ask_language_model(material: SynthesisInput) -> TextFindings:
     settings = build_model_settings(load_settings().diagnose)
     try:
         found = await model_reader.find_contradictions(material.statements, settings)
-    except DiagnosisFailed as error:
+    except DiagnosisError as error:
         return None, [f"texts read by rules of thumb: the model could not be asked: {error}"]
     if found is None:
         return None, [] if settings.is_available else [RULES_NOTE]

@@ -11,7 +11,7 @@ from secrets import token_hex
 
 import msgspec
 
-from console.diagnose.llm.message import DiagnosisFailed
+from console.diagnose.llm.message import DiagnosisError
 from console.diagnose.llm.model_client import ModelClient, ModelSettings
 from console.diagnose.llm.prompt import fence_text
 from console.model.text import clean_line, redact_secrets
@@ -56,7 +56,7 @@ def _build_schema() -> dict[str, object]:
 async def find_contradictions(statements: Sequence[Statement], settings: ModelSettings) -> list[Contradiction] | None:
     """Return the model's contradictions; None if there is no model.
 
-    Raises DiagnosisFailed with a one-line reason.
+    Raises DiagnosisError with a one-line reason.
     """
     if not settings.is_available or len(statements) < 2:
         return None
@@ -70,7 +70,7 @@ async def find_contradictions(statements: Sequence[Statement], settings: ModelSe
     try:
         pairs = msgspec.json.decode(answer, type=_Answer).contradictions
     except (msgspec.DecodeError, RecursionError) as error:
-        raise DiagnosisFailed("the model's answer does not have the requested form") from error
+        raise DiagnosisError("the model's answer does not have the requested form") from error
     found_by = f"read by {settings.model}"
     claims = {n: s.claim for n, s in enumerate(statements, 1)}
     return [

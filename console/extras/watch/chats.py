@@ -154,7 +154,7 @@ class Chats:
 
     @staticmethod
     async def create(session: Session, settings: Settings, home: Path, advisor: ChatAdvisorApi | None = None) -> Chats:
-        """Create the chats of the settings. Raises NoSecret if Slack's signing secret cannot be read."""
+        """Create the chats of the settings. Raises MissingSecretError if Slack's signing secret cannot be read."""
         commands = SlashCommands(build_desk(session, settings, home, advisor))
         late_answers = LateAnswers()
         handlers: dict[str, RequestHandler] = {}

@@ -9,10 +9,10 @@ from typing import Any
 
 import click
 
-from console.boundary.secret_reference import NoSecret, resolve_secret
+from console.boundary.secret_reference import MissingSecretError, resolve_secret
 from console.boundary.web_api import ApiError
 from console.cli.common import (
-    Failure,
+    CommandError,
     build_options,
     cluster_options,
     emit_json,
@@ -92,13 +92,13 @@ def register_commands() -> int:
 
     settings = build_options().settings.discord
     if not settings.application:
-        raise Failure("not configured: set the application in [discord] of the settings", ExitCode.USAGE)
+        raise CommandError("not configured: set the application in [discord] of the settings", ExitCode.USAGE)
     try:
         count = discord.register_commands(settings, resolve_secret(settings.token), build_commands(list_topics()))
-    except NoSecret as error:
-        raise Failure(f"the bot's token: {error}", ExitCode.USAGE) from error
+    except MissingSecretError as error:
+        raise CommandError(f"the bot's token: {error}", ExitCode.USAGE) from error
     except ApiError as error:
-        raise Failure(f"Discord: {error}", ExitCode.UNREACHABLE) from error
+        raise CommandError(f"Discord: {error}", ExitCode.UNREACHABLE) from error
     click.echo(f"{count} commands; an administrator adds the bot at {settings.invitation_url}")
     return ExitCode.OK
 
@@ -121,18 +121,18 @@ def watch(port: int | None, host: str, **given: Any) -> int:
 
 
 async def _run_watch(options: Options, host: str, port: int | None) -> int:
-    from console.extras.watch.alerts.delivery import NotDelivered, check_address
+    from console.extras.watch.alerts.delivery import DeliveryError, check_address
     from console.extras.watch.standing_watch import Watch
 
-    from .alerts.alert import BadRoute, resolve_address
+    from .alerts.alert import RouteError, resolve_address
 
     for route in options.settings.alerts:
         try:
             await asyncio.to_thread(check_address, await asyncio.to_thread(resolve_address, route))
-        except BadRoute as error:
-            raise Failure(str(error), ExitCode.USAGE) from error
-        except NotDelivered as error:
-            raise Failure(f"route {route.name!r}: {error}", ExitCode.USAGE) from error
+        except RouteError as error:
+            raise CommandError(str(error), ExitCode.USAGE) from error
+        except DeliveryError as error:
+            raise CommandError(f"route {route.name!r}: {error}", ExitCode.USAGE) from error
     session = await start_session(options)
     try:
         watch = Watch(session, options.settings, options.home, click.echo)
@@ -144,12 +144,12 @@ async def _run_watch(options: Options, host: str, port: int | None) -> int:
                 raise
             last = f"{unsent[-1].title}: {unsent[-1].reason}"
             message = f"{pluralize(len(unsent), 'critical alert')} reached nobody; the last one: {last}"
-            raise Failure(message, ExitCode.UNREACHABLE) from None
-    except (BadRoute, NoSecret) as error:
-        raise Failure(str(error), ExitCode.USAGE) from error
+            raise CommandError(message, ExitCode.UNREACHABLE) from None
+    except (RouteError, MissingSecretError) as error:
+        raise CommandError(str(error), ExitCode.USAGE) from error
     except OSError as error:
         where = f"--port {port} cannot be used" if port is not None and not error.filename else f"{error.filename}"
-        raise Failure(f"{where}: {error.strerror}", ExitCode.NOT_RUN) from error
+        raise CommandError(f"{where}: {error.strerror}", ExitCode.NOT_RUN) from error
     finally:
         await session.close("the watch has ended")
     return ExitCode.OK
@@ -198,16 +198,16 @@ def list_routes(as_json: bool) -> int:
 def send_test(route: str) -> int:
     """Send a test message to one route, now."""
     from console.extras.watch.alerts.alert import Alert, Phase
-    from console.extras.watch.alerts.delivery import NotDelivered, deliver_alert
+    from console.extras.watch.alerts.delivery import DeliveryError, deliver_alert
 
-    from .alerts.alert import BadRoute, resolve_address
+    from .alerts.alert import RouteError, resolve_address
 
     settings_route = find_route(route)
     text = "This is a test of Chaos Console; nothing has happened."
     alert = Alert(f"test/{int(time.time())}", Phase.BEGAN, "info", "test", "", "test: alerts arrive", text, time.time())
     try:
         deliver_alert(resolve_address(settings_route), alert)
-    except (NotDelivered, BadRoute) as error:
-        raise Failure(f"{route}: {error}", ExitCode.UNREACHABLE) from error
+    except (DeliveryError, RouteError) as error:
+        raise CommandError(f"{route}: {error}", ExitCode.UNREACHABLE) from error
     click.echo(f"{route} has accepted it")
     return ExitCode.OK

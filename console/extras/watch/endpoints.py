@@ -18,7 +18,7 @@ from aiohttp import web
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
 
 from console.boundary import caps
-from console.boundary.signed_request import Forbidden, Reply
+from console.boundary.signed_request import ForbiddenError, Reply
 from console.model.text import clean_line
 from console.storage import StorageError, audit
 from console.storage.audit_rows import FORGED_ACTION
@@ -118,7 +118,7 @@ async def serve_status(
         await runner.cleanup()
 
 
-class _TooMuchAtOnce(Exception):
+class _TooMuchAtOnceError(Exception):
     """The requests that are being read take too much memory together."""
 
 
@@ -126,8 +126,8 @@ class Endpoints:
     """Routes with limits.
 
     Args:
-        handlers: The handler of each path; it raises Forbidden for a wrong signature and ValueError for a body that
-            cannot be read.
+        handlers: The handler of each path; it raises ForbiddenError for a wrong signature and ValueError for a body
+            that cannot be read.
         larger: The cap of each path whose requests may exceed `WEBHOOK_BODY`.
     """
 
@@ -156,13 +156,13 @@ class Endpoints:
         try:
             body = await self._read_body(request, parts)
             reply = await self._handlers[request.path](request.headers, body)
-        except Forbidden as error:
+        except ForbiddenError as error:
             LOG.warning("refused at %s: %s", request.path, error)
             self._on_forged(request.path, request.remote or "")
             return web.Response(status=401)
-        except caps.Excess:
+        except caps.ExcessError:
             return web.Response(status=413)
-        except _TooMuchAtOnce:
+        except _TooMuchAtOnceError:
             return web.Response(status=429, headers={"Retry-After": "30"})
         except TimeoutError:
             return web.Response(status=408)
@@ -175,9 +175,9 @@ class Endpoints:
         return web.Response(status=reply.status) if reply.body is None else web.json_response(reply.body)
 
     async def _read_body(self, request: web.Request, parts: list[bytes]) -> bytes:
-        """Read the whole body into `parts`, and return it. Raises Excess, _TooMuchAtOnce, TimeoutError."""
+        """Read the whole body into `parts`, and return it. Raises ExcessError, _TooMuchAtOnceError, TimeoutError."""
         if request.headers.get("Content-Encoding", "identity") != "identity":
-            raise caps.Excess("compressed")
+            raise caps.ExcessError("compressed")
         cap = self._larger.get(request.path, caps.WEBHOOK_BODY)
         size = 0
         cap.check_size(request.content_length or 0)
@@ -188,7 +188,7 @@ class Endpoints:
                 parts.append(part)
                 self._held_bytes += len(part)
                 if self._held_bytes > MAX_HELD_BYTES:
-                    raise _TooMuchAtOnce
+                    raise _TooMuchAtOnceError
         return b"".join(parts)
 
     def _is_too_frequent(self, address: str) -> bool:

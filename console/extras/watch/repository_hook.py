@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from console.boundary.secret_reference import NoSecret, resolve_secret
+from console.boundary.secret_reference import MissingSecretError, resolve_secret
 from console.boundary.web_api import ApiError
 from console.model.session_events import REPOSITORY_SOURCE, RepositoryEvent
 from console.model.text import clean_line
@@ -27,7 +27,7 @@ MAX_WAITING_REVIEWS = 20
 
 
 async def build_webhook(settings: GitHubSettings, home: Path, queue_alert: Callable[[Alert], None]) -> Webhook:
-    """Create the webhook. Raises NoSecret if GitHub's signing secret cannot be read."""
+    """Create the webhook. Raises MissingSecretError if GitHub's signing secret cannot be read."""
 
     async def save_event(name: str, event: RepositoryEvent) -> bool:
         async with open_database(home, repair=True) as db:
@@ -67,7 +67,7 @@ class PullReviews:
                 if url:
                     async with open_database(self._home, repair=True) as db:
                         await audit.append(db, describe_operator(), "review", {"pull_request": pull.number, "url": url})
-            except (NoSecret, ApiError, StorageError) as error:
+            except (MissingSecretError, ApiError, StorageError) as error:
                 LOG.warning("pull request #%s was not reviewed: %s", pull.number, clean_line(error, 200))
 
 

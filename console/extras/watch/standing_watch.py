@@ -39,7 +39,7 @@ class Watch:
     """A running watch.
 
     `print_line` prints a line on its output; `advisor` answers free questions from a chat, by default the session's
-    own. Raises BadRoute for a route that cannot be used, OSError for a data folder that cannot be written.
+    own. Raises RouteError for a route that cannot be used, OSError for a data folder that cannot be written.
     """
 
     def __init__(
@@ -72,7 +72,7 @@ class Watch:
         self._audit_alerts = None if db is None else AuditAlerts(db, lab, session.components.project)
 
     async def run(self, host: str, port: int | None) -> None:
-        """Run until cancelled. Raises OSError if the port cannot be used, NoSecret."""
+        """Run until cancelled. Raises OSError if the port cannot be used, MissingSecretError."""
         async with AsyncExitStack() as stack:
             chats = await Chats.create(self._session, self._settings, self._home, self._advisor)
             stack.push_async_callback(chats.close)

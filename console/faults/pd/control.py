@@ -11,7 +11,7 @@ from console.faults.kind import (
     Check,
     ContainerUndo,
     FaultKind,
-    NoEffect,
+    NoEffectError,
     Order,
     UndoT,
     build_undo,
@@ -103,9 +103,9 @@ class LeaderTransfer(_ControlPlaneFault[TransferUndo]):
         try:
             leader = await pd_admin.find_leader(lab)
         except PlatformError as error:
-            raise NoEffect(str(error)) from error
+            raise NoEffectError(str(error)) from error
         if leader == undo["from"]:
-            raise NoEffect(f"{leader} still leads PD")
+            raise NoEffectError(f"{leader} still leads PD")
         return f"{leader} leads PD"
 
     async def revert(self, lab: Lab, undo: TransferUndo) -> None:
@@ -139,7 +139,7 @@ class Eviction(_ControlPlaneFault[StoreUndo]):
 
     async def check_effect(self, lab: Lab, undo: StoreUndo) -> str:
         if undo["store"] not in await list_evicted_stores(lab):
-            raise NoEffect("PD lists no eviction of this store")
+            raise NoEffectError("PD lists no eviction of this store")
         return f"PD evicts the leaders of store {undo['store']} ({undo['service']})"
 
     async def find_end(self, lab: Lab, undo: StoreUndo) -> str:
@@ -175,7 +175,7 @@ class Shuffle(_ControlPlaneFault[ContainerUndo]):
 
     async def check_effect(self, lab: Lab, undo: ContainerUndo) -> str:
         if self._scheduler not in await list_schedulers(lab):
-            raise NoEffect(f"PD does not list {self._scheduler}")
+            raise NoEffectError(f"PD does not list {self._scheduler}")
         return f"PD runs {self._scheduler}"
 
     async def find_end(self, lab: Lab, undo: ContainerUndo) -> str:
@@ -283,7 +283,7 @@ class StoreLimit(_ControlPlaneFault[StoreLimitUndo]):
     async def check_effect(self, lab: Lab, undo: StoreLimitUndo) -> str:
         limits = await self._read_limits(lab, undo)
         if any(abs(limits.get(k, -1) - undo["rate"]) > RATE_TOLERANCE for k in undo["before"]):
-            raise NoEffect(f"PD's limits for store {undo['store']} are {limits}")
+            raise NoEffectError(f"PD's limits for store {undo['store']} are {limits}")
         return f"store {undo['store']} may move {undo['rate']:g} peers a minute"
 
     async def find_end(self, lab: Lab, undo: StoreLimitUndo) -> str:

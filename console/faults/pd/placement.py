@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, ClassVar
 
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Check, FaultKind, MarkedUndo, NoEffect, Order, UndoT, build_undo, find_lost_effect
+from console.faults.kind import Check, FaultKind, MarkedUndo, NoEffectError, Order, UndoT, build_undo, find_lost_effect
 from console.faults.lab import Lab
 from console.model.component import Role
 from console.model.fault import Availability
@@ -79,7 +79,7 @@ class PlacementConflict(_PlacementFault[RuleUndo]):
 
     async def check_effect(self, lab: Lab, undo: RuleUndo) -> str:
         if not await self._has_rule(lab, undo):
-            raise NoEffect("PD does not list the rule")
+            raise NoEffectError("PD does not list the rule")
         return f"PD is asked for {undo['replicas']} replicas of every region and has {undo['stores']} stores"
 
     async def find_end(self, lab: Lab, undo: RuleUndo) -> str:
@@ -133,7 +133,7 @@ class MissingLabel(_PlacementFault[LabelUndo]):
 
     async def check_effect(self, lab: Lab, undo: LabelUndo) -> str:
         if await self._read_label(lab, undo) is not None:
-            raise NoEffect(f"PD still has the label {undo['label']} of {undo['service']}")
+            raise NoEffectError(f"PD still has the label {undo['label']} of {undo['service']}")
         return f"PD does not know the {undo['label']} of store {undo['store']} ({undo['service']})"
 
     async def find_end(self, lab: Lab, undo: LabelUndo) -> str:

@@ -14,7 +14,7 @@ from pathlib import Path
 import click
 
 from console.boundary.shapes import read_mapping
-from console.cli.common import Failure, Seconds, T, build_options, run_async, start_session
+from console.cli.common import CommandError, Seconds, T, build_options, run_async, start_session
 from console.model.cluster_level import LOADING_WORDS, describe_wait
 from console.model.component import Role
 from console.model.exit_codes import ExitCode
@@ -58,7 +58,9 @@ async def _start_lab(project: str, profiles: tuple[str, ...], timeout_s: float) 
     if (RAW_SERVICE if has_sql else SQL_SERVICE) in services:
         there = "go-ycsb's raw data" if has_sql else "TiDB (`--profile tidb`)"
         remedy = f"run `chaos-console down{project_option}` first, which keeps its data"
-        raise Failure(f"the lab is up with {there}, and the two kinds of data must not mix; {remedy}", ExitCode.REFUSED)
+        raise CommandError(
+            f"the lab is up with {there}, and the two kinds of data must not mix; {remedy}", ExitCode.REFUSED
+        )
     profile_arguments = [word for p in profiles for word in ("--profile", p)]
     try:
         build_arguments = ["--build"] if profiles else []  # their configuration may be newer than their images
@@ -70,12 +72,12 @@ async def _start_lab(project: str, profiles: tuple[str, ...], timeout_s: float) 
             click.echo(f"  {clean_line(line, 200)}")
     except ComposeError as error:
         remedy = f"what was created remains: `chaos-console down --volumes{project_option}` removes it"
-        raise Failure(f"{error}; {remedy}", ExitCode.UNREACHABLE) from error
+        raise CommandError(f"{error}; {remedy}", ExitCode.UNREACHABLE) from error
     return await _wait_until_ready(project, timeout_s)
 
 
 async def _ask_engine(ask: Callable[[Engine], Awaitable[T]]) -> T:
-    """Return the engine's answer. Raises Failure with one line; Compose reports a missing engine in twenty."""
+    """Return the engine's answer. Raises CommandError with one line; Compose reports a missing engine in twenty."""
 
     try:
         endpoint = find_endpoint()
@@ -85,7 +87,7 @@ async def _ask_engine(ask: Callable[[Engine], Awaitable[T]]) -> T:
         finally:
             await engine.close()
     except EngineError as error:
-        raise Failure(f"no Docker engine can be used: {error}", ExitCode.UNREACHABLE) from error
+        raise CommandError(f"no Docker engine can be used: {error}", ExitCode.UNREACHABLE) from error
 
 
 async def _wait_until_ready(project: str, timeout_s: float) -> int:
@@ -113,7 +115,7 @@ async def _wait_until_ready(project: str, timeout_s: float) -> int:
         remedy = await _explain_client(session) if shown.startswith("the client") else ""
     finally:
         await session.close("the lab is up")
-    raise Failure(f"the lab is not healthy after {now - began:.0f} s: {shown}{remedy}", ExitCode.NOT_RUN)
+    raise CommandError(f"the lab is not healthy after {now - began:.0f} s: {shown}{remedy}", ExitCode.NOT_RUN)
 
 
 async def _explain_client(session: Session) -> str:
@@ -145,11 +147,11 @@ async def _remove_lab(project: str, volumes: bool) -> int:
         async for line in run_compose(project, *every_profile, *down):
             click.echo(f"  {clean_line(line, 200)}")
     except ComposeError as error:
-        raise Failure(str(error), ExitCode.UNREACHABLE) from error
+        raise CommandError(str(error), ExitCode.UNREACHABLE) from error
     code = await _close_injections(project, volumes)
     if left := await _list_remaining_containers(project):
         more = f" and {len(left) - 3} more" if len(left) > 3 else ""
-        raise Failure(
+        raise CommandError(
             f"{', '.join(left[:3])}{more} of project {clean_line(project, 80)} do not belong to the shipped lab and "
             "remain: remove them with the Compose file that created them",
             code or ExitCode.NOT_RUN,
@@ -158,7 +160,7 @@ async def _remove_lab(project: str, volumes: bool) -> int:
 
 
 async def _list_remaining_containers(project: str) -> list[str]:
-    """List the project's containers that the shipped Compose file does not define. Raises Failure."""
+    """List the project's containers that the shipped Compose file does not define. Raises CommandError."""
 
     rows = await _ask_engine(lambda engine: list_project_containers(engine, project))
     return sorted(clean_line(str((r.get("Names") or ["?"])[0]).lstrip("/"), 100) for r in rows)
@@ -170,7 +172,9 @@ async def _close_injections(project: str, volumes: bool) -> int:
     try:
         left = await close_removed_lab(project, with_data=volumes)
     except (StorageError, EngineError) as error:
-        raise Failure(f"the lab was removed, but the journal was not updated: {error}", ExitCode.NOT_RUN) from error
+        raise CommandError(
+            f"the lab was removed, but the journal was not updated: {error}", ExitCode.NOT_RUN
+        ) from error
     for i in left:
         remedy = "remains in the data on its volumes; run `chaos-console up`, then `chaos-console revert`"
         click.echo(f"chaos-console: {i.kind} on {clean_line(i.component, 100)} {remedy}", err=True)
@@ -204,12 +208,12 @@ async def _build_image(host: str | None) -> int:
     try:
         engine = Engine(find_endpoint(host))
     except EngineError as error:
-        raise Failure(str(error), ExitCode.UNREACHABLE) from error
+        raise CommandError(str(error), ExitCode.UNREACHABLE) from error
     try:
         await engine.read_version()
         await engine.build(str(folder), HELPER_IMAGE, lambda line: click.echo(clean_line(line, 300)))
     except EngineError as error:
-        raise Failure(str(error), ExitCode.UNREACHABLE if error.away else ExitCode.NOT_RUN) from error
+        raise CommandError(str(error), ExitCode.UNREACHABLE if error.away else ExitCode.NOT_RUN) from error
     finally:
         await engine.close()
     click.echo(f"{HELPER_IMAGE} is on {engine.where.url}")

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from console.faults.cluster_choice import choose_cluster, list_clusters
 from console.faults.platform import WantedLab
 from console.model.exit_codes import ExitCode
-from console.model.platform import MEMBERS_MARK, NoCluster, OpenError, PlatformError
+from console.model.platform import MEMBERS_MARK, NoClusterError, OpenError, PlatformError
 from console.model.text import clean_line
 from console.observe.container_facts import ALLOW_LABEL
 from console.settings import Settings
@@ -25,7 +25,7 @@ SIMULATED_ENGINE = "Chaos Console simulated cluster"  # the platform name that `
 async def find_lab(wanted: WantedLab) -> DockerLab:
     """Return the lab on the engines that were named, else on the docker CLI's. Of several engines some may be away.
 
-    Raises NoCluster if nothing was named and nothing is found, else OpenError and TlsError.
+    Raises NoClusterError if nothing was named and nothing is found, else OpenError and TlsError.
     """
     try:
         where = find_engines(wanted.address, wanted.settings)
@@ -33,7 +33,7 @@ async def find_lab(wanted: WantedLab) -> DockerLab:
         raise OpenError(str(error), ExitCode.USAGE) from error
     named = bool(wanted.project) or wanted.must_be_live or any(w.chosen for w in where)
     if not named and not _is_engine_listening(where[0]):
-        raise NoCluster("no Docker engine runs here (there is no socket, or nothing listens on it)")
+        raise NoClusterError("no Docker engine runs here (there is no socket, or nothing listens on it)")
     engines = [Engine(w) for w in where]
     try:
         projects_allowed = await _find_projects(wanted, engines, None if named else FIND_TIMEOUT_S)
@@ -124,7 +124,7 @@ def _choose_project(wanted: WantedLab, projects_allowed: dict[str, bool], named:
         if projects_allowed
         else ""
     )
-    raise (OpenError if named else NoCluster)(
+    raise (OpenError if named else NoClusterError)(
         f"no project with TiKV or PD containers runs on this engine{others}; `chaos-console up` starts one"
     )
 

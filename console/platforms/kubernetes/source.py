@@ -24,7 +24,7 @@ SETTLE_S = 0.1  # a change of a pod comes in several pieces
 GONE_STATUS = 410  # the version to go on from is too old
 
 
-class Outdated(Exception):
+class OutdatedError(Exception):
     """The watch cannot go on from this version: the pods have to be listed again."""
 
 
@@ -63,7 +63,7 @@ class PodSource:
                     while True:
                         async with asyncio.timeout(WATCH_S + WATCH_GRACE_S):
                             version = await self._watch(version)
-                except (Outdated, TimeoutError):
+                except (OutdatedError, TimeoutError):
                     return  # the supervisor begins anew
                 finally:
                     checking.cancel()
@@ -85,7 +85,10 @@ class PodSource:
             await self._clock.sleep(CHECK_PERIOD_S)
 
     async def _watch(self, version: str) -> str:
-        """Adopt changes until the server ends the watch. Returns the version from which to go on. Raises Outdated."""
+        """Adopt changes until the server ends the watch.
+
+        Returns the version from which to go on. Raises OutdatedError.
+        """
         asked = {
             "watch": "true",
             "allowWatchBookmarks": "true",
@@ -97,7 +100,7 @@ class PodSource:
             pod = read_mapping(change.get("object"))
             if kind == "ERROR":
                 if pod.get("code") == GONE_STATUS:
-                    raise Outdated
+                    raise OutdatedError
                 raise PlatformError(f"the watch of the pods failed: {pod.get('message')}")
             version = str(read_mapping(pod.get("metadata")).get("resourceVersion") or version)
             if kind == "DELETED":
@@ -111,7 +114,7 @@ class PodSource:
     async def _read_changes(self, asked: Mapping[str, str]) -> AsyncIterator[Mapping[str, Any]]:
         async with self._pods.api.open("GET", self._pods.path, parameters=asked) as answer:
             if answer.status == GONE_STATUS:
-                raise Outdated
+                raise OutdatedError
             if answer.status == TOO_MANY_REQUESTS:  # a new list would burden the server more
                 await wait_as_asked(answer)
                 return

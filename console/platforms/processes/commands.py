@@ -6,7 +6,14 @@ import sys
 
 import click
 
-from console.cli.common import Failure, build_platform_address, emit_json, platform_options, query_database, run_async
+from console.cli.common import (
+    CommandError,
+    build_platform_address,
+    emit_json,
+    platform_options,
+    query_database,
+    run_async,
+)
 from console.faults.platform import WantedLab
 from console.model.exit_codes import ExitCode
 from console.model.platform import OpenError, PlatformError
@@ -35,7 +42,7 @@ def allow(local: str | None, tiup: str | None, yes: bool, revoke: bool, as_json:
       chaos-console allow --tiup staging --revoke
     """
     if not (address := build_platform_address(local=local, tiup=tiup)):
-        raise Failure("name the cluster: --local [TAG] or --tiup NAME", ExitCode.USAGE)
+        raise CommandError("name the cluster: --local [TAG] or --tiup NAME", ExitCode.USAGE)
     lab, servers = run_async(_find_cluster(address))
     if not yes and not revoke:
         _ask_operator(lab, servers)
@@ -45,7 +52,7 @@ def allow(local: str | None, tiup: str | None, yes: bool, revoke: bool, as_json:
     try:
         lab.set_allowed(not revoke, who)
     except OSError as error:
-        raise Failure(f"the consent cannot be recorded: {error}", ExitCode.NOT_RUN) from error
+        raise CommandError(f"the consent cannot be recorded: {error}", ExitCode.NOT_RUN) from error
     if as_json:
         emit_json({**row, "allowed": not revoke})
     else:
@@ -55,13 +62,13 @@ def allow(local: str | None, tiup: str | None, yes: bool, revoke: bool, as_json:
 
 
 def _ask_operator(lab: ProcessLab, servers: list[str]) -> None:
-    """Raise Failure unless the operator confirms that these servers are a test cluster."""
+    """Raise CommandError unless the operator confirms that these servers are a test cluster."""
     if not sys.stdin.isatty():
-        raise Failure("nobody can be asked here; add --yes", ExitCode.USAGE)
+        raise CommandError("nobody can be asked here; add --yes", ExitCode.USAGE)
     listing = f"The cluster {lab.project} has the id {lab.cluster_id}: {', '.join(servers)}."
     click.echo(clean_line(listing, 2000), err=True)
     if not click.confirm("The console may kill, freeze and cut off these servers. Is it a test cluster?", err=True):
-        raise Failure("nothing was allowed", ExitCode.REFUSED)
+        raise CommandError("nothing was allowed", ExitCode.REFUSED)
 
 
 async def _find_cluster(address: str) -> tuple[ProcessLab, list[str]]:
@@ -74,13 +81,13 @@ async def _find_cluster(address: str) -> tuple[ProcessLab, list[str]]:
         finally:
             await lab.disconnect()
     except OpenError as error:
-        raise Failure(str(error), error.code) from error
+        raise CommandError(str(error), error.code) from error
     except PlatformError as error:
-        raise Failure(str(error), ExitCode.UNREACHABLE) from error
+        raise CommandError(str(error), ExitCode.UNREACHABLE) from error
     except (TlsError, SettingsError) as error:
-        raise Failure(str(error), ExitCode.USAGE) from error
+        raise CommandError(str(error), ExitCode.USAGE) from error
     if not lab.cluster_id:
-        raise Failure(lab.missing_permission, ExitCode.UNREACHABLE)
+        raise CommandError(lab.missing_permission, ExitCode.UNREACHABLE)
     return lab, [_describe_server(lab, facts) for facts in listed]
 
 

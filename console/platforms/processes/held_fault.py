@@ -11,9 +11,9 @@ from console.faults.kind import (
     ContainerUndo,
     FaultKind,
     MarkedUndo,
-    NoEffect,
+    NoEffectError,
     Order,
-    TargetGone,
+    TargetGoneError,
     build_undo,
     check_running,
     find_restart,
@@ -152,7 +152,7 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
     async def check_effect(self, lab: ProcessLab, undo: HostUndoT) -> str:
         holding = await self._list_holding(lab, undo)
         if len(holding) < len(undo["hosts"]):
-            raise NoEffect("the host does not show it")
+            raise NoEffectError("the host does not show it")
         return f"{self.spec.title.lower()} is in effect on {', '.join(shell.title for shell in holding)}"
 
     async def find_end(self, lab: ProcessLab, undo: HostUndoT) -> str:
@@ -170,7 +170,7 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
         if holding := await self._list_holding(lab, undo):
             return [Check(False, f"it is still there on {holding[0].title}", final=False)]
         if not (facts := await require_container(lab, undo)).running:
-            raise TargetGone(f"it is removed, and {facts.service} is {facts.state_text}, not by this console")
+            raise TargetGoneError(f"it is removed, and {facts.service} is {facts.state_text}, not by this console")
         return [Check(True, "nothing of it is left on the host"), *await check_running(lab, undo)]
 
 

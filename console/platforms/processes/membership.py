@@ -14,7 +14,7 @@ from console.model.component import Role
 from console.model.standing_trouble import TOMBSTONE_STATE
 from console.model.text import clean_line
 from console.tikv.address import PD_API
-from console.tikv.pd_answers import BadAnswer, build_sql_servers_query, reduce_sql_servers
+from console.tikv.pd_answers import AnswerError, build_sql_servers_query, reduce_sql_servers
 from console.tikv.pd_client import PdAnswer, PdClient, read_cluster_id
 from console.tikv.tls import SPEAKS_TLS
 
@@ -140,7 +140,7 @@ async def list_sql_addresses(pd: PdClient, members: Iterable[Instance]) -> set[s
     body = await _ask_first(pd, members, "/v3/kv/range", build_sql_servers_query())
     try:
         return {complete_address(row["addr"], "", 0) for row in reduce_sql_servers(body) if row["alive"]}
-    except (BadAnswer, ValueError):
+    except (AnswerError, ValueError):
         return set()
 
 

@@ -22,7 +22,7 @@ def read_roster(cluster_id: str) -> list[LocalServer]:
     """Return the servers that were last seen in a cluster. A roster that cannot be read is built anew."""
     try:
         return msgspec.json.decode(read_file(_get_path(cluster_id), caps.OWN_FILE), type=list[LocalServer])
-    except (OSError, msgspec.MsgspecError, caps.Excess):
+    except (OSError, msgspec.MsgspecError, caps.ExcessError):
         return []
 
 

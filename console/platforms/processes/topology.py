@@ -220,7 +220,7 @@ def _choose_names(folder: Path, instances: Sequence[Instance]) -> dict[str, str]
     path = get_cluster_folder() / f"{hashlib.sha256(os.fsencode(folder)).hexdigest()[:16]}.names"
     try:
         stored = msgspec.json.decode(read_file(path, caps.OWN_FILE), type=dict[str, str])
-    except (OSError, msgspec.MsgspecError, caps.Excess):
+    except (OSError, msgspec.MsgspecError, caps.ExcessError):
         stored = {}
     members = [instance for instance in instances if instance.role is Role.PD]
     # The first wish for a name is granted, so no stored name can take one that means a member to PD.

@@ -109,7 +109,7 @@ def _open_in_child(user: User, path: str) -> int:
 
 
 def read_as(user: User, path: str, cap: caps.Cap) -> bytes:
-    """Return a file that the user may read. Raises OSError, and Excess."""
+    """Return a file that the user may read. Raises OSError, and ExcessError."""
     with open(open_as(user, path), "rb") as file:
         content = file.read(cap.most_bytes + 1)
     cap.check_size(len(content))

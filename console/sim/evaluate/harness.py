@@ -23,7 +23,7 @@ DEFAULT_PROCESSES = 2
 Progress = Callable[[int, int, FlightResult], None]
 
 
-class FlightFailed(Exception):
+class FlightError(Exception):
     """A flight raised an error; the message names the flight."""
 
 
@@ -46,7 +46,7 @@ def run_flights(
 
     def add_result(index: int, flight: FlightResult) -> None:
         if flight.error:
-            raise FlightFailed(f"{flight.case.title}: {flight.error}")
+            raise FlightError(f"{flight.case.title}: {flight.error}")
         results[index] = flight
         if progress is not None:
             progress(len(results), len(cases), flight)

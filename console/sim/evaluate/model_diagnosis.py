@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from console.diagnose.llm.message import DiagnosisAnswer, DiagnosisFailed, TokenUsage
+from console.diagnose.llm.message import DiagnosisAnswer, DiagnosisError, TokenUsage
 from console.diagnose.llm.model_client import ModelClient, ModelSettings
 from console.model.fault import Fault
 from console.model.vocabulary import FaultWord
@@ -67,7 +67,7 @@ async def _diagnose_flight(
                 d = chunk.diagnosis
                 rest = tuple((h.fault, h.component, h.confidence) for h in d.hypotheses)
                 ranked = ((d.fault, d.component, d.confidence), *rest)
-    except DiagnosisFailed as failed:
+    except DiagnosisError as failed:
         usage.failures += 1
         report(f"{flight.case.title}: {failed}")
     seen = tuple(replace(s, ranked=ranked) if n == 0 else s for n, s in enumerate(view.incidents))

@@ -48,7 +48,7 @@ PLAIN_FAULTS = frozenset(
 )
 
 
-class BadExpectation(Exception):
+class ExpectationError(Exception):
     """An `expected.toml` that cannot be used; the message says where."""
 
 
@@ -127,7 +127,7 @@ class RecordScore:
 def read_expectations(folder: Path) -> dict[str, RecordExpectation]:
     """Read the expectations of a folder's records, by file name; none without an `expected.toml`.
 
-    Raises BadExpectation.
+    Raises ExpectationError.
     """
     path = folder / EXPECTATION_FILE
     if not path.is_file():
@@ -135,13 +135,13 @@ def read_expectations(folder: Path) -> dict[str, RecordExpectation]:
     try:
         tables = toml_text.decode_toml(text_file.read_file(path, caps.SETTINGS_FILE), caps.SETTINGS_FILE)
     except (OSError, ValueError) as error:
-        raise BadExpectation(f"{path}: {error}") from error
+        raise ExpectationError(f"{path}: {error}") from error
     return {name: _parse_expectation(path, name, table) for name, table in tables.items()}
 
 
 def _parse_expectation(path: Path, name: str, table: Any) -> RecordExpectation:
     if not isinstance(table, Mapping) or set(table) - {"must", "may"}:
-        raise BadExpectation(f"{path}: [{name!r}] accepts only the two lists must and may")
+        raise ExpectationError(f"{path}: [{name!r}] accepts only the two lists must and may")
     listed = {key: table.get(key, []) for key in ("must", "may")}
     found = {key: tuple(_parse_fault(path, name, e) for e in rows) for key, rows in listed.items()}
     return RecordExpectation(found["must"], found["may"])
@@ -154,7 +154,9 @@ def _parse_fault(path: Path, name: str, entry: Any) -> ExpectedFault:
         expected = ExpectedFault(faults, str(entry["component"]), float(entry["from"]), float(entry["until"]))
         return replace(expected, why=str(entry.get("why", expected.why)))
     except (AttributeError, KeyError, TypeError, ValueError) as error:
-        raise BadExpectation(f"{path}: [{name!r}] {entry!r}: component, from and until are needed ({error})") from error
+        raise ExpectationError(
+            f"{path}: [{name!r}] {entry!r}: component, from and until are needed ({error})"
+        ) from error
 
 
 def build_expectation(

@@ -15,7 +15,7 @@ Undo = Callable[[], None]
 Act = Callable[[World, Sequence[SimContainer], float], Undo]
 
 
-class Unstageable(Exception):
+class UnstageableError(Exception):
     """The act is not possible in this world; the message says why."""
 
 
@@ -96,7 +96,7 @@ def limit_memory_tightly(world: World, targets: Sequence[SimContainer], _severit
 def _find_stores(world: World, targets: Sequence[SimContainer]) -> list[StoreNode]:
     nodes = [n for t in targets if (n := world.find_store(t)) is not None]
     if not nodes:
-        raise Unstageable("the targets include no store")
+        raise UnstageableError("the targets include no store")
     return nodes
 
 
@@ -149,7 +149,7 @@ def fill_disk(world: World, targets: Sequence[SimContainer], severity: float) ->
 def transfer_pd_leader(world: World, _targets: Sequence[SimContainer], _severity: float) -> Undo:
     """Transfer the leadership of PD."""
     if not world.pd.elections.transfer_leadership():
-        raise Unstageable("no PD member can take the leadership")
+        raise UnstageableError("no PD member can take the leadership")
     return leave_as_it_is
 
 

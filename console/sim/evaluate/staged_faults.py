@@ -22,7 +22,7 @@ from console.sim.physics.world import World
 from .staged_changes import (
     Act,
     Undo,
-    Unstageable,
+    UnstageableError,
     add_moderate_load,
     add_placement_conflict,
     build_disk_act,
@@ -170,7 +170,7 @@ def _hold_fault(world: World, target: SimContainer, words: Sequence[str]) -> Und
     """Run the fault helper's program in the target's namespace."""
     result = run_chx(world, target, ["chx", "hold", f"e{target.id[:8]}", HELPER_HOLD_S, *words])
     if result.code or result.on_finish is None:
-        raise Unstageable(result.err.strip() or "the helper refused")
+        raise UnstageableError(result.err.strip() or "the helper refused")
     finish = result.on_finish
     return lambda: discard_result(finish())
 
@@ -185,7 +185,7 @@ def _build_helper_act(words: Callable[[World, SimContainer, float], Sequence[str
 def _list_addresses(world: World, wanted: Callable[[SimContainer], bool]) -> str:
     addresses = sorted({c.address for c in world.engine.containers.values() if c.address and wanted(c)})
     if not addresses:
-        raise Unstageable("there is no other container to isolate it from")
+        raise UnstageableError("there is no other container to isolate it from")
     return ",".join(addresses)
 
 

@@ -120,7 +120,7 @@ class World:
     # -- finding things ----------------------------------------------------------------------------------------------
 
     def find_container(self, ref: str) -> SimContainer:
-        """Find a container by id, prefix, name or Compose service. Raises EngineRefusal 404."""
+        """Find a container by id, prefix, name or Compose service. Raises EngineRefusalError 404."""
         for container in self.engine.containers.values():
             if container.service == ref and "com.docker.compose.service" in container.labels:
                 return container
@@ -175,7 +175,7 @@ class World:
         return container
 
     def find_network(self, name: str) -> Network:
-        """Find a network by name or id. Raises EngineRefusal 404."""
+        """Find a network by name or id. Raises EngineRefusalError 404."""
         return self.engine.find_network(name)
 
     # -- files -----------------------------------------------------------------------------------------------------

@@ -32,7 +32,7 @@ STAGE_LOADS = ("target", "full")
 ANSWER_COMPONENTS = ("target", "pd", "tikv", "ycsb", "none")
 
 
-class BadScenario(ValueError):
+class ScenarioError(ValueError):
     """A scenario file that cannot be used; the message names file, place and mistake."""
 
 
@@ -86,26 +86,26 @@ class Scenario:
 
 
 def load_scenarios(folder: Path = SCENARIO_FOLDER) -> dict[str, Scenario]:
-    """Return all scenarios of a folder by id, in the order of their numbers. Raises BadScenario."""
+    """Return all scenarios of a folder by id, in the order of their numbers. Raises ScenarioError."""
     by_id: dict[str, Scenario] = {}
     for path in sorted(folder.glob("*.toml")):
         scenario = read_scenario(path)
         if scenario.id in by_id:
-            raise BadScenario(f"{path.name}: id {scenario.id!r} is taken by another file")
+            raise ScenarioError(f"{path.name}: id {scenario.id!r} is taken by another file")
         by_id[scenario.id] = scenario
     for scenario in by_id.values():
         unknown_id = next((i for i in scenario.look_alikes if i not in by_id), None)
         if unknown_id is not None:
-            raise BadScenario(f"{scenario.id}: look_alikes names {unknown_id!r}, which does not exist")
+            raise ScenarioError(f"{scenario.id}: look_alikes names {unknown_id!r}, which does not exist")
     return dict(sorted(by_id.items(), key=lambda item: item[1].number))
 
 
 def read_scenario(path: Path) -> Scenario:
-    """Return the scenario in one file. Raises BadScenario."""
+    """Return the scenario in one file. Raises ScenarioError."""
     try:
         data = toml_text.decode_toml(text_file.read_file(path, caps.SETTINGS_FILE), caps.SETTINGS_FILE)
     except (OSError, ValueError) as error:
-        raise BadScenario(f"{path.name}: {error}") from error
+        raise ScenarioError(f"{path.name}: {error}") from error
     return _build_scenario(_Table(path.name, data))
 
 
@@ -122,21 +122,21 @@ class _Table:
         if key in self._data:
             return self._data[key]
         if default is None:
-            raise BadScenario(f"{self.where}: {key} is missing")
+            raise ScenarioError(f"{self.where}: {key} is missing")
         return default
 
     def read_text(self, key: str, default: str | None = None, *, of: tuple[str, ...] = ()) -> str:
         value = self._get_value(key, default)
         if not isinstance(value, str):
-            raise BadScenario(f"{self.where}: {key} must be text")
+            raise ScenarioError(f"{self.where}: {key} must be text")
         if of and value not in of:
-            raise BadScenario(f"{self.where}: {key} = {value!r} is not one of {', '.join(of)}")
+            raise ScenarioError(f"{self.where}: {key} = {value!r} is not one of {', '.join(of)}")
         return value
 
     def read_number(self, key: str, low: float, high: float, default: float | None = None) -> float:
         value = self._get_value(key, default)
         if not isinstance(value, (int, float)) or isinstance(value, bool) or not low <= value <= high:
-            raise BadScenario(f"{self.where}: {key} must be a number from {low:g} to {high:g}")
+            raise ScenarioError(f"{self.where}: {key} must be a number from {low:g} to {high:g}")
         return value
 
     def read_words(
@@ -144,34 +144,34 @@ class _Table:
     ) -> tuple[str, ...]:
         value = self._get_value(key, default)
         if not isinstance(value, (list, tuple)) or not all(isinstance(v, str) for v in value):
-            raise BadScenario(f"{self.where}: {key} must be a list of words")
+            raise ScenarioError(f"{self.where}: {key} must be a list of words")
         unknown_word = next((v for v in value if of and v not in of), None)
         if unknown_word is not None:
-            raise BadScenario(f"{self.where}: {key} holds {unknown_word!r}, which is not one of {', '.join(of)}")
+            raise ScenarioError(f"{self.where}: {key} holds {unknown_word!r}, which is not one of {', '.join(of)}")
         return tuple(value)
 
     def read_flag(self, key: str, default: bool) -> bool:
         value = self._get_value(key, default)
         if not isinstance(value, bool):
-            raise BadScenario(f"{self.where}: {key} must be true or false")
+            raise ScenarioError(f"{self.where}: {key} must be true or false")
         return value
 
     def read_table(self, key: str) -> _Table:
         value = self._get_value(key, None)
         if not isinstance(value, dict):
-            raise BadScenario(f"{self.where}: [{key}] must be a table")
+            raise ScenarioError(f"{self.where}: [{key}] must be a table")
         return _Table(f"{self.where} [{key}]", value)
 
     def read_texts(self, *, of: tuple[str, ...] = ()) -> dict[str, str]:
         for key in self._data:
             if of and key not in of:
-                raise BadScenario(f"{self.where}: {key!r} is not one of {', '.join(of)}")
+                raise ScenarioError(f"{self.where}: {key!r} is not one of {', '.join(of)}")
         return {key: self.read_text(key) for key in self._data}
 
     def check_all_read(self) -> None:
         unknown_key = next((k for k in self._data if k not in self._asked), None)
         if unknown_key is not None:
-            raise BadScenario(f"{self.where}: unknown key {unknown_key!r}")
+            raise ScenarioError(f"{self.where}: unknown key {unknown_key!r}")
 
 
 def _build_scenario(file: _Table) -> Scenario:
@@ -198,9 +198,9 @@ def _build_scenario(file: _Table) -> Scenario:
         look_alikes=file.read_table("look_alikes").read_texts(),
     )
     if scenario.where != "live" and not scenario.reason:
-        raise BadScenario(f"{file.where}: where = {scenario.where!r} needs a reason")
+        raise ScenarioError(f"{file.where}: where = {scenario.where!r} needs a reason")
     if scenario.stage.act and not scenario.answer.faults:
-        raise BadScenario(f"{file.where} [answer]: faults is empty, and the scenario can be staged")
+        raise ScenarioError(f"{file.where} [answer]: faults is empty, and the scenario can be staged")
     for table in (file, stage, answer):
         table.check_all_read()
     return scenario

@@ -100,18 +100,18 @@ class WireAnswer:
     headers: dict[str, str] = field(default_factory=dict)
 
 
-class BodyTooLong(ValueError):
+class BodyTooLongError(ValueError):
     """The body is larger than that of any valid request."""
 
 
 async def read_request(request: web.BaseRequest) -> WireRequest:
-    """Read a request. Raises BodyTooLong."""
+    """Read a request. Raises BodyTooLongError."""
     chunks = []
     size = 0
     async for chunk in request.content.iter_chunked(65536):
         size += len(chunk)
         if size > MAX_BODY_BYTES:
-            raise BodyTooLong("http: request body too large")
+            raise BodyTooLongError("http: request body too large")
         chunks.append(chunk)
     return WireRequest(
         request.method,

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from console.demo.tape.output_file import NotWritable, check_path, format_tape, write_tape
+from console.demo.tape.output_file import NotWritableError, check_path, format_tape, write_tape
 
 
 @pytest.mark.parametrize("version", [2, 3])
@@ -33,7 +33,7 @@ def test_a_file_with_nothing_in_it_is_written_over(tmp_path: Path) -> None:
 def test_another_file_is_left_alone(tmp_path: Path, content: bytes) -> None:
     path = tmp_path / "x.cast"
     path.write_bytes(content)
-    with pytest.raises(NotWritable, match="is not a tape"):
+    with pytest.raises(NotWritableError, match="is not a tape"):
         check_path(path)
     assert path.read_bytes() == content
 
@@ -49,5 +49,5 @@ def test_another_file_is_left_alone(tmp_path: Path, content: bytes) -> None:
     ],
 )
 def test_a_place_for_no_tape(tmp_path: Path, place: str, why: str) -> None:
-    with pytest.raises(NotWritable, match=why):
+    with pytest.raises(NotWritableError, match=why):
         check_path(tmp_path / place)

@@ -14,7 +14,7 @@ import pyte
 import pytest
 
 from console.demo.script import load_scripts
-from console.demo.tape.recording import BadSize, TapeFormat, parse_size, record_demo, record_replay
+from console.demo.tape.recording import SizeError, TapeFormat, parse_size, record_demo, record_replay
 from console.demo.tape.virtual_session import play_demo
 from console.observe.record import read_record
 from tests.conftest import RECORDS
@@ -88,7 +88,7 @@ def test_the_same_seed_prints_the_same_lines(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("text", ["", "120", "0x0", "120x", "39x10", "40x9", "9999x40", "-1x40", "1e2x40", "²x40"])
 def test_a_size_no_tape_can_have(text: str) -> None:
-    with pytest.raises(BadSize):
+    with pytest.raises(SizeError):
         parse_size(text)
 
 

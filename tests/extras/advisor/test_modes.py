@@ -12,7 +12,7 @@ from console.extras.advisor.advisor import Advisor, Conversations
 from console.extras.advisor.design_facts import load_change_kinds
 from console.extras.advisor.fact import FactSources
 from console.extras.advisor.manual_index import read_whole_sections
-from console.extras.advisor.prompts import BadMode, find_flaws, load_modes, read_mode
+from console.extras.advisor.prompts import ModeError, find_flaws, load_modes, read_mode
 from console.extras.advisor.topics import SECTION_TOPICS
 from console.model.diagnosis import RULES_AUTHOR, DiagnosisStatus
 from console.session.run_reports import Reports
@@ -149,7 +149,7 @@ def test_an_answer_is_held_against_its_sections(tmp_path: Path) -> None:
     assert "the limit is 250" in find_flaws(mode, whole + " word" * 2000)[0]
     bad = tmp_path / "x.toml"
     bad.write_text('title = "x"\n')
-    with pytest.raises(BadMode, match=r"x\.toml"):
+    with pytest.raises(ModeError, match=r"x\.toml"):
         read_mode(bad)
 
 

@@ -12,14 +12,14 @@ import pytest
 from console.diagnose.pipeline import JudgedIncident
 from console.extras.advisor.checks import postmortem_text
 from console.extras.drills import learning_path
-from console.extras.drills.curtain import NoRepair, parse_repair
-from console.extras.drills.drill import LEVEL_NAMES, NO_FAULT, BadDrill, Drill, load_drills, read_drill
+from console.extras.drills.curtain import RepairError, parse_repair
+from console.extras.drills.drill import LEVEL_NAMES, NO_FAULT, Drill, DrillFileError, load_drills, read_drill
 from console.extras.drills.drill_score import (
     HINT_PRICE,
     DeedResult,
     DeedWatch,
     DrillAnswer,
-    NoAnswer,
+    DrillAnswerError,
     Truth,
     judge_drill,
     parse_answer,
@@ -68,7 +68,7 @@ def test_each_teaches_a_known_failure_mode_or_none() -> None:
     [("unpause", "two words"), ("resume tikv1", "there is no repair 'resume'"), ("start tikv1 now", "two words")],
 )
 def test_a_repair_that_is_not_understood_is_explained(text: str, problem: str) -> None:
-    with pytest.raises(NoRepair, match=problem):
+    with pytest.raises(RepairError, match=problem):
         parse_repair(text)
 
 
@@ -158,7 +158,7 @@ def test_an_answer_is_read_or_refused_in_one_line() -> None:
         ("kill x; because y", "since, evidence and action"),
         ("", "KIND"),
     ):
-        with pytest.raises(NoAnswer, match=problem):
+        with pytest.raises(DrillAnswerError, match=problem):
             parse_answer(text, 60.0)
 
 
@@ -171,7 +171,7 @@ def test_the_mistakes_of_a_text_are_those_that_a_check_finds() -> None:
         other = judge_sections(read_, " ".join(SECTION_TEXTS.keys() - read_.wrong))
         assert isinstance(other, DeedResult)
         assert other.share == 0
-    with pytest.raises(NoAnswer, match="weather is not a section"):
+    with pytest.raises(DrillAnswerError, match="weather is not a section"):
         judge_sections(build_text(1), "weather")
 
 
@@ -224,7 +224,7 @@ async def test_a_certificate_is_sealed_and_a_changed_one_is_found_out(tmp_path: 
 def test_a_file_that_is_no_drill_is_one_line(tmp_path: Path) -> None:
     bad = tmp_path / "01-x.toml"
     bad.write_text('title = "x"\n')
-    with pytest.raises(BadDrill, match=r"01-x\.toml"):
+    with pytest.raises(DrillFileError, match=r"01-x\.toml"):
         read_drill(bad)
 
 

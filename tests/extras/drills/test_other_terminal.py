@@ -11,7 +11,7 @@ import pytest
 from console.extras.drills.other_terminal import (
     EXCHANGE_FOLDER,
     DrillRequest,
-    NoDrill,
+    NoDrillError,
     read_sheet,
     send_request,
     serve_drill,
@@ -49,5 +49,5 @@ async def test_questions_get_their_replies(tmp_path: Path) -> None:
     assert read_sheet(tmp_path).points == 90
     serving.cancel()
     await asyncio.wait([serving])
-    with pytest.raises(NoDrill, match="no drill is running"):
+    with pytest.raises(NoDrillError, match="no drill is running"):
         read_sheet(tmp_path)

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from aiohttp import web
 
-from console.diagnose.llm.message import DiagnosisFailed
+from console.diagnose.llm.message import DiagnosisError
 from console.diagnose.llm.model_client import build_model_settings
 from console.extras.synthesis.claim import Statement, split_statements
 from console.extras.synthesis.model_reader import find_contradictions
@@ -61,7 +61,7 @@ async def test_only_statements_that_are_there_come_back(reader: FakeReader) -> N
 @pytest.mark.parametrize("answer", [None, {"contradictions": "all"}, {"contradictions": [{"first": "x"}]}])
 async def test_an_answer_of_another_form_is_one_line(reader: FakeReader, answer: Any) -> None:
     reader.answer = answer
-    with pytest.raises(DiagnosisFailed, match="does not have the requested form"):
+    with pytest.raises(DiagnosisError, match="does not have the requested form"):
         await find_contradictions(TWO_STATEMENTS, build_model_settings(DiagnoseSettings()))
 
 

@@ -9,7 +9,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
 from console.boundary.caps import Cap
-from console.boundary.signed_request import Forbidden, Reply
+from console.boundary.signed_request import ForbiddenError, Reply
 from console.extras.watch import endpoints
 from console.extras.watch.endpoints import Endpoints
 
@@ -18,7 +18,7 @@ Client = TestClient[web.Request, web.Application]
 
 async def answer_hook(headers: Mapping[str, str], body: bytes) -> Reply:
     if "X-Good" not in headers:
-        raise Forbidden("no")
+        raise ForbiddenError("no")
     if body == b"nonsense":
         raise ValueError("that is nothing")
     return Reply(body={"bytes": len(body)})

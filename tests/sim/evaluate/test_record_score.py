@@ -11,7 +11,7 @@ import pytest
 from console.cli.main import run
 from console.observe.record_truth import RecordedInjection
 from console.sim.evaluate.record_score import (
-    BadExpectation,
+    ExpectationError,
     ExpectedFault,
     RecordExpectation,
     build_expectation,
@@ -78,7 +78,7 @@ def test_a_record_in_which_nothing_happened_is_right_when_nothing_is_said() -> N
 )
 def test_an_expectation_that_cannot_be_used_is_one_line_that_names_the_file(tmp_path: Path, text: str) -> None:
     (tmp_path / "expected.toml").write_text(text)
-    with pytest.raises(BadExpectation, match=r"expected\.toml") as told:
+    with pytest.raises(ExpectationError, match=r"expected\.toml") as told:
         read_expectations(tmp_path)
     assert "\n" not in str(told.value)
 

@@ -11,7 +11,7 @@ from console.diagnose.signatures import load_signatures
 from console.extras.assessment.trial import CHECKED_APART
 from console.faults.fault_catalogue import FAULTS
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
-from console.sim.scenarios import BadScenario, Scenario, load_scenarios
+from console.sim.scenarios import Scenario, ScenarioError, load_scenarios
 from console.sim.scenarios.scenario import SCENARIO_FOLDER, VANTAGE_NAMES, read_scenario
 
 ALL_SCENARIOS = load_scenarios()
@@ -64,7 +64,7 @@ def write_scenario(tmp_path: Path, text: str) -> Path:
 )
 def test_a_mistake_is_one_line_that_names_it(tmp_path: Path, before: str, after: str, said: str) -> None:
     assert before in EXAMPLE_TEXT
-    with pytest.raises(BadScenario) as caught:
+    with pytest.raises(ScenarioError) as caught:
         read_scenario(write_scenario(tmp_path, EXAMPLE_TEXT.replace(before, after, 1)))
     message = str(caught.value).replace("[answer]: answer is missing", "[answer] is missing")
     assert said.replace("[answer] is missing", "answer is missing") in message
@@ -74,10 +74,10 @@ def test_a_mistake_is_one_line_that_names_it(tmp_path: Path, before: str, after:
 
 def test_two_files_of_one_id_and_strangers_among_look_alikes(tmp_path: Path) -> None:
     (tmp_path / "a.toml").write_text(EXAMPLE_TEXT, encoding="utf-8")
-    with pytest.raises(BadScenario, match="look_alikes names"):
+    with pytest.raises(ScenarioError, match="look_alikes names"):
         load_scenarios(tmp_path)
     (tmp_path / "b.toml").write_text(EXAMPLE_TEXT, encoding="utf-8")
-    with pytest.raises(BadScenario, match="taken by another file"):
+    with pytest.raises(ScenarioError, match="taken by another file"):
         load_scenarios(tmp_path)
 
 

@@ -16,7 +16,7 @@ DEFAULT_MODE = "answer"
 _HEADING_PATTERN = re.compile(r"^#{1,4} +(.+?)\s*$", re.MULTILINE)
 
 
-class BadMode(ValueError):
+class ModeError(ValueError):
     """A file that is not a valid mode; the message names file and mistake."""
 
 
@@ -47,19 +47,19 @@ class AdviceMode(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def read_mode(path: Path) -> AdviceMode:
-    """Return the mode in one file. Raises BadMode."""
+    """Return the mode in one file. Raises ModeError."""
     try:
         mode = toml_text.read_as(path, caps.SETTINGS_FILE, AdviceMode)
     except (OSError, ValueError) as error:
-        raise BadMode(f"{path.name}: {error}") from error
+        raise ModeError(f"{path.name}: {error}") from error
     if mode.version < 1 or not 20 <= mode.words <= 2000:
-        raise BadMode(f"{path.name}: version is 1 or more, words 20 to 2000")
+        raise ModeError(f"{path.name}: version is 1 or more, words 20 to 2000")
     return msgspec.structs.replace(mode, name=path.stem)
 
 
 @cache
 def load_modes() -> dict[str, AdviceMode]:
-    """Return all modes by name. Raises BadMode."""
+    """Return all modes by name. Raises ModeError."""
     return {m.name: m for m in map(read_mode, sorted(PROMPT_FOLDER.glob("*.toml")))}
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import datetime, time
 from enum import StrEnum
 
-from console.boundary.secret_reference import NoSecret, resolve_secret
+from console.boundary.secret_reference import MissingSecretError, resolve_secret
 from console.diagnose.pipeline import JudgedIncident
 from console.model.diagnosis import SEVERITIES
 from console.model.incident import Incident
@@ -197,7 +197,7 @@ def _choose_phase(last_alert: LastAlert | None, j: JudgedIncident, now: float) -
     return Phase.CHANGED if worse or verdict.fault != last_alert.fault else None
 
 
-class BadRoute(ValueError):
+class RouteError(ValueError):
     """A route cannot be used; the message names it and gives the reason."""
 
 
@@ -227,20 +227,22 @@ def is_quiet(route: AlertRoute, now: datetime) -> bool:
 
 
 def parse_quiet_hours(route: AlertRoute) -> tuple[time, time]:
-    """Return the start and end of the quiet hours. Raises BadRoute."""
+    """Return the start and end of the quiet hours. Raises RouteError."""
     try:
         begin, end = (time.fromisoformat(part.strip()) for part in route.quiet.split("-"))
     except ValueError as error:
-        raise BadRoute(f"route {route.name!r}: quiet = {route.quiet!r} is not a period such as 22:00-07:00") from error
+        raise RouteError(
+            f"route {route.name!r}: quiet = {route.quiet!r} is not a period such as 22:00-07:00"
+        ) from error
     return begin, end
 
 
 def resolve_address(route: AlertRoute, environ: Mapping[str, str] | None = None) -> str:
     """Return the route's address.
 
-    The settings may contain a reference to it instead (`secret_reference.py`). It blocks. Raises BadRoute.
+    The settings may contain a reference to it instead (`secret_reference.py`). It blocks. Raises RouteError.
     """
     try:
         return resolve_secret(route.to, environ)
-    except NoSecret as error:
-        raise BadRoute(f"route {route.name!r}: {error}") from error
+    except MissingSecretError as error:
+        raise RouteError(f"route {route.name!r}: {error}") from error

@@ -15,8 +15,8 @@ from console.model.text import clean_line
 from console.settings import AlertRoute
 from console.storage.watch_news import UnsentAlert
 
-from .alert import INCIDENT_SOURCE, Alert, BadRoute, Phase, resolve_address, should_send
-from .delivery import NotDelivered, deliver_alert
+from .alert import INCIDENT_SOURCE, Alert, Phase, RouteError, resolve_address, should_send
+from .delivery import DeliveryError, deliver_alert
 from .outbox import Outbox, QueuedAlert
 from .register import AlertRegister
 
@@ -107,8 +107,8 @@ def _is_followed(alert: Alert) -> bool:
 class RouteQueue:
     """The queue of one route.
 
-    `send` delivers one alert; it blocks and raises NotDelivered. `report` is called after each attempt, with the reason
-    of a failure.
+    `send` delivers one alert; it blocks and raises DeliveryError. `report` is called after each attempt, with the
+    reason of a failure.
     """
 
     def __init__(
@@ -149,15 +149,15 @@ class RouteQueue:
         """Try to deliver one alert, and return whether the next one may follow."""
         try:
             await asyncio.to_thread(self._send_alert, queued.alert)
-        except (NotDelivered, BadRoute) as error:
-            requested_wait_s = error.wait_s if isinstance(error, NotDelivered) else 0.0
+        except (DeliveryError, RouteError) as error:
+            requested_wait_s = error.wait_s if isinstance(error, DeliveryError) else 0.0
             self._pause = min(MAX_PAUSE_S, max(MIN_PAUSE_S, self._pause * 2))
             self._next_at = time.time() + max(requested_wait_s, self._pause)
             if self.error != str(error):
                 LOG.warning("alerts to %s do not arrive: %s", self._route.name, error)
             self.error = str(error)
             self._report(queued.alert, self._route.name, self.error)
-            if not (isinstance(error, NotDelivered) and error.final):
+            if not (isinstance(error, DeliveryError) and error.final):
                 return False
         else:
             self._pause = 0.0

@@ -18,7 +18,7 @@ from console.model.text import clean_line, redact_known_secrets
 from console.reports.markup import align_tables
 from console.settings import AlertRoute
 
-from .alert import Alert, BadRoute, Phase, resolve_address
+from .alert import Alert, Phase, RouteError, resolve_address
 
 MAX_ANSWER_LENGTH = 120  # characters: services begin with the reason, and pages of HTML hold none
 _ANSWER_LINE = re.compile(r"\s*Response Details:\s*(.*)", re.DOTALL)
@@ -62,7 +62,7 @@ def _decode_answer(text: str) -> str:
     return raw.decode(errors="replace") if isinstance(raw, bytes) else text
 
 
-class NotDelivered(Exception):
+class DeliveryError(Exception):
     """An alert did not arrive.
 
     Args:
@@ -77,21 +77,21 @@ class NotDelivered(Exception):
 
 
 def check_address(address: str) -> None:
-    """Check that an alert could be sent to an address, without sending any. It blocks. Raises NotDelivered."""
+    """Check that an alert could be sent to an address, without sending any. It blocks. Raises DeliveryError."""
     kind, _, rest = address.partition(":")
     if kind == "pagerduty" and not rest.startswith("//"):
         if not rest.partition("@")[0]:
-            raise NotDelivered("pagerduty: needs the key of a service", final=True)
+            raise DeliveryError("pagerduty: needs the key of a service", final=True)
     elif kind == "file":
         path = Path(rest).expanduser()
         if not rest or path.is_dir() or not path.parent.is_dir():
-            raise NotDelivered(f"file:{rest} is no file in a folder that exists", final=True)
+            raise DeliveryError(f"file:{rest} is no file in a folder that exists", final=True)
     else:
         _build_notifier(address)
 
 
 def deliver_alert(address: str, alert: Alert) -> None:
-    """Deliver an alert. Raises NotDelivered."""
+    """Deliver an alert. Raises DeliveryError."""
     kind, _, rest = address.partition(":")
     if kind == "pagerduty" and not rest.startswith("//"):
         _send_to_pagerduty(rest, alert)
@@ -118,7 +118,7 @@ def _send_to_pagerduty(rest: str, alert: Alert) -> None:
     try:
         call_api("POST", url or PAGERDUTY_URL, body, deadline_s=DEADLINE_S)
     except ApiError as error:
-        raise NotDelivered(f"PagerDuty: {error}", error.wait_s, final=error.final) from error
+        raise DeliveryError(f"PagerDuty: {error}", error.wait_s, final=error.final) from error
 
 
 def _append_line(path: Path, line: Mapping[str, Any]) -> None:
@@ -126,7 +126,7 @@ def _append_line(path: Path, line: Mapping[str, Any]) -> None:
         with path.open("a", encoding="utf-8") as file:
             file.write(json.dumps(line) + "\n")
     except OSError as error:
-        raise NotDelivered(f"{path}: {error.strerror}") from error
+        raise DeliveryError(f"{path}: {error.strerror}") from error
 
 
 def _send_by_apprise(address: str, alert: Alert) -> None:
@@ -147,18 +147,18 @@ def deliver_to_route(route: AlertRoute, title: str, text: str, files: Sequence[P
     """Deliver a report to a route of the settings, and return the error if that fails."""
     try:
         deliver_report(resolve_address(route), title, text, files)
-    except (NotDelivered, BadRoute) as error:
+    except (DeliveryError, RouteError) as error:
         return error
     return None
 
 
 def deliver_report(address: str, title: str, text: str, files: Sequence[Path] = ()) -> None:
-    """Deliver a report (Markdown), with files if the service accepts them. Raises NotDelivered."""
+    """Deliver a report (Markdown), with files if the service accepts them. Raises DeliveryError."""
     import apprise
 
     kind, _, rest = address.partition(":")
     if kind == "pagerduty" and not rest.startswith("//"):
-        raise NotDelivered("PagerDuty accepts incidents only, no reports", final=True)
+        raise DeliveryError("PagerDuty accepts incidents only, no reports", final=True)
     if kind == "file":
         _append_line(Path(rest).expanduser(), {"title": title, "text": text, "at": time.time()})
     else:
@@ -190,11 +190,11 @@ def _send_notification(
         reason = describe_refusal(logged)
         if not any(f"error={status}" in reason for status in (307, 308)):
             break
-    raise NotDelivered(f"the service did not accept the message: {reason}")
+    raise DeliveryError(f"the service did not accept the message: {reason}")
 
 
 def _build_notifier(address: str, *, follows: bool = False) -> Any:
-    """Return apprise for one address. Raises NotDelivered for an address that it refuses.
+    """Return apprise for one address. Raises DeliveryError for an address that it refuses.
 
     Args:
         follows: Redirects too.
@@ -210,10 +210,10 @@ def _build_notifier(address: str, *, follows: bool = False) -> Any:
     if not notifier.add(address):  # it knows the addresses that Slack, Discord and others show for copying
         scheme = address.partition("://")[0].lower()
         if scheme in ("http", "https"):
-            raise NotDelivered(
+            raise DeliveryError(
                 f"a webhook begins with {scheme.replace('http', 'json')}://, not {scheme}://", final=True
             )
-        raise NotDelivered("apprise does not know this kind of address, or a part of it is missing", final=True)
+        raise DeliveryError("apprise does not know this kind of address, or a part of it is missing", final=True)
     if "overflow=" not in address:
         for service in notifier:  # a text that is too long for a service becomes several messages
             service.overflow_mode = apprise.OverflowMode.SPLIT

@@ -46,7 +46,7 @@ class Discord:
     async def handle_request(self, headers: Mapping[str, str], body: bytes) -> Reply:
         """Handle one request.
 
-        Raises Forbidden, which Discord expects as a 401, and ValueError if the body is not an interaction.
+        Raises ForbiddenError, which Discord expects as a 401, and ValueError if the body is not an interaction.
         """
         lowercase_headers = lower_header_names(headers)
         stamp = lowercase_headers.get("x-signature-timestamp", "")

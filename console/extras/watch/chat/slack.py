@@ -38,7 +38,7 @@ class Slack:
         self._request_memory = RequestMemory()
 
     async def handle_request(self, headers: Mapping[str, str], body: bytes) -> Reply:
-        """Handle one request. Raises Forbidden, and ValueError if the body is not a form."""
+        """Handle one request. Raises ForbiddenError, and ValueError if the body is not a form."""
         lowercase_headers = lower_header_names(headers)
         stamp = lowercase_headers.get("x-slack-request-timestamp", "")
         given = lowercase_headers.get("x-slack-signature", "")

@@ -62,7 +62,8 @@ def open_issue(settings: GitHubSettings, token: str, title: str, body: str) -> s
 async def open_ticket_issue(db: Database, settings: GitHubSettings, ticket: str) -> tuple[str, str]:
     """Return the ticket's id and the issue's address.
 
-    An issue is opened only if the ticket has none. Raises SettingsError, NoSecret, TicketError, ApiError, StorageError.
+    An issue is opened only if the ticket has none. Raises SettingsError, MissingSecretError, TicketError, ApiError,
+    StorageError.
     """
     if not settings.repository:
         raise SettingsError("not configured: set `repository` in [github] of the settings")

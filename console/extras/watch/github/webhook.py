@@ -14,7 +14,7 @@ from typing import Any
 
 from console.boundary import caps, json_text
 from console.boundary.shapes import read_list, read_mapping
-from console.boundary.signed_request import Forbidden, Reply, check_hmac, lower_header_names
+from console.boundary.signed_request import ForbiddenError, Reply, check_hmac, lower_header_names
 from console.model.session_events import RepositoryEvent
 from console.model.text import clean_line, pluralize
 
@@ -49,7 +49,10 @@ class Webhook:
         self._review = review
 
     async def handle_request(self, headers: Mapping[str, str], body: bytes) -> Reply:
-        """Handle one delivery; the reply is 204 if it is not an event for the console. Raises Forbidden, ValueError."""
+        """Handle one delivery; the reply is 204 if it is not an event for the console.
+
+        Raises ForbiddenError, ValueError.
+        """
         signature = lower_header_names(headers).get("x-hub-signature-256", "")
         check_hmac(self._secret, body, signature.removeprefix("sha256="))
         content = await asyncio.to_thread(json_text.decode_json, body, caps.GITHUB_DELIVERY)  # a second for a large one
@@ -58,7 +61,7 @@ class Webhook:
         if self._repository.lower() not in ("", _read_repository(delivery).lower()):
             return Reply(204)
         if event is not None and time.time() - event.at_wall > MAX_EVENT_AGE_S:
-            raise Forbidden("an event that is too old")
+            raise ForbiddenError("an event that is too old")
         if self._review is not None and (pull := find_pull_request(delivery)) is not None:
             self._review(pull)
         if event is None:

@@ -29,7 +29,7 @@ class _CappedStream:
         """Read as urllib3 does. Raises EngineError if the engine announces a piece above the limit."""
         try:
             caps.ENGINE_PIECE.check_size(caps.ENGINE_PIECE.most_bytes + 1 if amount is None else amount)
-        except caps.Excess as error:
+        except caps.ExcessError as error:
             raise EngineError(f"a piece of {error}") from error
         return self._raw.read(amount, *how, **named)
 
@@ -55,7 +55,7 @@ def build_response_hook(whole_s: float) -> Any:
             )
             if "json" in response.headers.get("content-type", "") and content.strip():
                 json_text.decode_json(content, caps.ENGINE_ANSWER)
-        except caps.Excess as error:
+        except caps.ExcessError as error:
             response.close()
             raise EngineError(f"an answer of {error}") from error
         except ValueError:
@@ -66,7 +66,7 @@ def build_response_hook(whole_s: float) -> Any:
 
 
 def _join_pieces(pieces: Iterable[bytes], cap: caps.Cap, whole_s: float) -> bytes:
-    """Join all pieces. Raises Excess for more bytes than the cap allows, or for more than `whole_s` seconds."""
+    """Join all pieces. Raises ExcessError for more bytes than the cap allows, or for more than `whole_s` seconds."""
     parts = []
     size = 0
     until = time.monotonic() + whole_s
@@ -74,7 +74,7 @@ def _join_pieces(pieces: Iterable[bytes], cap: caps.Cap, whole_s: float) -> byte
         size += len(piece)
         cap.check_size(size)
         if time.monotonic() > until:
-            raise caps.Excess(f"more than {whole_s:g} s")
+            raise caps.ExcessError(f"more than {whole_s:g} s")
         parts.append(piece)
     return b"".join(parts)
 
@@ -86,7 +86,7 @@ def collect_output(pieces: Iterable[bytes], cap: caps.Cap, whole_s: float) -> by
     """
     try:
         return _join_pieces(pieces, cap, whole_s)
-    except caps.Excess as error:
+    except caps.ExcessError as error:
         raise EngineError(f"an output of {error}") from error
 
 

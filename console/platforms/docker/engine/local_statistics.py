@@ -39,7 +39,7 @@ class LocalStatistics:
             answer = dict(json_text.decode_json(content, caps.ENGINE_ANSWER))
         except (HttpError, TimeoutError) as error:
             raise EngineError(f"{what}: {str(error) or 'no answer in time'}", away=True) from error
-        except caps.Excess as error:
+        except caps.ExcessError as error:
             raise EngineError(f"{what}: an answer of {error}") from error
         except (ValueError, TypeError) as error:
             raise EngineError(f"{what}: the engine gave an unexpected answer ({type(error).__name__})") from error

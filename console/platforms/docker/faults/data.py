@@ -11,7 +11,7 @@ from typing import Any, ClassVar
 
 from console.faults.canary_access import LabCanaryAccess
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Check, FaultKind, MarkedUndo, NoEffect, Order, build_undo
+from console.faults.kind import Check, FaultKind, MarkedUndo, NoEffectError, Order, build_undo
 from console.faults.pd import admin as pd_admin
 from console.model.vocabulary import FaultWord
 from console.observe.container_facts import HELPER_LABEL, ContainerFacts
@@ -65,13 +65,13 @@ class DuplicateStore(FaultKind[DockerLab, TwinUndo]):
 
     async def check_effect(self, lab: DockerLab, undo: TwinUndo) -> str:
         if await self._list_accepted_twins(lab, undo):
-            raise NoEffect(f"PD accepted a second store at {undo['address']}")
+            raise NoEffectError(f"PD accepted a second store at {undo['address']}")
         if await self._is_running(lab, undo):
-            raise NoEffect(f"after {REFUSAL_TIMEOUT_S:g} s PD has not refused the second store")
+            raise NoEffectError(f"after {REFUSAL_TIMEOUT_S:g} s PD has not refused the second store")
         log = await lab.engine.read_log_tail(build_helper_name(undo["id"], TWIN_ROLE), 40)
         if PD_REFUSAL not in log:
             last = (log.strip().splitlines() or ["no word"])[-1]
-            raise NoEffect(f"the second store ended before PD refused it: {last[:160]}")
+            raise NoEffectError(f"the second store ended before PD refused it: {last[:160]}")
         return f"PD refuses a second store at {undo['address']}: {PD_REFUSAL}"
 
     async def _list_accepted_twins(self, lab: DockerLab, undo: TwinUndo) -> list[int]:
@@ -123,7 +123,7 @@ class CorruptRecord(FaultKind[DockerLab, MarkedUndo]):
     async def check_effect(self, lab: DockerLab, undo: MarkedUndo) -> str:
         intact, message = await Canary(undo["id"]).read(LabCanaryAccess(lab))
         if intact is not False:
-            raise NoEffect(message)
+            raise NoEffectError(message)
         return f"found by its checksum: {message}"
 
     async def revert(self, lab: DockerLab, undo: MarkedUndo) -> None:

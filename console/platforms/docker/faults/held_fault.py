@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from console.faults.kind import Check, NoEffect, check_running
+from console.faults.kind import Check, NoEffectError, check_running
 from console.platforms.docker.engine import EngineError
 
 from ..lab import DockerLab
@@ -33,10 +33,10 @@ class HeldFault:
 
 
 async def check_effect(lab: DockerLab, undo: HelperUndo, held: HeldFault, absent: str) -> list[str]:
-    """Return the traces of the fault. Raises NoEffect with the message `absent` if there are none."""
+    """Return the traces of the fault. Raises NoEffectError with the message `absent` if there are none."""
     traces = held.find_traces(await _run_command(lab, undo, held, held.show))
     if not traces:
-        raise NoEffect(absent)
+        raise NoEffectError(absent)
     return traces
 
 

@@ -11,7 +11,7 @@ from console.faults.kind import (
     Check,
     ContainerUndo,
     FaultKind,
-    NoEffect,
+    NoEffectError,
     Order,
     build_undo,
     check_running,
@@ -62,7 +62,7 @@ class Partition(FaultKind[DockerLab, PartitionUndo]):
         facts = await require_container(lab, undo)
         still = sorted(set(facts.networks) & set(undo["networks"]))
         if still:
-            raise NoEffect(f"{facts.service} is still on {', '.join(still)}")
+            raise NoEffectError(f"{facts.service} is still on {', '.join(still)}")
         return f"{facts.service} is on no network"
 
     async def find_end(self, lab: DockerLab, undo: PartitionUndo) -> str:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import ClassVar
 
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Check, FaultKind, NoEffect, Order, find_lost_effect
+from console.faults.kind import Check, FaultKind, NoEffectError, Order, find_lost_effect
 from console.model.vocabulary import FaultWord
 from console.observe.container_facts import HELPER_LABEL, ContainerFacts
 from console.platforms.docker.engine import EngineError
@@ -40,7 +40,7 @@ class _SecondClient(FaultKind[DockerLab, SecondContainerUndo]):
     async def check_effect(self, lab: DockerLab, undo: SecondContainerUndo) -> str:
         state = await second_container.read_state(lab, undo, "load")
         if not state.get("Running"):
-            raise NoEffect(f"the second client ended with code {state.get('ExitCode')}")
+            raise NoEffectError(f"the second client ended with code {state.get('ExitCode')}")
         return "a second client is at work"
 
     async def find_end(self, lab: DockerLab, undo: SecondContainerUndo) -> str:

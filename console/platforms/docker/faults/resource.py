@@ -10,9 +10,9 @@ from console.faults.kind import (
     Check,
     ContainerUndo,
     FaultKind,
-    NoEffect,
+    NoEffectError,
     Order,
-    TargetGone,
+    TargetGoneError,
     UndoT,
     build_undo,
     check_running,
@@ -115,7 +115,7 @@ class CpuQuota(_LimitFault[CpuUndo]):
         facts = await require_container(lab, undo)
         for name, value in undo["wanted"].items():
             if facts.limits.get(name) != value:
-                raise NoEffect(f"{name} is {facts.limits.get(name)}")
+                raise NoEffectError(f"{name} is {facts.limits.get(name)}")
         return f"{facts.service} may use {_format_cpu_limit(undo['wanted'], facts)}"
 
     async def find_end(self, lab: DockerLab, undo: CpuUndo) -> str:
@@ -181,7 +181,7 @@ class MemoryLimit(_LimitFault[MemoryUndo]):
     async def check_effect(self, lab: DockerLab, undo: MemoryUndo) -> str:
         facts = await require_container(lab, undo)
         if facts.limits.get("Memory") != undo["wanted"]:
-            raise NoEffect(f"the memory limit is {facts.limits.get('Memory', 0) // BYTES_PER_MIB} MB")
+            raise NoEffectError(f"the memory limit is {facts.limits.get('Memory', 0) // BYTES_PER_MIB} MB")
         return f"{facts.service} is limited to {undo['wanted'] // BYTES_PER_MIB} MB"
 
     async def find_end(self, lab: DockerLab, undo: MemoryUndo) -> str:
@@ -294,12 +294,14 @@ class CpuStress(_HelperFault[StressUndo]):
 
     async def check_effect(self, lab: DockerLab, undo: StressUndo) -> str:
         if not await lab.engine.list_containers({HELPER_LABEL: undo["id"]}):
-            raise NoEffect("no helper is running")
+            raise NoEffectError("no helper is running")
         if "members" in undo:
             # The helper sees its own processes there, and all others as 0 or not at all.
             _, listed = await lab.engine.execute(helper.build_helper_name(undo["id"]), ["chx", "read", undo["members"]])
             if not any(word.isdecimal() and int(word) for word in listed.split()):
-                raise NoEffect(f"no loop has joined the control group; if the helper is old, {helper.BUILD_IMAGE_HINT}")
+                raise NoEffectError(
+                    f"no loop has joined the control group; if the helper is old, {helper.BUILD_IMAGE_HINT}"
+                )
         return f"{undo['words'][1]} busy loops in the control group of {undo['service']}"
 
     async def find_end(self, lab: DockerLab, undo: StressUndo) -> str:
@@ -443,7 +445,7 @@ class DiskThrottle(_HelperFault[ThrottleUndo]):
     async def revert(self, lab: DockerLab, undo: ThrottleUndo) -> None:
         if not await helper.is_process_alive(lab, undo):
             await lab.engine.remove(helper.build_helper_name(undo["id"]))
-            raise TargetGone(f"the control group of {undo['name']} ended with its process")
+            raise TargetGoneError(f"the control group of {undo['name']} ended with its process")
         await held_fault.revert(lab, undo, self._hold(undo))
 
     async def verify(self, lab: DockerLab, undo: ThrottleUndo) -> list[Check]:

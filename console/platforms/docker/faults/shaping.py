@@ -10,7 +10,7 @@ from console.faults.kind import (
     Check,
     FaultKind,
     Order,
-    TargetGone,
+    TargetGoneError,
     build_undo,
     find_restart,
     list_cut_off,
@@ -77,7 +77,7 @@ class NamespaceFault(FaultKind[DockerLab, ShapingUndo]):
     async def verify(self, lab: DockerLab, undo: ShapingUndo) -> list[Check]:
         facts = await require_container(lab, undo)
         if facts.started_at != undo["started_at"] or not facts.running:
-            raise TargetGone(
+            raise TargetGoneError(
                 f"the namespace of {undo['name']} ended with its process: {facts.state_text}, not by this console"
             )
         clean = f"no rule and no qdisc of this console in the namespace of {undo['service']}"

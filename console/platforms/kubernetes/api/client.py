@@ -95,7 +95,7 @@ class KubeApi:
             failure = f"was too busy (HTTP {status}) for" if status else "did not answer within"
             way = f" behind the proxy {describe_proxy(self.access.proxy)}" if self.access.proxy else ""
             raise PlatformError(f"the API server{way} {failure} {deadline_s:g} s: {what}", status, away=True) from error
-        except caps.Excess as error:
+        except caps.ExcessError as error:
             raise PlatformError(f"{what}: {error}") from error
 
     def open(
@@ -172,7 +172,7 @@ class KubeApi:
         A gateway's status says nothing about an object.
         """
         raw = b""
-        with contextlib.suppress(caps.Excess, TimeoutError):
+        with contextlib.suppress(caps.ExcessError, TimeoutError):
             async with asyncio.timeout(MAX_WAIT_S):
                 raw = await http_body.read_body(_Raw(answer), caps.KUBE_ANSWER, MAX_REFUSAL_BYTES)
         message = read_status_message(raw)
@@ -189,7 +189,7 @@ class KubeApi:
         if answer.status < 400:
             try:
                 return json_text.decode_json(raw, caps.KUBE_ANSWER) if raw else None
-            except caps.Excess:
+            except caps.ExcessError:
                 raise
             except ValueError:
                 pass
@@ -216,7 +216,7 @@ class KubeApi:
                 **self._build_options(credentials, {}),
             ) as connection:
                 yield connection
-        except _NoUpgrade as refused:
+        except _NoUpgradeError as refused:
             with contextlib.closing(refused.answer) as answer:
                 refusal = await self._read_refusal(answer, credentials, path)
             if answer.status == UNAUTHORIZED_STATUS:
@@ -264,7 +264,7 @@ class KubeApi:
             await session.close()
 
 
-class _NoUpgrade(Exception):
+class _NoUpgradeError(Exception):
     """The answer to a request for a WebSocket that is none."""
 
     def __init__(self, answer: aiohttp.ClientResponse) -> None:
@@ -272,10 +272,10 @@ class _NoUpgrade(Exception):
 
 
 async def _demand_upgrade(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
-    """Raise _NoUpgrade before aiohttp follows a redirect of a WebSocket, or drops the words of a refusal."""
+    """Raise _NoUpgradeError before aiohttp follows a redirect of a WebSocket, or drops the words of a refusal."""
     answer = await send(request)
     if "Upgrade" in request.headers and answer.status != SWITCHING_STATUS:
-        raise _NoUpgrade(answer)
+        raise _NoUpgradeError(answer)
     return answer
 
 

@@ -148,7 +148,7 @@ class _MergedFiles:
             try:
                 self._add_file(file)
             except ValueError as error:
-                line = f"line {error.line}: " if isinstance(error, yaml_text.NoYaml) else ""
+                line = f"line {error.line}: " if isinstance(error, yaml_text.YamlError) else ""
                 raise PlatformError(f"{file}: {line}{clean_line(error, 300)}") from error
 
     def _add_file(self, file: Path) -> None:

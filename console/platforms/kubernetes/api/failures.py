@@ -28,7 +28,7 @@ def read_status_message(raw: bytes) -> str | None:
     """Return the message of the API server's own refusal; None for any other body."""
     try:
         body = read_mapping(json_text.decode_json(raw, caps.KUBE_OBJECT))
-    except (caps.Excess, ValueError):
+    except (caps.ExcessError, ValueError):
         return None
     return clean_line(str(body.get("message")), 400) if body.get("kind") == "Status" else None
 

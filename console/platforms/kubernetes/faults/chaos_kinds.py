@@ -13,9 +13,9 @@ from console.faults.kind import (
     Check,
     FaultKind,
     MarkedUndo,
-    NoEffect,
+    NoEffectError,
     Order,
-    TargetGone,
+    TargetGoneError,
     build_undo,
     check_running,
     list_cut_off,
@@ -103,7 +103,7 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
     async def check_effect(self, lab: KubeLab, undo: ChaosUndo) -> str:
         pod = await lab.pods.find_pod(undo["name"])
         if pod is None or pod.id != undo["container"]:
-            raise NoEffect(f"the pod {undo['name']} was replaced, and the fault went with the old one")
+            raise NoEffectError(f"the pod {undo['name']} was replaced, and the fault went with the old one")
         return f"Chaos Mesh has injected it in {undo['name']}"
 
     async def find_end(self, lab: KubeLab, undo: ChaosUndo) -> str:
@@ -127,13 +127,15 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
             return [Check(False, f"the object {name} is still there", final=False)]
         pod = await lab.pods.find_pod(undo["name"])
         if pod is None:
-            raise TargetGone(f"the pod {undo['name']} was removed")
+            raise TargetGoneError(f"the pod {undo['name']} was removed")
         gone = Check(True, f"Chaos Mesh has recovered {undo['name']}, and its object is gone")
         on_present_pod = undo.copy()
         on_present_pod["container"] = pod.id
         checks = [gone, *await check_running(lab, on_present_pod)]
         if pod.id != undo["container"] and all(c.ok for c in checks):
-            raise TargetGone(f"the pod {undo['name']} was replaced, which ended the fault early; the new one is well")
+            raise TargetGoneError(
+                f"the pod {undo['name']} was replaced, which ended the fault early; the new one is well"
+            )
         return checks
 
     def describe_revert(self, undo: ChaosUndo) -> str:

@@ -15,7 +15,7 @@ from urllib.parse import quote
 
 from console.boundary.shapes import read_list, read_mapping
 from console.faults.helper_owner import build_owner_labels, is_owned_elsewhere
-from console.faults.kind import NotConfirmed
+from console.faults.kind import NotConfirmedError
 from console.faults.lab import Lab
 from console.model.platform import PlatformError
 from console.observe.container_facts import HELPER_LABEL
@@ -150,7 +150,7 @@ def _is_failing(chaos: Mapping[str, Any]) -> bool:
 async def recover(pods: KubePods, kind: str, name: str, *, one_shot: bool) -> None:
     """Let Chaos Mesh take the fault back, wait until it says so, and delete the object. Idempotent.
 
-    Raises NotConfirmed, with Chaos Mesh's own message if it has one; PlatformError if the API server refuses.
+    Raises NotConfirmedError, with Chaos Mesh's own message if it has one; PlatformError if the API server refuses.
     """
     if (chaos := await read(pods, kind, name)) is None:
         return
@@ -165,7 +165,7 @@ async def recover(pods: KubePods, kind: str, name: str, *, one_shot: bool) -> No
             if error.missing:
                 return
             await _delete(pods, path)  # accepted even without a controller, which then recovers at its next start
-            raise NotConfirmed(f"{error}; is chaos-controller-manager running?") from error
+            raise NotConfirmedError(f"{error}; is chaos-controller-manager running?") from error
         chaos = await _wait_for(pods, kind, name, RECOVER_TIMEOUT_S, _is_recovered)
         if chaos is not None and was_withdrawn and _is_never_injected(chaos):
             # Nothing asks for the fault any more, but the daemon still fails, so Chaos Mesh would wait for ever.
@@ -173,10 +173,10 @@ async def recover(pods: KubePods, kind: str, name: str, *, one_shot: bool) -> No
         elif chaos is not None and not _is_recovered(chaos):
             why = find_message(chaos, "Recover") or find_message(chaos, "Apply")  # it ends an injection first
             why = why or "no word from chaos-controller-manager; restarting it may help"
-            raise NotConfirmed(f"{why}; `kubectl -n {pods.namespace} describe {RESOURCE_BY_KIND[kind]} {name}`")
+            raise NotConfirmedError(f"{why}; `kubectl -n {pods.namespace} describe {RESOURCE_BY_KIND[kind]} {name}`")
     await _delete(pods, path)
     if await _wait_for(pods, kind, name, RECOVER_TIMEOUT_S, lambda _: False) is not None:
-        raise NotConfirmed(f"the object {name} is still being deleted")
+        raise NotConfirmedError(f"the object {name} is still being deleted")
 
 
 async def _withdraw_failed(pods: KubePods, kind: str, chaos: Mapping[str, Any]) -> bool:
@@ -195,7 +195,7 @@ async def _withdraw_failed(pods: KubePods, kind: str, chaos: Mapping[str, Any]) 
         except PlatformError as error:
             if error.status == HTTPStatus.FORBIDDEN:
                 by_hand = f"kubectl -n {pods.namespace} edit {POD_RESOURCE_BY_KIND[kind]} {pod}"
-                raise NotConfirmed(
+                raise NotConfirmedError(
                     f"the fault never began, but without the right to get and patch {POD_RESOURCE_BY_KIND[kind]} it "
                     f"cannot be withdrawn; give that right, or remove the entries of {source} with `{by_hand}`; then "
                     "revert again"

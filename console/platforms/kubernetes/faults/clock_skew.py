@@ -13,7 +13,7 @@ from email.utils import parsedate_to_datetime
 from typing import Any, ClassVar
 
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Check, NoEffect, Order
+from console.faults.kind import Check, NoEffectError, Order
 from console.model.component import Role
 from console.model.observation import PROXY_AWAY
 from console.model.platform import PlatformError
@@ -60,7 +60,7 @@ class PodClockSkew(ChaosFault):
             return f"the clock of {undo['name']} went back: the date of its answers stands still"
         skew = 0.0 if lead is None else lead - undo["lead"]
         if abs(skew - undo["offset"]) > TOLERANCE_S:
-            raise NoEffect(f"{injected}, but its clock is {_describe_skew(skew)}")
+            raise NoEffectError(f"{injected}, but its clock is {_describe_skew(skew)}")
         return f"the clock of {undo['name']} is {_describe_skew(skew)}"
 
     async def verify(self, lab: KubeLab, undo: ChaosUndo) -> list[Check]:

@@ -13,9 +13,9 @@ from console.faults.kind import (
     Check,
     ContainerUndo,
     FaultKind,
-    NoEffect,
+    NoEffectError,
     Order,
-    TargetGone,
+    TargetGoneError,
     build_undo,
     check_running,
     finish_despite_cancel,
@@ -36,10 +36,10 @@ class PodEndUndo(ContainerUndo):
 
 
 async def check_ended(lab: KubeLab, undo: ContainerUndo) -> str:
-    """Return a sentence if the process that was the target has ended. Raises NoEffect."""
+    """Return a sentence if the process that was the target has ended. Raises NoEffectError."""
     pod = await lab.pods.find_pod(undo["name"])
     if pod is not None and pod.running and (pod.id, pod.started_at) == (undo["container"], undo["started_at"]):
-        raise NoEffect(f"{undo['name']} still runs")
+        raise NoEffectError(f"{undo['name']} still runs")
     return f"the process of {undo['name']} has ended"
 
 
@@ -47,7 +47,7 @@ async def wait_until_ended(lab: KubeLab, undo: ContainerUndo, grace_s: float = 0
     """Wait until the pod's status shows the end of the process, or should have. Raises PlatformError."""
     deadline = time.monotonic() + grace_s + KUBELET_DELAY_S
     while time.monotonic() < deadline:
-        with contextlib.suppress(NoEffect):
+        with contextlib.suppress(NoEffectError):
             await check_ended(lab, undo)
             return
         await asyncio.sleep(POLL_S)
@@ -82,7 +82,7 @@ class PodEnd(FaultKind[KubeLab, PodEndUndo]):
     async def verify(self, lab: KubeLab, undo: PodEndUndo) -> list[Check]:
         pod = await lab.pods.find_pod(undo["name"])
         if pod is None:
-            raise TargetGone(f"the pod {undo['name']} was not made anew")
+            raise TargetGoneError(f"the pod {undo['name']} was not made anew")
         on_new_pod = undo.copy()
         on_new_pod["container"] = pod.id
         return await check_running(lab, on_new_pod)

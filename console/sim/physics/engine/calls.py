@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 from console.sim.physics.kernel.event_queue import Action, SimOperation
 
 from .containers import SimContainer
-from .engine import SIGKILL_NUMBER, EngineRefusal, SimEngine
+from .engine import SIGKILL_NUMBER, EngineRefusalError, SimEngine
 
 MIN_MEMORY_BYTES = 6 << 20
 MIN_CPU_QUOTA_US = 1_000
@@ -25,12 +25,15 @@ RESTART_POLICIES = ("", "no", "always", "on-failure", "unless-stopped")
 
 
 def check_limits(container: SimContainer, changes: Mapping[str, int | str], host_cores: int) -> None:
-    """Raise EngineRefusal where the engine would; `changes` are fields of `ContainerLimits`, 0 meaning unchanged."""
+    """Raise EngineRefusalError where the engine would.
+
+    `changes` are fields of `ContainerLimits`; a field of 0 stays unchanged.
+    """
     _check_memory(container, changes)
     _check_cpu(container, changes, host_cores)
     policy = changes.get("restart_policy", "")
     if policy not in RESTART_POLICIES:
-        raise EngineRefusal(400, f"invalid restart policy '{policy}'")
+        raise EngineRefusalError(400, f"invalid restart policy '{policy}'")
 
 
 def _get_number(changes: Mapping[str, int | str], name: str) -> int:
@@ -42,31 +45,31 @@ def _check_memory(container: SimContainer, changes: Mapping[str, int | str]) -> 
     memory = _get_number(changes, "memory")
     swap = _get_number(changes, "memory_swap")
     if 0 < memory < MIN_MEMORY_BYTES:
-        raise EngineRefusal(400, "Minimum memory limit allowed is 6MB")
+        raise EngineRefusalError(400, "Minimum memory limit allowed is 6MB")
     if memory > 0 and 0 < swap < memory:
-        raise EngineRefusal(400, "Minimum memoryswap limit should be larger than memory limit, see usage")
+        raise EngineRefusalError(400, "Minimum memoryswap limit should be larger than memory limit, see usage")
     if memory > 0 and swap == 0 and 0 < container.limits.memory_swap < memory:
-        raise EngineRefusal(409, f"{_CANNOT_UPDATE} {container.id}: {_SWAP_TOO_SMALL}")
+        raise EngineRefusalError(409, f"{_CANNOT_UPDATE} {container.id}: {_SWAP_TOO_SMALL}")
 
 
 def _check_cpu(container: SimContainer, changes: Mapping[str, int | str], host_cores: int) -> None:
     nano = _get_number(changes, "nano_cpus")
     quota = _get_number(changes, "cpu_quota")
     if 0 < quota < MIN_CPU_QUOTA_US:
-        raise EngineRefusal(400, "CPU cfs quota can not be less than 1ms (i.e. 1000)")
+        raise EngineRefusalError(400, "CPU cfs quota can not be less than 1ms (i.e. 1000)")
     if nano < 0 or nano > host_cores * 1e9:
-        raise EngineRefusal(
+        raise EngineRefusalError(
             400, f"Range of CPUs is from 0.01 to {host_cores}.00, as there are only {host_cores} CPUs available"
         )
     if nano > 0 and quota > 0:
-        raise EngineRefusal(400, "Conflicting options: Nano CPUs and CPU Quota cannot both be set")
+        raise EngineRefusalError(400, "Conflicting options: Nano CPUs and CPU Quota cannot both be set")
     text = f"{_CANNOT_UPDATE} {container.id}: Conflicting options: "
     if container.limits.nano_cpus > 0:
         for name, label in (("cpu_period", "CPU Period"), ("cpu_quota", "CPU Quota")):
             if _get_number(changes, name):
-                raise EngineRefusal(409, f"{text}{label} cannot be updated as NanoCPUs has already been set")
+                raise EngineRefusalError(409, f"{text}{label} cannot be updated as NanoCPUs has already been set")
     if nano > 0 and container.limits.cpu_quota > 0:
-        raise EngineRefusal(409, f"{text}Nano CPUs cannot be updated as CPU Quota has already been set")
+        raise EngineRefusalError(409, f"{text}Nano CPUs cannot be updated as CPU Quota has already been set")
 
 
 RECEIVED_S = (0.02, 0.09)  # request to effect
@@ -80,7 +83,7 @@ UPDATE_S = (0.02, 0.3)
 
 
 def parse_signal(text: str) -> int:
-    """Parse `9`, `KILL`, `SIGKILL` or an empty text (SIGKILL). Raises EngineRefusal 400 in the engine's words."""
+    """Parse `9`, `KILL`, `SIGKILL` or an empty text (SIGKILL). Raises EngineRefusalError 400 in the engine's words."""
     if not text:
         return SIGKILL_NUMBER
     if text.isdecimal() and 0 < int(text) < 65:
@@ -89,11 +92,11 @@ def parse_signal(text: str) -> int:
     try:
         return int(signals.Signals[name])
     except KeyError:
-        raise EngineRefusal(400, f"Invalid signal: {text}") from None
+        raise EngineRefusalError(400, f"Invalid signal: {text}") from None
 
 
 class EngineCalls:
-    """Calls that take simulated time. All validation happens immediately and raises EngineRefusal."""
+    """Calls that take simulated time. All validation happens immediately and raises EngineRefusalError."""
 
     def __init__(self, engine: SimEngine) -> None:
         self.engine = engine
@@ -115,7 +118,7 @@ class EngineCalls:
         """`POST /containers/x/kill`. The restart policy does not apply to a container that was killed by hand."""
         if not container.alive:
             message = f"Cannot kill container: {container.name}: Container {container.id} is not running"
-            raise EngineRefusal(409, message)
+            raise EngineRefusalError(409, message)
         op = SimOperation()
         self._call_later(RECEIVED_S, lambda: self._deliver_signal(container, number, op))
         return op
@@ -186,7 +189,7 @@ class EngineCalls:
     def start(self, container: SimContainer) -> SimOperation | None:
         """`POST /containers/x/start`; None if the container runs already (304)."""
         if container.status == "paused":
-            raise EngineRefusal(409, "cannot start a paused container, try unpause instead")
+            raise EngineRefusalError(409, "cannot start a paused container, try unpause instead")
         if container.alive:
             return None
         if container.restart_timer:
@@ -238,9 +241,9 @@ class EngineCalls:
         """`POST /containers/x/pause`: the freezer stops every process; the Linux kernel still accepts connections for
         them."""
         if not container.alive:
-            raise EngineRefusal(409, f"Container {container.id} is not running")
+            raise EngineRefusalError(409, f"Container {container.id} is not running")
         if container.status == "paused":
-            raise EngineRefusal(409, f"Container {container.id} is already paused")
+            raise EngineRefusalError(409, f"Container {container.id} is already paused")
         op = SimOperation()
         self._call_later(FREEZE_S, lambda: self._freeze(container, op))
         return op
@@ -259,7 +262,7 @@ class EngineCalls:
         For a container that is not paused, the real engine answers 500, not 409 (measured).
         """
         if container.status != "paused":
-            raise EngineRefusal(500, f"Container {container.id} is not paused")
+            raise EngineRefusalError(500, f"Container {container.id} is not paused")
         op = SimOperation()
 
         def thaw() -> None:
@@ -308,7 +311,7 @@ class EngineCalls:
             return op
         if not force:
             advice = "Unpause and then stop" if container.status == "paused" else "Stop"
-            raise EngineRefusal(
+            raise EngineRefusalError(
                 409,
                 f"You cannot remove a {container.status} container {container.id}. "
                 f"{advice} the container before attempting removal or force remove",

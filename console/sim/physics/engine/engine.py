@@ -53,7 +53,7 @@ RESTART_BACKOFF_MAX_S = 60.0
 RESTART_BACKOFF_RESET_S = 10.0  # a container that ran for so long restarts after the shortest back-off again
 
 
-class EngineRefusal(Exception):
+class EngineRefusalError(Exception):
     """A refusal of the engine: HTTP status and message, in the words of the real one."""
 
     def __init__(self, status: int, message: str) -> None:
@@ -86,7 +86,7 @@ class SimEngine:
     def find_container(self, ref: str) -> SimContainer:
         """Find a container by id, unique prefix of the id, or name.
 
-        Raises EngineRefusal 404 (400 if a prefix is ambiguous).
+        Raises EngineRefusalError 404 (400 if a prefix is ambiguous).
         """
         ref = ref.removeprefix("/")
         if ref in self.containers:
@@ -96,28 +96,28 @@ class SimEngine:
                 return container
         matching = [c for c in self.containers.values() if ref and c.id.startswith(ref)]
         if len(matching) > 1:
-            raise EngineRefusal(400, f"Multiple IDs found with provided prefix: {ref}")
+            raise EngineRefusalError(400, f"Multiple IDs found with provided prefix: {ref}")
         if not matching:
-            raise EngineRefusal(404, f"No such container: {ref}")
+            raise EngineRefusalError(404, f"No such container: {ref}")
         return matching[0]
 
     def find_network(self, ref: str) -> Network:
-        """Find a network by name, id or prefix of the id. Raises EngineRefusal 404."""
+        """Find a network by name, id or prefix of the id. Raises EngineRefusalError 404."""
         for network in self.networks.values():
             if ref in (network.name, network.id):
                 return network
         matching = [n for n in self.networks.values() if ref and n.id.startswith(ref)]
         if len(matching) != 1:
-            raise EngineRefusal(404, f"network {ref} not found")
+            raise EngineRefusalError(404, f"network {ref} not found")
         return matching[0]
 
     def find_image(self, ref: str) -> Image:
-        """Find an image by tag, id or prefix of the id. Raises EngineRefusal 404."""
+        """Find an image by tag, id or prefix of the id. Raises EngineRefusalError 404."""
         tag = ref if ":" in ref.rsplit("/", 1)[-1] else f"{ref}:latest"
         for image in self.images.values():
             if ref == image.id or tag == image.tag or image.id.removeprefix("sha256:").startswith(ref):
                 return image
-        raise EngineRefusal(404, f"No such image: {tag}")
+        raise EngineRefusalError(404, f"No such image: {tag}")
 
     # -- events ----------------------------------------------------------------------------------------------------
 
@@ -233,7 +233,7 @@ class SimEngine:
         for name, endpoint in container.endpoints.items():
             network = self.networks.get(name)
             if network is None:
-                raise EngineRefusal(404, f"network {name} not found")
+                raise EngineRefusalError(404, f"network {name} not found")
             endpoint.address = endpoint.reserved
             network.members.add(container.id)
             container.attached_at = self.kernel.now

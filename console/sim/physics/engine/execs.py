@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from console.sim.physics.kernel.event_queue import SimOperation
-from console.sim.physics.programs.program import NoSuchProgram, Result, run_program
+from console.sim.physics.programs.program import NoSuchProgramError, Result, run_program
 
 from .containers import SimContainer
-from .engine import EngineRefusal
+from .engine import EngineRefusalError
 
 if TYPE_CHECKING:
     from console.sim.physics.world import World
@@ -45,13 +45,13 @@ class ExecRegistry:
     def create(
         self, container: SimContainer, argv: tuple[str, ...], stdout: bool, stderr: bool, tty: bool
     ) -> ExecInstance:
-        """`POST /containers/x/exec`. Raises EngineRefusal as the engine does."""
+        """`POST /containers/x/exec`. Raises EngineRefusalError as the engine does."""
         if not container.alive:
-            raise EngineRefusal(409, f"Container {container.id} is not running")
+            raise EngineRefusalError(409, f"Container {container.id} is not running")
         if container.status == "paused":
-            raise EngineRefusal(409, f"Container {container.name} is paused, unpause the container before exec")
+            raise EngineRefusalError(409, f"Container {container.name} is paused, unpause the container before exec")
         if not argv:
-            raise EngineRefusal(400, "No exec command specified")
+            raise EngineRefusalError(400, "No exec command specified")
         instance = ExecInstance(self.machine.engine.new_id(), container, argv, stdout, stderr, tty)
         if len(self._all) >= MAX_EXECS:
             for id_ in [i for i, e in self._all.items() if not e.running][: MAX_EXECS // 2]:
@@ -61,28 +61,28 @@ class ExecRegistry:
         return instance
 
     def find_exec(self, id_: str) -> ExecInstance:
-        """Find an exec instance. Raises EngineRefusal 404."""
+        """Find an exec instance. Raises EngineRefusalError 404."""
         instance = self._all.get(id_)
         if instance is None:
-            raise EngineRefusal(404, f"No such exec instance: {id_}")
+            raise EngineRefusalError(404, f"No such exec instance: {id_}")
         return instance
 
     def start(self, instance: ExecInstance, write: Callable[[int, str], None]) -> SimOperation:
         """Run the instance; `write(stream, text)` receives its output. The returned operation ends with its exit code.
 
-        Raises EngineRefusal 400 if the program does not exist, after the same events as the real engine.
+        Raises EngineRefusalError 400 if the program does not exist, after the same events as the real engine.
         """
         if instance.started:
-            raise EngineRefusal(409, f"Error: Exec command {instance.id} has already run")
+            raise EngineRefusalError(409, f"Error: Exec command {instance.id} has already run")
         if not instance.container.alive:
-            raise EngineRefusal(409, f"Container {instance.container.id} is not running")
+            raise EngineRefusalError(409, f"Container {instance.container.id} is not running")
         instance.started = True
         self._emit_event(instance, f"exec_start: {' '.join(instance.argv)}")
         try:
             result = run_program(self.machine, instance.container, instance.argv)
-        except NoSuchProgram:
+        except NoSuchProgramError:
             instance.code = 126
-            raise EngineRefusal(
+            raise EngineRefusalError(
                 400,
                 "OCI runtime exec failed: exec failed: unable to start container process: "
                 f'exec: "{instance.argv[0]}": executable file not found in $PATH: unknown',

@@ -5,7 +5,7 @@ from __future__ import annotations
 from console.sim.physics.kernel.event_queue import SimOperation
 
 from .containers import Network, NetworkEndpoint, SimContainer
-from .engine import EngineRefusal, SimEngine
+from .engine import EngineRefusalError, SimEngine
 
 # Measured on a real 20.10.24 engine: disconnect 0.1 s, connect 0.05 s; 0.7 s on the busy one of tests/records/.
 _SHARED_NETNS_ERROR = (
@@ -28,12 +28,12 @@ class NetworkCalls:
         return self.kernel.chance("engine").uniform(*limits)
 
     def disconnect(self, network: Network, container: SimContainer) -> SimOperation:
-        """Remove the network interface. Raises EngineRefusal if the container is not on that network.
+        """Remove the network interface. Raises EngineRefusalError if the container is not on that network.
 
         For a running container the event is sent twice, as the real engine does.
         """
         if network.name not in container.endpoints:
-            raise EngineRefusal(500, f"container {container.id} is not connected to network {network.name}")
+            raise EngineRefusalError(500, f"container {container.id} is not connected to network {network.name}")
         op = SimOperation()
 
         def remove_endpoint() -> None:
@@ -60,9 +60,11 @@ class NetworkCalls:
         Without `aliases` only its own name and its short id resolve, and its service name does not.
         """
         if network.name in container.endpoints:
-            raise EngineRefusal(403, f"endpoint with name {container.name} already exists in network {network.name}")
+            raise EngineRefusalError(
+                403, f"endpoint with name {container.name} already exists in network {network.name}"
+            )
         if container.shares_netns_of:
-            raise EngineRefusal(400, _SHARED_NETNS_ERROR)
+            raise EngineRefusalError(400, _SHARED_NETNS_ERROR)
         if address:
             self._check_address(network, address)
         op = SimOperation()
@@ -91,13 +93,13 @@ class NetworkCalls:
         return op
 
     def _check_address(self, network: Network, address: str) -> None:
-        """Raise EngineRefusal in the engine's words if the address cannot be used."""
+        """Raise EngineRefusalError in the engine's words if the address cannot be used."""
         if not address.startswith(f"{network.subnet}."):
-            raise EngineRefusal(
+            raise EngineRefusalError(
                 400, "invalid config for network: invalid endpoint settings: no configured subnet contains the address"
             )
         if address in self._list_taken_addresses(network):
-            raise EngineRefusal(403, "Address already in use")
+            raise EngineRefusalError(403, "Address already in use")
 
     def _list_taken_addresses(self, network: Network) -> set[str]:
         seats = (e for c in self.engine.containers.values() for e in c.endpoints.values())

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.network.netns import Netns, Rule
 
-from .chx_rules import DIRECTIONS_BY_WORD, QDISC_BY_FAULT, RULE_BUILDERS, BadArguments, build_mark, parse_number
+from .chx_rules import DIRECTIONS_BY_WORD, QDISC_BY_FAULT, RULE_BUILDERS, ArgumentsError, build_mark, parse_number
 from .program import Result
 
 if TYPE_CHECKING:
@@ -27,12 +27,12 @@ def run_chx(machine: World, container: SimContainer, argv: Sequence[str]) -> Res
     words = list(argv[1:])
     try:
         if not words:
-            raise BadArguments("say what: hold, undo, show, sweep, marks, probe")
+            raise ArgumentsError("say what: hold, undo, show, sweep, marks, probe")
         command = _COMMAND_BY_NAME.get(words[0])
         if command is None:
-            raise BadArguments(f"no command {words[0]}")
+            raise ArgumentsError(f"no command {words[0]}")
         return command(machine, container, words[1:])
-    except BadArguments as bad:
+    except ArgumentsError as bad:
         return Result(code=1, err=f"chx: {bad}\n")
 
 
@@ -41,7 +41,7 @@ def run_chx(machine: World, container: SimContainer, argv: Sequence[str]) -> Res
 
 def _hold_fault(machine: World, container: SimContainer, words: Sequence[str]) -> Result:
     if len(words) < 3:
-        raise BadArguments("hold ID SECONDS FAULT ARGS")
+        raise ArgumentsError("hold ID SECONDS FAULT ARGS")
     id_ = words[0]
     seconds = parse_number(words[1])
     fault = words[2]
@@ -78,7 +78,7 @@ def _apply_fault(
     if fault in RULE_BUILDERS:
         min_args, build = RULE_BUILDERS[fault]
         if len(args) < min_args:
-            raise BadArguments(f"{fault} wants more")
+            raise ArgumentsError(f"{fault} wants more")
         rules = [replace(r, comment=build_mark(id_)) for r in build(args)]
         if fault in QDISC_BY_FAULT:
             netns.qdisc = f"{QDISC_BY_FAULT[fault]} c4a5: dev eth0 root refcnt 2 {' '.join(args)}"
@@ -99,7 +99,7 @@ def _apply_fault(
     if fault == "write" and len(args) >= 3:
         machine.write_control_file(args[0], args[1])
         return _do_nothing
-    raise BadArguments(f"no fault {fault}")
+    raise ArgumentsError(f"no fault {fault}")
 
 
 def _do_nothing() -> None:
@@ -140,7 +140,7 @@ def _fill_disk(machine: World, container: SimContainer, id_: str, args: list[str
     size = int(parse_number(args[1])) << 20
     node = machine.find_store(container)
     if node is not None and size > node.disk.available:
-        raise BadArguments("fill")
+        raise ArgumentsError("fill")
     machine.write_file(container, args[0] if args[0].startswith("/") else FILL_FILE_PREFIX + id_, size)
 
 
@@ -162,14 +162,14 @@ def _undo_all(machine: World, container: SimContainer, netns: Netns, id_: str) -
 
 def _undo_fault(machine: World, container: SimContainer, words: Sequence[str]) -> Result:
     if not words:
-        raise BadArguments("undo ID")
+        raise ArgumentsError("undo ID")
     _undo_all(machine, container, machine.fabric.find_netns(container), words[0])
     return Result(duration_s=0.05)
 
 
 def _show_fault(machine: World, container: SimContainer, words: Sequence[str]) -> Result:
     if not words:
-        raise BadArguments("show ID")
+        raise ArgumentsError("show ID")
     id_ = words[0]
     netns = machine.fabric.find_netns(container)
     lines = []
@@ -222,20 +222,20 @@ def _report_cgroup_version(_machine: World, _container: SimContainer, _words: Se
 
 def _find_throttle_file(_machine: World, _container: SimContainer, words: Sequence[str]) -> Result:
     if len(words) < 2:
-        raise BadArguments("device PATH GROUP")
+        raise ArgumentsError("device PATH GROUP")
     return Result(out=f"/cgroup/blkio{words[1]}/blkio.throttle.write_bps_device\t8:16 \t0\n", duration_s=0.05)
 
 
 def _read_control_file(machine: World, _container: SimContainer, words: Sequence[str]) -> Result:
     if not words:
-        raise BadArguments("read FILE")
+        raise ArgumentsError("read FILE")
     text = machine.control_files.get(words[0], "")
     return Result(out=f"{text}\n" if text else "", duration_s=0.05)
 
 
 def _reset_control_file(machine: World, _container: SimContainer, words: Sequence[str]) -> Result:
     if len(words) < 2:
-        raise BadArguments("off FILE OFF")
+        raise ArgumentsError("off FILE OFF")
     machine.write_control_file(words[0], words[1])
     return Result(duration_s=0.05)
 

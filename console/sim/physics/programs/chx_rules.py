@@ -12,7 +12,7 @@ BYTES_PER_KBIT = 125.0  # bytes/s
 DIRECTIONS_BY_WORD: dict[str, tuple[Direction, ...]] = {"in": ("in",), "out": ("out",), "both": ("in", "out")}
 
 
-class BadArguments(ValueError):
+class ArgumentsError(ValueError):
     """Arguments that the program does not understand; the text is its output."""
 
 
@@ -22,16 +22,16 @@ def build_mark(id_: str) -> str:
 
 
 def parse_number(text: str, unit: str = "") -> float:
-    """Parse a number with or without its unit. Raises BadArguments."""
+    """Parse a number with or without its unit. Raises ArgumentsError."""
     try:
         return float(text.removesuffix(unit))
     except ValueError:
-        raise BadArguments(f"not a number: {text}") from None
+        raise ArgumentsError(f"not a number: {text}") from None
 
 
 def _parse_directions(word: str) -> tuple[Direction, ...]:
     if word not in DIRECTIONS_BY_WORD:
-        raise BadArguments(f"direction {word}")
+        raise ArgumentsError(f"direction {word}")
     return DIRECTIONS_BY_WORD[word]
 
 
@@ -71,11 +71,11 @@ def _build_netem_rules(args: Sequence[str]) -> Iterator[Rule]:
     while at < len(args):
         word = args[at]
         if word not in _NETEM_WORDS:
-            raise BadArguments("netem")
+            raise ArgumentsError("netem")
         end = next((i for i in range(at + 1, len(args)) if args[i] in _NETEM_WORDS), len(args))
         values = list(args[at + 1 : end])
         if not values:
-            raise BadArguments("netem")
+            raise ArgumentsError("netem")
         if word == "delay":
             yield from _build_delay_rules(values[:2])
         elif word == "rate":

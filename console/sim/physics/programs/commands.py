@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from console.sim.physics.engine.containers import SimContainer
 
-from .program import NoSuchProgram, Program, Result, run_program
+from .program import NoSuchProgramError, Program, Result, run_program
 
 if TYPE_CHECKING:
     from console.sim.physics.engine.containers import SimContainer
@@ -135,7 +135,7 @@ def _run_shell(machine: World, container: SimContainer, argv: Sequence[str]) -> 
                 words = words[1:]
             try:
                 result = run_program(machine, container, words)
-            except NoSuchProgram as missing:
+            except NoSuchProgramError as missing:
                 result = Result(127, err=f"sh: {missing}: not found\n")
             out = out + result.out
             err = err + result.err

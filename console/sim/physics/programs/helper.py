@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from console.sim.physics.client.other_clients import ForeignLoad, parse_foreign_load
 from console.sim.physics.engine.containers import SimContainer
 
-from .program import NoSuchProgram, Result, run_program
+from .program import NoSuchProgramError, Result, run_program
 
 if TYPE_CHECKING:
     from console.sim.physics.world import World
@@ -46,7 +46,7 @@ class HelperProcess:
         generation = self._generation
         try:
             result = run_program(self.machine, self.container, self.get_argv())
-        except NoSuchProgram:
+        except NoSuchProgramError:
             result = Result(code=127)
         load = parse_foreign_load(self.get_argv()) if self.get_argv()[0].endswith("go-ycsb") else None
         if load is not None:

@@ -30,16 +30,16 @@ class Result:
 Program = Callable[["World", SimContainer, Sequence[str]], Result]
 
 
-class NoSuchProgram(LookupError):
+class NoSuchProgramError(LookupError):
     """The image does not have this file."""
 
 
 def run_program(machine: World, container: SimContainer, argv: Sequence[str]) -> Result:
-    """Run a program by its argument list. Raises NoSuchProgram."""
+    """Run a program by its argument list. Raises NoSuchProgramError."""
     if not argv:
-        raise NoSuchProgram("")
+        raise NoSuchProgramError("")
     name = argv[0].rsplit("/", 1)[-1]
     program = machine.programs.get(name)
     if program is None:
-        raise NoSuchProgram(argv[0])
+        raise NoSuchProgramError(argv[0])
     return program(machine, container, argv)

@@ -16,7 +16,7 @@ from typing import Any
 
 from aiohttp import web
 
-from console.sim.wire.http import BodyTooLong, read_request
+from console.sim.wire.http import BodyTooLongError, read_request
 
 NARRATIVE_TEXT = (
     "{component} stopped answering {when}: its status port and the workload noticed first [E1], PD followed when its "
@@ -103,7 +103,7 @@ class ModelEndpoint:
         try:
             question = await read_request(request)
             body = json.loads(question.body or b"{}")
-        except (BodyTooLong, ValueError):
+        except (BodyTooLongError, ValueError):
             return self._build_error(400, "invalid_request_error", "The request body is not valid JSON")
         if question.path == "/v1/messages/count_tokens" and question.method == "POST":
             return web.json_response({"input_tokens": max(1, len(question.body) // 4)})

@@ -7,10 +7,10 @@ import re
 
 from aiohttp import web
 
-from console.sim.physics.engine.engine import EngineRefusal
+from console.sim.physics.engine.engine import EngineRefusalError
 from console.sim.physics.world import World
 from console.sim.wire.clock import SimClock
-from console.sim.wire.http import BodyTooLong, WireRequest, hang_up, read_request
+from console.sim.wire.http import BodyTooLongError, WireRequest, hang_up, read_request
 
 from .call import ENGINE_HEADERS, DockerCall, Route, answer_json, answer_refusal
 from .containers import ContainerApi
@@ -48,7 +48,7 @@ class DockerApi:
         """Answer one request; refusals have the engine's words."""
         try:
             question = await read_request(request)
-        except BodyTooLong as error:
+        except BodyTooLongError as error:
             return answer_json({"message": str(error)}, 400)
         self.clock.sync()
         path = question.path
@@ -101,7 +101,7 @@ class DockerApi:
             if matched and method == question.method:
                 try:
                     return await handler(DockerCall(request, question, matched.groups()))
-                except EngineRefusal as error:
+                except EngineRefusalError as error:
                     return answer_refusal(error)
                 except (ConnectionError, TimeoutError):  # the client has disconnected, or does not read
                     return hang_up(request)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from console.sim.physics.engine.engine import EngineRefusal
+from console.sim.physics.engine.engine import EngineRefusalError
 
 LIMIT_FIELDS = {
     "Memory": "memory",
@@ -21,9 +21,9 @@ LIMIT_FIELDS = {
 
 
 def decode_object(body: bytes) -> dict[str, Any]:
-    """Decode a JSON object. Raises EngineRefusal with the message of Go's decoder."""
+    """Decode a JSON object. Raises EngineRefusalError with the message of Go's decoder."""
     if not body.strip():
-        raise EngineRefusal(500, "EOF")
+        raise EngineRefusalError(500, "EOF")
     try:
         value = json.loads(body)
     except ValueError:
@@ -32,7 +32,7 @@ def decode_object(body: bytes) -> dict[str, Any]:
         where = (
             "looking for beginning of object key string" if text.startswith("{") else "looking for beginning of value"
         )
-        raise EngineRefusal(500, f"invalid character '{at}' {where}") from None
+        raise EngineRefusalError(500, f"invalid character '{at}' {where}") from None
     if not isinstance(value, dict):
         if isinstance(value, list):
             kind = "array"
@@ -40,13 +40,15 @@ def decode_object(body: bytes) -> dict[str, Any]:
             kind = "string"
         else:
             kind = "number"
-        raise EngineRefusal(500, f"json: cannot unmarshal {kind} into Go value of type map")
+        raise EngineRefusalError(500, f"json: cannot unmarshal {kind} into Go value of type map")
     return value
 
 
-def _build_type_error(value: Any, struct: str, field: str, kind: str) -> EngineRefusal:
+def _build_type_error(value: Any, struct: str, field: str, kind: str) -> EngineRefusalError:
     name = {str: "string", bool: "bool", dict: "object", list: "array"}.get(type(value), "number")
-    return EngineRefusal(500, f"json: cannot unmarshal {name} into Go struct field {struct}.{field} of type {kind}")
+    return EngineRefusalError(
+        500, f"json: cannot unmarshal {name} into Go struct field {struct}.{field} of type {kind}"
+    )
 
 
 def read_integer(body: dict[str, Any], field: str, struct: str) -> int:

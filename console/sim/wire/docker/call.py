@@ -10,7 +10,7 @@ from typing import Any
 from aiohttp import web
 
 from console.sim.physics.engine.containers import SimContainer
-from console.sim.physics.engine.engine import EngineRefusal
+from console.sim.physics.engine.engine import EngineRefusalError
 from console.sim.physics.kernel.event_queue import SimOperation
 from console.sim.physics.world import World
 from console.sim.wire.clock import SimClock
@@ -36,7 +36,7 @@ def answer_empty(status: int) -> web.Response:
     return web.Response(status=status, headers=ENGINE_HEADERS)
 
 
-def answer_refusal(error: EngineRefusal) -> web.Response:
+def answer_refusal(error: EngineRefusalError) -> web.Response:
     """Return the answer for a refusal of the engine."""
     return answer_json({"message": error.message}, error.status)
 
@@ -50,12 +50,15 @@ class DockerCall:
         self.path_parts = part
 
     def read_number(self, name: str) -> float | None:
-        """Read an integer of the query; return None if it is missing. Raises EngineRefusal 500 as Go's Atoi does."""
+        """Read an integer of the query; return None if it is missing.
+
+        Raises EngineRefusalError 500 as Go's Atoi does.
+        """
         text = self.wire_request.get_parameter(name)
         if not text:
             return None
         if not re.fullmatch(r"[+-]?\d+", text):
-            raise EngineRefusal(500, f'strconv.Atoi: parsing "{text}": invalid syntax')
+            raise EngineRefusalError(500, f'strconv.Atoi: parsing "{text}": invalid syntax')
         return min(_MAX_QUERY_NUMBER, float(text))
 
     def is_on(self, name: str, default: bool = False) -> bool:
@@ -82,10 +85,10 @@ class ApiPart:
         return []
 
     def find_container(self, call: DockerCall) -> SimContainer:
-        """Find the container in the path. Raises EngineRefusal 404."""
+        """Find the container in the path. Raises EngineRefusalError 404."""
         container = self.world.engine.find_container(call.path_parts[0])
         if not self.serves(container.host):
-            raise EngineRefusal(404, f"No such container: {call.path_parts[0]}")
+            raise EngineRefusalError(404, f"No such container: {call.path_parts[0]}")
         return container
 
     def serves(self, host: str) -> bool:

@@ -6,7 +6,7 @@ from aiohttp import web
 
 from console.sim.physics.engine.calls import parse_signal
 from console.sim.physics.engine.containers import SimContainer
-from console.sim.physics.engine.engine import EngineRefusal
+from console.sim.physics.engine.engine import EngineRefusalError
 from console.sim.physics.world import World
 from console.sim.wire.clock import SimClock
 
@@ -66,7 +66,7 @@ class ContainerApi(ApiPart):
         """`/containers/x/top`."""
         container = self.find_container(call)
         if not container.alive:
-            raise EngineRefusal(409, f"Container {container.id} is not running")
+            raise EngineRefusalError(409, f"Container {container.id} is not running")
         words = [*(container.entrypoint or container.image.entrypoint), *(container.command or container.image.command)]
         row = ["root", str(container.pid), str(container.pid - 20), "0", "00:00", "?", "00:00:01", " ".join(words)]
         return answer_json({"Processes": [row], "Titles": ["UID", "PID", "PPID", "C", "STIME", "TTY", "TIME", "CMD"]})
@@ -110,7 +110,7 @@ class ContainerApi(ApiPart):
         """`DELETE /containers/x`."""
         return await self.answer_when_done(self.world.calls.remove(self.find_container(call), call.is_on("force")))
 
-    def _record_failed_start(self, container: SimContainer, reason: EngineRefusal) -> None:
+    def _record_failed_start(self, container: SimContainer, reason: EngineRefusalError) -> None:
         """Record that a container could not be started, and answer the clients that wait for its output or its
         removal."""
         container.exit_code = 127 if reason.status == 400 else 128

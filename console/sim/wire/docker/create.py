@@ -6,7 +6,7 @@ import re
 
 from console.sim.physics.engine.calls import check_limits, parse_signal
 from console.sim.physics.engine.containers import ContainerLimits, NetworkEndpoint, SimContainer
-from console.sim.physics.engine.engine import EngineRefusal
+from console.sim.physics.engine.engine import EngineRefusalError
 from console.sim.physics.engine.networks import build_mac_address, list_addresses
 from console.sim.physics.programs.helper import HelperProcess
 from console.sim.physics.world import World
@@ -18,7 +18,7 @@ NAME_PATTERN = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+")
 
 
 def create_container(world: World, name: str, body: bytes) -> SimContainer:
-    """Create a container from a request. Raises EngineRefusal as the engine answers."""
+    """Create a container from a request. Raises EngineRefusalError as the engine answers."""
     config = decode_object(body)
     host = read_object(config, "HostConfig", "ContainerConfigWrapper")
     name = _choose_name(world, name)
@@ -31,7 +31,7 @@ def create_container(world: World, name: str, body: bytes) -> SimContainer:
     container = world.create_container(name, image, labels, container_limits)
     try:
         check_limits(container, {k: v for k, v in changes.items() if k != "memory_swap"}, world.spec.host_cores)
-    except EngineRefusal:
+    except EngineRefusalError:
         world.engine.containers.pop(container.id)
         raise
     container.command = read_strings(config, "Cmd", "Config")
@@ -73,10 +73,10 @@ def _choose_name(world: World, name: str) -> str:
     if not name:
         return f"quiet_{world.engine.new_id()[:8]}"
     if not NAME_PATTERN.fullmatch(name):
-        raise EngineRefusal(400, f"Invalid container name ({name}), only [a-zA-Z0-9][a-zA-Z0-9_.-] are allowed")
+        raise EngineRefusalError(400, f"Invalid container name ({name}), only [a-zA-Z0-9][a-zA-Z0-9_.-] are allowed")
     for other in world.engine.containers.values():
         if other.name == name:
-            raise EngineRefusal(
+            raise EngineRefusalError(
                 409,
                 f'Conflict. The container name "/{name}" is already in use by container "{other.id}". '
                 "You have to remove (or rename) that container to be able to reuse that name.",
@@ -90,7 +90,7 @@ def _set_network(world: World, container: SimContainer, mode: str, endpoints: di
         container.network_mode = mode
         try:
             target = world.engine.find_container(mode.removeprefix("container:"))
-        except EngineRefusal:
+        except EngineRefusalError:
             return  # the engine reports the error at the start
         container.network_mode = f"container:{target.id}"
         container.shares_netns_of = target.shares_netns_of or target.id
@@ -116,19 +116,19 @@ def _find_free_address(world: World, network: str, subnet: str) -> str:
     return next(a for a in list_addresses(subnet or "172.17.0") if a not in taken)
 
 
-def find_start_error(world: World, container: SimContainer) -> EngineRefusal | None:
+def find_start_error(world: World, container: SimContainer) -> EngineRefusalError | None:
     """Return the reason why the container cannot start, in the engine's words, or None."""
     mode = container.network_mode
     if mode.startswith("container:"):
         ref = mode.removeprefix("container:")
         target = world.engine.containers.get(container.shares_netns_of or ref)
         if target is None:
-            return EngineRefusal(404, f"No such container: {ref}")
+            return EngineRefusalError(404, f"No such container: {ref}")
         if not target.alive:
-            return EngineRefusal(409, f"cannot join network of a non running container: {target.id}")
+            return EngineRefusalError(409, f"cannot join network of a non running container: {target.id}")
     for name in container.endpoints:
         if name not in world.engine.networks:
-            return EngineRefusal(404, f"network {name} not found")
+            return EngineRefusalError(404, f"network {name} not found")
     if isinstance(container.process, HelperProcess) and (reason := container.process.find_start_error()):
-        return EngineRefusal(400, reason)
+        return EngineRefusalError(400, reason)
     return None

@@ -9,7 +9,7 @@ from typing import Any
 
 from aiohttp import web
 
-from console.sim.physics.engine.engine import EngineRefusal, SimEngineEvent
+from console.sim.physics.engine.engine import EngineRefusalError, SimEngineEvent
 from console.sim.physics.world import World
 from console.sim.wire.clock import SimClock
 
@@ -40,13 +40,13 @@ def _format_line(event: SimEngineEvent) -> bytes:
 def parse_timestamp_ns(text: str) -> int | None:
     """Parse `1700000000` or `1700000000.5` as nanoseconds; None if empty.
 
-    Raises EngineRefusal 500 as the engine does.
+    Raises EngineRefusalError 500 as the engine does.
     """
     if not text:
         return None
     whole, _, fraction = text.partition(".")
     if not whole.lstrip("-").isdecimal() or (fraction and not fraction.isdecimal()):
-        raise EngineRefusal(500, f'strconv.ParseInt: parsing "{whole}": invalid syntax')
+        raise EngineRefusalError(500, f'strconv.ParseInt: parsing "{whole}": invalid syntax')
     return int(whole) * 1_000_000_000 + int((fraction + "0" * 9)[:9])
 
 

@@ -6,7 +6,7 @@ import asyncio
 
 from aiohttp import web
 
-from console.sim.physics.engine.engine import EngineRefusal
+from console.sim.physics.engine.engine import EngineRefusalError
 
 from . import body as bodies
 from .call import ApiPart, DockerCall, Route, answer_empty, answer_json
@@ -68,7 +68,7 @@ class ExecApi(ApiPart):
         await asyncio.sleep(UPGRADE_DELAY_S)
         try:
             op = self.world.execs.start(instance, write)
-        except EngineRefusal as error:  # the stream is already open, so the engine writes its error into it
+        except EngineRefusalError as error:  # the stream is already open, so the engine writes its error into it
             output.write(build_frame(1, f"{error.message}\r\n".encode()))
             output.close()
             return web.StreamResponse()

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable, Mapping
 
 from console.sim.physics.engine.containers import SimContainer
-from console.sim.physics.engine.engine import EngineRefusal, SimEngineEvent
+from console.sim.physics.engine.engine import EngineRefusalError, SimEngineEvent
 from console.sim.physics.world import World
 
 Filters = dict[str, list[str]]
@@ -19,15 +19,18 @@ CONTAINER_STATES = frozenset({"created", "restarting", "running", "removing", "p
 
 
 def parse_filters(text: str) -> Filters:
-    """Parse `{"label":["a=b"]}` or the older `{"label":{"a=b":true}}`. Raises EngineRefusal as the engine answers."""
+    """Parse `{"label":["a=b"]}` or the older `{"label":{"a=b":true}}`.
+
+    Raises EngineRefusalError as the engine answers.
+    """
     if not text:
         return {}
     try:
         value = json.loads(text)
     except ValueError:
-        raise EngineRefusal(500, f"invalid character '{text[:1]}' looking for beginning of value") from None
+        raise EngineRefusalError(500, f"invalid character '{text[:1]}' looking for beginning of value") from None
     if not isinstance(value, dict):
-        raise EngineRefusal(400, "invalid filter")
+        raise EngineRefusalError(400, "invalid filter")
     filters: Filters = {}
     for key, wanted in value.items():
         if isinstance(wanted, dict):
@@ -35,7 +38,7 @@ def parse_filters(text: str) -> Filters:
         elif isinstance(wanted, list):
             filters[str(key)] = [str(k) for k in wanted]
         else:
-            raise EngineRefusal(400, "invalid filter")
+            raise EngineRefusalError(400, "invalid filter")
     return filters
 
 
@@ -60,13 +63,13 @@ def _is_found(pattern: str, text: str) -> bool:
 
 
 def filter_containers(world: World, filters: Filters, everything: bool) -> list[SimContainer]:
-    """Return the containers of a list, newest first. Raises EngineRefusal 400 for an unknown filter or state."""
+    """Return the containers of a list, newest first. Raises EngineRefusalError 400 for an unknown filter or state."""
     for key in filters:
         if key not in CONTAINER_KEYS:
-            raise EngineRefusal(400, f"Invalid filter '{key}'")
+            raise EngineRefusalError(400, f"Invalid filter '{key}'")
     for state in filters.get("status", []):
         if state not in CONTAINER_STATES:
-            raise EngineRefusal(400, f"Invalid filter 'status={state}'")
+            raise EngineRefusalError(400, f"Invalid filter 'status={state}'")
     shown = everything or bool(filters.get("status"))
     fitting = [c for c in world.engine.containers.values() if (shown or c.alive) and _is_match(c, filters)]
     return fitting[::-1]

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from aiohttp import web
 
 from console.sim.physics.engine.containers import LogLine, SimContainer
-from console.sim.physics.engine.engine import EngineRefusal
+from console.sim.physics.engine.engine import EngineRefusalError
 from console.sim.physics.kernel.event_queue import SimOperation
 from console.sim.physics.kernel.kernel import format_rfc3339_ns
 from console.sim.physics.world import World
@@ -48,13 +48,13 @@ def format_nine_digits(at_ns: int) -> str:
 
 
 def parse_log_query(asked: WireRequest) -> LogQuery:
-    """Parse the query. Raises EngineRefusal 400 if no stream is chosen."""
+    """Parse the query. Raises EngineRefusalError 400 if no stream is chosen."""
 
     def is_on(name: str) -> bool:
         return asked.get_parameter(name).lower() not in ("", "0", "no", "false", "none")
 
     if not is_on("stdout") and not is_on("stderr"):
-        raise EngineRefusal(400, "Bad parameters: you must choose at least one stream")
+        raise EngineRefusalError(400, "Bad parameters: you must choose at least one stream")
     tail = asked.get_parameter("tail", "all")
     return LogQuery(
         stdout=is_on("stdout"),

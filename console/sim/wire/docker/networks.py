@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from console.sim.physics.engine.engine import EngineRefusal
+from console.sim.physics.engine.engine import EngineRefusalError
 
 from . import body as bodies
 from .call import ApiPart, DockerCall, Route, answer_json
@@ -73,13 +73,13 @@ class NetworkApi(ApiPart):
         """`/images/x/json`."""
         try:
             return answer_json(build_image(self.world, self.world.engine.find_image(call.path_parts[0])))
-        except EngineRefusal as error:
-            raise EngineRefusal(404, f"no such image: {call.path_parts[0]}: {error.message}") from None
+        except EngineRefusalError as error:
+            raise EngineRefusalError(404, f"no such image: {call.path_parts[0]}: {error.message}") from None
 
     async def refuse_pull(self, call: DockerCall) -> web.Response:
         """`/images/create`: refused, because this world has no registry."""
         host = "registry-1.docker.io"
-        raise EngineRefusal(
+        raise EngineRefusalError(
             500,
             f'Get "https://{host}/v2/": dial tcp: lookup {host}: no such host '
             f"({call.wire_request.get_parameter('fromImage')})",

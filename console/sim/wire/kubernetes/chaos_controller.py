@@ -30,7 +30,7 @@ HOLD_S = "86400"
 Recover = Callable[[], object]
 
 
-class ChaosRefusal(Exception):
+class ChaosRefusalError(Exception):
     """Chaos Mesh's webhook refuses an object."""
 
 
@@ -49,17 +49,17 @@ class ChaosController:
         self.is_down = False  # its webhook does not answer for new objects
 
     def check(self, value: dict[str, Any]) -> None:
-        """Judge a new object as the webhooks do. Raises ChaosRefusal."""
+        """Judge a new object as the webhooks do. Raises ChaosRefusalError."""
         spec = value.get("spec") or {}
         action = spec.get("action")
         if spec.get("mode") not in ("one", "all", "fixed", "fixed-percent", "random-max-percent"):
-            raise ChaosRefusal('spec.mode: Unsupported value: supported values: "one", "all", "fixed"')
+            raise ChaosRefusalError('spec.mode: Unsupported value: supported values: "one", "all", "fixed"')
         if action == "container-kill" and not spec.get("containerNames"):
-            raise ChaosRefusal("the name of container is required on container-kill action")
+            raise ChaosRefusalError("the name of container is required on container-kill action")
         if value.get("kind") == "StressChaos" and not spec.get("stressors"):
-            raise ChaosRefusal("missing stressors")
+            raise ChaosRefusalError("missing stressors")
         if value.get("kind") == "TimeChaos" and not re.search(r"\d", str(spec.get("timeOffset", ""))):
-            raise ChaosRefusal(
+            raise ChaosRefusalError(
                 'spec.timeOffset: Invalid value: parse timeOffset field error: time: invalid duration ""'
             )
 
@@ -123,7 +123,7 @@ class ChaosController:
             return
         try:
             recoveries = [self._apply(resource, name, value["spec"], t) for t in targets]
-        except ChaosRefusal as error:
+        except ChaosRefusalError as error:
             self._set_status(resource, name, "Run", "Not Injected", "Apply", str(error))
             return
         self.recoveries[resource, name] = recoveries
@@ -208,7 +208,7 @@ class ChaosController:
         words = self._find_words(resource, spec, target)
         result = run_chx(self._world, target, ["chx", "hold", name.removeprefix("cc-")[:12], HOLD_S, *words])
         if result.code or result.on_finish is None:
-            raise ChaosRefusal(result.err.strip() or "the daemon refused")
+            raise ChaosRefusalError(result.err.strip() or "the daemon refused")
         return result.on_finish
 
     def _fail_writes(self, target: SimContainer) -> Recover:
@@ -259,7 +259,7 @@ class ChaosController:
             )
             rate = int(4096 / parse_duration(spec["delay"]))
             return ["write", found[0], f"{found[1]}{rate}", f"{found[1]}{found[2]}"]
-        raise ChaosRefusal(f"not simulated: {json.dumps(spec)[:80]}")
+        raise ChaosRefusalError(f"not simulated: {json.dumps(spec)[:80]}")
 
 
 def _find_netem_words(spec: dict[str, Any]) -> Sequence[str]:
@@ -271,7 +271,7 @@ def _find_netem_words(spec: dict[str, Any]) -> Sequence[str]:
         return ["loss", "out", loss["loss"]]
     word = "duplicate" if "duplicate" in spec else "corrupt"
     if word not in spec:
-        raise ChaosRefusal(
+        raise ChaosRefusalError(
             "invalid spec for netem action, at least one is required from delay, loss, duplicate, corrupt"
         )
     return ["netem", word, f"{spec[word][word]}%"]

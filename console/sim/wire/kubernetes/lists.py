@@ -102,7 +102,7 @@ def _format_line(kind: str, value: dict[str, Any]) -> bytes:
     return json.dumps({"type": kind, "object": value}, separators=(",", ":")).encode() + b"\n"
 
 
-class KubeRefusal(Exception):
+class KubeRefusalError(Exception):
     """A refusal with its HTTP status and reason, which becomes a `Status` object."""
 
     def __init__(self, code: int, reason: str, message: str) -> None:

@@ -18,12 +18,12 @@ from console.sim.physics.kernel.kernel import format_rfc3339
 from console.sim.physics.world import World
 from console.sim.wire.clock import SimClock
 from console.sim.wire.docker.stream import Pipe, write_pipe
-from console.sim.wire.http import BodyTooLong, WireRequest, read_request
+from console.sim.wire.http import BodyTooLongError, WireRequest, read_request
 
 from . import discovery
-from .chaos_controller import KIND_BY_RESOURCE, RECORDS_FINALIZER, ChaosController, ChaosRefusal
+from .chaos_controller import KIND_BY_RESOURCE, RECORDS_FINALIZER, ChaosController, ChaosRefusalError
 from .discovery import CHAOS_GROUP, CHAOS_VERSION, PROTOBUF_PREFIX, RIGHTS_KINDS, RIGHTS_VERSION, decode_review
-from .lists import TABLE_TYPE, KubeLists, KubeRefusal, answer_value, build_status
+from .lists import TABLE_TYPE, KubeLists, KubeRefusalError, answer_value, build_status
 from .pod_objects import NAMESPACE, build_nodes, build_table
 from .state import KubeState
 
@@ -137,7 +137,7 @@ class KubeServer:
             if (right := _find_right(asked)) in self.denied:
                 verb, _, resource = right.partition(" ")
                 words = f'User "you" cannot {verb} resource "{resource}" in the namespace "{NAMESPACE}"'
-                raise KubeRefusal(403, "Forbidden", f"{resource} is forbidden: {words}")
+                raise KubeRefusalError(403, "Forbidden", f"{resource} is forbidden: {words}")
             for method, pattern, handler in self._routes:
                 match = pattern.fullmatch(asked.path)
                 if match and method in ("*", asked.method):
@@ -148,10 +148,10 @@ class KubeServer:
                         )
                     self._clock.wake()
                     return answer
-            raise KubeRefusal(404, "NotFound", "the server could not find the requested resource")
-        except BodyTooLong as error:
-            return _answer_refusal(KubeRefusal(413, "RequestEntityTooLarge", str(error)))
-        except KubeRefusal as error:
+            raise KubeRefusalError(404, "NotFound", "the server could not find the requested resource")
+        except BodyTooLongError as error:
+            return _answer_refusal(KubeRefusalError(413, "RequestEntityTooLarge", str(error)))
+        except KubeRefusalError as error:
             return _answer_refusal(error)
 
     # -- about the server ---------------------------------------------------------------------------------------------
@@ -190,7 +190,7 @@ class KubeServer:
 
     def _build_namespace(self, name: str) -> dict[str, Any]:
         if name != NAMESPACE:
-            raise KubeRefusal(404, "NotFound", f'namespaces "{name}" not found')
+            raise KubeRefusalError(404, "NotFound", f'namespaces "{name}" not found')
         labels = {"kubernetes.io/metadata.name": name, **self.namespace_labels}
         return {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}}
 
@@ -233,7 +233,7 @@ class KubeServer:
         options = _read_body(asked) if asked.body else {}
         uid = (options.get("preconditions") or {}).get("uid", pod["metadata"]["uid"])
         if uid != pod["metadata"]["uid"]:
-            raise KubeRefusal(409, "Conflict", f"Precondition failed: UID in precondition: {uid}")
+            raise KubeRefusalError(409, "Conflict", f"Precondition failed: UID in precondition: {uid}")
         if container is not None:
             self.state.replace_pod(container, float(options.get("gracePeriodSeconds", 30)))
         return answer_value(pod)
@@ -280,7 +280,7 @@ class KubeServer:
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             why = "i/o timeout" if isinstance(error, TimeoutError) else "connect: connection refused"
             message = f"error trying to reach service: dial tcp {parts[0]}:{parts[1]}: {why}"
-            raise KubeRefusal(503, "ServiceUnavailable", message) from error
+            raise KubeRefusalError(503, "ServiceUnavailable", message) from error
 
     async def _forward_port(
         self, request: web.BaseRequest, asked: WireRequest, parts: tuple[str, ...]
@@ -311,13 +311,13 @@ class KubeServer:
         kind = self._get_kind(resource)
         name = str((value.get("metadata") or {}).get("name", ""))
         if name in self.state.objects.get(resource, {}):
-            raise KubeRefusal(409, "AlreadyExists", f'{resource}.{CHAOS_GROUP} "{name}" already exists')
+            raise KubeRefusalError(409, "AlreadyExists", f'{resource}.{CHAOS_GROUP} "{name}" already exists')
         if self.chaos.is_down:
-            raise KubeRefusal(500, "InternalError", f'failed calling webhook "m{kind.lower()}.kb.io"')
+            raise KubeRefusalError(500, "InternalError", f'failed calling webhook "m{kind.lower()}.kb.io"')
         try:
             self.chaos.check(value)
-        except ChaosRefusal as error:
-            raise KubeRefusal(
+        except ChaosRefusalError as error:
+            raise KubeRefusalError(
                 403, "Forbidden", f'admission webhook "v{kind.lower()}.kb.io" denied the request: {error}'
             ) from error
         stamp = format_rfc3339(self.state.world.kernel.get_wall_time())
@@ -333,7 +333,7 @@ class KubeServer:
         value = self._find(*parts)
         change = _read_body(asked)
         if "spec" in change:
-            raise KubeRefusal(
+            raise KubeRefusalError(
                 403, "Forbidden", 'admission webhook "vauth.kb.io" denied the request: Cannot update chaos spec'
             )
         changed = (change.get("metadata") or {}).get("annotations") or {}
@@ -347,7 +347,7 @@ class KubeServer:
         change = _read_body(asked)
         version = value["metadata"]["resourceVersion"]
         if (change.get("metadata") or {}).get("resourceVersion", version) != version:
-            raise KubeRefusal(409, "Conflict", "the object has been modified")
+            raise KubeRefusalError(409, "Conflict", "the object has been modified")
         return answer_value(self.state.put(parts[0], {**value, "spec": {**value["spec"], **change.get("spec", {})}}))
 
     async def _delete_chaos(self, _request: object, _asked: object, parts: tuple[str, ...]) -> web.StreamResponse:
@@ -361,13 +361,13 @@ class KubeServer:
 
     def _get_kind(self, resource: str) -> str:
         if resource not in KIND_BY_RESOURCE or not self.has_chaos_mesh:
-            raise KubeRefusal(404, "NotFound", "the server could not find the requested resource")
+            raise KubeRefusalError(404, "NotFound", "the server could not find the requested resource")
         return KIND_BY_RESOURCE[resource]
 
     def _find(self, resource: str, name: str) -> dict[str, Any]:
         value = self.state.objects.get(resource, {}).get(name)
         if value is None:
-            raise KubeRefusal(404, "NotFound", f'{resource} "{name}" not found')
+            raise KubeRefusalError(404, "NotFound", f'{resource} "{name}" not found')
         return value
 
 
@@ -417,11 +417,11 @@ def _read_body(asked: WireRequest) -> dict[str, Any]:
     try:
         value = json.loads(asked.body)
     except ValueError as error:
-        raise KubeRefusal(400, "BadRequest", f"the object provided is unrecognized: {error}") from error
+        raise KubeRefusalError(400, "BadRequest", f"the object provided is unrecognized: {error}") from error
     if not isinstance(value, dict):
-        raise KubeRefusal(400, "BadRequest", "the object provided is unrecognized: it is no object")
+        raise KubeRefusalError(400, "BadRequest", "the object provided is unrecognized: it is no object")
     return value
 
 
-def _answer_refusal(error: KubeRefusal) -> web.Response:
+def _answer_refusal(error: KubeRefusalError) -> web.Response:
     return answer_value(build_status(error.code, error.reason, str(error)), error.code)

@@ -10,7 +10,7 @@ from console.sim.physics.pd.member import CLIENT_PORT, MemberPhase, PdMember
 from console.sim.physics.world import World
 from console.sim.wire.clock import SimClock
 from console.sim.wire.http import (
-    BodyTooLong,
+    BodyTooLongError,
     WireAnswer,
     WireRequest,
     answer_not_found,
@@ -55,7 +55,7 @@ class PdPort:
         """Answer one request as the member would, after the same delay."""
         try:
             question = await read_request(request)
-        except BodyTooLong as error:
+        except BodyTooLongError as error:
             return build_response(answer_text(413, str(error)), self.member.container.read_clock(self.world.kernel))
         await door.wait_until_open(request.transport)
         self.clock.sync()

@@ -13,7 +13,7 @@ from console.sim.physics.store.region import Region
 from console.sim.physics.store.store import StoreNode
 from console.sim.physics.world import World
 from console.sim.wire.clock import SimClock
-from console.sim.wire.http import BodyTooLong, WireAnswer, WireRequest, answer_text, build_response, read_request
+from console.sim.wire.http import BodyTooLongError, WireAnswer, WireRequest, answer_text, build_response, read_request
 from console.sim.wire.listener import PortListener
 
 from .metrics import render_tikv_metrics
@@ -35,7 +35,7 @@ class StatusPort:
         """Answer one request as the store would, after the same delay."""
         try:
             question = await read_request(request)
-        except BodyTooLong as error:
+        except BodyTooLongError as error:
             return build_response(answer_text(413, str(error)), self._read_date())
         await door.wait_until_open(request.transport)
         self.clock.sync()

@@ -14,9 +14,9 @@ import pytest
 
 from console.diagnose.pipeline import JudgedIncident
 from console.extras.watch.alerts import courier as route_queue
-from console.extras.watch.alerts.alert import Alert, BadRoute, IncidentAlerts, Phase, resolve_address, should_send
+from console.extras.watch.alerts.alert import Alert, IncidentAlerts, Phase, RouteError, resolve_address, should_send
 from console.extras.watch.alerts.courier import Courier
-from console.extras.watch.alerts.delivery import NotDelivered
+from console.extras.watch.alerts.delivery import DeliveryError
 from console.extras.watch.alerts.outbox import Outbox
 from console.extras.watch.alerts.register import AlertRegister
 from console.model.diagnosis import Diagnosis
@@ -200,7 +200,7 @@ def test_a_secret_address_stands_elsewhere(tmp_path: Path) -> None:
     assert resolve_address(AlertRoute("a", f"secret:{tmp_path}/key")) == "pagerduty:abc"
     assert resolve_address(AlertRoute("a", "env:PAGER"), {"PAGER": "json://x"}) == "json://x"
     for to in ("env:NOWHERE", "secret:/nowhere", "vault:secret/data/x#key"):
-        with pytest.raises(BadRoute, match="route 'a'"):
+        with pytest.raises(RouteError, match="route 'a'"):
             resolve_address(AlertRoute("a", to), {})
 
 
@@ -212,7 +212,7 @@ async def test_what_did_not_arrive_arrives_later_even_from_another_process(
     arrived: list[str] = []
 
     def refuse_alert(_: str, __: Alert) -> None:
-        raise NotDelivered("nobody is there")
+        raise DeliveryError("nobody is there")
 
     routes = [AlertRoute("ops", "json://x")]
     first = Courier(routes, Outbox(tmp_path), refuse_alert)
@@ -301,7 +301,7 @@ async def test_a_critical_alert_that_reaches_nobody_is_known(tmp_path: Path, mon
 
     def send_alert(to: str, _: Alert) -> None:
         if to in refusing:
-            raise NotDelivered(f"{to} is closed")
+            raise DeliveryError(f"{to} is closed")
 
     courier = Courier([AlertRoute("ann", "a"), AlertRoute("ben", "b")], Outbox(tmp_path), send_alert)
     courier.queue_alert(build_alert())

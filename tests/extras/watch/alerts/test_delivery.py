@@ -18,7 +18,7 @@ import pytest
 from console.boundary.web_api import parse_retry_after
 from console.extras.watch.alerts import delivery
 from console.extras.watch.alerts.alert import Alert, Phase
-from console.extras.watch.alerts.delivery import NotDelivered, check_address, deliver_alert, deliver_report
+from console.extras.watch.alerts.delivery import DeliveryError, check_address, deliver_alert, deliver_report
 from tests.local_http import CLOSE, HANG, LocalAnswer, LocalHttp, serve_http
 
 
@@ -54,7 +54,7 @@ def test_pagerduty_gets_one_incident_with_its_end() -> None:
     ids=["429", "500", "400", "closes", "hangs"],
 )
 def test_a_side_that_misbehaves_is_said_with_what_to_do(answer: LocalAnswer, wait_s: float, final: bool) -> None:
-    with serve_http(LocalHttp(answer)) as url, pytest.raises(NotDelivered) as raised:
+    with serve_http(LocalHttp(answer)) as url, pytest.raises(DeliveryError) as raised:
         deliver_alert(f"pagerduty:KEY@{url}", build_alert())
     assert (raised.value.wait_s, raised.value.final) == (wait_s, final)
 
@@ -70,13 +70,13 @@ def test_everybody_else_is_reached_by_apprise() -> None:
     with serve_http(behaviour) as url:
         deliver_alert(url.replace("http://", "json://"), build_alert())
     assert behaviour.bodies[0]["title"] == "kill of tikv1"
-    with pytest.raises(NotDelivered):
+    with pytest.raises(DeliveryError):
         deliver_alert("nonsense", build_alert())
 
 
 @pytest.mark.parametrize("status", [429, 500, CLOSE, HANG])
 def test_a_chat_that_does_not_take_it_is_tried_again(status: int) -> None:
-    with serve_http(LocalHttp(usual=LocalAnswer(status))) as url, pytest.raises(NotDelivered) as raised:
+    with serve_http(LocalHttp(usual=LocalAnswer(status))) as url, pytest.raises(DeliveryError) as raised:
         deliver_alert(url.replace("http://", "json://") + "?rto=0.3&cto=0.3", build_alert())
     assert not raised.value.final
 
@@ -93,7 +93,7 @@ def test_a_chat_that_does_not_take_it_is_tried_again(status: int) -> None:
     ids=["404", "400", "a login page", "closes", "hangs"],
 )
 def test_the_reason_of_a_refusal_is_passed_on(answer: LocalAnswer, said: str) -> None:
-    with serve_http(LocalHttp(answer)) as url, pytest.raises(NotDelivered) as raised:
+    with serve_http(LocalHttp(answer)) as url, pytest.raises(DeliveryError) as raised:
         deliver_alert(url.replace("http://", "json://") + "/s3cret-path?rto=0.3", build_alert())
     assert said in str(raised.value)
     assert "s3cret" not in str(raised.value)
@@ -118,7 +118,7 @@ def test_the_reason_of_a_refusal_is_passed_on(answer: LocalAnswer, said: str) ->
     ids=range(12),
 )
 def test_an_address_that_takes_no_alert_is_known_before_one_is_due(address: str, said: str) -> None:
-    with pytest.raises(NotDelivered, match=said) if said else nullcontext():
+    with pytest.raises(DeliveryError, match=said) if said else nullcontext():
         check_address(address)
 
 
@@ -196,7 +196,7 @@ def test_a_letter_by_mail() -> None:
 
 @pytest.mark.parametrize("fault", ["451 try later", "554 no", "close", "hang"])
 def test_a_post_office_that_misbehaves(fault: str) -> None:
-    with serve_mail(PostOffice(fault)) as address, pytest.raises(NotDelivered) as raised:
+    with serve_mail(PostOffice(fault)) as address, pytest.raises(DeliveryError) as raised:
         deliver_alert(address, build_alert())
     assert not raised.value.final
 
@@ -212,7 +212,7 @@ def test_a_report_goes_by_mail_with_its_plot_and_to_pagerduty_never(tmp_path: Pa
     assert b"plot.svg" in sent
     deliver_report(f"file:{tmp_path}/told", "The week", "text")
     assert json.loads((tmp_path / "told").read_text())["title"] == "The week"
-    with pytest.raises(NotDelivered, match="no reports"):
+    with pytest.raises(DeliveryError, match="no reports"):
         deliver_report("pagerduty:KEY", "The week", "text")
 
 

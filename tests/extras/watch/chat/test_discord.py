@@ -11,7 +11,7 @@ import msgspec
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from console.boundary.signed_request import Forbidden
+from console.boundary.signed_request import ForbiddenError
 from console.extras.watch.chat.desk import LateAnswers
 from console.extras.watch.chat.discord import Discord, register_commands
 from console.extras.watch.chat.slash_commands import build_commands
@@ -50,10 +50,10 @@ async def test_forged_old_and_replayed_requests_are_refused() -> None:
         sign_discord_request(build_interaction(), time.time() + 3600),
     ]
     for wrong in forged:
-        with pytest.raises(Forbidden):
+        with pytest.raises(ForbiddenError):
             await there.handle_request(*wrong)
     await there.handle_request(headers, body)
-    with pytest.raises(Forbidden, match="a repeated request"):
+    with pytest.raises(ForbiddenError, match="a repeated request"):
         await there.handle_request(headers, body)
 
 
@@ -80,7 +80,7 @@ async def test_what_is_signed_and_makes_no_sense(body: bytes) -> None:
 
     at = str(int(time.time()))
     headers = {"X-Signature-Ed25519": SIGNING_KEY.sign(at.encode() + body).hex(), "X-Signature-Timestamp": at}
-    with pytest.raises((ValueError, Forbidden)):
+    with pytest.raises((ValueError, ForbiddenError)):
         await build_discord().handle_request(headers, body)
 
 

@@ -8,7 +8,7 @@ import time
 import msgspec
 import pytest
 
-from console.boundary.signed_request import Forbidden
+from console.boundary.signed_request import ForbiddenError
 from console.extras.watch.chat.desk import LateAnswers
 from console.extras.watch.chat.slack import Slack
 from tests.local_http import LocalHttp, serve_http
@@ -38,15 +38,15 @@ async def test_forged_old_and_replayed_requests_are_refused() -> None:
         (headers, body + b"&text=x"),
         ({}, body),
     ):
-        with pytest.raises(Forbidden):
+        with pytest.raises(ForbiddenError):
             await there.handle_request(*wrong)
     await there.handle_request(headers, body)
-    with pytest.raises(Forbidden, match="a repeated request"):
+    with pytest.raises(ForbiddenError, match="a repeated request"):
         await there.handle_request(headers, body)
 
 
 async def test_nothing_is_signed_by_an_empty_secret() -> None:
-    with pytest.raises(Forbidden):
+    with pytest.raises(ForbiddenError):
         await Slack(SLACK_SETTINGS, "", Bench().commands, LateAnswers()).handle_request(
             *sign_slack_request(secret="", command="/status")
         )

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from console.boundary.secret_reference import NoSecret
+from console.boundary.secret_reference import MissingSecretError
 from console.boundary.web_api import ApiError
 from console.extras.watch.github.github_api import open_ticket_issue
 from console.settings import GitHubSettings, SettingsError
@@ -49,7 +49,7 @@ async def test_a_ticket_has_one_issue(db: Database, monkeypatch: pytest.MonkeyPa
 async def test_what_stands_in_the_way_is_said(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(SettingsError, match="not configured"):
         await open_ticket_issue(db, GitHubSettings(), "T1")
-    with pytest.raises(NoSecret, match="GITHUB_TOKEN"):
+    with pytest.raises(MissingSecretError, match="GITHUB_TOKEN"):
         await open_ticket_issue(db, GitHubSettings("ann/shop"), "T1")
     monkeypatch.setenv("GITHUB_TOKEN", "t0ken-of-github")
     with pytest.raises(TicketError):

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from console.boundary.signed_request import Forbidden
+from console.boundary.signed_request import ForbiddenError
 from console.extras.watch.github.pull_review import PullRequest
 from console.extras.watch.github.webhook import Webhook, parse_event
 from console.model.session_events import RepositoryEvent
@@ -123,13 +123,13 @@ async def test_what_is_signed_is_kept_once() -> None:
     ).status == 204
     assert (await hook.handle_request(*sign_delivery({"zen": "x"}))).status == 204
     for wrong in (sign_delivery(PUSH_EVENT, "guessed"), (headers, raw + b" "), ({}, raw)):
-        with pytest.raises(Forbidden):
+        with pytest.raises(ForbiddenError):
             await hook.handle_request(*wrong)
     old = {
         **PULL_REQUEST["pull_request"],
         "merged_at": datetime.fromtimestamp(time.time() - 9 * 86400, UTC).isoformat(),
     }  # type: ignore[dict-item]
-    with pytest.raises(Forbidden, match="too old"):
+    with pytest.raises(ForbiddenError, match="too old"):
         await hook.handle_request(*sign_delivery({**PULL_REQUEST, "pull_request": old}))
     assert len(kept.events) == 1
 
@@ -138,7 +138,7 @@ async def test_a_delivery_that_is_refused_or_of_another_repository_starts_no_rev
     started: list[PullRequest] = []
     webhook = Webhook(WEBHOOK_SECRET, "ann/shop", KeptEvents().keep, started.append)
     pull = {"number": 7, "head": {"sha": "c0ffee"}, "updated_at": "2020-01-01T00:00:00Z"}
-    with pytest.raises(Forbidden, match="too old"):
+    with pytest.raises(ForbiddenError, match="too old"):
         await webhook.handle_request(*sign_delivery({**EVENT_SOURCE, "action": "opened", "pull_request": pull}))
     elsewhere = {"repository": {"full_name": "bob/shop"}, "action": "synchronize", "pull_request": pull}
     assert (await webhook.handle_request(*sign_delivery(elsewhere))).status == 204
