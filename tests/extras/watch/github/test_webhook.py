@@ -108,7 +108,7 @@ async def test_a_very_large_push_is_an_event_too() -> None:
     assert 20_000_000 < len(raw) < 25 << 20
     assert (await Webhook(WEBHOOK_SECRET, "", kept.keep).handle_request(headers, raw)).body == {"new": True}
     (event,) = kept.events.values()
-    assert event.text.startswith("10500 commits")
+    assert event.text.startswith("10,500 commits")
 
 
 async def test_what_is_signed_is_kept_once() -> None:
