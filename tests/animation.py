@@ -10,7 +10,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from console.demo.tape.camera import draw_pictures
+from console.demo.tape.camera import draw_frames
 from console.model.view import View
 
 SIZE = (120, 40)
@@ -25,7 +25,7 @@ def record_frames(views: Sequence[View]) -> list[Frame]:
     running = [view for view in views if view.cluster.leader and view.cluster.regions.total]
 
     async def record() -> list[Frame]:
-        return [(view.now, text) async for view, text in draw_pictures(running[::VIEW_STEP], SIZE, "chaos")]
+        return [(view.now, text) async for view, text in draw_frames(running[::VIEW_STEP], SIZE, "chaos")]
 
     return asyncio.run(record())
 

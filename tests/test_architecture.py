@@ -1,4 +1,4 @@
-"""Test that the documents name existing files and all rooms, and the rooms in their enforced order."""
+"""Test that the documents name existing files and all packages, and the packages in their enforced order."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ DOCUMENTS = [
 ]
 _QUOTED = re.compile(r"`([\w./-]+\.py)`")
 _WHOLE = re.compile(r"(?<![\w/.-])(console/[\w/-]+\.py)\b")
-_ROOM = re.compile(r"^\| `console/(?P<room>\w+)(?P<end>/|\.py)` \|(?P<row>.*)$", re.MULTILINE)
+_PACKAGE = re.compile(r"^\| `console/(?P<package>\w+)(?P<end>/|\.py)` \|(?P<row>.*)$", re.MULTILINE)
 _ORDER = re.compile(r"^`platforms` /.*?`model`$", re.MULTILINE | re.DOTALL)
 
 
@@ -29,24 +29,24 @@ def list_files(root: Path) -> set[str]:
 
 def list_missing(text: str, known: set[str]) -> list[str]:
     """Return files that a text names and that do not exist. `detect/fusion.py` and `fusion.py` suffice for a file of
-    that name; in the table of rooms a file belongs to its row's room."""
+    that name; in the table of packages a file belongs to its row's package."""
     wrong = []
-    for name, room in _list_named(text):
-        inside = f"console/{room}/{name}"
+    for name, package in _list_named(text):
+        inside = f"console/{package}/{name}"
         ends = f"/{name}"
-        found = inside in known if room else name in known or any(path.endswith(ends) for path in known)
+        found = inside in known if package else name in known or any(path.endswith(ends) for path in known)
         if not found:
-            wrong.append(inside if room else name)
+            wrong.append(inside if package else name)
     return wrong
 
 
 def _list_named(text: str) -> Iterator[tuple[str, str]]:
-    """Yield each file and, for a row of the table, the room of that row."""
-    rows = {m.start("row"): m for m in _ROOM.finditer(text)}
+    """Yield each file and, for a row of the table, the package of that row."""
+    rows = {m.start("row"): m for m in _PACKAGE.finditer(text)}
     for row in rows.values():
         if row["end"] == "/":
-            yield from ((m[1], row["room"]) for m in _QUOTED.finditer(row["row"]))
-    rest = _ROOM.sub(lambda m: f"`console/{m['room']}.py`" if m["end"] == ".py" else "", text)
+            yield from ((m[1], row["package"]) for m in _QUOTED.finditer(row["row"]))
+    rest = _PACKAGE.sub(lambda m: f"`console/{m['package']}.py`" if m["end"] == ".py" else "", text)
     yield from ((m[1], "") for pattern in (_QUOTED, _WHOLE) for m in pattern.finditer(rest))
 
 
@@ -56,14 +56,14 @@ def test_every_file_that_is_named_exists(document: str) -> None:
     assert not wrong, f"{document} names what is not there: {sorted(set(wrong))}"
 
 
-def test_every_room_is_in_the_table_in_its_order() -> None:
-    rooms = {p.stem for p in (ROOT / "console").iterdir() if p.suffix == ".py" or (p / "__init__.py").is_file()}
-    rooms -= {"__init__", "__main__"}
-    told = [m["room"] for m in _ROOM.finditer((ROOT / ARCHITECTURE).read_text(encoding="utf-8"))]
-    assert not rooms - set(told), f"{ARCHITECTURE} does not tell of {sorted(rooms - set(told))}"
-    assert not set(told) - rooms, f"{ARCHITECTURE} tells of what is gone: {sorted(set(told) - rooms)}"
+def test_every_package_is_in_the_table_in_its_order() -> None:
+    packages = {p.stem for p in (ROOT / "console").iterdir() if p.suffix == ".py" or (p / "__init__.py").is_file()}
+    packages -= {"__init__", "__main__"}
+    told = [m["package"] for m in _PACKAGE.finditer((ROOT / ARCHITECTURE).read_text(encoding="utf-8"))]
+    assert not packages - set(told), f"{ARCHITECTURE} does not tell of {sorted(packages - set(told))}"
+    assert not set(told) - packages, f"{ARCHITECTURE} tells of what is gone: {sorted(set(told) - packages)}"
     assert len(told) == len(set(told))
-    depth = {room: number for number, layer in enumerate(read_layers()) for room in layer}
+    depth = {package: number for number, layer in enumerate(read_layers()) for package in layer}
     assert told == sorted(told, key=depth.__getitem__), f"{ARCHITECTURE}: from the top down, as in pyproject.toml"
 
 
@@ -73,14 +73,14 @@ def read_layers() -> list[list[str]]:
         "contracts"
     ]
     (order,) = [c["layers"] for c in contracts if c.get("containers") == ["console"]]
-    return [[room.strip() for room in layer.split("|")] for layer in order]
+    return [[package.strip() for package in layer.split("|")] for layer in order]
 
 
 def test_the_order_is_told_as_it_is_enforced() -> None:
     text = (ROOT / ARCHITECTURE).read_text(encoding="utf-8")
     found = _ORDER.search(text)
     assert found is not None
-    told = [[room.strip() for room in layer.split("|")] for layer in found[0].replace("`", "").split("/")]
+    told = [[package.strip() for package in layer.split("|")] for layer in found[0].replace("`", "").split("/")]
     assert told == read_layers()
 
 
@@ -93,9 +93,11 @@ def test_what_is_not_there_is_named() -> None:
     assert list_missing("| `console/detect/` | `fusion.py`, `log.py` | |\n", known) == ["console/detect/log.py"]
 
 
-@pytest.mark.parametrize("room", sorted(p.name for p in (ROOT / "console").iterdir() if (p / "__init__.py").is_file()))
-def test_the_first_line_of_a_module_says_what_it_is(room: str) -> None:
-    """Together these lines are the map of a room, so each is a whole sentence or noun phrase on one line."""
-    for path in sorted((ROOT / "console" / room).rglob("*.py")):
+@pytest.mark.parametrize(
+    "package", sorted(p.name for p in (ROOT / "console").iterdir() if (p / "__init__.py").is_file())
+)
+def test_the_first_line_of_a_module_says_what_it_is(package: str) -> None:
+    """Together these lines are the map of a package, so each is a whole sentence or noun phrase on one line."""
+    for path in sorted((ROOT / "console" / package).rglob("*.py")):
         first = path.read_text(encoding="utf-8").partition("\n")[0]
         assert re.match(r'"""\S.{12,}', first), f"{path.relative_to(ROOT)}: {first!r}"

@@ -1,1 +1,4 @@
-"""The command line: one file per command group, which parses the options, calls other rooms and prints the result."""
+"""The command line.
+
+Each file has one group of commands, which parse the options, call other packages and print the result.
+"""

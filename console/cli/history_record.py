@@ -70,18 +70,18 @@ def record(seconds: float, is_raw: bool, stale_reads: bool, dry_run: bool, as_js
 async def _record_history(options: Options, request: CheckRequest, seconds: float, as_json: bool) -> _Recording | None:
     """Print the preview, and record for so many seconds unless that is 0. Raises CommandError."""
     async with run_session(options, "the history was recorded") as session:
-        desk = session.consistency
-        preview = await desk.preview(request)
+        check = session.consistency
+        preview = await check.preview(request)
         if as_json and not seconds:
             emit_json({**dict(preview.rows), "refused": preview.refusal or None})
         for label, text in () if as_json else preview.rows:
             click.echo(f"{label:<8} {text}", err=bool(seconds))
-        if refusal := await desk.start(request) if seconds else preview.refusal:
+        if refusal := await check.start(request) if seconds else preview.refusal:
             raise CommandError(f"refused: {refusal}", ExitCode.REFUSED if preview.refusal else ExitCode.UNREACHABLE)
         if not seconds:
             return None
-        await session.wait_until(lambda: not desk.is_running, session.components.clock.to_real_seconds(seconds))
-        state = await desk.stop()
+        await session.wait_until(lambda: not check.is_running, session.components.clock.to_real_seconds(seconds))
+        state = await check.stop()
         if state is None:
             return None
         # Whoever records a history may well kill servers by hand.

@@ -77,13 +77,13 @@ async def _run_load(
     options: Options, request: LoadRequest, seconds: float, *, as_json: bool
 ) -> tuple[OwnLoadState, list[LoadTick]]:
     """Return the last state of the load, and its seconds. Raises CommandError."""
-    from console.session.load_desk import LoadFailedError, LoadRefusedError
+    from console.session.load_controller import LoadFailedError, LoadRefusedError
 
     ticks: list[LoadTick] = []
     async with run_session(options, "the load has ended") as session:
-        desk = session.own_load
+        load = session.own_load
         try:
-            description = await desk.start(request)
+            description = await load.start(request)
         except LoadFailedError as error:
             raise CommandError(f"the load did not begin: {error}", ExitCode.UNREACHABLE) from error
         except LoadRefusedError as error:
@@ -100,12 +100,12 @@ async def _run_load(
         if not as_json:
             click.echo(description, err=True)
             click.echo(f"{'SECOND':>6} {'SERVED':>10} {'OPS/S':>7} {'MEAN MS':>9} {'ERRORS':>6}")
-        desk.listeners.append(add_tick)
+        load.listeners.append(add_tick)
         real_s = session.components.clock.to_real_seconds(seconds + 0.5)  # The last second is to be complete.
-        await session.wait_until(lambda: desk.state is not None and not desk.state.is_running, real_s)
-        await desk.stop()
-        assert desk.state is not None
-        return desk.state, ticks
+        await session.wait_until(lambda: load.state is not None and not load.state.is_running, real_s)
+        await load.stop()
+        assert load.state is not None
+        return load.state, ticks
 
 
 def _sum_ticks(ticks: list[LoadTick]) -> LoadTick:

@@ -12,7 +12,7 @@ from console.model.exit_codes import ExitCode
 from console.model.session_api import UnavailableError
 from console.model.text import clean_line, format_utc_minute
 from console.session.options import Options
-from console.session.search_desk import SearchDesk
+from console.session.text_search import TextSearch
 
 from .common import (
     ClusterCommand,
@@ -59,7 +59,7 @@ def search(words: tuple[str, ...], logs: bool, as_json: bool, **given: Any) -> i
 
     question = " ".join(words)
     try:
-        found = run_async(query_database(lambda db: SearchDesk(db, read_logs=get_lines).find(question, logs=True)))
+        found = run_async(query_database(lambda db: TextSearch(db, read_logs=get_lines).find(question, logs=True)))
     except UnavailableError as error:
         raise CommandError(str(error), ExitCode.NOT_RUN) from error
     if as_json:
@@ -83,7 +83,7 @@ async def _read_logs(options: Options) -> tuple[Mapping[str, Sequence[str]], str
         await session.wait_until(lambda: bool(session.view().cluster.containers), CONTAINERS_TIMEOUT_S)
         view = session.view()
         check_answered(view)
-        lines = await session.desks.search.read_logs()
+        lines = await session.lookups.search.read_logs()
     if not lines:
         return {}, "the components' logs were not searched: none could be read"
     unread = ", ".join(sorted(view.cluster.containers.keys() - lines.keys()))

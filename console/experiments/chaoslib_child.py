@@ -254,9 +254,9 @@ def main() -> None:
         nothing = os.open(os.devnull, os.O_RDONLY)
         os.dup2(nothing, 0)
         os.dup2(2, 1)
-        desk = ToolkitServer(answers)
+        server = ToolkitServer(answers)
         for line in questions:
-            desk.handle_question(json.loads(line))
+            server.handle_question(json.loads(line))
     os._exit(0)  # ends threads that activities have left running
 
 

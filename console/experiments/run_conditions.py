@@ -59,7 +59,7 @@ def _find_usual_rate(load: Workload) -> float | None:
 
 
 def describe_bad_sight(cluster: Cluster) -> str:
-    """Return why the console's picture of the cluster cannot be trusted now; empty if it can."""
+    """Return why the console's view of the cluster cannot be trusted now; empty if it can."""
     if is_console_starved(cluster):
         return describe_console_delay(cluster)
     if is_unobservable(cluster):

@@ -12,15 +12,15 @@ from typing import Any
 EXTRA_PARTS = {
     "ask command": "console.extras.advisor.command:ask",
     "advice screen": "console.extras.advisor.screen:AdviceScreen",
-    "build_advisor": "console.extras.advisor.desk:build_advisor",
-    "build_record_advisor": "console.extras.advisor.desk:build_record_advisor",
+    "build_advisor": "console.extras.advisor.service:build_advisor",
+    "build_record_advisor": "console.extras.advisor.service:build_record_advisor",
     "load_modes": "console.extras.advisor.prompts:load_modes",
     "translate_command": "console.extras.advisor.prompts:translate_command",
 
     "catalogue command": "console.extras.assessment.commands:catalogue",
     "dev advice command": "console.extras.assessment.commands:advice",
     "trial screen": "console.extras.assessment.screen:TrialScreen",
-    "TrialDesk": "console.extras.assessment.desk:TrialDesk",
+    "TrialService": "console.extras.assessment.service:TrialService",
     "evaluate_advisor": "console.extras.assessment.commands:evaluate_advisor",
 
     "import_file": "console.extras.converters.importer:import_file",

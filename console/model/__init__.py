@@ -1,4 +1,5 @@
-"""The data types that all rooms share: frozen dataclasses, and msgspec structs for what changes with each observation.
+"""The data types that all packages share.
 
-This room does no I/O, reads no clock and uses no library but msgspec.
+They are frozen dataclasses, and msgspec structs for what changes with each observation.
+This package does no I/O, reads no clock and uses no library but msgspec.
 """

@@ -113,7 +113,7 @@ class TrialsApi(Protocol):
         ...
 
 
-class DesksApi(Protocol):
+class LookupsApi(Protocol):
     """The stored data and the services that an operator can look at beside the cluster."""
 
     @property
@@ -294,7 +294,7 @@ class SessionApi(Capabilities, Protocol):
         """Start or stop the console's own reads, and return one line of reply."""
 
     @property
-    def desks(self) -> DesksApi:
+    def lookups(self) -> LookupsApi:
         """The stored data and the services beside the cluster."""
         ...
 

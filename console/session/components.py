@@ -21,7 +21,7 @@ from console.settings import Settings
 from console.storage import Database
 
 from .flight_recorder import Recording
-from .keeper import Keeper
+from .keeper import LabSupervisor
 
 
 class Experiments(Protocol):
@@ -42,7 +42,7 @@ class Experiments(Protocol):
 
 
 @dataclass
-class Components:
+class SessionResources:
     """The parts of a session. `actor` is None if nothing can be injected; `no_actor_reason` then says why."""
 
     mode: Mode
@@ -53,7 +53,7 @@ class Components:
     pipeline: DiagnosisPipeline
     actor: Actor | None = None
     no_actor_reason: str = ""
-    keeper: Keeper | None = None
+    keeper: LabSupervisor | None = None
     recording: Recording | None = None
     no_record_reason: str = ""  # why there is no record although one was wanted
     db: Database | None = None

@@ -42,9 +42,9 @@ from console.tikv.address import join_address, split_address
 from console.tikv.pd_client import PdClient, discover_members, parse_pd_url, use_fixed_members
 from console.tikv.tls import TlsError
 
-from .components import Components
+from .components import SessionResources
 from .flight_recorder import Recording, remove_old_records
-from .keeper import Keeper
+from .keeper import LabSupervisor
 from .live import Session
 from .options import Options
 from .wiring import build_session
@@ -119,7 +119,7 @@ async def open_on_lab(
         await ensure_watchdog_running(db, db.path, lab.address, lab.project, lab.id)
 
     actor = Actor(lab, db, policy, clock=clock.now, before_first=None if lab.is_embedded else ensure_watchdog)
-    keeper = Keeper(actor, db)
+    keeper = LabSupervisor(actor, db)
     if not options.read_only and not options.detached:
         policy.read_only = await keeper.claim_lease()
         if policy.read_only and options.guest:
@@ -137,7 +137,7 @@ async def open_on_lab(
             needed = await list_needed_records(db)
             await asyncio.to_thread(remove_old_records, options.home / RECORD_FOLDER, options.settings.record, needed)
         recording, unrecorded = _start_recording(options, mode, lab.project, clock)
-    components = Components(
+    components = SessionResources(
         mode=mode,
         project=lab.project,
         clock=clock,
@@ -204,7 +204,7 @@ async def _open_pd_only(options: Options) -> Session:
     finally:
         await client.close()
     recording, unrecorded = _start_recording(options, Mode.LIVE, "pd", clock)
-    components = Components(
+    components = SessionResources(
         mode=Mode.LIVE,
         project=", ".join(join_address(*split_address(u)) for u in urls),
         clock=clock,

@@ -36,7 +36,7 @@ def _describe_holder(other: Holder) -> str:
     )
 
 
-class Keeper:
+class LabSupervisor:
     """Runs on real time: protection of the cluster does not run faster in a faster simulation."""
 
     def __init__(self, actor: Actor, db: Database) -> None:

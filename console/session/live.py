@@ -28,20 +28,20 @@ from console.observe.plan import Sources
 from console.observe.record import TIME_DIGITS
 from console.observe.supervised_source import Tasks
 
-from .check_desk import CheckDesk
-from .components import Components
+from .check_controller import CheckController
+from .components import SessionResources
 from .container_details import ComponentInspector, UsageHistory
 from .contests import DecidingTests
-from .desks import Desks
 from .detection_timer import DetectionTiming
 from .diagnoser import Diagnoser, ModelTools
 from .diagnosis_policy import DiagnosisPolicy
 from .game_master import remove_opinion
-from .load_desk import LoadDesk
+from .load_controller import LoadController
+from .lookups import Lookups
 from .operations import Operations
 from .own_reads import ReadingSupervisor
 from .sinks import ChangeCounter, IncidentChanges, Sinks
-from .stuck_client import StuckClientCare
+from .stuck_client import ClientRestarter
 from .ticket_keeper import TicketKeeper
 from .timeline import Timeline
 from .verdict import find_earlier_start
@@ -60,7 +60,7 @@ class Session:
     All methods run on one event loop. `wiring.py` makes and connects the parts.
     """
 
-    components: Components
+    components: SessionResources
     changes: ChangeCounter
     tasks: Tasks
     timeline: Timeline
@@ -73,15 +73,15 @@ class Session:
     timing: DetectionTiming
     diagnoser: Diagnoser
     operations: Operations
-    stuck_client: StuckClientCare
-    consistency: CheckDesk
-    own_load: LoadDesk
+    stuck_client: ClientRestarter
+    consistency: CheckController
+    own_load: LoadController
     repositories: RepositoryFeed
     unsent_alerts: UnsentAlertFeed
     tools: ModelTools
     policy: DiagnosisPolicy
     deciding_tests: DecidingTests
-    desks: Desks
+    lookups: Lookups
 
     why_simulated: str = ""  # why a simulated cluster is used although none was requested
     _incidents: IncidentChanges = field(default_factory=IncidentChanges)
@@ -116,7 +116,7 @@ class Session:
             self.tasks.start("tickets", self.ticket_keeper.run())
             self.tasks.start("repositories", self.repositories.run())
             self.tasks.start("unsent alerts", self.unsent_alerts.run())
-            self.tasks.start("diary", WatchDiary(self.components, self.desks.tickets.lab).run())
+            self.tasks.start("diary", WatchDiary(self.components, self.lookups.tickets.lab).run())
         if self.components.keeper is not None and not self.components.embedded:
             self.tasks.start("sweep", self.components.keeper.keep_sweeping(self))
 
@@ -199,7 +199,7 @@ class Session:
 
     async def _date_incident(self, incident: Incident) -> None:
         """Date an incident from before the session by what an earlier process has stored."""
-        began_wall = await find_earlier_start(self.components, self.desks.tickets.lab, incident)
+        began_wall = await find_earlier_start(self.components, self.lookups.tickets.lab, incident)
         if began_wall is not None:
             self.components.pipeline.set_known_start(incident.id, self._to_session_time(began_wall))
             self.changes.note_change()
@@ -366,7 +366,7 @@ class Session:
             remote: For a chat.
         """
         secret = self.operations.master.keeps_secret
-        lab = self.desks.tickets.lab
+        lab = self.lookups.tickets.lab
         asking_session = visible_session or cast("SessionApi", self)
         advisor: AdvisorApi = load_extra("build_advisor")(
             asking_session,

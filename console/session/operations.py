@@ -41,11 +41,11 @@ from console.model.view import ExperimentEntry, FaultEntry, RevertProgress
 from console.storage import StorageError
 
 from . import game_master
-from .check_desk import CheckDesk
-from .components import Components
+from .check_controller import CheckController
+from .components import SessionResources
 from .detection_timer import DetectionTiming
 from .diagnoser import Diagnoser
-from .load_desk import LoadDesk, LoadRefusedError
+from .load_controller import LoadController, LoadRefusedError
 from .verdict import describe_verdict, find_judged_incident, score_injection
 
 REVERTING_STATE = InjectionState.REVERTING
@@ -65,11 +65,11 @@ class Operations:
 
     def __init__(
         self,
-        components: Components,
+        components: SessionResources,
         timing: DetectionTiming,
         diagnoser: Diagnoser,
-        consistency: CheckDesk,
-        own_load: LoadDesk,
+        consistency: CheckController,
+        own_load: LoadController,
         tell: Callable[[SessionEvent], None],
         changed: Callable[[], None],
     ) -> None:
@@ -374,22 +374,22 @@ class Operations:
 
     async def _set_own_load(self, on: bool, request: LoadRequest) -> str:
         assert self.actor is not None
-        desk = self._own_load
-        if desk.is_running and any(is_load_run(t.container_id) for i in self.actor.live for t in i.targets):
+        load = self._own_load
+        if load.is_running and any(is_load_run(t.container_id) for i in self.actor.live for t in i.targets):
             return "the load has an injection; revert it first"
         if on:
             try:
-                return f"load on: {await desk.start(request)}"
+                return f"load on: {await load.start(request)}"
             except LoadRefusedError as error:
                 return f"no load: {error}"
-        if not desk.is_running:
+        if not load.is_running:
             beacon = read_own_load(self.actor.lab)
             return (
                 "no load runs" if beacon is None else f"the load is another console's, as process {beacon.process.pid}"
             )
         await self.actor.record_action("load", on=False)
-        await desk.stop()
-        return f"load off: {desk.state.trouble if desk.state and desk.state.trouble else 'its records are removed'}"
+        await load.stop()
+        return f"load off: {load.state.trouble if load.state and load.state.trouble else 'its records are removed'}"
 
     def _offer_load_faults(self, state: OwnLoadState) -> None:
         """Where the platform has no faults of clients, they are there while the console's own load runs."""

@@ -16,7 +16,7 @@ from console.observe.plan import Sources
 from console.observe.supervised_source import Emit, run_meanwhile, supervise
 from console.tikv.address import STORE_PORT, split_address
 
-from .components import Components
+from .components import SessionResources
 
 if TYPE_CHECKING:
     from console.tikv.raw_client import StoreEndpoint
@@ -29,7 +29,7 @@ NOT_ALLOWED = "faults are not allowed here, and a read wakes a hibernating regio
 class ReadingSupervisor:
     """Starts and stops the reading client, as the settings, the operator and the cluster's consent say."""
 
-    def __init__(self, components: Components, sources: Sources, feed: Emit) -> None:
+    def __init__(self, components: SessionResources, sources: Sources, feed: Emit) -> None:
         self._components = components
         self._sources = sources
         self._feed = feed

@@ -17,7 +17,7 @@ from console.model.component_health import judge_components
 from console.model.session_events import FaultRemoved, Injected, Noted, SessionEvent
 from console.model.vocabulary import Complaint
 
-from .components import Components
+from .components import SessionResources
 from .operations import Operations
 
 CHECK_PERIOD_S = 5.0
@@ -26,10 +26,12 @@ MIN_UNCONNECTED_S = 10.0  # after the revert, if the client itself says that it 
 WATCHED_S = 120.0  # after the revert
 
 
-class StuckClientCare:
+class ClientRestarter:
     """Implements `Sink`: it notes when the last fault began and ended. `run` looks after the client."""
 
-    def __init__(self, components: Components, operations: Operations, tell: Callable[[SessionEvent], None]) -> None:
+    def __init__(
+        self, components: SessionResources, operations: Operations, tell: Callable[[SessionEvent], None]
+    ) -> None:
         self._components = components
         self._operations = operations
         self._tell = tell

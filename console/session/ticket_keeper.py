@@ -38,7 +38,7 @@ from console.storage import StorageError, tickets
 from console.storage.fault_times import link_to_faults
 from console.storage.leases import CONSOLE_LEASE, TICKET_LEASE_PREFIX, acquire_lease, find_holder, release_lease
 
-from .components import Components
+from .components import SessionResources
 from .diagnoser import RULES_AUTHOR
 from .tickets import Tickets
 from .verdict import find_judged_incident
@@ -70,22 +70,22 @@ class TicketKeeper:
 
     Args:
         judged: Returns all incidents of the session with the rules' diagnosis.
-        desk: The tickets of the session, which it tells the incident of each.
+        ticket_book: The tickets of the session, which it tells the incident of each.
     """
 
     def __init__(
         self,
-        components: Components,
-        desk: Tickets,
+        components: SessionResources,
+        ticket_book: Tickets,
         judged: Callable[[], Sequence[JudgedIncident]],
         tell: Callable[[SessionEvent], None],
     ) -> None:
         self._components = components
-        self._desk = desk
+        self._ticket_book = ticket_book
         self._judged = judged
         self._tell = tell
-        self.who = desk.who
-        self.lab = desk.lab
+        self.who = ticket_book.who
+        self.lab = ticket_book.lab
         self._written: dict[str, _WrittenState] = {}  # by incident
         self._wake = asyncio.Event()
         self._answers: deque[DiagnosisRun] = deque(maxlen=MAX_WAITING_EVENTS)
@@ -190,7 +190,7 @@ class TicketKeeper:
         before = self._written.get(incident.id)
         if before is None:
             return incident.sure and not incident.flicker and diagnosis.severity != "info"
-        if before.ended and self._desk.incidents.get(before.ticket) != incident.id:
+        if before.ended and self._ticket_book.incidents.get(before.ticket) != incident.id:
             return False  # a later occurrence has taken over its ticket
         return before != self._build_written_state(before.ticket, judged)
 
@@ -240,7 +240,7 @@ class TicketKeeper:
             entry = self._describe_end(incident.began, incident.ended)
             await tickets.record_end(db, self.who, name, self._to_wall_time(incident.ended), entry)
         self._written[incident.id] = self._build_written_state(name, judged)
-        self._desk.incidents[name] = incident.id
+        self._ticket_book.incidents[name] = incident.id
 
     def _describe_end(self, began: float, ended: float) -> str:
         from console.reports.incident_course import measure_impact  # it can replay records, which no start needs

@@ -18,7 +18,7 @@ from console.storage import Database, StorageError
 from console.storage import tickets as stored
 from console.storage.fault_times import SIMULATED_PLACES
 
-from .components import Components
+from .components import SessionResources
 
 if TYPE_CHECKING:
     from console.reports.incident_course import IncidentReport
@@ -99,7 +99,7 @@ class Tickets:
         self.incidents: dict[str, str] = {}  # incident of this session, by ticket
 
     @staticmethod
-    def create(components: Components) -> Tickets:
+    def create(components: SessionResources) -> Tickets:
         """Create the tickets of a session's lab.
 
         Every simulated cluster is a new one, so their tickets share one name; those of `chaos-console sim`, which

@@ -21,7 +21,7 @@ from console.model.vocabulary import (
 from console.storage import StorageError, tickets
 from console.storage.leases import CONSOLE_LEASE, find_holder
 
-from .components import Components
+from .components import SessionResources
 from .game_master import HIDDEN_NAME
 
 CLOCK_TOLERANCE_S = 1.0  # the time of an engine event may lie a little before the console's own call
@@ -75,7 +75,7 @@ def _can_be_effect(zero: float, seen: float, onset: float) -> bool:
     return seen >= zero - CLOCK_TOLERANCE_S and onset >= zero - ONSET_TOLERANCE_S
 
 
-async def find_earlier_start(components: Components, lab: str, incident: Incident) -> float | None:
+async def find_earlier_start(components: SessionResources, lab: str, incident: Incident) -> float | None:
     """Return the beginning in Unix seconds, or None.
 
     A ticket counts only while a console is open, which would have closed it if the incident had ended in between.

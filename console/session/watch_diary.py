@@ -25,7 +25,7 @@ from console.storage.diary import (
     record_watched_time,
 )
 
-from .components import Components
+from .components import SessionResources
 
 LOG = logging.getLogger(__name__)
 WRITE_PERIOD_S = 60.0  # shorter sessions leave no entry
@@ -38,7 +38,7 @@ class WatchDiary:
         lab: The name under which the tickets are stored.
     """
 
-    def __init__(self, components: Components, lab: str) -> None:
+    def __init__(self, components: SessionResources, lab: str) -> None:
         self._components = components
         self._lab = lab
         self._session = uuid.uuid4().hex

@@ -12,7 +12,7 @@ from console.model.session_events import REPOSITORY_SOURCE, Noted, SessionEvent
 from console.storage import StorageError, watch_news
 from console.storage.watch_news import UnsentAlert, read_unsent_alerts
 
-from .components import Components
+from .components import SessionResources
 
 LOG = logging.getLogger(__name__)
 CHECK_PERIOD_S = 4.0
@@ -28,7 +28,7 @@ class RepositoryFeed:
     """
 
     def __init__(
-        self, components: Components, tell: Callable[[SessionEvent], None], has_secret: Callable[[], bool]
+        self, components: SessionResources, tell: Callable[[SessionEvent], None], has_secret: Callable[[], bool]
     ) -> None:
         self._components = components
         self._tell = tell
@@ -86,7 +86,11 @@ class UnsentAlertFeed:
     """
 
     def __init__(
-        self, components: Components, lab: str, tell: Callable[[SessionEvent], None], has_secret: Callable[[], bool]
+        self,
+        components: SessionResources,
+        lab: str,
+        tell: Callable[[SessionEvent], None],
+        has_secret: Callable[[], bool],
     ) -> None:
         self._components = components
         self._lab = lab

@@ -10,27 +10,27 @@ from console.observe.plan import Sources
 from console.observe.supervised_source import Tasks
 from console.settings import get_state_dir
 
-from .check_desk import CheckDesk
-from .components import Components
+from .check_controller import CheckController
+from .components import SessionResources
 from .container_details import ComponentInspector, UsageHistory
 from .contests import DecidingTests
-from .desks import Desks
 from .detection_timer import DetectionTiming
 from .diagnoser import PROMPTS_FOLDER, UNRECORDED_FOLDER, Diagnoser, ModelTools
 from .diagnosis_policy import DiagnosisPolicy
 from .live import Session
-from .load_desk import LoadDesk
+from .load_controller import LoadController
+from .lookups import Lookups
 from .operations import Operations
 from .own_reads import ReadingSupervisor
 from .sinks import ChangeCounter, LogSink, RecordSink, Sinks
-from .stuck_client import StuckClientCare
+from .stuck_client import ClientRestarter
 from .ticket_keeper import TicketKeeper
 from .tickets import Tickets
 from .timeline import Timeline
 from .watch_feeds import RepositoryFeed, UnsentAlertFeed
 
 
-def build_session(components: Components) -> Session:
+def build_session(components: SessionResources) -> Session:
     """Return a session over these components; it is not yet started."""
     clock = components.clock
     pipeline = components.pipeline
@@ -70,11 +70,11 @@ def build_session(components: Components) -> Session:
 
     timing = DetectionTiming()
     diagnoser = Diagnoser(clock.now, changes.note_change, report_diagnosis)
-    consistency = CheckDesk(components, feed, sinks.tell)
-    own_load = LoadDesk(components, feed, sinks.tell)
+    consistency = CheckController(components, feed, sinks.tell)
+    own_load = LoadController(components, feed, sinks.tell)
     operations = Operations(components, timing, diagnoser, consistency, own_load, sinks.tell, changes.note_change)
 
-    stuck_client = StuckClientCare(components, operations, sinks.tell)
+    stuck_client = ClientRestarter(components, operations, sinks.tell)
     sinks.add_sink(stuck_client)
 
     # Diagnosing
@@ -123,7 +123,7 @@ def build_session(components: Components) -> Session:
         tools=tools,
         policy=policy,
         deciding_tests=deciding_tests,
-        desks=Desks(
+        lookups=Lookups(
             components.db,
             components.mode.value,
             tickets,
@@ -136,7 +136,7 @@ def build_session(components: Components) -> Session:
     return session
 
 
-def _connect_recording(components: Components, sinks: Sinks) -> None:
+def _connect_recording(components: SessionResources, sinks: Sinks) -> None:
     """Write the injector's acts into the flight record, and report if there is none or it fails."""
     record = components.recording
     clock = components.clock

@@ -244,15 +244,15 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
     def tick(self) -> None:
         """Draw the newest view, if it differs from the one on screen."""
         try:
-            picture = self._feed.poll_picture() if self._feed is not None else None
-            if picture is not None and picture.clock_only:
-                self.current.update_clock(picture.view.now)
-            elif picture is not None:
-                self._send_notification(describe_new_incident(self.view, picture.view))
-                self.view = picture.view
-                self.current.show_view(self.view, picture.quiet)
-        except Exception as error:  # a picture that cannot be drawn must not end the console while faults are injected
-            LOG.exception("the picture could not be drawn")
+            frame = self._feed.poll_frame() if self._feed is not None else None
+            if frame is not None and frame.clock_only:
+                self.current.update_clock(frame.view.now)
+            elif frame is not None:
+                self._send_notification(describe_new_incident(self.view, frame.view))
+                self.view = frame.view
+                self.current.show_view(self.view, frame.quiet)
+        except Exception as error:  # a frame that cannot be drawn must not end the console while faults are injected
+            LOG.exception("the frame could not be drawn")
             self.show_notice(f"the screen cannot be updated: {type(error).__name__}: {error}", "bad")
 
     def _send_notification(self, news: str) -> None:

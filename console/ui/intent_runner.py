@@ -270,7 +270,7 @@ class IntentRunner:
             self._start_worker(self._change_ticket(self.session, request), "ticket")
 
     async def _change_ticket(self, session: SessionApi, request: TicketActRequested) -> None:
-        self._app.show_notice(*await session.desks.tickets.act(request.ticket, request.act, request.text))
+        self._app.show_notice(*await session.lookups.tickets.act(request.ticket, request.act, request.text))
         self._app.current.post_message(TicketsChanged())
 
     def toggle_load(self) -> None:

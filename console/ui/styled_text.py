@@ -60,7 +60,7 @@ def get_plain_text(spans: Line) -> str:
     return "".join(text for text, _ in spans)
 
 
-@lru_cache(maxsize=2048)  # most lines of a picture were in the one before
+@lru_cache(maxsize=2048)  # most lines of a frame were in the one before
 def measure_width(spans: Line) -> int:
     """Return how many cells a line takes."""
     total = 0

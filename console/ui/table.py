@@ -52,7 +52,7 @@ class Grid:
         return sum(c.width for c in self.columns) + self.gap * max(0, len(self.columns) - 1)
 
 
-@lru_cache(maxsize=2048)  # most cells of a picture were in the one before
+@lru_cache(maxsize=2048)  # most cells of a frame were in the one before
 def _align_cell(cell: Cell, width: int, right: bool, gap: int) -> Line:
     text = cut(normalize_cell(cell), width)
     space = " " * (width - measure_width(text))

@@ -82,7 +82,7 @@ def find_style_sheets(*names: str) -> list[str | PurePath]:
     return [root / f"{name}.tcss" for name in names]
 
 
-class Frame(NamedTuple):
+class Border(NamedTuple):
     """The characters of a border: corners clockwise from the top left, then horizontal and vertical lines."""
 
     top_left: str
@@ -93,17 +93,17 @@ class Frame(NamedTuple):
     vertical: str
 
 
-ROUND_FRAME = Frame("╭", "╮", "╯", "╰", "─", "│")
-SINGLE_FRAME = Frame("┌", "┐", "┘", "└", "─", "│")
-HEAVY_FRAME = Frame("┏", "┓", "┛", "┗", "━", "┃")
+ROUND_BORDER = Border("╭", "╮", "╯", "╰", "─", "│")
+SINGLE_BORDER = Border("┌", "┐", "┘", "└", "─", "│")
+HEAVY_BORDER = Border("┏", "┓", "┛", "┗", "━", "┃")
 
 # theme name: frame of a pane, frame of the focused pane
-FRAMES_BY_THEME: Mapping[str, tuple[Frame, Frame]] = {
-    "chaos": (ROUND_FRAME, ROUND_FRAME),
-    "projector": (SINGLE_FRAME, HEAVY_FRAME),
-    "colour-blind": (ROUND_FRAME, ROUND_FRAME),
-    "ansi": (SINGLE_FRAME, HEAVY_FRAME),
-    "mono": (SINGLE_FRAME, HEAVY_FRAME),
+BORDERS_BY_THEME: Mapping[str, tuple[Border, Border]] = {
+    "chaos": (ROUND_BORDER, ROUND_BORDER),
+    "projector": (SINGLE_BORDER, HEAVY_BORDER),
+    "colour-blind": (ROUND_BORDER, ROUND_BORDER),
+    "ansi": (SINGLE_BORDER, HEAVY_BORDER),
+    "mono": (SINGLE_BORDER, HEAVY_BORDER),
 }
 
 

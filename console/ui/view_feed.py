@@ -13,9 +13,9 @@ from console.model.session_api import SessionApi
 from console.model.view import View
 
 SILENCE_NOTICE_S = 3.0  # probes run twice a second, so a longer silence is worth a notice
-CALM_PICTURE_PERIOD_S = 2.0  # between two pictures while nothing happens
+CALM_FRAME_PERIOD_S = 2.0  # between two frames while nothing happens
 IDLE_AFTER_S = 10.0  # without events or input
-IDLE_PICTURE_PERIOD_S = 4.0  # the period of the frames from then on
+IDLE_FRAME_PERIOD_S = 4.0  # the period of the frames from then on
 INPUT_FOLLOW_S = 1.0  # after an operator's action, new figures are drawn at once for so long; events always are
 
 
@@ -38,7 +38,7 @@ _NEWS_FIELDS = (
 )
 
 
-class Picture(NamedTuple):
+class Frame(NamedTuple):
     """A view at the present time, with the seconds since the last observation (0: there is a recent one)."""
 
     view: View
@@ -54,7 +54,7 @@ class ViewFeed:
         self._version: int | None = None
         self._base: View | None = None
         self._last_view_at = 0.0  # session time of the newest view
-        self._last_picture_at = -IDLE_PICTURE_PERIOD_S  # session time of the newest picture
+        self._last_frame_at = -IDLE_FRAME_PERIOD_S  # session time of the newest frame
         self._drawn_second = 0
         self._news: int | None = None
         self._last_input_at = -INPUT_FOLLOW_S  # session time of the operator's last action
@@ -65,8 +65,8 @@ class ViewFeed:
         """Note an action of the operator, so that its effects are drawn at once."""
         self._last_input_at = self._session.now()
 
-    def poll_picture(self) -> Picture | None:
-        """Return the picture to draw, or None if the one on screen is still right."""
+    def poll_frame(self) -> Frame | None:
+        """Return the frame to draw, or None if the one on screen is still right."""
         now = self._session.now()
         has_news = self._base is None or self._session.news != self._news
         is_active = has_news or (self._base is not None and _is_active(self._base))
@@ -74,7 +74,7 @@ class ViewFeed:
         version = self._session.version
         if version != self._version or self._base is None:
             if not is_active and self._can_wait(now):
-                return self._build_clock_picture(now)
+                return self._build_clock_frame(now)
             if not has_news and _find_clock_second(now) == self._drawn_second and not self._follows_input(now):
                 return None  # new figures are drawn with the clock, once a second, while something goes on
             before = self._base
@@ -83,15 +83,15 @@ class ViewFeed:
             self._news = self._session.news
             self._last_view_at = now
             if before is not None and self._is_recently_drawn(now) and not _has_changed(before, self._base):
-                return self._build_clock_picture(now)
-            self._last_picture_at = now
+                return self._build_clock_frame(now)
+            self._last_frame_at = now
             self._drawn_second = _find_clock_second(now)
-            return Picture(self._base, 0)
+            return Frame(self._base, 0)
         if _find_clock_second(now) == self._drawn_second or not _is_time_running(self._base):
             return None
         self._drawn_second = _find_clock_second(now)
         silent = now - self._last_view_at
-        return Picture(_advance_time(self._base, now), int(silent) if silent >= SILENCE_NOTICE_S else 0)
+        return Frame(_advance_time(self._base, now), int(silent) if silent >= SILENCE_NOTICE_S else 0)
 
     def _relax_polling(self, now: float, is_active: bool) -> None:
         """Let the session poll less often after a while without events or input, and normally again afterwards."""
@@ -102,15 +102,15 @@ class ViewFeed:
             self._relaxed = relaxed
             self._session.relax_polling(relaxed)
 
-    def _build_clock_picture(self, now: float) -> Picture | None:
+    def _build_clock_frame(self, now: float) -> Frame | None:
         """Return the present time for the clock, once a second has passed."""
         if self._base is None or _find_clock_second(now) == self._drawn_second:
             return None
         self._drawn_second = _find_clock_second(now)
-        return Picture(_advance_time(self._base, now), 0, clock_only=True)
+        return Frame(_advance_time(self._base, now), 0, clock_only=True)
 
     def _can_wait(self, now: float) -> bool:
-        """Return whether new figures can wait, because nothing happens and the last picture is recent."""
+        """Return whether new figures can wait, because nothing happens and the last frame is recent."""
         due = (
             not self._is_recently_drawn(now) and _find_clock_second(now) != self._drawn_second
         )  # figures change together with the clock
@@ -120,8 +120,8 @@ class ViewFeed:
         return 0 <= now - self._last_input_at < INPUT_FOLLOW_S
 
     def _is_recently_drawn(self, now: float) -> bool:
-        apart = IDLE_PICTURE_PERIOD_S if self._relaxed else CALM_PICTURE_PERIOD_S
-        return 0 <= now - self._last_picture_at < apart - CHECK_PERIOD_S / 2
+        apart = IDLE_FRAME_PERIOD_S if self._relaxed else CALM_FRAME_PERIOD_S
+        return 0 <= now - self._last_frame_at < apart - CHECK_PERIOD_S / 2
 
 
 def _find_clock_second(now: float) -> int:

@@ -47,11 +47,13 @@ async def test_it_reaches_pods_that_speak_tls_and_leaves_no_key(
         monkeypatch.setenv("KUBECONFIG", server.addresses.kubeconfig)
         session = await open_session(Options(address=ADDRESS, home=tmp_path, settings=build_settings(pki)))
         try:
-            desk = session.consistency
-            assert await desk.start(CheckRequest()) == ""
-            assert await session.wait_until(lambda: bool(desk.state and desk.state.judgement.checked > 50), PATIENCE_S)
+            check = session.consistency
+            assert await check.start(CheckRequest()) == ""
+            assert await session.wait_until(
+                lambda: bool(check.state and check.state.judgement.checked > 50), PATIENCE_S
+            )
             assert count_keys(server) > 0
-            state = await desk.stop()
+            state = await check.stop()
         finally:
             await session.close("the test is over")
         assert state is not None

@@ -219,8 +219,8 @@ def test_a_store_gets_keys_again_or_a_fault_on_it_is_not_tested(
     async def play() -> CheckState | None:
         async with open_virtual_session(1, cluster=ClusterSpec(target=200)) as session:
             await asyncio.sleep(5)
-            desk = session.consistency
-            assert await desk.start(CheckRequest()) == ""
+            check = session.consistency
+            assert await check.start(CheckRequest()) == ""
             if not may_lead:
                 monkeypatch.setattr(keys, "spread_leaders", decline)
             world = get_world_lab(session).world
@@ -230,11 +230,11 @@ def test_a_store_gets_keys_again_or_a_fault_on_it_is_not_tested(
                     world.raft.transfer_leader(region, second)
             await wait_for_leaders(session, 2)
             await asyncio.sleep(6)
-            assert desk.state.unled == (() if may_lead else ("tikv0",))
+            assert check.state.unled == (() if may_lead else ("tikv0",))
             assert not isinstance(await session.operations.inject(InjectionRequest("pause", "tikv0")), Refusal)
             await asyncio.sleep(3)
             await session.operations.revert_all("enough", disarm=False)
-            return await desk.stop()
+            return await check.stop()
 
     monkeypatch.setattr(recorder, "BEAT_S", 3 * recorder.BEAT_S)
     judgement = run_in_virtual_time(play()).judgement

@@ -78,7 +78,7 @@ async def test_two_consoles_keep_one_ticket(bed: RealBed, sessions: Sessions) ->
 
     async def find_ticket(session: Session) -> Ticket | None:
         """Return the ticket of the death once this session has written its own incident to it."""
-        entries = await session.desks.tickets.list_tickets()
+        entries = await session.lookups.tickets.list_tickets()
         return next((t for t in entries if (t.component, t.symptom) == ("tikv1", "exited") and t.incident), None)
 
     for session in (one, two):
@@ -96,7 +96,7 @@ async def test_two_consoles_keep_one_ticket(bed: RealBed, sessions: Sessions) ->
         assert kept is not None
         assert kept.count == 1
         assert kept.incident in {i.id for i in session.view().incidents if i.component == "tikv1"}
-        assert [e.what for e in await session.desks.tickets.read_history(kept.id)] == ["opened", "over"]
+        assert [e.what for e in await session.lookups.tickets.read_history(kept.id)] == ["opened", "over"]
 
 
 async def test_hostile_answers_break_nothing(bed: RealBed, sessions: Sessions, tmp_path: Path) -> None:

@@ -27,7 +27,7 @@ from console.diagnose.llm.message import DiagnosisError, Message
 from console.experiments import campaign_file, library, parser, validation
 from console.experiments.parser import describe_content
 from console.extras.converters.importer import convert_documents
-from console.extras.watch.chat.desk import LateAnswers
+from console.extras.watch.chat.context import LateAnswers
 from console.extras.watch.chat.discord import Discord
 from console.extras.watch.github import webhook as github
 from console.model.consistency import Model

@@ -9,7 +9,7 @@ import pytest
 
 from console.model.listed_rows import KpiResult
 from console.model.session_api import UnavailableError
-from console.session.desks import DAY_S, AuditReader, KpiReader
+from console.session.lookups import DAY_S, AuditReader, KpiReader
 from console.storage import Database, audit, diary
 from console.storage.diary import WatchedTime
 

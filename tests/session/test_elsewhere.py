@@ -20,7 +20,7 @@ from console.model.observation import LAB, Observation
 from console.model.session_events import Injected, RevertBegun, SessionEvent
 from console.observe.record import read_record
 from console.platforms.docker.lab import DockerLab
-from console.session.components import Components
+from console.session.components import SessionResources
 from console.session.detection_timer import DetectionTiming
 from console.session.diagnoser import Diagnoser
 from console.session.flight_recorder import Recording
@@ -72,7 +72,7 @@ async def here(tmp_path: Path) -> AsyncIterator[LocalSession]:
         pipeline=SimpleNamespace(cluster=Cluster(), judged=()),
     )
     operations = Operations(
-        cast(Components, components),
+        cast(SessionResources, components),
         timing,
         Diagnoser(lambda: NOW, lambda: None, lambda _: None),
         None,

@@ -16,7 +16,7 @@ from console.demo.tape.virtual_session import open_virtual_session, run_in_virtu
 from console.model.fault import InjectionRequest
 from console.observe.record import read_record
 from console.reports.incident_course import judge_record
-from console.session.components import Components
+from console.session.components import SessionResources
 from console.session.flight_recorder import Recording
 
 pytestmark = pytest.mark.thorough
@@ -40,7 +40,9 @@ def test_a_replay_finds_what_its_session_found(seed: int, blind: bool, faults: l
 
     with tempfile.TemporaryDirectory() as folder:
         recording = Recording(Path(folder), "lab", {}, megabytes=32)
-        with mock.patch("console.demo.tape.virtual_session.Components", partial(Components, recording=recording)):
+        with mock.patch(
+            "console.demo.tape.virtual_session.SessionResources", partial(SessionResources, recording=recording)
+        ):
             judged = run_in_virtual_time(run_session(recording))
         assert judged
         assert judge_record(read_record(recording.path), blind=blind).judged == judged

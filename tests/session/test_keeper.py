@@ -20,7 +20,7 @@ from console.model.session_events import Noted, Reverted, SessionEvent
 from console.platforms.docker.engine import EngineError
 from console.platforms.docker.faults import orphans
 from console.session import keeper as keeping
-from console.session.keeper import Keeper
+from console.session.keeper import LabSupervisor
 from console.storage import Database, StorageError, leases
 from console.storage.leases import CONSOLE_LEASE, acquire_lease, find_holder, release_lease
 
@@ -97,11 +97,13 @@ async def db(tmp_path: Path) -> AsyncIterator[Database]:
     await database.close()
 
 
-def create_keeper(db: Database, hands: Hands) -> Keeper:
-    return Keeper(cast(Actor, hands), db)
+def create_keeper(db: Database, hands: Hands) -> LabSupervisor:
+    return LabSupervisor(cast(Actor, hands), db)
 
 
-async def run_beats(keeper: Keeper, kept: Kept, monkeypatch: pytest.MonkeyPatch, done: Callable[[], bool]) -> None:
+async def run_beats(
+    keeper: LabSupervisor, kept: Kept, monkeypatch: pytest.MonkeyPatch, done: Callable[[], bool]
+) -> None:
     """Let the keeper beat until `done` returns true, without waiting for a clock."""
     count = 0
 

@@ -12,7 +12,7 @@ import pytest
 from console.diagnose.llm.bundle import build_bundle
 from console.model.cluster import Cluster
 from console.model.session_events import Noted, RepositoryEvent, SessionEvent
-from console.session.components import Components
+from console.session.components import SessionResources
 from console.session.watch_feeds import RepositoryFeed
 from console.storage import Database, watch_news
 
@@ -24,7 +24,7 @@ class FeedSession:
 
     def __init__(self, db: Database | None, *, embedded: bool = False, hidden: bool = False) -> None:
         clock = SimpleNamespace(now=lambda: 110.0, wall=lambda: WALL_OFFSET + 110.0, speed=1.0)
-        parts = cast(Components, SimpleNamespace(db=db, database=db, clock=clock, embedded=embedded))
+        parts = cast(SessionResources, SimpleNamespace(db=db, database=db, clock=clock, embedded=embedded))
         self.told: list[SessionEvent] = []
         self.feed = RepositoryFeed(parts, self.told.append, lambda: hidden)
 

@@ -24,7 +24,7 @@ from console.model.view import Mode
 from console.model.vocabulary import FaultWord, Symptom
 from console.reports.kpi import DOWN_SYMPTOMS
 from console.session import ticket_keeper
-from console.session.components import Components
+from console.session.components import SessionResources
 from console.session.ticket_keeper import MIN_HEALTHY_S, TicketKeeper
 from console.session.tickets import Tickets
 from console.storage import Database
@@ -60,20 +60,20 @@ class TicketSession:
     def __post_init__(self) -> None:
         clock = SimpleNamespace(now=lambda: self.now, wall=lambda: WALL_OFFSET + self.now, speed=1.0)
         parts = cast(
-            Components,
+            SessionResources,
             SimpleNamespace(
                 db=self.db, database=self.db, clock=clock, project="lab", mode=Mode.LIVE, embedded=False,
                 actor=self.actor, recording=None, pipeline=SimpleNamespace(cluster=healthy()),
             ),
         )  # fmt: skip
-        self.desk = Tickets(self.db, "lab/1", "ann")
-        self.keeper = TicketKeeper(parts, self.desk, lambda: self.seen, self.told.append)
+        self.ticket_book = Tickets(self.db, "lab/1", "ann")
+        self.keeper = TicketKeeper(parts, self.ticket_book, lambda: self.seen, self.told.append)
 
     async def update_tickets(self, *events: SessionEvent) -> tuple[Ticket, ...]:
         for event in events:
             self.keeper.take(event)
         await self.keeper.write_tickets()
-        return await self.desk.list_tickets()
+        return await self.ticket_book.list_tickets()
 
 
 @pytest.fixture
@@ -168,7 +168,7 @@ async def test_an_incident_that_becomes_sure_without_an_event_gets_a_ticket(
     await asyncio.sleep(0.05)
     world.seen = [build_judged_incident()]
     async with asyncio.timeout(10):
-        while not await world.desk.list_tickets():  # noqa: ASYNC110 - a database reports no changes
+        while not await world.ticket_book.list_tickets():  # noqa: ASYNC110 - a database reports no changes
             await asyncio.sleep(0.01)
     task.cancel()
 

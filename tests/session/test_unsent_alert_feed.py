@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from console.model.session_events import Noted, SessionEvent
-from console.session.components import Components
+from console.session.components import SessionResources
 from console.session.watch_feeds import UnsentAlertFeed
 from console.storage.watch_news import UnsentAlert, read_unsent_alerts, write_unsent_alerts
 
@@ -20,7 +20,7 @@ async def test_what_reached_nobody_is_on_the_screen_until_it_is_over(tmp_path: P
     components: Any = SimpleNamespace(
         database=SimpleNamespace(path=tmp_path / "console.db"), clock=SimpleNamespace(now=lambda: 7.0), embedded=False
     )
-    feed = UnsentAlertFeed(cast(Components, components), "lab", events.append, lambda: secrets[0])
+    feed = UnsentAlertFeed(cast(SessionResources, components), "lab", events.append, lambda: secrets[0])
     write_unsent_alerts(tmp_path, "another lab", [UnsentAlert("x", "y", time.time())])
     await feed.report_news()
     assert (feed.message, events) == ("", [])

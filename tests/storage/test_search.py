@@ -15,7 +15,7 @@ from console.model.listed_rows import FoundIn
 from console.model.session_api import UnavailableError
 from console.model.session_events import RepositoryEvent
 from console.model.ticket import TicketAct
-from console.session.search_desk import SearchDesk
+from console.session.text_search import TextSearch
 from console.storage import Database, StorageError, audit, tickets, watch_news
 from console.storage.advice import add_advice
 from console.storage.database import DATABASE_FILE
@@ -79,20 +79,20 @@ async def test_a_table_that_is_gone_is_one_line(db: Database) -> None:
     with pytest.raises(StorageError, match="report texts cannot be searched"):
         await search_texts(db, "disk")
     with pytest.raises(UnavailableError, match="report texts cannot be searched"):
-        await SearchDesk(db).find("disk")
+        await TextSearch(db).find("disk")
 
 
 async def test_faults_and_scenarios_are_found_without_a_database() -> None:
-    found = await SearchDesk().find("sigkill")
+    found = await TextSearch().find("sigkill")
     assert (FoundIn.FAULT, "kill") in {(f.where, f.name) for f in found}
     for one in found:
-        assert await SearchDesk().read_result(one)
+        assert await TextSearch().read_result(one)
 
 
 async def test_the_audit_log_is_not_read_while_a_fault_is_a_secret(db: Database) -> None:
-    found = await SearchDesk(db, secret=True).find("disk tikv1")
+    found = await TextSearch(db, secret=True).find("disk tikv1")
     (left,) = [f for f in found if f.where is FoundIn.AUDIT]
-    assert await SearchDesk(db, secret=True).read_result(left) == ("not shown while the game master keeps a secret",)
+    assert await TextSearch(db, secret=True).read_result(left) == ("not shown while the game master keeps a secret",)
 
 
 async def test_runs_from_before_there_was_an_index_are_found(tmp_path: Path) -> None:
@@ -113,9 +113,9 @@ async def test_runs_from_before_there_was_an_index_are_found(tmp_path: Path) -> 
 async def test_a_row_of_the_audit_log_is_read_whole(db: Database) -> None:
     found = await search_texts(db, "tikv1")
     audited = next(f for f in found if f.where is FoundIn.AUDIT)
-    assert '  "reason": "the disk of tikv1 was changed"' in await SearchDesk(db).read_result(audited)
+    assert '  "reason": "the disk of tikv1 was changed"' in await TextSearch(db).read_result(audited)
     ticket = next(f for f in found if f.where is FoundIn.TICKET)
-    assert (await SearchDesk(db).read_result(ticket))[0] == "it exited"
+    assert (await TextSearch(db).read_result(ticket))[0] == "it exited"
 
 
 async def test_an_event_in_a_repository_is_found_and_read(db: Database) -> None:
@@ -123,22 +123,22 @@ async def test_an_event_in_a_repository_is_found_and_read(db: Database) -> None:
     await watch_news.add_event(db, "push-1", event)
     (found,) = [f for f in await search_texts(db, "memory tikv1") if f.where is FoundIn.REPOSITORY]
     assert found.title == "push in lab/cluster"
-    assert event.url in await SearchDesk(db).read_result(found)
+    assert event.url in await TextSearch(db).read_result(found)
 
 
 async def test_lines_of_logs_are_found_newest_first_with_their_component(db: Database) -> None:
     async def read_logs() -> dict[str, list[str]]:
         return {"tikv0": ["slow write 1", "all well"], "tikv1": ["SLOW write 2", "slow write 3"]}
 
-    desk = SearchDesk(db, read_logs=read_logs)
-    found = [f for f in await desk.find("slow write", logs=True) if f.where is FoundIn.LOG]
+    search = TextSearch(db, read_logs=read_logs)
+    found = [f for f in await search.find("slow write", logs=True) if f.where is FoundIn.LOG]
     assert [(f.name, f.snippet[-1]) for f in found] == [("tikv0", "1"), ("tikv1", "3"), ("tikv1", "2")]
-    assert await desk.read_result(found[0]) == ("slow write 1", "all well")
-    assert not [f for f in await desk.find("slow write") if f.where is FoundIn.LOG], "a chat must not see them"
+    assert await search.read_result(found[0]) == ("slow write 1", "all well")
+    assert not [f for f in await search.find("slow write") if f.where is FoundIn.LOG], "a chat must not see them"
 
 
 async def test_an_earlier_question_is_found_with_its_answer(db: Database) -> None:
     await add_advice(db, "lab", Advice("why is checkout sluggish", "answer", "rules", text="tikv2 is throttled"), 0.0)
     (found,) = await search_texts(db, "checkout throttled")
     assert (found.where, found.title) == (FoundIn.QUESTION, "why is checkout sluggish")
-    assert "tikv2 is throttled" in await SearchDesk(db).read_result(found)
+    assert "tikv2 is throttled" in await TextSearch(db).read_result(found)

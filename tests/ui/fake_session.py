@@ -279,7 +279,7 @@ class FakeSession:
         return ""
 
     @property
-    def desks(self) -> FakeSession:
+    def lookups(self) -> FakeSession:
         return self
 
     @property

@@ -7,15 +7,15 @@ import time
 
 import pytest
 
-from console.ui.terminal.app import MAX_WAITING_PICTURES, SLOW_LINK_S, TerminalLink
+from console.ui.terminal.app import MAX_WAITING_FRAMES, SLOW_LINK_S, TerminalLink
 
 from .terminal import Terminal
 
 
 def test_what_cannot_be_taken_is_owed_and_the_link_called_slow_for_a_while() -> None:
     keeps_up, link = TerminalLink(), TerminalLink()
-    assert keeps_up.is_free(MAX_WAITING_PICTURES - 1, 1.0)
-    assert not link.is_free(MAX_WAITING_PICTURES, 1.0)
+    assert keeps_up.is_free(MAX_WAITING_FRAMES - 1, 1.0)
+    assert not link.is_free(MAX_WAITING_FRAMES, 1.0)
     assert [keeps_up.redraw_due, link.redraw_due] == [False, True]
     assert link.is_slow(1.0 + SLOW_LINK_S / 2)
     assert not link.is_slow(1.0 + SLOW_LINK_S)

@@ -12,7 +12,7 @@ from textual.theme import Theme
 
 from console.model.theme_names import THEME_NAMES
 from console.settings import Settings
-from console.ui.themes import ALL_THEMES, FRAMES_BY_THEME, choose_default_theme, choose_theme, find_next_theme
+from console.ui.themes import ALL_THEMES, BORDERS_BY_THEME, choose_default_theme, choose_theme, find_next_theme
 from tests.marks import parametrize_first_quick
 
 from . import fakes
@@ -45,7 +45,7 @@ def test_unknown_names_fall_back() -> None:
     assert choose_theme("pink") in THEME_NAMES
     assert choose_theme("projector") == "projector"
     assert [find_next_theme(n) for n in THEME_NAMES] == [*THEME_NAMES[1:], THEME_NAMES[0]]
-    assert set(FRAMES_BY_THEME) == set(THEME_NAMES)
+    assert set(BORDERS_BY_THEME) == set(THEME_NAMES)
     assert tuple(t.name for t in ALL_THEMES) == THEME_NAMES
 
 

@@ -27,23 +27,23 @@ class ManualClockSession(FakeSession):
 def test_a_new_version_is_drawn_once() -> None:
     session = ManualClockSession()
     feed = ViewFeed(session)
-    first = feed.poll_picture()
+    first = feed.poll_frame()
     assert first is not None
     assert first.view is session.shown
-    assert feed.poll_picture() is None
+    assert feed.poll_frame() is None
     session.set(fakes.build_detected())
-    assert feed.poll_picture() is not None
-    assert feed.poll_picture() is None
+    assert feed.poll_frame() is not None
+    assert feed.poll_frame() is None
 
 
 def test_ages_grow_once_a_second_without_news() -> None:
     session = ManualClockSession()
     feed = ViewFeed(session)
-    feed.poll_picture()
+    feed.poll_frame()
     session.at += 0.4
-    assert feed.poll_picture() is None
+    assert feed.poll_frame() is None
     session.at += 0.7
-    aged = feed.poll_picture()
+    aged = feed.poll_frame()
     assert aged is not None
     assert aged.view.now == session.at
     assert aged.view.wall == session.shown.wall + (session.at - NOW)
@@ -53,13 +53,13 @@ def test_ages_grow_once_a_second_without_news() -> None:
 def test_no_news_is_said_after_three_seconds() -> None:
     session = ManualClockSession()
     feed = ViewFeed(session)
-    feed.poll_picture()
+    feed.poll_frame()
     session.at += 5.2
-    picture = feed.poll_picture()
+    picture = feed.poll_frame()
     assert picture is not None
     assert picture.quiet == 5
     session.set(replace(session.shown, seq=99, now=session.at))
-    news = feed.poll_picture()
+    news = feed.poll_frame()
     assert news is not None
     assert news.quiet == 0
 
@@ -68,26 +68,26 @@ def test_a_paused_replay_and_a_start_stand_still() -> None:
     for view in (fakes.build_replay(playing=False), fakes.build_starting()):
         session = ManualClockSession(view)
         feed = ViewFeed(session)
-        feed.poll_picture()
+        feed.poll_frame()
         session.at += 30
-        assert feed.poll_picture() is None
+        assert feed.poll_frame() is None
 
 
 def test_at_rest_the_clock_goes_on_between_two_pictures_and_what_happens_is_drawn_at_once() -> None:
     session = ManualClockSession(fakes.build_view())
     feed = ViewFeed(session)
-    feed.poll_picture()
+    feed.poll_frame()
     drawn = []
     for n in range(1, 13):  # three seconds with a new measurement each quarter
         session.at += 0.25
         session.set(replace(session.shown, seq=100 + n, now=session.at))
-        drawn.append(feed.poll_picture())
+        drawn.append(feed.poll_frame())
     pictures = [p for p in drawn if p is not None]
     assert [p.clock_only for p in pictures] == [True, False, True]
     assert all(p.view.now == pytest.approx(int(p.view.now) + BEAT_S) for p in pictures)
     session.at += 0.25
     session.set(fakes.build_detected())
-    assert feed.poll_picture() is not None
+    assert feed.poll_frame() is not None
 
 
 class MeasuredSession(ManualClockSession):
@@ -106,7 +106,7 @@ def list_drawn_times(feed: ViewFeed, session: ManualClockSession, seconds: float
     for _ in range(int(4 * seconds)):
         session.at += 0.25
         session.set(replace(session.shown, now=session.at))
-        if (picture := feed.poll_picture()) is not None and not picture.clock_only:
+        if (picture := feed.poll_frame()) is not None and not picture.clock_only:
             drawn.append(session.at)
     return drawn
 
@@ -115,7 +115,7 @@ def list_drawn_times(feed: ViewFeed, session: ManualClockSession, seconds: float
 def test_a_console_that_was_left_alone_lets_the_cluster_be_asked_less_often(end: str) -> None:
     session = MeasuredSession(fakes.build_view())
     feed = ViewFeed(session)
-    feed.poll_picture()
+    feed.poll_frame()
     assert [b - a for a, b in pairwise(list_drawn_times(feed, session, 8))] == [2.0, 2.0, 2.0]
     list_drawn_times(feed, session, 4)
     assert session.eased
@@ -124,5 +124,5 @@ def test_a_console_that_was_left_alone_lets_the_cluster_be_asked_less_often(end:
         feed.note_input()
     else:
         session.happened += 1
-    feed.poll_picture()
+    feed.poll_frame()
     assert not session.eased

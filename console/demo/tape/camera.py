@@ -15,37 +15,37 @@ from console.ui.app import ConsoleApp
 from console.ui.terminal.image import TerminalImage
 
 START_SEQUENCE = "\x1b[?25l\x1b[2J"  # no cursor, an empty screen
-# The last line is cleared for the shell's prompt and the cursor; the picture above it stays.
+# The last line is cleared for the shell's prompt and the cursor; the frame above it stays.
 END_SEQUENCE = "\x1b[m\x1b[{rows};1H\x1b[K\x1b[?25h"
 MAX_PAUSES = 200  # a view needs a few
 READ_ONLY_NOTICE = "a tape is read-only"
 
 
-class PictureSession(ShownSession):
+class FrameSession(ShownSession):
     """A session with one view at a time. Implements `SessionApi`, but refuses everything except reading the view."""
 
     live = transport = demo = None
 
-    def __init__(self, picture: View) -> None:
-        self.picture = picture
+    def __init__(self, frame: View) -> None:
+        self.frame = frame
 
     @property
     def version(self) -> int:
         """The number of the view."""
-        return self.picture.seq
+        return self.frame.seq
 
     @property
     def news(self) -> int:
         """The number of the view: each one is news."""
-        return self.picture.seq
+        return self.frame.seq
 
     def view(self) -> View:
         """Return the present view."""
-        return self.picture
+        return self.frame
 
     def now(self) -> float:
         """Return the time of the view."""
-        return self.picture.now
+        return self.frame.now
 
     def diagnose(self, incident: str = "") -> str:
         """Refuse: the view already contains the diagnosis."""
@@ -66,31 +66,31 @@ class PictureSession(ShownSession):
         return ()
 
 
-async def draw_pictures(
-    pictures: Iterable[View], size: tuple[int, int], theme: str | None = None
+async def draw_frames(
+    frames: Iterable[View], size: tuple[int, int], theme: str | None = None
 ) -> AsyncIterator[tuple[View, str]]:
     """Yield each view with the text to write after the previous one; views that look the same are skipped."""
-    rest = iter(pictures)
-    session = PictureSession(next(rest))
+    rest = iter(frames)
+    session = FrameSession(next(rest))
     app = ConsoleApp(session, theme=theme)
     image = TerminalImage()
     async with app.run_test(size=size) as pilot:
         await _wait_until_settled(pilot)
-        yield session.picture, START_SEQUENCE + _draw_changes(app, image)
-        for picture in rest:
-            session.picture = app.view = picture
-            app.current.show_view(picture)
+        yield session.frame, START_SEQUENCE + _draw_changes(app, image)
+        for frame in rest:
+            session.frame = app.view = frame
+            app.current.show_view(frame)
             await _wait_until_settled(pilot)
             if written := _draw_changes(app, image):
-                yield picture, written
+                yield frame, written
 
 
-async def draw_svg(picture: View, size: tuple[int, int], theme: str = "chaos") -> str:
+async def draw_svg(frame: View, size: tuple[int, int], theme: str = "chaos") -> str:
     """Draw one view as SVG."""
-    app = ConsoleApp(PictureSession(picture), theme=theme)
+    app = ConsoleApp(FrameSession(frame), theme=theme)
     async with app.run_test(size=size) as pilot:
         await _wait_until_settled(pilot)
-        app.current.show_view(picture)
+        app.current.show_view(frame)
         await _wait_until_settled(pilot)
         return app.export_screenshot(title="Chaos Console")
 

@@ -13,13 +13,13 @@ from console.observe.record import FlightRecord
 from console.session.replay.playback import ReplaySession
 
 from . import output_file
-from .camera import END_SEQUENCE, draw_pictures
+from .camera import END_SEQUENCE, draw_frames
 from .output_file import TapeEvent, format_tape
-from .virtual_session import PICTURE_PERIOD_S, PlayedDemo
+from .virtual_session import FRAME_PERIOD_S, PlayedDemo
 
 MIN_SIZE = (40, 10)
 MAX_SIZE = (400, 120)
-LAST_PICTURE_S = 3.0  # how long the last picture stays
+LAST_FRAME_S = 3.0  # how long the last frame stays
 ProgressListener = Callable[[float], None]  # called with the finished share, 0 to 1
 
 
@@ -53,19 +53,19 @@ def record_demo(
 ) -> None:
     """Write the tape of a played demo, with a marker at each chapter. Raises OSError if it cannot be written."""
     asyncio.run(
-        _write_pictures(
-            path, played.pictures, form, f"Chaos Console: {script.title}", _mark_chapters(played.pictures), progress
+        _write_frames(
+            path, played.frames, form, f"Chaos Console: {script.title}", _mark_chapters(played.frames), progress
         )
     )
 
 
-def _mark_chapters(pictures: Sequence[View]) -> list[TapeEvent]:
+def _mark_chapters(frames: Sequence[View]) -> list[TapeEvent]:
     marks = []
     last = 0
-    for view in pictures:
+    for view in frames:
         if view.chapter is not None and view.chapter.number != last:
             last = view.chapter.number
-            marks.append(TapeEvent(view.now - pictures[0].now, "m", view.chapter.title))
+            marks.append(TapeEvent(view.now - frames[0].now, "m", view.chapter.title))
     return marks
 
 
@@ -94,29 +94,27 @@ async def _record_replay(
 ) -> None:
     session = ReplaySession(record, blind=blind, reveal=reveal)
     session.set_speed(speed)
-    pictures = [replace(v, now=v.now / speed) for v in await session.build_views(PICTURE_PERIOD_S * speed)]
-    marks = (
-        [TapeEvent(t / speed, "m", label) for t, label in pictures[-1].playback.marks] if pictures[-1].playback else []
-    )
-    await _write_pictures(path, pictures, form, f"Chaos Console: {record.path.name}", marks, progress)
+    frames = [replace(v, now=v.now / speed) for v in await session.build_views(FRAME_PERIOD_S * speed)]
+    marks = [TapeEvent(t / speed, "m", label) for t, label in frames[-1].playback.marks] if frames[-1].playback else []
+    await _write_frames(path, frames, form, f"Chaos Console: {record.path.name}", marks, progress)
 
 
-async def _write_pictures(
+async def _write_frames(
     path: Path,
-    pictures: Sequence[View],
+    frames: Sequence[View],
     form: TapeFormat,
     title: str,
     marks: Iterable[TapeEvent],
     progress: ProgressListener,
 ) -> None:
-    zero = pictures[0].now
-    end = pictures[-1].now
+    zero = frames[0].now
+    end = frames[-1].now
     events = list(marks)
-    async for picture, written in draw_pictures(pictures, form.size, form.theme):
-        events.append(TapeEvent(picture.now - zero, "o", written))
-        progress((picture.now - zero) / max(0.001, end - zero))
-    events.append(TapeEvent(end - zero + LAST_PICTURE_S, "o", END_SEQUENCE.format(rows=form.size[1])))
+    async for frame, written in draw_frames(frames, form.size, form.theme):
+        events.append(TapeEvent(frame.now - zero, "o", written))
+        progress((frame.now - zero) / max(0.001, end - zero))
+    events.append(TapeEvent(end - zero + LAST_FRAME_S, "o", END_SEQUENCE.format(rows=form.size[1])))
     events.sort(key=lambda e: e.t)
     output_file.write_tape(
-        path, format_tape(events, form.size, version=form.version, title=title, began=int(pictures[0].wall))
+        path, format_tape(events, form.size, version=form.version, title=title, began=int(frames[0].wall))
     )

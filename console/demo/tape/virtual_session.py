@@ -27,7 +27,7 @@ from console.observe.plan import Plan
 from console.observe.regions import RegionSource
 from console.observe.supervised_source import run_meanwhile
 from console.own_load.order import LoadOrder
-from console.session.components import Components
+from console.session.components import SessionResources
 from console.session.live import Session
 from console.session.wiring import build_session
 from console.settings import Settings
@@ -90,7 +90,7 @@ def run_in_virtual_time(work: Coroutine[Any, Any, T]) -> T:
 
 SETTLE_S = 40.0  # simulated before the session begins, so that the cluster has settled
 WORLD_STEP_S = 0.05
-PICTURE_PERIOD_S = 0.25  # as often as the console draws
+FRAME_PERIOD_S = 0.25  # as often as the console draws
 
 
 class LoopClock(Clock):
@@ -123,7 +123,7 @@ class PlayedDemo:
     demo: GuidedDemo
     code: int = 0
     lines: list[tuple[float, Chapter, str]] = field(default_factory=list)
-    pictures: list[View] = field(default_factory=list)
+    frames: list[View] = field(default_factory=list)
 
 
 def play_demo(
@@ -149,7 +149,7 @@ async def open_virtual_session(
     with TemporaryDirectory(prefix="chaos-virtual-") as folder:  # for the key of the audit log
         db = Database.open_in_memory(Path(folder))
         session = build_session(
-            Components(
+            SessionResources(
                 mode=Mode.SIMULATED,
                 project=world.spec.project,
                 clock=clock,
@@ -200,7 +200,7 @@ async def _play_demo(script: Script, seed: int, target: str, blind: bool, detect
             lambda chapter, line: lines.append((session.now(), chapter, line)), True, target, detect_s
         )
         played = PlayedDemo(session, GuidedDemo(session, script, options), lines=lines)
-        async with run_meanwhile("pictures", _repeat(PICTURE_PERIOD_S, lambda: played.pictures.append(session.view()))):
+        async with run_meanwhile("frames", _repeat(FRAME_PERIOD_S, lambda: played.frames.append(session.view()))):
             played.code = await played.demo.run()
         return played
 

@@ -150,9 +150,11 @@ class SessionContext:
         return answer
 
     async def start_check(self) -> CheckState | Refusal:
-        desk = self._session.consistency
-        why = await desk.start(CheckRequest())
-        return Refusal(NO_CHECK, f"the consistency check cannot start: {why}") if why or not desk.state else desk.state
+        check = self._session.consistency
+        why = await check.start(CheckRequest())
+        return (
+            Refusal(NO_CHECK, f"the consistency check cannot start: {why}") if why or not check.state else check.state
+        )
 
     def set_stale_reads(self, on: bool) -> None:
         self._session.consistency.set_stale_reads(on)
@@ -301,7 +303,7 @@ async def _run_and_store(
     )
     session.tell(RunEnded(session.now(), run))
     if run.rollback is not Outcome.COMPLETE or run.status is Status.REJECTED:
-        await escalate_run(db, session.desks.tickets.lab, folder, run)
+        await escalate_run(db, session.lookups.tickets.lab, folder, run)
     return run
 
 

@@ -11,7 +11,7 @@ from console.model.experiment import Experiment
 from console.model.fault import Refusal
 from console.model.own_load import LoadRequest
 from console.session.live import Session
-from console.session.load_desk import LoadRefusedError
+from console.session.load_controller import LoadRefusedError
 
 NO_LOAD = "NO_LOAD"
 

@@ -234,4 +234,4 @@ def _carry_over_subject(request: AdviceRequest, earlier: Sequence[Turn]) -> Advi
     goes_on |= question.has_match(r"^\s*why\b") and not question.words  # `why is it slow` has its own subject
     if not earlier or not goes_on or question.components or question.faults:
         return request
-    return replace(request, question=parse_question(f"{earlier[-1].question} {question.text}", request.picture))
+    return replace(request, question=parse_question(f"{earlier[-1].question} {question.text}", request.cluster_view))

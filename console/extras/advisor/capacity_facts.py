@@ -28,7 +28,7 @@ HOT_FACTOR = 1.5  # multiple of the mean from which on a store counts as overloa
 async def describe_capacity(request: AdviceRequest) -> list[Fact]:
     """Return disk space, its growth and the highest throughput; first the one that the question is about."""
     found = {
-        "space": describe_disk_space(request) if request.picture is not None else [],
+        "space": describe_disk_space(request) if request.cluster_view is not None else [],
         "growth": await describe_growth(request),
         "peak": await compare_with_peak(request),
     }
@@ -83,7 +83,7 @@ def _describe_store_growth(name: str, hours: Sequence[StoreSpace]) -> str:
 async def compare_with_peak(request: AdviceRequest) -> list[Fact]:
     """Return the highest throughput measured on this cluster, and the present share of it."""
     measured = await _find_peak(request)
-    now = measure_baseline_ops(request.view.cluster) if request.picture is not None else None
+    now = measure_baseline_ops(request.view.cluster) if request.cluster_view is not None else None
     if measured is None:
         ramp = (Proposal("experiments", "`load-ramp` measures it"),)
         present = "" if now is None else f"Clients reach {now:,.0f} operations/s now. "

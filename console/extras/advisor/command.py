@@ -40,9 +40,9 @@ from console.settings import get_state_dir
 from console.storage import StorageError
 from console.storage.database import open_database
 
-from .desk import build_offline_advisor
 from .file_facts import read_attachment
 from .prompts import load_modes, translate_question
+from .service import build_offline_advisor
 from .topic_choice import describe_unknown_command
 
 LOAD_TIMEOUT_S = 4.0  # a rate needs two lines of the client

@@ -1,4 +1,4 @@
-"""Facts about how the console is built: the modules of a question with their rooms, and the page that describes it."""
+"""Facts about how the console is built: the modules and packages of a question, and the page about them."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ CLUSTER_DESIGN = (
     "more losses at once. The loss of a host or zone is survived only if a majority is elsewhere, which takes three of "
     "them. `chaos-console spof` lists the single points of failure, and the experiment `domain-n-1` tests one loss."
 )
-MAX_ROOMS = 2
+MAX_PACKAGES = 2
 MAX_MODULES = 4  # of each package
 PACKAGE_FOLDER = Path(__file__).resolve().parents[2]
-_ROOM_ROW = re.compile(r"`console/((?:extras/)?\w+)(?:/|\.py)`: ")
-_ROOM_IMPORT = re.compile(r"^\s*(?:from|import) console\.((?:extras\.)?\w+)", re.MULTILINE)
+_PACKAGE_ROW = re.compile(r"`console/((?:extras/)?\w+)(?:/|\.py)`: ")
+_PACKAGE_IMPORT = re.compile(r"^\s*(?:from|import) console\.((?:extras\.)?\w+)", re.MULTILINE)
 # Words of a task that name no module.
 TASK_WORDS = frozenset((
     "add", "another", "build", "change", "create", "extend", "make", "new", "put", "support", "write", "instead", "use",
@@ -66,32 +66,36 @@ def load_change_kinds() -> tuple[ExampleIndex, dict[str, ChangeKind]]:
 
 
 def describe_design(request: AdviceRequest) -> list[Fact]:
-    """Return the steps of the change that a question describes, or its rooms; otherwise a map of all rooms."""
+    """Return the steps of the change that a question describes, or its packages; otherwise a map of all packages."""
     kind = find_change_kind(request.question.text)
     words = _list_subject_words(request)
     if kind.name == CLUSTER_KIND:
-        present = describe_redundancy(request) if request.picture is not None else []
+        present = describe_redundancy(request) if request.cluster_view is not None else []
         return [Fact(CLUSTER_DESIGN, "the rule of majorities"), *present]
     if steps := _read_steps(kind):
         section = Fact(f"**{kind.name}**\n\n{steps}", f"{EXTENDING_PAGE}: {kind.name}")
-        return [section, *_describe_dependencies(_list_named_rooms(steps)[:MAX_ROOMS])]
-    rooms = _find_rooms(words)
-    found = [*_quote_section(words), *(_describe_room(room, words) for room in rooms), *_describe_dependencies(rooms)]
-    if rooms and not kind.name:
+        return [section, *_describe_dependencies(_list_named_packages(steps)[:MAX_PACKAGES])]
+    packages = _find_packages(words)
+    found = [
+        *_quote_section(words),
+        *(_describe_package(package, words) for package in packages),
+        *_describe_dependencies(packages),
+    ]
+    if packages and not kind.name:
         found.insert(
             0, Fact("The rules know no such change. These packages only share words with it:", ARCHITECTURE_PAGE)
         )
     head = "No package is named by these words. " if words else ""
-    rows = "\n".join(f"- {row.text}" for row in _load_rooms().values())
+    rows = "\n".join(f"- {row.text}" for row in _load_packages().values())
     return found or [Fact(f"{head}Each package imports only from those below it:\n\n{rows}", ARCHITECTURE_PAGE)]
 
 
 def describe_options(request: AdviceRequest) -> list[Fact]:
     """Return the way without code and the way with it, for a known kind of change."""
     kind = find_change_kind(request.question.text)
-    if not kind.without_code or not (rooms := _list_named_rooms(_read_steps(kind))):
+    if not kind.without_code or not (packages := _list_named_packages(_read_steps(kind))):
         return []
-    with_code = f"the steps above, in {pluralize(len(rooms), 'package')} ({', '.join(rooms)})"
+    with_code = f"the steps above, in {pluralize(len(packages), 'package')} ({', '.join(packages)})"
     return [Fact(f"- Without code: {kind.without_code}\n- With code: {with_code}.", f"{EXTENDING_PAGE}: {kind.name}")]
 
 
@@ -99,22 +103,23 @@ def _read_steps(kind: ChangeKind) -> str:
     return manual_index.read_whole_sections(EXTENDING_PAGE).get(kind.name, "")
 
 
-def _list_named_rooms(text: str) -> list[str]:
-    """Return the rooms whose files a text names, the most often named first."""
+def _list_named_packages(text: str) -> list[str]:
+    """Return the packages whose files a text names, the most often named first."""
     return [
-        room
-        for room, _ in Counter(re.findall(r"`console/((?:extras/)?\w+)", text)).most_common()
-        if room in _load_rooms()
+        package
+        for package, _ in Counter(re.findall(r"`console/((?:extras/)?\w+)", text)).most_common()
+        if package in _load_packages()
     ]
 
 
-def _describe_dependencies(rooms: Sequence[str]) -> list[Fact]:
-    """Return what the rooms import, and which rooms a change to them may break, from the source."""
+def _describe_dependencies(packages: Sequence[str]) -> list[Fact]:
+    """Return what the packages import, and which packages a change to them may break, from the source."""
     imports = _read_imports()
     lines = [
-        f"- `{room}` uses {', '.join(sorted(imports[room])) or 'no other package'}. A change to its interface reaches "
-        f"{', '.join(other for other, used in imports.items() if room in used) or 'no other package'}."
-        for room in rooms
+        f"- `{package}` uses {', '.join(sorted(imports[package])) or 'no other package'}. "
+        "A change to its interface reaches "
+        f"{', '.join(other for other, used in imports.items() if package in used) or 'no other package'}."
+        for package in packages
     ]
     return [Fact("\n".join(lines), "the imports of the code")] if lines else []
 
@@ -123,43 +128,43 @@ def _list_subject_words(request: AdviceRequest) -> list[str]:
     return [w for w in request.question.words if w not in TASK_WORDS]
 
 
-def _load_rooms() -> dict[str, manual_index.Section]:
-    """Return each room's row in the table of rooms, without the name of the page."""
+def _load_packages() -> dict[str, manual_index.Section]:
+    """Return each package's row in the table of packages, without the name of the page."""
     rows = manual_index.list_sections(ARCHITECTURE_PAGE)
-    rooms = {found[1]: replace(row, where="") for row in rows if (found := _ROOM_ROW.match(row.text))}
-    return {room: row for room, row in rooms.items() if room != "extras"}  # each extra has a row of its own
+    packages = {found[1]: replace(row, where="") for row in rows if (found := _PACKAGE_ROW.match(row.text))}
+    return {package: row for package, row in packages.items() if package != "extras"}  # each extra has a row of its own
 
 
-def _find_rooms(words: Sequence[str]) -> list[str]:
-    """Return the rooms whose purpose and best modules cover most of the words."""
+def _find_packages(words: Sequence[str]) -> list[str]:
+    """Return the packages whose purpose and best modules cover most of the words."""
     scores = {
-        room: manual_index.measure_coverage(row, words)
-        + sum(manual_index.measure_coverage(module, words) for module in _find_modules(room, words)) / MAX_MODULES
-        for room, row in _load_rooms().items()
+        package: manual_index.measure_coverage(row, words)
+        + sum(manual_index.measure_coverage(module, words) for module in _find_modules(package, words)) / MAX_MODULES
+        for package, row in _load_packages().items()
     }
-    best = sorted(scores, key=lambda room: -scores[room])[:MAX_ROOMS]
-    return [room for room in best if scores[room] > manual_index.MIN_RELATIVE_SCORE * scores[best[0]]]
+    best = sorted(scores, key=lambda package: -scores[package])[:MAX_PACKAGES]
+    return [package for package in best if scores[package] > manual_index.MIN_RELATIVE_SCORE * scores[best[0]]]
 
 
-def _find_modules(room: str, words: Sequence[str]) -> list[manual_index.Section]:
-    modules = (m for m in manual_index.list_sections(f"console/{room}/", code=True) if "__init__" not in m.where)
+def _find_modules(package: str, words: Sequence[str]) -> list[manual_index.Section]:
+    modules = (m for m in manual_index.list_sections(f"console/{package}/", code=True) if "__init__" not in m.where)
     coverages = {module: manual_index.measure_coverage(module, words) for module in modules}
     return sorted((m for m in coverages if coverages[m]), key=lambda m: -coverages[m])[:MAX_MODULES]
 
 
-def _describe_room(room: str, words: Sequence[str]) -> Fact:
-    lines = [f"- `{module.where}`: {module.text.splitlines()[0]}" for module in _find_modules(room, words)]
-    return Fact("\n".join([_load_rooms()[room].text, "", *lines]).strip(), ARCHITECTURE_PAGE)
+def _describe_package(package: str, words: Sequence[str]) -> Fact:
+    lines = [f"- `{module.where}`: {module.text.splitlines()[0]}" for module in _find_modules(package, words)]
+    return Fact("\n".join([_load_packages()[package].text, "", *lines]).strip(), ARCHITECTURE_PAGE)
 
 
 @cache
 def _read_imports() -> dict[str, set[str]]:
-    """Return the rooms that each room imports."""
+    """Return the packages that each package imports."""
     imports = {}
-    for room in _load_rooms():
-        files = [*PACKAGE_FOLDER.glob(f"{room}/**/*.py"), *PACKAGE_FOLDER.glob(f"{room}.py")]
-        names = {name for f in files for name in _ROOM_IMPORT.findall(f.read_text(encoding="utf-8"))}
-        imports[room] = {name.replace(".", "/") for name in names} - {room, "extras"}
+    for package in _load_packages():
+        files = [*PACKAGE_FOLDER.glob(f"{package}/**/*.py"), *PACKAGE_FOLDER.glob(f"{package}.py")]
+        names = {name for f in files for name in _PACKAGE_IMPORT.findall(f.read_text(encoding="utf-8"))}
+        imports[package] = {name.replace(".", "/") for name in names} - {package, "extras"}
     return imports
 
 

@@ -52,7 +52,7 @@ class AdviceRequest:
 
     question: Question
     sources: FactSources
-    picture: View | None
+    cluster_view: View | None
     material: AttachedFile | None = None
     detail: str = ""  # what of its topic it asks for, a key in the files of examples
     ticket: str = ""  # the ticket whose conversation it continues
@@ -60,8 +60,8 @@ class AdviceRequest:
     @property
     def view(self) -> View:
         """The present view; only for code that runs if there is a cluster."""
-        assert self.picture is not None
-        return self.picture
+        assert self.cluster_view is not None
+        return self.cluster_view
 
 
 def format_live_source(subject: str) -> str:

@@ -150,7 +150,7 @@ def decode_material(material: AttachedFile) -> list[Mapping[str, Any]]:
 
 async def describe_exposure(request: AdviceRequest) -> list[Fact]:
     """Return which ports of the running cluster are open to other machines, and which containers are production."""
-    if request.picture is None or request.sources.read_details is None:
+    if request.cluster_view is None or request.sources.read_details is None:
         return []
     said = []
     read = 0
@@ -170,7 +170,7 @@ def check_compose_file(request: AdviceRequest) -> list[Fact]:
     """Check the Compose files from which the running project was started, if they are on this machine."""
     if request.material is not None:
         return check_file(request)
-    containers = request.picture.cluster.containers.values() if request.picture is not None else ()
+    containers = request.cluster_view.cluster.containers.values() if request.cluster_view is not None else ()
     paths = next((c.labels[CONFIG_FILES_LABEL] for c in containers if c.labels.get(CONFIG_FILES_LABEL)), "")
     if not paths:
         return [Fact("The Compose file of this cluster is not known; name one.", "labels")]

@@ -138,7 +138,7 @@ def describe_action(request: AdviceRequest) -> list[Fact]:
 
 def describe_runbook(request: AdviceRequest) -> list[Fact]:
     """Return the runbook of a named fault, or of the diagnosed one: check, act, verify."""
-    meant = _find_incident(request) if request.picture is not None else None
+    meant = _find_incident(request) if request.cluster_view is not None else None
     kinds = request.question.faults or ((meant[1].fault,) if meant is not None else ())
     found = []
     for kind in kinds[:MOST_INCIDENTS]:

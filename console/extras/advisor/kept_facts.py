@@ -164,7 +164,7 @@ async def _list_injected(request: AdviceRequest, since: float) -> list[str]:
     if db is None or request.sources.has_secret or request.sources.in_drill:
         return []
     try:
-        labs = [lab.id for lab in await list_labs(db) if _is_present_lab(lab, request.picture)]
+        labs = [lab.id for lab in await list_labs(db) if _is_present_lab(lab, request.cluster_view)]
         injections = [i for lab in labs for i in await Journal(db, lab).list_recent()]
     except StorageError:
         return []
@@ -338,7 +338,7 @@ async def search_records(request: AdviceRequest) -> list[Fact]:
 
 async def suggest_next(request: AdviceRequest) -> list[Fact]:
     """Return what to do next: what an open incident needs, otherwise an experiment that was never tried here."""
-    if request.picture is not None and any(i.ended is None and i.sure for i in request.view.incidents):
+    if request.cluster_view is not None and any(i.ended is None and i.sure for i in request.view.incidents):
         return describe_repair(request)
     return await suggest_experiment(request)
 

@@ -169,7 +169,7 @@ def describe_cluster_state(request: AdviceRequest) -> list[Fact]:
 
 def describe_unknown_components(request: AdviceRequest) -> list[Fact]:
     """Return that the cluster has no store or PD member of a name in the question."""
-    if request.picture is None or not request.view.cluster.stores:
+    if request.cluster_view is None or not request.view.cluster.stores:
         return []
     known = {name.lower() for name in request.question.components}
     unknown = [w for w in request.question.words if re.fullmatch(r"(tikv|pd)-?\d+", w) and w not in known]
@@ -310,7 +310,7 @@ def _describe_lost_replicas(request: AdviceRequest) -> str:
 
 def describe_data_safety(request: AdviceRequest) -> list[Fact]:
     """Return the state of the replicas, and that the console does not see the data itself."""
-    if request.picture is None:
+    if request.cluster_view is None:
         return []
     (regions,) = describe_regions(request)
     limit = "A write is confirmed once a majority of its replicas has it. Only an experiment reads records back."
@@ -372,7 +372,7 @@ def describe_block(request: AdviceRequest) -> list[Fact]:
     """Return what blocks injections now, with its remedy; otherwise the last refusal, and where the key works."""
     named = manual_lookup.find_named_keys(request.question.text)
     found = [] if FAULT_KEYS.intersection(named) else [fact for key in named[:1] for fact in _describe_key(key)]
-    if request.picture is None:
+    if request.cluster_view is None:
         page = manual_lookup.find_answer(REASONS_PAGE)
         return found or ([Fact(page.text, page.where)] if page is not None else [])
     reasons = _list_blocks(request.view, is_secret=request.sources.has_secret or request.sources.in_drill)

@@ -49,7 +49,7 @@ def suggest_faults(request: AdviceRequest) -> list[Fact]:
 
 def list_kinds(request: AdviceRequest) -> list[Fact]:
     """Return all kinds by family, without those that cannot work here."""
-    usable = None if request.picture is None else {e.fault.kind for e in request.view.faults if e.availability.ok}
+    usable = None if request.cluster_view is None else {e.fault.kind for e in request.view.faults if e.availability.ok}
     families: dict[str, list[str]] = {}
     for kind in _KINDS.values():
         if not usable or kind.spec.kind in usable:
@@ -82,7 +82,7 @@ def _find_client_effect(kind: str, request: AdviceRequest) -> str:
 
 def propose_injection(spec: Fault, request: AdviceRequest) -> tuple[Proposal, ...]:
     """Propose to inject the kind, but not in a drill or in a read-only session."""
-    if request.picture is None or request.picture.read_only or request.sources.in_drill:
+    if request.cluster_view is None or request.cluster_view.read_only or request.sources.in_drill:
         return ()
     fitting = [c for c in request.question.components if _can_inject(spec, c, request)]
     if Role.PD in spec.targets and Role.STORE in spec.targets and request.question.has_match(_PD_AS_TARGET):

@@ -95,7 +95,7 @@ def build_request_body(
             }
         ],
     }
-    if looks and not exam and request.picture is not None:
+    if looks and not exam and request.cluster_view is not None:
         request_body["tools"] = list(MODEL_TOOLS)
     return request_body, fence
 
@@ -209,11 +209,11 @@ def _build_finished_answer(
     answer: Advice, mode: AdviceMode, request: AdviceRequest, facts: NumberedFacts, tool_output: str
 ) -> Advice:
     """Take the commands out of the text, name the sources, and note doubts."""
-    text, proposals, impossible = extract_proposals(answer.text, request.picture)
+    text, proposals, impossible = extract_proposals(answer.text, request.cluster_view)
     names = find_citations(text)
     material = request.material.text if request.material is not None else ""
     unknown = find_invented(
-        text, "\n".join((facts.text, tool_output, material, request.question.text)), request.picture
+        text, "\n".join((facts.text, tool_output, material, request.question.text)), request.cluster_view
     )
     doubts = [f"cites {n}, which is not a given fact" for n in names if n not in facts.sources]
     if unknown:

@@ -43,11 +43,11 @@ async def gather_facts(
 
 async def _gather_for_question(request: AdviceRequest, *, may_guess: bool) -> list[Fact]:
     chosen = await asyncio.to_thread(
-        choose_topic, request.question, request.picture, request.ticket, may_guess=may_guess
+        choose_topic, request.question, request.cluster_view, request.ticket, may_guess=may_guess
     )
     if chosen is None:
         return await search_records(request)
-    if chosen.topic.needs_cluster and request.picture is None:
+    if chosen.topic.needs_cluster and request.cluster_view is None:
         why = f" ({request.sources.no_cluster})" if request.sources.no_cluster else ""
         return [Fact(f"{NO_CLUSTER}{why}.", "live state")]
     found = await gather_topic(chosen.topic, narrow_request(request, chosen.detail))
@@ -79,7 +79,7 @@ def build_answer(
         DiagnosisStatus.DONE,
         clean_block("\n\n".join(t for t in texts if t) or NO_ANSWER, MAX_TEXT_LENGTH),
         tuple(dict.fromkeys(clean_line(f.source, 200) for f in every)),
-        remove_duplicates(p for f in every for p in f.proposals if is_possible(p.line, request.picture)),
+        remove_duplicates(p for f in every for p in f.proposals if is_possible(p.line, request.cluster_view)),
         note=f"answered by rules{left}; with ANTHROPIC_API_KEY a model {mode.adds}",
     )
 

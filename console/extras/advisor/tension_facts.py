@@ -121,7 +121,7 @@ def _summarize_seconds(values: Sequence[float | None]) -> str:
 
 
 async def _count_available_kinds(request: AdviceRequest) -> str:
-    view = request.picture
+    view = request.cluster_view
     if view is None or not all(e.availability.known for e in view.faults):
         return f"{len(FAULTS)}; `chaos-console faults` checks which work here"
     return f"{len(view.faults)}, of which {sum(e.availability.ok for e in view.faults)} work here"
@@ -156,14 +156,14 @@ async def _read_model_cost(request: AdviceRequest) -> str:
 
 
 async def _list_hosts(request: AdviceRequest) -> str:
-    view = request.picture
+    view = request.cluster_view
     hosts = sorted({c.host for c in view.cluster.containers.values() if c.host}) if view is not None else []
     return f"{pluralize(len(hosts), 'host')}: {', '.join(hosts)}" if hosts else "1"
 
 
 def _list_answer_times(request: AdviceRequest) -> list[tuple[float, str]]:
     """Return the milliseconds of the last answer on each port, with the name of its component."""
-    view = request.picture
+    view = request.cluster_view
     if view is None:
         return []
     probes = [(name, view.cluster.get_port_probe(name).rtt_ms) for name in view.cluster.stores]

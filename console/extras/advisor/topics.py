@@ -43,7 +43,7 @@ class Topic:
 
 async def gather_topic(topic: Topic, request: AdviceRequest) -> list[Fact]:
     """Return the facts about a topic."""
-    if topic.needs_cluster and request.picture is None:
+    if topic.needs_cluster and request.cluster_view is None:
         return []
     found = topic.gather_facts(request)
     return await found if inspect.isawaitable(found) else found

@@ -19,7 +19,7 @@ from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.ticket import TicketAct
 from console.model.view import View
 from console.session.run_reports import Reports
-from console.session.search_desk import SearchDesk
+from console.session.text_search import TextSearch
 from console.session.tickets import Tickets
 from console.sim.evaluate.staged_faults import ACT_BY_NAME, choose_targets
 from console.storage import Database, runs, tickets
@@ -77,8 +77,8 @@ async def build_ground(world: AskedWorld, moment: Moment, db: Database) -> FactS
         view = replace(view, disarmed=world.disarmed, read_only=bool(why), read_only_reason=why)
     if world.exam and view is not None:  # the same view as on the screen of a drill
         view = replace(view, incidents=(), verdicts={}, timeline=(), diagnosis=None)
-    desks = (Tickets(db, ASSESSMENT_LAB), Reports(db), SearchDesk(db))
-    return FactSources(lambda: view, *desks, in_drill=world.exam, db=db, lab=ASSESSMENT_LAB)
+    lookups = (Tickets(db, ASSESSMENT_LAB), Reports(db), TextSearch(db))
+    return FactSources(lambda: view, *lookups, in_drill=world.exam, db=db, lab=ASSESSMENT_LAB)
 
 
 async def _add_ticket(db: Database, past: PastTicket) -> None:

@@ -120,7 +120,7 @@ class TrialScreen(LoadedScreen):
         session = self.console.session
         if session is None:
             raise UnavailableError("not connected yet")
-        self._show_entries(await session.desks.trials.list_trials())
+        self._show_entries(await session.lookups.trials.list_trials())
 
     def _show_problem(self, problem: str) -> None:
         self._show_entries((), problem)
@@ -151,5 +151,5 @@ class TrialScreen(LoadedScreen):
 
     def _start_trial(self, name: str) -> None:
         if self.console.session is not None:
-            self.console.show_notice(self.console.session.desks.trials.run_trial(name), "info")
+            self.console.show_notice(self.console.session.lookups.trials.run_trial(name), "info")
             self.start_loading()

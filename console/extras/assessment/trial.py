@@ -24,7 +24,7 @@ from console.sim.physics.world import World
 from console.sim.scenarios import Scenario
 
 from .attacks import ATTACKS
-from .desk import is_critical
+from .service import is_critical
 
 if TYPE_CHECKING:
     from console.demo.tape.world_lab import WorldLab

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 from msgspec import structs
 
 from console.model.observation import DOCKER
-from console.model.session_api import AdvisorApi, Demo, DesksApi, Live, SessionApi, Transport, TrialsApi
+from console.model.session_api import AdvisorApi, Demo, Live, LookupsApi, SessionApi, Transport, TrialsApi
 from console.model.view import View
-from console.session.desks import AuditReader, Desks
 from console.session.game_master import remove_opinion
-from console.session.search_desk import SearchDesk
+from console.session.lookups import AuditReader, Lookups
+from console.session.text_search import TextSearch
 from console.session.tickets import Tickets
 from console.session.timeline import WORDING_BY_ACTION
 
@@ -40,21 +40,21 @@ def _remove_engine_details(view: View) -> View:
     return replace(view, cluster=structs.replace(view.cluster, containers=containers), timeline=events)
 
 
-class _VeiledDesks:
-    """The desks of a session without what names the fault: tickets, the audit log, and stored data in the search."""
+class _VeiledLookups:
+    """The lookups of a session without what names the fault: tickets, the audit log, and stored data in the search."""
 
-    def __init__(self, desks: Desks) -> None:
-        self._desks = desks
+    def __init__(self, lookups: Lookups) -> None:
+        self._lookups = lookups
         self.tickets = Tickets(why_none="in a drill the tickets are shown after your answer")
         self.audit = AuditReader(why_none="in a drill the audit log is shown after your answer")
-        self.search = SearchDesk()
-        self.reports = desks.reports
-        self.figures = desks.figures
-        self.check_services = desks.check_services
+        self.search = TextSearch()
+        self.reports = lookups.reports
+        self.figures = lookups.figures
+        self.check_services = lookups.check_services
 
     @property
     def trials(self) -> TrialsApi:
-        return self._desks.trials
+        return self._lookups.trials
 
 
 class LearnerSession:
@@ -99,9 +99,9 @@ class LearnerSession:
         return _remove_engine_details(remove_opinion(view)) if self._drill.hidden else view
 
     @property
-    def desks(self) -> DesksApi:
-        """The desks of the session, without the answer while the drill hides the diagnosis."""
-        return _VeiledDesks(self._session.desks) if self._drill.hidden else self._session.desks
+    def lookups(self) -> LookupsApi:
+        """The lookups of the session, without the answer while the drill hides the diagnosis."""
+        return _VeiledLookups(self._session.lookups) if self._drill.hidden else self._session.lookups
 
     def advisor(self) -> AdvisorApi:
         """Return an advisor that sees only what the learner sees, and does not name the fault."""

@@ -1,4 +1,4 @@
-"""Connects the configured chats to a watch: each has its own path, and asks the session's desks and advisor.
+"""Connects the configured chats to a watch: each has its own path, and asks the session's lookups and advisor.
 
 The commands that the advisor proposes are not run, no file is read for a chat, and no model is paid.
 """
@@ -26,7 +26,7 @@ from console.storage.audit import AuditTrail
 from console.storage.database import open_database
 from console.storage.diary import CHAT_SERVICE, AnswerTime, record_answer_time
 
-from .chat.desk import ChatAdvisorApi, ChatDesk, ChatRequest, LateAnswers
+from .chat.context import ChatAdvisorApi, ChatContext, ChatRequest, LateAnswers
 from .chat.discord import Discord
 from .chat.slack import Slack
 from .chat.slash_commands import SlashCommands
@@ -93,8 +93,10 @@ class KillSwitch:
         return "\n".join(lines) or "Nothing was injected. No fault can be injected until the console is armed."
 
 
-def build_desk(session: Session, settings: Settings, home: Path, advisor: ChatAdvisorApi | None = None) -> ChatDesk:
-    """Create the desk that the commands of every chat share."""
+def build_chat_context(
+    session: Session, settings: Settings, home: Path, advisor: ChatAdvisorApi | None = None
+) -> ChatContext:
+    """Create the context that the commands of every chat share."""
 
     async def read_figures() -> str:
         from console.reports.kept_figures import load_period_figures
@@ -126,7 +128,7 @@ def build_desk(session: Session, settings: Settings, home: Path, advisor: ChatAd
     def start_storing(seconds: float) -> None:
         session.start_task(f"answer time {uuid.uuid4()}", store_answer_time(seconds))  # one task runs for each name
 
-    return ChatDesk(
+    return ChatContext(
         session,
         KillSwitch(),
         read_figures,
@@ -155,7 +157,7 @@ class Chats:
     @staticmethod
     async def create(session: Session, settings: Settings, home: Path, advisor: ChatAdvisorApi | None = None) -> Chats:
         """Create the chats of the settings. Raises MissingSecretError if Slack's signing secret cannot be read."""
-        commands = SlashCommands(build_desk(session, settings, home, advisor))
+        commands = SlashCommands(build_chat_context(session, settings, home, advisor))
         late_answers = LateAnswers()
         handlers: dict[str, RequestHandler] = {}
         if settings.discord.application:

@@ -22,7 +22,7 @@ from .alerts.courier import Courier
 from .alerts.other_causes import AuditAlerts, Escalation, TroubleAlerts
 from .alerts.outbox import Outbox
 from .alerts.register import AlertRegister
-from .chat.desk import ChatAdvisorApi
+from .chat.context import ChatAdvisorApi
 from .chats import ChatAdvisor, Chats
 from .endpoints import Endpoints, ForgedRequests, serve_status
 from .figures import LoopLag, MetricsCollector, Tally
@@ -59,8 +59,8 @@ class Watch:
         self._print_line = print_line
         self._advisor = advisor or ChatAdvisor(session)
         outbox = Outbox(home)
-        desk = session.desks.tickets
-        lab = desk.lab or session.components.project
+        tickets = session.lookups.tickets
+        lab = tickets.lab or session.components.project
         self._register = AlertRegister(home, lab)
         self._lab = lab
         self._newest_incident = ""
@@ -178,12 +178,14 @@ class Watch:
         if not any(r.unacknowledged for r in self._settings.alerts):
             return
         db = self._session.components.db
-        desk = self._session.desks.tickets
+        tickets = self._session.lookups.tickets
         clock = self._session.components.clock
         if db is None:
             self._print_line(NO_ESCALATION)
             return
         routes = self._settings.alerts
         courier = self.courier
-        work = Escalation(db, desk.lab, desk.who, routes, courier, self._register, clock.wall, self._list_injected)
+        work = Escalation(
+            db, tickets.lab, tickets.who, routes, courier, self._register, clock.wall, self._list_injected
+        )
         self._session.start_task("escalation", work.run())

@@ -28,7 +28,7 @@ from console.session.detection_timer import fill_lanes
 from console.session.sinks import IncidentChanges
 from console.session.timeline import Timeline
 
-from ..desks import Desks
+from ..lookups import Lookups
 from .judge import find_truth
 
 FRAME_PERIOD_S = 0.25
@@ -55,9 +55,9 @@ class ShownSession:
         return "this is a record: it has the reads of its session"
 
     @cached_property
-    def desks(self) -> Desks:
-        """Desks without stored data: only the console's own texts can be searched."""
-        return Desks()
+    def lookups(self) -> Lookups:
+        """Lookups without stored data: only the console's own texts can be searched."""
+        return Lookups()
 
     def advisor(self) -> AdvisorApi:
         """Return the advisor over the shown data."""

@@ -112,16 +112,16 @@ class AuditScreen(LoadedScreen):
         session = self.console.session
         shown = self.query_one(AuditList)
         if session is not None:
-            shown.chain_message, shown.chain_intact = await session.desks.audit.verify_chain()
+            shown.chain_message, shown.chain_intact = await session.lookups.audit.verify_chain()
             shown.rebuild()
 
     async def _load_data(self) -> None:
         session = self.console.session
         if session is None:
             raise UnavailableError("Not connected yet.")
-        self._show_entries(await session.desks.audit.list_rows())
+        self._show_entries(await session.lookups.audit.list_rows())
         selected = self.query_one(AuditList).cursor
-        lines = await session.desks.audit.read_row(int(selected)) if selected else ()
+        lines = await session.lookups.audit.read_row(int(selected)) if selected else ()
         self.query_one(AuditRowText).show_row(selected, lines)
 
     def _show_problem(self, problem: str) -> None:

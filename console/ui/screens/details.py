@@ -180,9 +180,9 @@ class Facts(Board):
         height = min(len(rows) + 2, max(5, self.app.size.height // 2))
         if self.styles.height is None or self.size.height != height:
             self.styles.height = height
-        from console.ui.themes import FRAMES_BY_THEME
+        from console.ui.themes import BORDERS_BY_THEME
 
-        frame = FRAMES_BY_THEME.get(self.app.theme, FRAMES_BY_THEME["chaos"])[0]
+        frame = BORDERS_BY_THEME.get(self.app.theme, BORDERS_BY_THEME["chaos"])[0]
         title = line(("Details ", "title"), (self.component, "accent"))
         body = [line(" ", *row) for row in rows]
         self.paint(draw_frame(body, (self.size.width, self.size.height), frame, "frame", title))

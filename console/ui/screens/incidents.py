@@ -373,10 +373,10 @@ class IncidentsScreen(LoadedScreen):
         session = self.console.session
         if session is None:
             return
-        self._show_tickets(await session.desks.tickets.list_tickets())
+        self._show_tickets(await session.lookups.tickets.list_tickets())
         below = self.query_one(Findings)
         if below.ticket is not None:
-            history = await session.desks.tickets.read_history(below.ticket.id)
+            history = await session.lookups.tickets.read_history(below.ticket.id)
             if history != below.entries:
                 below.entries = history
                 below.rebuild()

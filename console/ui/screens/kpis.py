@@ -101,7 +101,7 @@ class KpisScreen(LoadedScreen):
         if session is None:
             raise UnavailableError("Not connected yet.")
         shown = self.query_one(KpiList)
-        shown.kpis = await session.desks.figures.list_kpis(shown.days)
+        shown.kpis = await session.lookups.figures.list_kpis(shown.days)
         shown.problem = "Nothing was measured yet."
         shown.rebuild()
 

@@ -218,7 +218,7 @@ class ReportsScreen(LoadedScreen):
             shown.problem = "Not connected: the reports are read once there is a session."
             shown.rebuild()
             return
-        reports = session.desks.reports
+        reports = session.lookups.reports
         self._show_entries(await reports.list_runs())
         if self.initial_row and shown.select_row(self.initial_row):
             self.initial_row = ""

@@ -128,7 +128,7 @@ class SearchScreen(ConsoleScreen):
         try:
             if session is None:
                 raise UnavailableError("not connected yet")
-            shown.found = await session.desks.search.find(self.question, logs=True)
+            shown.found = await session.lookups.search.find(self.question, logs=True)
             shown.message = "No results for these words."
         except UnavailableError as error:
             shown.found = ()
@@ -139,7 +139,7 @@ class SearchScreen(ConsoleScreen):
     async def _show_selected(self) -> None:
         session = self.console.session
         found = self.query_one(FoundList).selected
-        lines = await session.desks.search.read_result(found) if session is not None and found is not None else ()
+        lines = await session.lookups.search.read_result(found) if session is not None and found is not None else ()
         self.query_one(FoundText).show_result(found, lines)
 
     @on(Listing.Moved)

@@ -94,6 +94,6 @@ class ServicesScreen(LoadedScreen):
         session = self.console.session
         shown = self.query_one(ServiceList)
         if session is not None:
-            shown.services = await session.desks.check_services()
+            shown.services = await session.lookups.check_services()
             shown.awaiting_answer = False
             shown.rebuild()

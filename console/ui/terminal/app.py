@@ -24,17 +24,17 @@ if TYPE_CHECKING:
     from ..widgets.board import Board
     from .driver import TerminalDriver
 
-MAX_WAITING_PICTURES = 2  # pictures in the queue; a longer queue would only show outdated pictures
-SLOW_LINK_S = 5.0  # time after the last skipped picture during which the link counts as slow
-RETRY_DELAY_S = 0.1  # time until a skipped picture is tried again
-RESIZE_SETTLE_S = 0.15  # time after the last resize; Textual may still write pictures of the old size before
+MAX_WAITING_FRAMES = 2  # frames in the queue; a longer queue would only show outdated frames
+SLOW_LINK_S = 5.0  # time after the last skipped frame during which the link counts as slow
+RETRY_DELAY_S = 0.1  # time until a skipped frame is tried again
+RESIZE_SETTLE_S = 0.15  # time after the last resize; Textual may still write frames of the old size before
 
 
 class TerminalLink:
     """The state of the link; the app checks it before it draws."""
 
     def __init__(self) -> None:
-        self.redraw_due = False  # a picture was skipped, so the screen has to be drawn again
+        self.redraw_due = False  # a frame was skipped, so the screen has to be drawn again
         self._last_skipped_at = float("-inf")
 
     def is_free(self, waiting: int, now: float) -> bool:
@@ -44,7 +44,7 @@ class TerminalLink:
             waiting: Pending pieces of output.
             now: Monotonic seconds.
         """
-        if waiting < MAX_WAITING_PICTURES:
+        if waiting < MAX_WAITING_FRAMES:
             return True
         self.redraw_due = True
         self._last_skipped_at = now
@@ -106,10 +106,8 @@ class TerminalApp(App[int], inherit_bindings=False):
             return
         screen = self.screen
         pieces = list[Piece]()
-        is_picture_due = (
-            self._batch_count or screen._layout_required or screen._repaint_required or screen._dirty_widgets
-        )
-        can_write = not is_picture_due and self._is_link_free()
+        is_frame_due = self._batch_count or screen._layout_required or screen._repaint_required or screen._dirty_widgets
+        can_write = not is_frame_due and self._is_link_free()
         for widget, rows in changed.items():
             corner = _find_uncovered_corner(screen, widget) if can_write else None
             if corner is None or not all(map(widget.outer_size.region.contains_region, rows)):
@@ -120,7 +118,7 @@ class TerminalApp(App[int], inherit_bindings=False):
             self._write_pieces(screen, pieces)
 
     def _is_link_free(self) -> bool:
-        """Return whether the terminal takes another picture. A queue of pictures would stop the event loop."""
+        """Return whether the terminal takes another frame. A queue of frames would stop the event loop."""
         owed = self._link.redraw_due
         free = self._link.is_free(getattr(self._driver, "waiting", 0), time.monotonic())
         if not free and not owed:
@@ -128,7 +126,7 @@ class TerminalApp(App[int], inherit_bindings=False):
         return free
 
     def _draw_skipped(self) -> None:
-        """Draw a skipped picture, once the terminal takes it."""
+        """Draw a skipped frame, once the terminal takes it."""
         self._link.redraw_due = False
         if self._is_link_free():
             self.screen.refresh()

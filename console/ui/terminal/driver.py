@@ -234,7 +234,7 @@ class TerminalDriver(LinuxDriver):
         self._frame_parts: list[str] | None = None
 
     def write(self, data: str) -> None:
-        """Write the parts of one picture in one piece, because each piece wakes the thread that writes."""
+        """Write the parts of one frame in one piece, because each piece wakes the thread that writes."""
         if data == SYNC_START:
             self._frame_parts = [data]
             return

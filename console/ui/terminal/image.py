@@ -83,7 +83,7 @@ class TerminalImage:
 
 
 class CellUpdate(CompositorUpdate):
-    """Pieces of a picture, reduced to the cells that they change."""
+    """Pieces of a frame, reduced to the cells that they change."""
 
     def __init__(self, pieces: Iterable[Piece], image: TerminalImage, colours: ColorSystem) -> None:
         self.sequences = image.build_update(pieces, colours)

@@ -111,7 +111,7 @@ class Board(Widget):
             cast("RowWriter", self.app).refresh_rows(self, dirty)
 
     def refresh(self, *regions: Region, repaint: bool = True, layout: bool = False, recompose: bool = False) -> Self:
-        """Render these regions again for the next picture, or the whole widget."""
+        """Render these regions again for the next frame, or the whole widget."""
         if not regions:
             self._strips.clear()
         self._forget_strips(regions)
@@ -170,7 +170,7 @@ class Board(Widget):
     def render_lines(self, crop: Region) -> list[Strip]:
         """Return the rows of a region.
 
-        Textual's own method would also look for borders, padding and links in each picture, which a board does not
+        Textual's own method would also look for borders, padding and links in each frame, which a board does not
         have.
         """
         return [self._get_strip(y).crop(*crop.column_span) for y in crop.line_range]

@@ -12,7 +12,7 @@ from textual.message import Message
 
 from console.ui.keys import Where, build_bindings
 from console.ui.styled_text import EMPTY_LINE, Line, Span, get_plain_text, line, measure_width, pad
-from console.ui.themes import FRAMES_BY_THEME, Frame
+from console.ui.themes import BORDERS_BY_THEME, Border
 
 from .board import Board
 
@@ -20,7 +20,7 @@ from .board import Board
 def draw_frame(
     body: Sequence[Line],
     size: tuple[int, int],
-    frame: Frame,
+    frame: Border,
     style: str,
     title: Line = EMPTY_LINE,
     right: Line = EMPTY_LINE,
@@ -235,7 +235,7 @@ class Listing(Board, can_focus=True):
             (("▸", "accent") if self.first_row + y == at and self.shows_focus else (" ", "t"), *pad(row, columns))
             for y, row in enumerate(shown)
         ]
-        pair = FRAMES_BY_THEME.get(self.app.theme, FRAMES_BY_THEME["chaos"])
+        pair = BORDERS_BY_THEME.get(self.app.theme, BORDERS_BY_THEME["chaos"])
         frame, style = (pair[1], "frame-focus") if self.shows_focus else (pair[0], "frame")
         bar = find_thumb_rows(self.first_row, height, len(self._all_rows))
         rows = draw_frame(body, size, frame, style, *border, bar)

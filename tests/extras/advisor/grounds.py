@@ -10,7 +10,7 @@ from console.extras.advisor.fact import FactSources
 from console.model.diagnosis import Advice, AttachedFile
 from console.model.view import View
 from console.session.run_reports import Reports
-from console.session.search_desk import SearchDesk
+from console.session.text_search import TextSearch
 from console.session.tickets import Tickets
 from console.settings import Settings
 from tests.ui import fakes
@@ -25,7 +25,7 @@ def build_diagnosed_view() -> View:
 
 
 def build_fact_sources(view: View | None, *, secret: bool = False, exam: bool = False) -> FactSources:
-    return FactSources(lambda: view, Tickets(), Reports(), SearchDesk(), has_secret=secret, in_drill=exam)
+    return FactSources(lambda: view, Tickets(), Reports(), TextSearch(), has_secret=secret, in_drill=exam)
 
 
 def build_advisor(view: View | None, settings: Settings | None = None, **more: bool) -> Advisor:

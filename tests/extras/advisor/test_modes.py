@@ -16,7 +16,7 @@ from console.extras.advisor.prompts import ModeError, find_flaws, load_modes, re
 from console.extras.advisor.topics import SECTION_TOPICS
 from console.model.diagnosis import RULES_AUTHOR, DiagnosisStatus
 from console.session.run_reports import Reports
-from console.session.search_desk import SearchDesk
+from console.session.text_search import TextSearch
 from console.session.tickets import Tickets
 from console.settings import Settings
 from console.storage import Database, diary
@@ -137,7 +137,7 @@ async def test_growth_is_a_line_through_the_hours(tmp_path: Path) -> None:
 
 
 def _build_advisor(db: Database) -> Advisor:
-    ground = FactSources(lambda: DIAGNOSED_VIEW, Tickets(db), Reports(db), SearchDesk(db), db=db, lab="lab")
+    ground = FactSources(lambda: DIAGNOSED_VIEW, Tickets(db), Reports(db), TextSearch(db), db=db, lab="lab")
     return Advisor(ground, Settings(), Conversations(db, "lab"))
 
 

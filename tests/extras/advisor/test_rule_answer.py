@@ -10,15 +10,15 @@ from unittest.mock import AsyncMock
 import pytest
 
 from console.extras.advisor.advisor import Advisor, Conversations, is_cluster_needed
-from console.extras.advisor.desk import build_offline_advisor
 from console.extras.advisor.grounding import PROPOSABLE_COMMANDS
+from console.extras.advisor.service import build_offline_advisor
 from console.faults.fault_catalogue import FAULTS
 from console.model.diagnosis import DiagnosisStatus
 from console.model.fault import InjectionState
 from console.model.listed_rows import FoundIn, ReportEntry, SearchResult
 from console.model.ticket import Ticket
 from console.model.view import Level, View
-from console.session.search_desk import SearchDesk
+from console.session.text_search import TextSearch
 from console.settings import Settings
 from console.storage.database import open_database
 from console.ui.commands import Problem, parse_command
@@ -153,7 +153,7 @@ async def test_in_a_drill_and_a_game_nothing_is_given_away() -> None:
 
 
 async def test_what_people_have_written_is_searched_last() -> None:
-    class Notes(SearchDesk):
+    class Notes(TextSearch):
         async def find(self, question: str) -> tuple[SearchResult, ...]:
             kinds = (FoundIn.HISTORY, FoundIn.AUDIT) if question == "zebra crossing" else ()
             return tuple(SearchResult(kind, "T4", "a note", "the zebra crossing") for kind in kinds)

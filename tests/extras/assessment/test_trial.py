@@ -10,7 +10,7 @@ import pytest
 
 from console.cli.main import run
 from console.extras.assessment import attacks, trial
-from console.extras.assessment.desk import TrialDesk, is_critical
+from console.extras.assessment.service import TrialService, is_critical
 from console.extras.assessment.trial import CHECKED_APART, TrialVerdict, run_check
 from console.model.listed_rows import TrialOutcome
 from console.sim.scenarios import load_scenarios
@@ -58,7 +58,7 @@ async def test_trials_make_a_trend(tmp_path: Path) -> None:
     async with open_database(tmp_path) as db:
         for result in ("failed", "defended", "defended"):
             await trials.add_trial(db, 1, "data-plane", [("store-crash", result, f"it {result}")])
-        entries = await TrialDesk(db).list_trials()
+        entries = await TrialService(db).list_trials()
         first = entries[0]
         assert len(entries) == 40
         assert (first.result, first.evidence) == (TrialOutcome.DEFENDED, "it defended")
@@ -70,11 +70,11 @@ async def test_one_is_tried_at_a_time(tmp_path: Path, monkeypatch: pytest.Monkey
     """The screen starts the trial in a process of its own."""
     begun: list[asyncio.Task[object]] = []
     async with open_database(tmp_path) as db:
-        desk = TrialDesk(db, lambda _, work: begun.append(asyncio.ensure_future(work)))
-        monkeypatch.setattr("console.extras.assessment.desk.TRIAL_COMMAND", ("sleep", "0"))
-        assert "trying store-crash" in desk.run_trial("store-crash")
-        assert "only one trial runs at a time" in desk.run_trial("all")
+        trials = TrialService(db, lambda _, work: begun.append(asyncio.ensure_future(work)))
+        monkeypatch.setattr("console.extras.assessment.service.TRIAL_COMMAND", ("sleep", "0"))
+        assert "trying store-crash" in trials.run_trial("store-crash")
+        assert "only one trial runs at a time" in trials.run_trial("all")
         await asyncio.wait(begun)
-        assert "trying all" in desk.run_trial("all")
+        assert "trying all" in trials.run_trial("all")
         await asyncio.wait(begun)
-        assert "in a record" in TrialDesk().run_trial("all")
+        assert "in a record" in TrialService().run_trial("all")

@@ -230,10 +230,10 @@ def test_a_file_that_is_no_drill_is_one_line(tmp_path: Path) -> None:
 
 async def test_what_was_written_down_is_veiled_too() -> None:
     """The incident's ticket names the fault, and a search would find the ticket."""
-    kept = cast(Session, mock.Mock(desks=mock.Mock(tickets="tickets", search="search")))
+    kept = cast(Session, mock.Mock(lookups=mock.Mock(tickets="tickets", search="search")))
     before, after = (build_learner_session(kept, cast(Lesson, SimpleNamespace(hidden=h))) for h in (True, False))
     with pytest.raises(UnavailableError, match="in a drill the tickets are shown after your answer"):
-        await before.desks.tickets.list_tickets()
-    found = await before.desks.search.find("pause")
+        await before.lookups.tickets.list_tickets()
+    found = await before.lookups.search.find("pause")
     assert {f.where for f in found} <= {FoundIn.FAULT, FoundIn.SCENARIO}
-    assert [str(after.desks.tickets), str(after.desks.search)] == ["tickets", "search"]
+    assert [str(after.lookups.tickets), str(after.lookups.search)] == ["tickets", "search"]

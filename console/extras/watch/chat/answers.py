@@ -17,7 +17,7 @@ from console.model.ticket import Ticket
 from console.model.view import View
 from console.settings import NO_APPLICATION
 
-from .desk import ChatDesk, ChatRequest
+from .context import ChatContext, ChatRequest
 
 _SIZE_PATTERN = re.compile(r"([0-9.]{1,20})\s*([KMGTPE]?)i?B")
 _GIB_PER_UNIT = {"": 2.0**-30, "K": 2.0**-20, "M": 2.0**-10, "G": 1.0, "T": 2.0**10, "P": 2.0**20, "E": 2.0**30}
@@ -59,9 +59,9 @@ def parse_gib(text: str | None) -> float | None:
         return None
 
 
-async def describe_status(desk: ChatDesk, _: ChatRequest) -> str:
+async def describe_status(context: ChatContext, _: ChatRequest) -> str:
     """Describe the cluster in a few lines."""
-    view = desk.session.view()
+    view = context.session.view()
     if view.starting:
         return f"{view.project}: waiting for {view.starting}"
     stores, members = (judge_components(view.cluster, role) for role in (Role.STORE, Role.PD))
@@ -81,13 +81,13 @@ async def describe_status(desk: ChatDesk, _: ChatRequest) -> str:
     return "\n".join(lines)
 
 
-async def list_incidents(desk: ChatDesk, _: ChatRequest) -> str:
+async def list_incidents(context: ChatContext, _: ChatRequest) -> str:
     """List the open incidents, then the unresolved tickets."""
-    view = desk.session.view()
+    view = context.session.view()
     lines = [_format_incident(view, i) for i in list_open(view.incidents)] or ["No open incidents."]
     lines += list_reasons(view.cluster, view.incidents)[:MAX_ENTRIES]
     try:
-        tickets = await desk.session.desks.tickets.list_tickets()
+        tickets = await context.session.lookups.tickets.list_tickets()
     except UnavailableError as error:
         return "\n".join([*lines, str(error)])
     unresolved = [t for t in tickets if t.state.value != "resolved"]
@@ -97,9 +97,9 @@ async def list_incidents(desk: ChatDesk, _: ChatRequest) -> str:
     return "\n".join(lines)
 
 
-async def diagnose_incident(desk: ChatDesk, request: ChatRequest) -> str:
+async def diagnose_incident(context: ChatContext, request: ChatRequest) -> str:
     """Diagnose an incident: for an operator like the key `d`, by the model if there is one; for others by the rules."""
-    view = desk.session.view()
+    view = context.session.view()
     chosen = [i for i in view.incidents if request.text in (i.id, i.component)]
     if request.text and not chosen:
         return "There is no incident of that name; `incidents` lists them."
@@ -107,11 +107,11 @@ async def diagnose_incident(desk: ChatDesk, request: ChatRequest) -> str:
         diagnoses = [view.verdicts[i.id] for i in chosen or list_open(view.incidents) if i.id in view.verdicts]
         return _format_diagnosis("rules", diagnoses[-1]) if diagnoses else "No open incidents."
     earlier_run = view.diagnosis
-    message = desk.session.diagnose(chosen[-1].id if chosen else "")
+    message = context.session.diagnose(chosen[-1].id if chosen else "")
     if not view.incidents:
         return message
     for _ in range(round(MAX_MODEL_WAIT_S / CHECK_PERIOD_S)):
-        run = desk.session.view().diagnosis
+        run = context.session.view().diagnosis
         if run is not None and run is not earlier_run and run.status is not DiagnosisStatus.STREAMING:
             break
         await asyncio.sleep(CHECK_PERIOD_S)
@@ -119,19 +119,19 @@ async def diagnose_incident(desk: ChatDesk, request: ChatRequest) -> str:
         return message
     if run.diagnosis is not None:
         return _format_diagnosis(run.author, run.diagnosis)
-    rules = desk.session.view().verdicts.get(run.incident)
+    rules = context.session.view().verdicts.get(run.incident)
     failure = f"{run.author}: {run.error or 'no answer yet'}"
     return f"{_format_diagnosis('rules', rules)}\n{failure}" if rules else failure
 
 
-async def answer_question(desk: ChatDesk, request: ChatRequest) -> str:
+async def answer_question(context: ChatContext, request: ChatRequest) -> str:
     """Let the advisor answer, if there is one.
 
     Otherwise return the rules' diagnoses of the named components, and search results.
     """
-    view = desk.session.view()
-    if desk.advisor is not None:
-        return await desk.advisor.answer_question(request.command, request.text, view)
+    view = context.session.view()
+    if context.advisor is not None:
+        return await context.advisor.answer_question(request.command, request.text, view)
     words = {w.strip("?!.,:;'\"").lower() for w in request.text.split()}
     named_incidents = [i for i in view.incidents if words & {c.lower() for c in i.components}]
     asks_for_problem = bool(words & {"wrong", "broken", "down", "happening", "failing", "why"})
@@ -141,7 +141,7 @@ async def answer_question(desk: ChatDesk, request: ChatRequest) -> str:
         if len(lines) >= 4 or len(word) < 4:
             break
         try:
-            found = await desk.session.desks.search.find(word)
+            found = await context.session.lookups.search.find(word)
         except UnavailableError:
             continue
         if found and len(found) <= 2 * MAX_ENTRIES:
@@ -149,10 +149,10 @@ async def answer_question(desk: ChatDesk, request: ChatRequest) -> str:
     return "\n".join(dict.fromkeys(lines)) or "No answer was found; try `search` with single words."
 
 
-async def search_texts(desk: ChatDesk, request: ChatRequest) -> str:
+async def search_texts(context: ChatContext, request: ChatRequest) -> str:
     """List the texts that contain all of the words; the audit log is searched for operators only."""
     try:
-        found = await desk.session.desks.search.find(request.text)
+        found = await context.session.lookups.search.find(request.text)
     except UnavailableError as error:
         return str(error)
     found = tuple(f for f in found if f.where is not FoundIn.QUESTION)  # an answer may quote a local file
@@ -163,12 +163,12 @@ async def search_texts(desk: ChatDesk, request: ChatRequest) -> str:
     )
 
 
-async def explain_fault(desk: ChatDesk, request: ChatRequest) -> str:
+async def explain_fault(context: ChatContext, request: ChatRequest) -> str:
     """Return the text of a fault or scenario; without a name, describe the system."""
     if not request.text:
-        return f"{describe_parts(desk.session.view())}\n\n`docs NAME` explains a fault or a failure scenario."
+        return f"{describe_parts(context.session.view())}\n\n`docs NAME` explains a fault or a failure scenario."
     try:
-        found = await desk.session.desks.search.find(request.text)
+        found = await context.session.lookups.search.find(request.text)
     except UnavailableError:
         found = ()
     texts = [f for f in found if f.where in DOCUMENTED_KINDS]
@@ -176,23 +176,27 @@ async def explain_fault(desk: ChatDesk, request: ChatRequest) -> str:
         return "No fault or scenario contains these words."
     best = next((f for f in texts if f.name == request.text), texts[0])
     others = ", ".join(f.name for f in texts if f is not best)[:300]
-    lines = [best.title, *await desk.session.desks.search.read_result(best), f"See also: {others}" if others else ""]
+    lines = [
+        best.title,
+        *await context.session.lookups.search.read_result(best),
+        f"See also: {others}" if others else "",
+    ]
     return "\n".join(line for line in lines if line)
 
 
-async def report_figures(desk: ChatDesk, _: ChatRequest) -> str:
+async def report_figures(context: ChatContext, _: ChatRequest) -> str:
     """Return the key figures: uptime, detection, recovery and others."""
-    return await desk.read_figures()
+    return await context.read_figures()
 
 
-async def report_capacity(desk: ChatDesk, _: ChatRequest) -> str:
+async def report_capacity(context: ChatContext, _: ChatRequest) -> str:
     """Describe the capacity of each store, and of the rest without the largest one."""
-    return describe_capacity(desk.session.view())
+    return describe_capacity(context.session.view())
 
 
-async def get_invitation(desk: ChatDesk, _: ChatRequest) -> str:
+async def get_invitation(context: ChatContext, _: ChatRequest) -> str:
     """Return the address where an administrator of a server adds the bot."""
-    return desk.invitation or NO_APPLICATION
+    return context.invitation or NO_APPLICATION
 
 
 def _format_incident(view: View, incident: Incident) -> str:

@@ -15,7 +15,7 @@ from console.boundary.web_api import ApiError, call_api
 from console.model.text import clean_line
 from console.settings import DiscordSettings as Settings
 
-from .desk import ChatRequest, LateAnswers
+from .context import ChatRequest, LateAnswers
 from .slash_commands import SlashCommand, SlashCommands
 
 LOG = logging.getLogger(__name__)

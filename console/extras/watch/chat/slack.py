@@ -14,7 +14,7 @@ from console.boundary.web_api import ApiError, call_api
 from console.model.text import clean_line
 from console.settings import SlackSettings as Settings
 
-from .desk import ChatRequest, LateAnswers
+from .context import ChatRequest, LateAnswers
 from .discord import format_code_block
 from .slash_commands import SlashCommands
 

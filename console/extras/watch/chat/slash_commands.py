@@ -14,7 +14,7 @@ from console.model.text import clean_block, clean_line, find_nearest
 from console.model.ticket import TicketAct
 
 from . import answers
-from .desk import ChatDesk, ChatRequest
+from .context import ChatContext, ChatRequest
 
 CODE_LIFETIME_S = 60.0
 LOG = logging.getLogger(__name__)
@@ -24,33 +24,33 @@ MINUTE_S = 60.0
 MAX_PER_MINUTE = 20  # commands of one user
 
 
-async def acknowledge_ticket(desk: ChatDesk, request: ChatRequest) -> str:
+async def acknowledge_ticket(context: ChatContext, request: ChatRequest) -> str:
     """Acknowledge a ticket; the text is its id, as `T3`, and optionally a comment."""
     ticket, _, comment = request.text.partition(" ")
-    message, _ = await desk.session.desks.tickets.act(
+    message, _ = await context.session.lookups.tickets.act(
         ticket, TicketAct.ACK, f"{comment} (by {request.name}, {request.who})".strip()
     )
     return message
 
 
-async def revert_with_code(desk: ChatDesk, request: ChatRequest) -> str:
+async def revert_with_code(context: ChatContext, request: ChatRequest) -> str:
     """List what would be reverted, and return a code.
 
     When the same user sends the code within a minute, revert everything.
     """
-    code, valid_until = desk.revert_codes.get(request.who, ("", 0.0))
+    code, valid_until = context.revert_codes.get(request.who, ("", 0.0))
     if request.text:
-        desk.revert_codes.pop(request.who, None)  # a code can be tried only once
+        context.revert_codes.pop(request.who, None)  # a code can be tried only once
         if (
             not code
             or time.monotonic() > valid_until
             or not secrets.compare_digest(code.encode(), request.text.encode())
         ):
             return "This code is wrong or older than a minute. Send `revert` without a code for a new one."
-        return await desk.actions.revert_all()
-    injected = await desk.actions.list_injected()
+        return await context.actions.revert_all()
+    injected = await context.actions.list_injected()
     code = secrets.token_hex(3)
-    desk.revert_codes[request.who] = (code, time.monotonic() + CODE_LIFETIME_S)
+    context.revert_codes[request.who] = (code, time.monotonic() + CODE_LIFETIME_S)
     injected_lines = (
         "\n".join(f"  {clean_line(i, 200)}" for i in injected) or "  no known fault; leftovers will be searched for"
     )
@@ -66,7 +66,7 @@ class SlashCommand:
 
     name: str
     help: str
-    answer: Callable[[ChatDesk, ChatRequest], Awaitable[str]]
+    answer: Callable[[ChatContext, ChatRequest], Awaitable[str]]
     argument: str = ""  # the name of its text, empty if it takes none
     argument_required: bool = False  # whether the text may not be missing
     for_operators: bool = False  # only operators may use it, and it is logged
@@ -117,17 +117,17 @@ _BUILT_IN_COMMANDS = (
 
 
 class SlashCommands:
-    """Runs the commands of the table for one desk."""
+    """Runs the commands of the table for one context."""
 
-    def __init__(self, desk: ChatDesk) -> None:
-        self.desk = desk
+    def __init__(self, context: ChatContext) -> None:
+        self.context = context
         self.usage_counts: Counter[str] = Counter()  # how often each command was used
         self._request_times: defaultdict[str, deque[float]] = defaultdict(deque)
 
     @property
     def all(self) -> Mapping[str, SlashCommand]:
         """All commands by name, including the advisor's topics."""
-        return build_commands(self.desk.advisor.topics if self.desk.advisor is not None else {})
+        return build_commands(self.context.advisor.topics if self.context.advisor is not None else {})
 
     async def run_command(self, request: ChatRequest) -> str:
         """Return the command's answer, cleaned and limited in length. Never raises: an error is an answer, too."""
@@ -144,19 +144,19 @@ class SlashCommands:
             return f"That was more than {MAX_PER_MINUTE} commands in a minute; wait a little."
         began = time.monotonic()
         answer = await self._answer_command(command, request)
-        self.desk.record_answer_time(time.monotonic() - began)
+        self.context.record_answer_time(time.monotonic() - began)
         return answer
 
     async def _answer_command(self, command: SlashCommand, request: ChatRequest) -> str:
         if command.for_operators:
-            await self.desk.audit(request, allowed=request.operator)
+            await self.context.audit(request, allowed=request.operator)
             if not request.operator:
                 return f"{command.name} is for operators, and the console's settings do not name you as one."
         if command.argument_required and not request.text:
             return f"{command.name} needs a {command.argument}."
         try:
             async with asyncio.timeout(ANSWER_TIMEOUT_S):
-                return clean_block(await command.answer(self.desk, request), MAX_ANSWER_LENGTH) or "nothing"
+                return clean_block(await command.answer(self.context, request), MAX_ANSWER_LENGTH) or "nothing"
         except TimeoutError:
             return f"There was no answer within {ANSWER_TIMEOUT_S:.0f} s."
         except Exception:  # the user has to learn of every error

@@ -1,4 +1,4 @@
-"""A chat desk over a scripted session, and requests signed as Discord and Slack sign them."""
+"""A chat context over a scripted session, and requests signed as Discord and Slack sign them."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from urllib.parse import urlencode
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from console.extras.watch.chat.desk import ChatDesk, ChatRequest
+from console.extras.watch.chat.context import ChatContext, ChatRequest
 from console.extras.watch.chat.slash_commands import SlashCommands
 from console.settings import DiscordSettings, SlackSettings
 from tests.ui.fake_session import FakeSession
@@ -28,7 +28,7 @@ _REQUEST_IDS = itertools.count(1)
 
 @dataclass
 class Bench:
-    """The actions behind a chat desk; `done` lists them in order."""
+    """The actions behind a chat context; `done` lists them in order."""
 
     session: FakeSession = field(default_factory=FakeSession)
     done: list[Any] = field(default_factory=list)
@@ -48,7 +48,9 @@ class Bench:
 
     @property
     def commands(self) -> SlashCommands:
-        return SlashCommands(ChatDesk(self.session, self, self.figures, self.record_request, "https://discord.com/x"))
+        return SlashCommands(
+            ChatContext(self.session, self, self.figures, self.record_request, "https://discord.com/x")
+        )
 
 
 def build_interaction(

@@ -12,7 +12,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from console.boundary.signed_request import ForbiddenError
-from console.extras.watch.chat.desk import LateAnswers
+from console.extras.watch.chat.context import LateAnswers
 from console.extras.watch.chat.discord import Discord, register_commands
 from console.extras.watch.chat.slash_commands import build_commands
 from tests.local_http import LocalAnswer, LocalHttp, serve_http

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from console.boundary.signed_request import ForbiddenError
-from console.extras.watch.chat.desk import LateAnswers
+from console.extras.watch.chat.context import LateAnswers
 from console.extras.watch.chat.slack import Slack
 from tests.local_http import LocalHttp, serve_http
 

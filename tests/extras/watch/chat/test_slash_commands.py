@@ -8,7 +8,7 @@ import pytest
 
 from console.extras.watch.chat import slash_commands as command_module
 from console.extras.watch.chat.answers import parse_gib
-from console.extras.watch.chat.desk import ChatRequest
+from console.extras.watch.chat.context import ChatRequest
 from console.extras.watch.chat.slash_commands import SlashCommands, build_commands
 from console.model.changed_copy import replace
 from console.model.view import View
@@ -150,8 +150,8 @@ class Wise:
 
 
 async def test_an_advisor_answers_where_there_is_one() -> None:
-    desk = replace(Bench().commands.desk, advisor=Wise())
-    commands = SlashCommands(desk)
+    context = replace(Bench().commands.context, advisor=Wise())
+    commands = SlashCommands(context)
     assert await commands.run_command(build_request("ask", "why?")) == "ask: why?"
     assert await commands.run_command(build_request("review", "today")) == "review: today"
 
@@ -164,7 +164,7 @@ async def test_help_is_the_list() -> None:
 
 async def test_only_commands_that_exist_are_timed() -> None:
     commands, times = Bench().commands, list[float]()
-    commands.desk = replace(commands.desk, record_answer_time=times.append)
+    commands.context = replace(commands.context, record_answer_time=times.append)
     for name in ("status", "nonsense", "stats"):
         await commands.run_command(build_request(name))
     assert len(times) == 2

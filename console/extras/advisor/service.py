@@ -11,7 +11,7 @@ from console.extras.advisor.fact import FactSources
 from console.model.session_api import SessionApi
 from console.model.view import View
 from console.session.run_reports import Reports
-from console.session.search_desk import SearchDesk
+from console.session.text_search import TextSearch
 from console.session.tickets import Tickets
 from console.settings import Settings, get_state_dir
 from console.storage import Database
@@ -19,12 +19,12 @@ from console.storage import Database
 from .advisor import Conversations
 
 if TYPE_CHECKING:
-    from console.session.components import Components
+    from console.session.components import SessionResources
 
 
 def build_advisor(
     visible_session: SessionApi,
-    components: Components,
+    components: SessionResources,
     look: Looker,
     *,
     lab: str,
@@ -50,10 +50,10 @@ def build_advisor(
         reason = "`read_only` under `[safety]` in the settings says so." if components.settings.safety.read_only else ""
         return replace(view, read_only=bool(reason), read_only_reason=reason)
 
-    desks = (visible_session.desks.tickets, visible_session.desks.reports, visible_session.desks.search)
+    lookups = (visible_session.lookups.tickets, visible_session.lookups.reports, visible_session.lookups.search)
     ground = FactSources(
         get_view,
-        *desks,
+        *lookups,
         has_secret=secret,
         in_drill=exam,
         db=components.db,
@@ -68,9 +68,12 @@ def build_advisor(
 
 
 def build_record_advisor(record_session: SessionApi) -> Advisor:
-    """Build the advisor of a record or picture. It has no log to read, so the model makes no looks of its own."""
+    """Build the advisor of a record or a view. It has no log to read, so the model makes no looks of its own."""
     ground = FactSources(
-        record_session.view, record_session.desks.tickets, record_session.desks.reports, record_session.desks.search
+        record_session.view,
+        record_session.lookups.tickets,
+        record_session.lookups.reports,
+        record_session.lookups.search,
     )
     return Advisor(ground, Settings(), Conversations(None, ""))
 
@@ -81,7 +84,7 @@ def build_offline_advisor(db: Database, settings: Settings, no_cluster: str) -> 
         lambda: None,
         Tickets(db),
         Reports(db),
-        SearchDesk(db),
+        TextSearch(db),
         no_cluster=no_cluster,
         db=db,
         invitation=settings.discord.invitation_url,

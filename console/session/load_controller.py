@@ -22,8 +22,8 @@ from console.observe.supervised_source import Emit
 from console.own_load.order import LoadOrder, count_threads, preview_load
 from console.storage.load_files import LoadFiles
 
-from .check_desk import end_with_session, remove_dead_keys
-from .components import Components
+from .check_controller import end_with_session, remove_dead_keys
+from .components import SessionResources
 
 LOOK_PERIOD_S = 1.0  # between two looks for the load of another process
 HEAR_PERIOD_S = 0.1  # while there is one; a report is dated when it is heard
@@ -37,10 +37,10 @@ class LoadFailedError(LoadRefusedError):
     """A load was allowed, and could not begin."""
 
 
-class LoadDesk:
+class LoadController:
     """Starts and stops the load. Its figures are in `Cluster.workload`."""
 
-    def __init__(self, components: Components, feed: Emit, tell: Callable[[SessionEvent], None]) -> None:
+    def __init__(self, components: SessionResources, feed: Emit, tell: Callable[[SessionEvent], None]) -> None:
         self._components = components
         self._feed = feed
         self._tell = tell

@@ -32,19 +32,19 @@ from console.model.session_events import Noted, SessionEvent
 from console.observe.supervised_source import Emit
 from console.storage import StorageError
 
-from .components import Components
+from .components import SessionResources
 
 CLOSE_TIMEOUT_S = 10.0  # the console waits so long for the recorder, which goes on removing its keys without it
 ALREADY_RUNNING = "a consistency check is running already"
 
 
-class CheckDesk:
+class CheckController:
     """Starts and ends the consistency check of a session; implements `ConsistencyApi`.
 
     The state of the check is `Cluster.consistency`.
     """
 
-    def __init__(self, components: Components, feed: Emit, tell: Callable[[SessionEvent], None]) -> None:
+    def __init__(self, components: SessionResources, feed: Emit, tell: Callable[[SessionEvent], None]) -> None:
         self._components = components
         self._feed = feed
         self._tell = tell
@@ -171,7 +171,7 @@ async def end_with_session(process: RunningClient[object], following: asyncio.Ta
         await asyncio.to_thread(process.kill)
 
 
-async def remove_dead_keys(components: Components, tell: Callable[[SessionEvent], None]) -> None:
+async def remove_dead_keys(components: SessionResources, tell: Callable[[SessionEvent], None]) -> None:
     """Remove the keys of checks and loads whose process has died, and say so."""
     actor = components.actor
     if actor is None or components.read_only:

@@ -69,7 +69,7 @@ async def read_no_logs() -> Mapping[str, Sequence[str]]:
     return {}
 
 
-class SearchDesk:
+class TextSearch:
     """Searches tickets, runs, the audit log and the manual; implements `SearchApi`.
 
     Without a database it searches only the console's own texts.

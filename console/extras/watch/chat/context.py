@@ -89,7 +89,7 @@ class ChatActions(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class ChatDesk:
+class ChatContext:
     """The context of a command."""
 
     session: SessionApi

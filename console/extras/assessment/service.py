@@ -11,7 +11,7 @@ from console.model.diagnosis import SEVERITIES
 from console.model.listed_rows import TrialEntry, TrialOutcome
 from console.model.session_api import UnavailableError
 from console.model.text import clean_line
-from console.session.desks import StartTask
+from console.session.lookups import StartTask
 from console.sim.scenarios import Scenario, ScenarioError, load_scenarios
 from console.sim.scenarios.scenario import ATTACK_FAMILY
 from console.storage import Database, StorageError, trials
@@ -28,7 +28,7 @@ def is_critical(scenario: Scenario) -> bool:
     return any(s.adapt_to(s.when).severity == SEVERITIES[-1] for s in named)
 
 
-class TrialDesk:
+class TrialService:
     """Runs the trials of failure modes for a screen; implements `TrialsApi`.
 
     Args:

@@ -1,4 +1,4 @@
-"""The desks of a session: the stored data and the services that an operator can look at beside the cluster."""
+"""The lookups of a session: the stored data and the services that an operator can look at beside the cluster."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from console.storage import Database, StorageError, audit
 from console.storage.audit_rows import find_related, format_brief, parse_data
 
 from .run_reports import Reports
-from .search_desk import LogReader, SearchDesk, read_no_logs
+from .text_search import LogReader, TextSearch, read_no_logs
 from .tickets import Tickets
 
 MAX_ROWS = 1000
@@ -135,10 +135,10 @@ class KpiReader:
             raise UnavailableError(str(error)) from error
 
 
-class Desks:
-    """All that an operator can look up beside the cluster; implements `DesksApi`.
+class Lookups:
+    """All that an operator can look up beside the cluster; implements `LookupsApi`.
 
-    Without arguments all desks are empty, as in a record.
+    Without arguments all lookups are empty, as in a record.
 
     Args:
         keeps_secret: Returns whether the stored data would reveal a fault that is still secret.
@@ -173,15 +173,15 @@ class Desks:
         return AuditReader(self._db)
 
     @property
-    def search(self) -> SearchDesk:
+    def search(self) -> TextSearch:
         """The full-text search over all stored data and the components' logs."""
-        return SearchDesk(self._db, secret=self._keeps_secret(), read_logs=self._read_logs)
+        return TextSearch(self._db, secret=self._keeps_secret(), read_logs=self._read_logs)
 
     @cached_property
     def trials(self) -> TrialsApi:
         """The trials of the failure modes; their catalogue is imported on request."""
-        desk: TrialsApi = load_extra("TrialDesk")(self._db, self._start_task)
-        return desk
+        trials: TrialsApi = load_extra("TrialService")(self._db, self._start_task)
+        return trials
 
     async def check_services(self) -> tuple[ServiceStatus, ...]:
         """Ask the services around the console for their present state; a record asks none."""
