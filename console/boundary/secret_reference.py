@@ -61,8 +61,8 @@ def _read_from_vault(reference: str, environ: Mapping[str, str]) -> str:
     try:
         answer = call_api("GET", f"{address}/v1/{path.strip('/')}", headers={"X-Vault-Token": token})
     except ApiError as error:
-        said = f"answered {error.status}" if error.status else str(error)
-        raise MissingSecretError(f"vault:{reference}: Vault {said}") from error
+        message = f"answered {error.status}" if error.status else str(error)
+        raise MissingSecretError(f"vault:{reference}: Vault {message}") from error
     data = read_mapping(read_mapping(answer).get("data"))
     fields = read_mapping(data.get("data")) or data  # version 2 has another `data` within
     if not isinstance(fields.get(key), str) or not fields[key]:

@@ -38,8 +38,8 @@ def _check_table(table: dict[str, Any], kind: type[msgspec.Struct], place: str) 
     for name, value in table.items():
         if name not in fields:
             return f"{place}{': ' if place else ''}{describe_not_found('field', name, fields)}"
-        if said := find_unknown_word(value, fields[name], f"{place}.{name}" if place else name):
-            return said
+        if message := find_unknown_word(value, fields[name], f"{place}.{name}" if place else name):
+            return message
     return ""
 
 
@@ -77,8 +77,8 @@ def convert_tables(tables: dict[str, Any], kind: type[T]) -> T:
         return msgspec.convert(tables, kind)
     except msgspec.ValidationError as error:
         what, _, place = str(error).replace("Object missing required field", "it has no").partition(" - at `$.")
-        said = f"{place.rstrip('`')}: {what}" if place else what
-        raise ValueError(find_unknown_word(tables, kind) or said) from error
+        message = f"{place.rstrip('`')}: {what}" if place else what
+        raise ValueError(find_unknown_word(tables, kind) or message) from error
 
 
 def read_as(path: Path, cap: Cap, kind: type[T]) -> T:

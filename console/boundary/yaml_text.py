@@ -25,8 +25,8 @@ class YamlError(ValueError):
         line: Place of the error, from 1.
     """
 
-    def __init__(self, said: str, line: int = 1) -> None:
-        super().__init__(said)
+    def __init__(self, message: str, line: int = 1) -> None:
+        super().__init__(message)
         self.line = line
 
 

@@ -236,7 +236,7 @@ def _print_result(run: Run, home: Path) -> None:
         click.echo(f"          {word:<14} {v.criterion} (measured {v.actual})")
     for g in run.gates:
         if g.mandatory and not g.passed:
-            click.echo(f"          gate closed    {g.name}: {clean_line(g.said, 300)}")
+            click.echo(f"          gate closed    {g.name}: {clean_line(g.message, 300)}")
     click.echo(f"{run.status.value}, rollback {run.rollback.value}: {clean_line(run.why, 400)}")
     if run.outage:
         click.echo(f"{run.outage}.")

@@ -97,11 +97,11 @@ def _format_row(d: RehearsedStep) -> tuple[object, ...]:
         result = "REFUSED"
     elif d.outcome:
         result = d.outcome.value
-    elif d.said:
+    elif d.message:
         result = "-"
     else:
         result = "ALLOWED"
-    message = f"{d.refusal.code}: {d.refusal.reason}" if d.refusal else d.said or d.undo
+    message = f"{d.refusal.code}: {d.refusal.reason}" if d.refusal else d.message or d.undo
     return d.step, d.what or "-", ", ".join(d.targets) or "-", result, clean_line(message, 160)
 
 
@@ -111,7 +111,7 @@ def _to_data(d: RehearsedStep) -> dict[str, Any]:
         "what": d.what,
         "targets": list(d.targets),
         "undo": d.undo,
-        "said": d.said,
+        "said": d.message,
         "outcome": d.outcome.value if d.outcome else None,
         "refused": {"code": d.refusal.code, "sentence": d.refusal.reason} if d.refusal else None,
     }

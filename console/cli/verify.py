@@ -61,7 +61,7 @@ def verify(run_id: str, docker_host: str | None, confirm: bool, as_json: bool) -
         emit_json({"run": run_id, "healthy": not failed, "confirmed": confirmed, "checks": to_data(lines)})
     else:
         for x in lines:
-            click.echo(f"{_RESULT_WORDS[x.passed]:<11}  {x.name:<14} {clean_line(x.said, 400)}")
+            click.echo(f"{_RESULT_WORDS[x.passed]:<11}  {x.name:<14} {clean_line(x.message, 400)}")
         click.echo(f"{len(lines)} checks: {failed} failed, {unknown} not checked")
         if confirm:
             click.echo("confirmed in the audit log" if confirmed else "not confirmed, as a check has failed")

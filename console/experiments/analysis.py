@@ -191,7 +191,7 @@ def _judge_status(
         return Status.FAILED, f"{unknown[0].criterion} could not be measured"
     failed_gates = [g for g in gates if g.mandatory and not g.passed]
     if failed_gates:
-        return Status.FAILED, f"gate {failed_gates[0].name}: {failed_gates[0].said}"
+        return Status.FAILED, f"gate {failed_gates[0].name}: {failed_gates[0].message}"
     return Status.CONFIRMED, _describe_confirmation(state)
 
 

@@ -63,7 +63,7 @@ def build_variant(e: Experiment, axes: Axes) -> Experiment:
 
 def _build_axis_error(problems: list[FileProblem]) -> AxisError:
     worst = problems[0]
-    return AxisError(f"{worst.field}: {worst.said}", worst.exit_code, worst.code)
+    return AxisError(f"{worst.field}: {worst.message}", worst.exit_code, worst.code)
 
 
 def _set_axis(e: Experiment, raw: dict[str, Any], axis: str, value: Any) -> None:

@@ -148,8 +148,8 @@ def _check_activity(path: str, activity: Any) -> Iterator[Complaint]:
         yield f"{path}/provider", "a provider is a mapping"
         return
     wrong = [
-        (f"{at}{_find_field(said, activity)}", said)
-        for at, said in _run_check(path, lambda: ensure_activity_is_valid(activity))
+        (f"{at}{_find_field(message, activity)}", message)
+        for at, message in _run_check(path, lambda: ensure_activity_is_valid(activity))
     ]
     yield from wrong
     limit = read_mapping(activity.get("provider")).get("timeout")
@@ -158,7 +158,7 @@ def _check_activity(path: str, activity: Any) -> Iterator[Complaint]:
         yield f"{path}/provider/timeout", f"a provider's timeout is a number of seconds, not {limit!r}"
 
 
-def _find_field(said: str, activity: Mapping[str, Any]) -> str:
+def _find_field(message: str, activity: Mapping[str, Any]) -> str:
     """Return the field that a complaint is about, as far as its words tell, so that the line number is right."""
     for words, field in (
         ("timeout", "timeout"),
@@ -175,9 +175,9 @@ def _find_field(said: str, activity: Mapping[str, Any]) -> str:
         holder: Any = activity
         for name in field.split("/"):
             holder = holder.get(name) if isinstance(holder, dict) else None
-        if words in said and holder is not None:
+        if words in message and holder is not None:
             return f"/{field}"
-    return "/provider" if said.startswith("a ") and "activity must have a" in said else ""
+    return "/provider" if message.startswith("a ") and "activity must have a" in message else ""
 
 
 def _check_controls(experiment: Mapping[str, Any]) -> Iterator[Complaint]:
@@ -218,8 +218,8 @@ def _check_control(path: str, control: Any, names: list[Any]) -> Iterator[Compla
         yield f"{path}/provider", f"a control of type {provider.get('type')!r} is never applied; only python is"
         return
     # The library would run without the control, but its author relies on it.
-    for _, said in _run_check(path, lambda: importlib.import_module(str(provider.get("module")))):
-        yield f"{path}/provider/module", f"could not import: {said}"
+    for _, message in _run_check(path, lambda: importlib.import_module(str(provider.get("module")))):
+        yield f"{path}/provider/module", f"could not import: {message}"
 
 
 def _check_whole(experiment: Mapping[str, Any], variables: Mapping[str, Any]) -> Iterator[Complaint]:

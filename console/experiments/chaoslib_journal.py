@@ -61,7 +61,7 @@ def _build_facts(run: Run) -> RunFacts:
         "outage": run.outage,
         "outage_s": run.outage_s,
         "criteria": [{"criterion": v.criterion, "actual": v.actual, "passed": v.passed} for v in run.verdicts],
-        "gates": [{"gate": g.name, "mandatory": g.mandatory, "passed": g.passed, "said": g.said} for g in run.gates],
+        "gates": [{"gate": g.name, "mandatory": g.mandatory, "passed": g.passed, "said": g.message} for g in run.gates],
         "behaviour": [
             {
                 "measure": b.measure.label,
@@ -78,7 +78,7 @@ def _build_facts(run: Run) -> RunFacts:
             "phase": [s.phase for s in run.samples],
             "level": [s.level for s in run.samples],
         },
-        "timeline": [{"t": round(m.t - start, 1), "what": m.what, "said": m.said} for m in run.marks],
+        "timeline": [{"t": round(m.t - start, 1), "what": m.what, "said": m.message} for m in run.marks],
         "hypothesis": run.experiment.hypothesis,
         "unexpected": list(run.unexpected),
         "how": run.how,
@@ -140,7 +140,7 @@ def _build_hypothesis_state(run: Run, met: bool | None, asked: HypothesisState |
             {
                 "activity": probe,
                 "status": "failed" if result.failed else "succeeded",
-                "output": result.said,
+                "output": result.message,
                 "tolerance_met": result.met is True,
             }
             for probe, result in zip(declared, results, strict=False)
@@ -153,19 +153,19 @@ def _build_revert_activity(mark: RunMark) -> PlayedActivity:
     """Return the console's own revert as the rollback activity that the library's files have for it."""
     provider = {"type": "python", "module": "console.experiments.chaostoolkit.actions", "func": "revert_all"}
     activity = {"type": "action", "name": mark.what, "provider": provider}
-    return PlayedActivity("rollbacks", activity, mark.said == Outcome.COMPLETE, mark.said, mark.t, mark.t)
+    return PlayedActivity("rollbacks", activity, mark.message == Outcome.COMPLETE, mark.message, mark.t, mark.t)
 
 
 def _build_entry(run: Run, played: PlayedActivity, zero: float) -> dict[str, Any]:
     entry: dict[str, Any] = {
         "activity": dict(played.activity),
-        "output": played.said,
+        "output": played.message,
         "status": "succeeded" if played.succeeded else "failed",
         "start": _format_iso_time(run.began_wall + played.began - zero),
         "end": _format_iso_time(run.began_wall + played.ended - zero),
         "duration": round(played.ended - played.began, 3),
     }
-    return entry if played.succeeded else {**entry, "exception": [played.said]}
+    return entry if played.succeeded else {**entry, "exception": [played.message]}
 
 
 def _format_iso_time(wall: float) -> str:

@@ -53,7 +53,7 @@ class ToolkitProcess:
         answer = await self._ask_process(
             START_TIMEOUT_S, op="check", experiment=self._experiment, variables=self._get_variables()
         )
-        return [(clean_line(path, 200), _format_line(said)) for path, said in answer["complaints"]]
+        return [(clean_line(path, 200), _format_line(message)) for path, message in answer["complaints"]]
 
     async def open(self) -> tuple[str, ...]:
         """Load configuration, secrets and controls; the secrets are redacted from then on.
@@ -144,17 +144,17 @@ class ToolkitProcess:
             with contextlib.suppress(ConnectionError):  # the process has ended, which `_read_answers` reports
                 await process.stdin.drain()
             async with asyncio.timeout(seconds + 5):  # the library enforces the activity's own deadline
-                said: Mapping[str, Any] = await answer
+                reply: Mapping[str, Any] = await answer
         except TimeoutError as error:
             await self._end_process("another activity did not end, so the process was killed")
             raise RuntimeError(f"it did not end within {seconds:g} s") from error
         finally:
             self._waiting.pop(number, None)
-        if "interrupted" in said:
-            raise RunInterruptedError(_format_line(said["interrupted"]) or "a control interrupted the execution")
-        if "error" in said:
-            raise RuntimeError(_format_line(said["error"]) or "it failed without a message")
-        return said
+        if "interrupted" in reply:
+            raise RunInterruptedError(_format_line(reply["interrupted"]) or "a control interrupted the execution")
+        if "error" in reply:
+            raise RuntimeError(_format_line(reply["error"]) or "it failed without a message")
+        return reply
 
     async def _ensure_started(self) -> asyncio.subprocess.Process:
         if self._process is not None and self._process.returncode is None:

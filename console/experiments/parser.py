@@ -199,13 +199,13 @@ class FileProblem:
 
     where: str
     field: str
-    said: str
+    message: str
     # 2 for a mistake in the file, 3 for the refusal of a safety rule, which `code` names.
     exit_code: ExitCode = USAGE_CODE
     code: str = "INVALID"
 
     def __str__(self) -> str:
-        return f"{self.where}: {self.field}: {self.said}"
+        return f"{self.where}: {self.field}: {self.message}"
 
 
 def sort_by_line(problems: Sequence[FileProblem]) -> list[FileProblem]:
@@ -221,8 +221,8 @@ def add_complaints(
     own_problems = [] if isinstance(checked, Experiment) else list(checked)
     named = [p.field for p in own_problems]
     toolkit_problems = [
-        FileProblem(document.locate_field(path), path or "file", said)
-        for path, said in complaints
+        FileProblem(document.locate_field(path), path or "file", message)
+        for path, message in complaints
         if not any(_is_nested(path, field) for field in named)
     ]
     return sort_by_line([*own_problems, *toolkit_problems]) if own_problems or toolkit_problems else checked

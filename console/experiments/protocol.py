@@ -36,7 +36,7 @@ SampleListener = Callable[[RunState], None]
 
 
 class Execution:
-    """One run of an experiment. `tell(what, said)` is called at every step, `seen(state)` at every sample."""
+    """One run of an experiment. `tell(what, message)` is called at every step, `seen(state)` at every sample."""
 
     def __init__(
         self, experiment: Experiment, context: RunContext, tell: StepListener, seen: SampleListener | None = None
@@ -109,15 +109,15 @@ class Execution:
         for crash in state.crashes[:1]:
             self._add_mark("crashed", crash.summary)
 
-    async def _apply_controls(self, level: str, scope: str, step: Step | None = None, said: str = "") -> bool:
+    async def _apply_controls(self, level: str, scope: str, step: Step | None = None, message: str = "") -> bool:
         """Apply the file's controls; return False if they ended the run or failed.
 
         Args:
-            said: Why a step failed.
+            message: Why a step failed.
         """
         after = step is not None and scope == "after"
-        status = "failed" if said else "succeeded"
-        state = {"status": status, "output": said or None} if after else None
+        status = "failed" if message else "succeeded"
+        state = {"status": status, "output": message or None} if after else None
         try:
             await self._context.apply_controls(level, scope, step, state)
         except RunInterruptedError as error:
@@ -323,7 +323,7 @@ class Execution:
             state.began = self._context.now()
         begun = next(state.numbers), self._context.now()
         try:
-            said = await self._context.perform_activity(step)
+            message = await self._context.perform_activity(step)
         except RunInterruptedError as error:
             state.interrupted = str(error)
             return self._report_failure(step.name, f"interrupted: {error}")
@@ -334,13 +334,13 @@ class Execution:
             state.minor_failures.append(f"probe {step.name} failed: {error}")
             self._add_mark("failed", f"{step.name}: {error}")
             return True
-        self._record_activity(step, begun, said)
-        self._add_mark("activity", f"{step.name}: {'left out of this dry run' if dry else said}")
+        self._record_activity(step, begun, message)
+        self._add_mark("activity", f"{step.name}: {'left out of this dry run' if dry else message}")
         return True
 
-    def _record_activity(self, step: Step, begun: tuple[int, float], said: str, succeeded: bool = True) -> None:
+    def _record_activity(self, step: Step, begun: tuple[int, float], message: str, succeeded: bool = True) -> None:
         number, began = begun
-        self.state.played[number] = PlayedActivity("method", step.raw, succeeded, said, began, self._context.now())
+        self.state.played[number] = PlayedActivity("method", step.raw, succeeded, message, began, self._context.now())
 
     async def _run_step(self, step: Step) -> bool:
         """Run one step; return False if the method cannot go on."""
@@ -350,7 +350,7 @@ class Execution:
             return False
         begun = next(self.state.numbers), self._context.now()
         done = await self._run_own_step(step)
-        self._record_activity(step, begun, self.state.marks[-1].said, done)
+        self._record_activity(step, begun, self.state.marks[-1].message, done)
         return await self._apply_controls("activity", "after", step, self.state.broken) and done
 
     async def _run_own_step(self, step: Step) -> bool:

@@ -187,7 +187,7 @@ class ProbeResult:
 
     name: str
     met: bool | None  # None if it was not run
-    said: str
+    message: str
     failed: bool = False  # it ended without a result
 
 
@@ -201,7 +201,7 @@ class HypothesisState:
     @property
     def why(self) -> str:
         """The first probe that is out of tolerance; empty if there is none."""
-        return next((f"probe {p.name}: {p.said or 'out of tolerance'}" for p in self.probes if p.met is False), "")
+        return next((f"probe {p.name}: {p.message or 'out of tolerance'}" for p in self.probes if p.met is False), "")
 
     @property
     def failed(self) -> bool:
@@ -325,7 +325,7 @@ class GateResult:
     name: str
     mandatory: bool
     passed: bool | None  # None if it cannot be judged here, so a mandatory gate fails
-    said: str
+    message: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -334,7 +334,7 @@ class RunMark:
 
     t: float
     what: str
-    said: str = ""
+    message: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -344,7 +344,7 @@ class PlayedActivity:
     part: str  # method or rollbacks
     activity: Mapping[str, Any]
     succeeded: bool
-    said: str
+    message: str
     began: float  # session seconds
     ended: float  # session seconds
 

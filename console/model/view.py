@@ -203,7 +203,7 @@ class ExperimentRun:
 
     name: str
     began: float
-    steps: tuple[tuple[float, str, str], ...] = ()  # t, what, said
+    steps: tuple[tuple[float, str, str], ...] = ()  # t, what, message
     verdicts: tuple[tuple[str, str, bool | None], ...] = ()  # (criterion, measured, passed); gates likewise
     gates: tuple[tuple[str, str, bool | None], ...] = ()
     status: str = ""  # empty while it runs

@@ -102,9 +102,9 @@ def _describe_duration(case: PostmortemCase) -> str:
 
 def _build_summary(case: PostmortemCase) -> list[str]:
     t = case.ticket
-    said = str(t.diagnosis.get("narrative") or "")
+    narrative = str(t.diagnosis.get("narrative") or "")
     known = f"It had been injected: {t.injection}. " if t.injection else ""
-    return ["## Summary", "", _escape_text(f"{known}{said}") or "There is no diagnosis yet.", ""]
+    return ["## Summary", "", _escape_text(f"{known}{narrative}") or "There is no diagnosis yet.", ""]
 
 
 def _build_impact(case: PostmortemCase) -> list[str]:

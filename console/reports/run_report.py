@@ -214,7 +214,7 @@ def _describe_fault_duration(run: Run) -> str:
 
 def _build_execution(run: Run) -> list[str]:
     zero = run.start
-    rows = [f"| {m.t - zero:.1f} s | {m.what} | {_escape_cell(m.said)} |" for m in run.marks]
+    rows = [f"| {m.t - zero:.1f} s | {m.what} | {_escape_cell(m.message)} |" for m in run.marks]
     return ["## Execution Summary", "", *format_table_head("time", "event", "details"), *rows, ""]
 
 
@@ -362,7 +362,7 @@ def _build_rollback(run: Run) -> list[str]:
 def _build_gates(run: Run) -> list[str]:
     rows = [
         f"| {g.name} | {'mandatory' if g.mandatory else 'optional'} | {_PASS_WORDS[g.passed]} | "
-        f"{_escape_cell(g.said)} |"
+        f"{_escape_cell(g.message)} |"
         for g in run.gates
     ]
     return ["## Gates", "", *format_table_head("gate", "", "passed", "why"), *rows, ""] if rows else []

@@ -84,11 +84,11 @@ class AuditReader:
         if row is None:
             return ("this row no longer exists",)
         head = f"{format_utc_second(row.at_wall)}Z  {row.action}  by {row.actor}"
-        said = [head, *json.dumps(parse_data(row), indent=2).split("\n")]
+        lines = [head, *json.dumps(parse_data(row), indent=2).split("\n")]
         with_it = [
             f"{r.seq}  {format_utc_second(r.at_wall)}Z  {r.action}: {format_brief(r)}" for r in find_related(row, rows)
         ]
-        return clean_lines([*said, *(["", "rows of the same request:", *with_it] if with_it else [])], 600)
+        return clean_lines([*lines, *(["", "rows of the same request:", *with_it] if with_it else [])], 600)
 
     async def verify_chain(self) -> tuple[str, bool]:
         """Return one line on whether the log is intact, and whether it is."""

@@ -41,11 +41,11 @@ class Damage:
 
     at_wall: float  # Unix seconds when it was found
     file: str  # the damaged file that was set aside, or empty
-    said: str  # what was wrong with it and what could be read
+    message: str  # what was wrong with it and what could be read
 
     def __str__(self) -> str:
         kept = f" (kept as {self.file})" if self.file else ""
-        return f"the journal was found damaged on {format_utc(self.at_wall)}{kept}: {self.said}"
+        return f"the journal was found damaged on {format_utc(self.at_wall)}{kept}: {self.message}"
 
 
 async def list_unacknowledged_damages(db: Database) -> list[Damage]:

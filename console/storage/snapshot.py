@@ -41,8 +41,8 @@ def read_committed(path: Path) -> bytearray:
 
 def read_page_size(image: bytes | bytearray) -> int:
     """Return the page size in the header, or the default if that is invalid."""
-    said = int.from_bytes(image[16:18], "big")
-    size = 65536 if said == 1 else said
+    stated_size = int.from_bytes(image[16:18], "big")
+    size = 65536 if stated_size == 1 else stated_size
     return size if 512 <= size <= 65536 and size & (size - 1) == 0 else DEFAULT_PAGE_BYTES
 
 

@@ -79,8 +79,8 @@ async def record_sighting(db: Database, who: str, s: Sighting) -> str:
                 " injection = '', run = '' WHERE id = ?",
                 (s.began_wall, state, s.severity, old["id"]),
             )
-            said = f"occurrence {old['count'] + 1}"
-            _add_entry(connection, old["id"], who, "reopened" if resolved else "back", said, s.began_wall)
+            message = f"occurrence {old['count'] + 1}"
+            _add_entry(connection, old["id"], who, "reopened" if resolved else "back", message, s.began_wall)
         severity = s.severity if recurred else max(s.severity, old["severity"], key=SEVERITIES.index)
         more = recurred or s.record == old["record"] != "" or len(s.evidence) >= len(json.loads(old["evidence"]))
         connection.execute(
@@ -134,8 +134,8 @@ async def record_diagnosis(db: Database, ticket: str, author: str, diagnosis: Ma
             "UPDATE tickets SET state = ?, diagnosis = ? WHERE id = ?",
             (state, json.dumps(clean_structure(dict(diagnosis))), ticket),
         )
-        said = f"{diagnosis.get('fault')} on {diagnosis.get('component')}: {diagnosis.get('narrative')}"
-        _add_entry(connection, ticket, author, "diagnosed", said)
+        narrative = f"{diagnosis.get('fault')} on {diagnosis.get('component')}: {diagnosis.get('narrative')}"
+        _add_entry(connection, ticket, author, "diagnosed", narrative)
 
     await db.transact(write_diagnosis)
 
@@ -158,8 +158,8 @@ async def link_ticket(db: Database, who: str, ticket: str, *, injection: str = "
 
 async def record_escalation(db: Database, who: str, ticket: str, route: str, minutes: float) -> None:
     """Record that nobody acknowledged a ticket and that another route was alerted. Raises StorageError."""
-    said = f"to {route}: nobody acknowledged it for {minutes:g} min"
-    await db.transact(lambda connection: _add_entry(connection, ticket, who, "escalated", said))
+    message = f"to {route}: nobody acknowledged it for {minutes:g} min"
+    await db.transact(lambda connection: _add_entry(connection, ticket, who, "escalated", message))
 
 
 async def record_issue(db: Database, who: str, ticket: str, url: str) -> None:

@@ -33,7 +33,10 @@ async def add_trial(db: Database, seed: int, mode: str, results: Iterable[tuple[
         number = int(connection.execute("SELECT COALESCE(MAX(trial), 0) + 1 FROM trials").fetchone()[0])
         connection.executemany(
             "INSERT INTO trials VALUES (?, ?, ?, ?, ?, ?, ?)",
-            [(number, scenario, now, seed, mode, result, clean_line(said, 500)) for scenario, result, said in results],
+            [
+                (number, scenario, now, seed, mode, result, clean_line(message, 500))
+                for scenario, result, message in results
+            ],
         )
         return number
 

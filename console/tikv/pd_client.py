@@ -59,8 +59,8 @@ class PdAnswer:
     @property
     def failure(self) -> str:
         """The reason of a failure, on one line."""
-        said = f"{self.status} {self.text}" if self.status else f"{self.error} {self.message}"
-        return f"{self.member}: {' '.join(said.split())}"[:200]
+        message = f"{self.status} {self.text}" if self.status else f"{self.error} {self.message}"
+        return f"{self.member}: {' '.join(message.split())}"[:200]
 
 
 NO_MEMBER = PdAnswer("PD", error="NoMember", message="no running PD member is known")

@@ -91,7 +91,7 @@ def test_each_mistake_has_its_own_message(fields: dict[str, Any], field: str, ex
     found = build_campaign(**fields)
     assert isinstance(found, list), "it should not have been accepted"
     assert (found[0].field, found[0].exit_code) == (field, exit_code), found
-    assert said in found[0].said
+    assert said in found[0].message
     assert found[0].where.startswith("c.yaml:")
 
 
@@ -115,8 +115,8 @@ def test_experiments_may_lie_beside_the_campaign(tmp_path: Path) -> None:
     file.write_text("title: x\nexperiments: [bad.yaml]\n")
     problems = load_campaign(file)
     assert isinstance(problems, list)
-    assert f"{bad}:" in problems[0].said
-    assert "601" in problems[0].said
+    assert f"{bad}:" in problems[0].message
+    assert "601" in problems[0].message
 
 
 LEAF_VALUES = st.none() | st.booleans() | st.integers() | st.floats() | st.text()

@@ -42,7 +42,7 @@ async def test_no_criterion_is_judged_before_the_fault_and_no_gate_is_passed_too
     assert {v.criterion: v.passed for v in fault.verdicts}["throughput >= 50%"] is False
     gates = {g.name: g for g in fault.gates}
     assert gates["Rollback Complete"].passed is None
-    assert gates["Blast Radius Measured"].said == "intended tikv1; deviates tikv1"
+    assert gates["Blast Radius Measured"].message == "intended tikv1; deviates tikv1"
     after = found[-1]
     assert {g.name: g.passed for g in after.gates}["Rollback Complete"] is True
 
@@ -50,4 +50,4 @@ async def test_no_criterion_is_judged_before_the_fault_and_no_gate_is_passed_too
 async def test_what_deviates_and_was_not_meant_is_named() -> None:
     found = await collect_statuses(FakeWorld(blame=("tikv0", "tikv1")))
     fault = [s for s in found if s.phase == "fault"][-1]
-    assert "beyond that tikv0" in next(g.said for g in fault.gates if g.name == "Blast Radius Measured")
+    assert "beyond that tikv0" in next(g.message for g in fault.gates if g.name == "Blast Radius Measured")

@@ -237,7 +237,7 @@ def test_each_mistake_has_its_own_message(change: Callable[[dict[str, Any]], Non
     found = find_problem(change)
     assert (found.exit_code, found.code) == (2, "INVALID")
     assert found.field.endswith("/percent_of_peak")
-    assert said in found.said
+    assert said in found.message
 
 
 def test_the_line_is_the_arguments_own() -> None:

@@ -222,7 +222,7 @@ REASONS: list[tuple[FakeWorld, dict[str, Any], str]] = [
 async def test_the_revert_says_what_ended_the_faults(world: FakeWorld, changes: dict[str, Any], reason: str) -> None:
     run = await run_experiment(world, build_experiment(**changes))
     assert world.revert_reason.startswith(reason)
-    (said,) = [m.said for m in run.marks if m.what == "putting back"]
+    (said,) = [m.message for m in run.marks if m.what == "putting back"]
     assert said == f"1 injection: {world.revert_reason}"
 
 
@@ -240,7 +240,7 @@ async def test_a_client_elsewhere_is_no_reason_to_refuse_a_run() -> None:
     run = await run_experiment(world)
     assert (run.exit_code, run.refused) == (0, "")
     (gate,) = [g for g in run.gates if g.name == "No Data Corruption"]
-    assert (gate.passed, gate.said) == (True, "not checked: no load generator is running")
+    assert (gate.passed, gate.message) == (True, "not checked: no load generator is running")
 
 
 @pytest.mark.parametrize(("has_client", "needs_canary"), [(True, False), (False, True)], ids=["unwritable", "insisted"])
@@ -370,7 +370,7 @@ async def test_a_blind_console_has_measured_nothing() -> None:
 async def test_a_run_that_was_refused_has_measured_no_blast_radius() -> None:
     run = await run_experiment(FakeWorld(), build_experiment(steady_state={"latency_ms": 1}))
     (gate,) = [g for g in run.gates if g.name == "Blast Radius Measured"]
-    assert (gate.passed, gate.said) == (None, "not measured: nothing was injected")
+    assert (gate.passed, gate.message) == (None, "not measured: nothing was injected")
     text = build_report(run)
     assert "not measured: nothing was injected" in text
     assert "not checked: the method did not begin" in text
@@ -383,7 +383,7 @@ async def test_what_was_affected_is_held_against_what_was_meant() -> None:
         in build_report(run)
     )
     (gate,) = [g for g in run.gates if g.name == "Blast Radius Measured"]
-    assert gate.said.endswith("intended tikv1; affected tikv1, ycsb")
+    assert gate.message.endswith("intended tikv1; affected tikv1, ycsb")
     assert "affected tikv1: within the intended radius" in build_report(await run_experiment(FakeWorld()))
 
 
@@ -422,7 +422,7 @@ async def test_what_we_injected_comes_out_whatever_is_asked(strategy: str) -> No
     run = await run_experiment(world, found)
     assert (run.status, run.rollback) == (Status.CONFIRMED, Outcome.COMPLETE)
     assert world.reverted_at is not None
-    (said,) = [m.said for m in run.marks if m.what == "rollbacks"]
+    (said,) = [m.message for m in run.marks if m.what == "rollbacks"]
     assert said.endswith("the injected faults are reverted in any case")
 
 

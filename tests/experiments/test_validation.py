@@ -86,7 +86,7 @@ def test_who_runs_it_may_approve_it() -> None:
 def test_each_required_field_has_its_own_message(field: str) -> None:
     found = find_only_problem(build_data(**{field: None}))
     assert (found.field, found.exit_code) == (field, 2)
-    assert "missing" in found.said
+    assert "missing" in found.message
 
 
 @pytest.mark.parametrize(
@@ -119,7 +119,7 @@ def test_each_required_field_has_its_own_message(field: str) -> None:
 def test_each_mistake_has_its_own_message(changes: dict[str, Any], exit_code: int, code: str, said: str) -> None:
     found = find_only_problem(build_data(**changes))
     assert (found.exit_code, found.code) == (exit_code, code)
-    assert said in found.said
+    assert said in found.message
 
 
 def test_600_seconds_pass_and_601_do_not() -> None:
@@ -158,7 +158,7 @@ def test_json_is_as_good_as_yaml() -> None:
 def test_injections_are_checked_too(argument: str, value: Any, said: str) -> None:
     whole = build_data()
     whole["method"][0]["provider"]["arguments"][argument] = value
-    assert said in find_only_problem(whole).said
+    assert said in find_only_problem(whole).message
 
 
 def test_all_problems_at_once_in_the_order_of_the_file() -> None:
@@ -243,7 +243,7 @@ def build_file(**changes: Any) -> dict[str, Any]:
 def test_a_strategy_that_is_none_is_named(changes: dict[str, Any], field: str, said: str) -> None:
     found = find_only_problem(build_file(**changes))
     assert (found.field, found.exit_code) == (field, 2)
-    assert said in found.said
+    assert said in found.message
 
 
 def test_strategies_are_read_and_the_command_line_counts_for_more() -> None:

@@ -49,7 +49,7 @@ class ModelLook:
 
     tool: str
     asked: Mapping[str, object]
-    said: str
+    message: str
 
     @property
     def line(self) -> str:
@@ -149,8 +149,8 @@ def _decode_event(data: str, form: type[_EventT]) -> _EventT:
         raise DiagnosisError(f"the API sent an invalid event: {clean_line(error, 120)}") from error
     if event.error is not None:
         failure = _Error(message=event.error) if isinstance(event.error, str) else event.error
-        said = f"{failure.type}, in the middle of the answer: {failure.message}"
-        raise DiagnosisError(f"the API failed: {clean_line(said, 200)}")
+        message = f"{failure.type}, in the middle of the answer: {failure.message}"
+        raise DiagnosisError(f"the API failed: {clean_line(message, 200)}")
     return event
 
 
@@ -274,9 +274,9 @@ class Message:
             raise DiagnosisError("the answer is too long; the text so far is kept")
         if block.kind != "text":
             return self._report_thinking()
-        said = clean_block(self._narrative.add_text(more))
-        self._has_text = self._has_text or bool(said)
-        return [NarrativeText(said)] if said else []
+        narrative = clean_block(self._narrative.add_text(more))
+        self._has_text = self._has_text or bool(narrative)
+        return [NarrativeText(narrative)] if narrative else []
 
     def _report_thinking(self) -> list[Chunk]:
         if self._thinking or self._has_text:

@@ -166,13 +166,13 @@ class ModelClient:
 
         Raises DiagnosisError with one line.
         """
-        async for said in self.stream_conversation(self.build_request(bundle, faults), bundle.fence, look):
-            yield parse_answer(said.text, bundle) if isinstance(said, Message) else said
+        async for progress in self.stream_conversation(self.build_request(bundle, faults), bundle.fence, look):
+            yield parse_answer(progress.text, bundle) if isinstance(progress, Message) else progress
 
     async def answer(self, system: str, text: str, schema: Mapping[str, Any]) -> str:
         """Ask one question that is no diagnosis, and return the answer's JSON. Raises DiagnosisError with one line."""
-        said = self.stream_conversation(self._build_question(system, text, schema), "")
-        return "".join([part.text async for part in said if isinstance(part, Message)])
+        stream = self.stream_conversation(self._build_question(system, text, schema), "")
+        return "".join([part.text async for part in stream if isinstance(part, Message)])
 
     async def stream_conversation(
         self, asked: dict[str, Any], fence: str, look: Looker | None = None
@@ -189,8 +189,8 @@ class ModelClient:
         try:
             await self._open(httpx)
             async with asyncio.timeout(self.settings.whole_s):
-                async for said in self._stream_rounds(asked, fence, look):
-                    yield said
+                async for progress in self._stream_rounds(asked, fence, look):
+                    yield progress
         except TimeoutError as error:
             why = f"the answer was not finished within {self.settings.whole_s:g} s; raise diagnose.timeout"
             raise DiagnosisError(why) from error

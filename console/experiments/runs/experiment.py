@@ -74,7 +74,7 @@ class SessionContext:
         try:
             complaints = await self._toolkit.list_complaints()
             if complaints:
-                return "; ".join(f"{path or 'file'}: {said}" for path, said in complaints), ()
+                return "; ".join(f"{path or 'file'}: {message}" for path, message in complaints), ()
             return "", await self._toolkit.open()
         except RuntimeError as error:
             return f"Chaos Toolkit's library could not check the file: {error}", ()

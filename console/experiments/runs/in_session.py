@@ -129,7 +129,7 @@ class LibraryExperiments:
             return "there is no rollback to confirm"
         checks = check_cluster(self._session.view().cluster)
         if (failed := next((c for c in checks if c.passed is False), None)) is not None:
-            return f"not confirmed, as a check has failed: {failed.name}: {failed.said}"
+            return f"not confirmed, as a check has failed: {failed.name}: {failed.message}"
         row = {"id": self._run_id, "unchecked": sum(c.passed is None for c in checks), "checked": "cluster"}
         try:
             await audit.append(self._db, actor.policy.who, "confirm", row)
@@ -201,7 +201,7 @@ def _build_verdict_rows(verdicts: Sequence[CriterionVerdict]) -> tuple[tuple[str
 
 
 def _build_gate_rows(gates: Sequence[GateResult]) -> tuple[tuple[str, str, bool | None], ...]:
-    return tuple((g.name, clean_line(g.said, 200), g.passed) for g in gates if g.mandatory)
+    return tuple((g.name, clean_line(g.message, 200), g.passed) for g in gates if g.mandatory)
 
 
 @cache

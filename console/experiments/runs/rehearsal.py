@@ -32,11 +32,11 @@ class RehearsedStep:
     undo: str = ""
     refusal: Refusal | None = None  # why it was not injected; `outcome` None: there was nothing to revert
     outcome: Outcome | None = None
-    said: str = ""
+    message: str = ""
 
 
 class Rehearsal:
-    """The rehearsal of one experiment in one session. `tell(what, said)` is called at every step."""
+    """The rehearsal of one experiment in one session. `tell(what, message)` is called at every step."""
 
     def __init__(self, session: Session, experiment: Experiment, db: Database, tell: StepListener) -> None:
         self._session = session
@@ -106,10 +106,12 @@ class Rehearsal:
 
     async def _plan_step(self, step: Step) -> RehearsedStep:
         if step.reverts:
-            return RehearsedStep(step.name, step.summary, said="in a rehearsal every step is reverted anyway")
+            return RehearsedStep(step.name, step.summary, message="in a rehearsal every step is reverted anyway")
         if not step.injects:
             provider = str((step.raw.get("provider") or {}).get("type"))
-            return RehearsedStep(step.name, f"{provider} activity", said="another provider's activity: not rehearsed")
+            return RehearsedStep(
+                step.name, f"{provider} activity", message="another provider's activity: not rehearsed"
+            )
         actor = self._actor
         before = actor.policy.limit
         actor.policy.limit = min(before, self._experiment.max_targets)
@@ -150,7 +152,7 @@ class Rehearsal:
             outcome = Outcome.PARTIAL
         why = f"the second revert changed {', '.join(changed)}" if changed else _describe_results([*first, *second])
         targets = tuple(sorted(t.service for i in done for t in i.targets))
-        return _replace_fields(planned, targets=targets, outcome=outcome, said=why)
+        return _replace_fields(planned, targets=targets, outcome=outcome, message=why)
 
     async def _sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds / self._session.components.clock.speed)

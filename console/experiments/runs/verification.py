@@ -38,8 +38,8 @@ class CheckResult:
     """The result of one check."""
 
     name: str
-    passed: bool | None  # None if the check was not possible, and `said` says why
-    said: str
+    passed: bool | None  # None if the check was not possible, and `message` says why
+    message: str
 
 
 # -- the run's own evidence -------------------------------------------------------------------------------------------
@@ -195,4 +195,4 @@ def _shorten_line(line: str) -> str:
 
 def to_data(lines: Sequence[CheckResult]) -> list[dict[str, Any]]:
     """Return the results as data for JSON."""
-    return [{"check": x.name, "passed": x.passed, "said": x.said} for x in lines]
+    return [{"check": x.name, "passed": x.passed, "said": x.message} for x in lines]

@@ -61,13 +61,13 @@ async def describe_growth(request: AdviceRequest) -> list[Fact]:
     by_store = defaultdict[str, list[StoreSpace]](list)
     for row in kept_rows:
         by_store[row.store].append(row)
-    said = [text for name, kept in sorted(by_store.items()) if (text := _describe_store_growth(name, kept))]
-    if not said:
+    lines = [text for name, kept in sorted(by_store.items()) if (text := _describe_store_growth(name, kept))]
+    if not lines:
         hours = max((r[-1].hour - r[0].hour for r in by_store.values()), default=0)
         return [
             Fact(f"No trend yet: {pluralize(hours, 'hour')} recorded, {MIN_TREND_HOURS} are needed.", "store space")
         ]
-    return [Fact(format_list(said), f"store space of the last {TREND_DAYS} days")]
+    return [Fact(format_list(lines), f"store space of the last {TREND_DAYS} days")]
 
 
 def _describe_store_growth(name: str, hours: Sequence[StoreSpace]) -> str:

@@ -152,18 +152,18 @@ async def describe_exposure(request: AdviceRequest) -> list[Fact]:
     """Return which ports of the running cluster are open to other machines, and which containers are production."""
     if request.cluster_view is None or request.sources.read_details is None:
         return []
-    said = []
+    lines = []
     read = 0
     for name in sorted(request.view.cluster.containers)[:MAX_CONTAINERS]:
         rows = dict((await request.sources.read_details(name)).inspected)
         read += bool(rows)
         ports = rows.get("ports", "")
         if "0.0.0.0:" in ports or "[::]:" in ports or ":::" in ports:
-            said.append(f"- **{name}** is open to every address of this machine: {ports}")
+            lines.append(f"- **{name}** is open to every address of this machine: {ports}")
         if "production" in rows.get("labels", ""):
-            said.append(f"- **{name}** is labelled production")
+            lines.append(f"- **{name}** is labelled production")
     none = "Every published port is bound to this machine alone, and nothing is labelled production."
-    return [Fact("\n".join(said) or none, "live state: ports and labels")] if read else []
+    return [Fact("\n".join(lines) or none, "live state: ports and labels")] if read else []
 
 
 def check_compose_file(request: AdviceRequest) -> list[Fact]:

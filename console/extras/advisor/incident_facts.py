@@ -93,8 +93,8 @@ async def describe_log(request: AdviceRequest) -> list[Fact]:
             )
         ]
     last = "\n".join(f"    {text[:MAX_LINE_LENGTH]}" for text in details.log[-MAX_LOG_LINES:])
-    said = f"**{names[0]}**: {log_text.summarize_log(chr(10).join(details.log))}\n\nIts last lines:\n\n{last}"
-    return [Fact(said, f"log of {names[0]}", proposal)]
+    message = f"**{names[0]}**: {log_text.summarize_log(chr(10).join(details.log))}\n\nIts last lines:\n\n{last}"
+    return [Fact(message, f"log of {names[0]}", proposal)]
 
 
 def compare_explanations(request: AdviceRequest) -> list[Fact]:
@@ -103,16 +103,18 @@ def compare_explanations(request: AdviceRequest) -> list[Fact]:
     if meant is None:
         return []
     incident, verdict = meant
-    said = _answer_either_or(request, verdict)
+    message = _answer_either_or(request, verdict)
     for h in verdict.hypotheses[:3]:
         lines = [f"**{h.fault} of {h.component}**, {h.confidence:.0%}"]
         lines += [f"- for: {text}" for text in h.supporting[:3]] + [f"- against: {text}" for text in h.against[:2]]
         if h.test:
             lines.append(f"- would settle it: {h.test}")
-        said.append("\n".join([lines[0], "", *lines[1:]]))
+        message.append("\n".join([lines[0], "", *lines[1:]]))
     contest = verdict.contest
     decide = (Proposal("decide", f"runs that test: {contest.test}"),) if contest is not None and contest.probe else ()
-    return [Fact("\n\n".join(said), format_live_source(f"{incident.id}, judged by rules"), decide)] if said else []
+    return (
+        [Fact("\n\n".join(message), format_live_source(f"{incident.id}, judged by rules"), decide)] if message else []
+    )
 
 
 def _answer_either_or(request: AdviceRequest, verdict: Diagnosis) -> list[str]:
@@ -130,10 +132,10 @@ def describe_action(request: AdviceRequest) -> list[Fact]:
     if meant is None or meant[1].is_over or not meant[1].action:
         return [] if meant is None else [Fact("Nothing needs to be done.", format_live_source("incidents"))]
     verdict = meant[1]
-    said = [verdict.action, *(f"    {c}" for c in verdict.commands[:3])]
+    lines = [verdict.action, *(f"    {c}" for c in verdict.commands[:3])]
     if verdict.risks:
-        said.append("\n".join(f"- risk: {r}" for r in verdict.risks))
-    return [Fact("\n\n".join(said), format_live_source("advice of the rules"))]
+        lines.append("\n".join(f"- risk: {r}" for r in verdict.risks))
+    return [Fact("\n\n".join(lines), format_live_source("advice of the rules"))]
 
 
 def describe_runbook(request: AdviceRequest) -> list[Fact]:
@@ -151,19 +153,19 @@ def describe_runbook(request: AdviceRequest) -> list[Fact]:
         after = ["Wait until the header is GREEN and throughput is back to normal; only then has it ended."]
         lines = [f"{n}. {text}" for n, text in enumerate([*check, *act, *after], 1)]
         risks = [f"- risk: {r}" for r in advice.risks]
-        said = [f"**{kind}**", "", *lines, *(["", *risks] if risks else [])]
-        found.append(Fact("\n".join(said), f"advice on {kind}"))
+        sentences = [f"**{kind}**", "", *lines, *(["", *risks] if risks else [])]
+        found.append(Fact("\n".join(sentences), f"advice on {kind}"))
     return found
 
 
 def describe_handover(request: AdviceRequest) -> list[Fact]:
     """Return what a new operator of this console has to know."""
     view = request.view
-    said = [f"- disarmed: {view.disarmed}"] if view.disarmed else ["- armed: faults can be injected"]
+    lines = [f"- disarmed: {view.disarmed}"] if view.disarmed else ["- armed: faults can be injected"]
     if view.read_only:
-        said.append("- read-only")
+        lines.append("- read-only")
     if view.load_on is not None:
-        said.append(f"- the load generator is {'on' if view.load_on else 'off'}")
+        lines.append(f"- the load generator is {'on' if view.load_on else 'off'}")
     if view.experiment and view.experiment.running:
-        said.append(f"- an experiment runs: {view.experiment.name}")
-    return [*describe_cluster_state(request), Fact("\n".join(said), format_live_source("console"))]
+        lines.append(f"- an experiment runs: {view.experiment.name}")
+    return [*describe_cluster_state(request), Fact("\n".join(lines), format_live_source("console"))]

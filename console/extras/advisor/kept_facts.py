@@ -99,13 +99,13 @@ async def describe_progress(request: AdviceRequest) -> list[Fact]:
     passed = {a.drill for a in tried if a.passed}
     failed = Counter(a.drill for a in tried if not a.passed and a.drill not in passed)
     slow = [a for a in tried if a.passed and a.seconds > 120]
-    said = [f"{pluralize(len(tried), 'try')}, {pluralize(len(passed), 'drill')} passed.".replace("trys", "tries")]
-    said += [f"- not passed yet: {name}, tried {n} times" for name, n in failed.most_common(3)]
+    lines = [f"{pluralize(len(tried), 'try')}, {pluralize(len(passed), 'drill')} passed.".replace("trys", "tries")]
+    lines += [f"- not passed yet: {name}, tried {n} times" for name, n in failed.most_common(3)]
     if any(a.hints for a in tried):
-        said.append(f"- hints cost you {sum(a.hints for a in tried) * 10} points so far")
+        lines.append(f"- hints cost you {sum(a.hints for a in tried) * 10} points so far")
     if len(slow) > 2:
-        said.append("- your answers are right but slow: look first for the column that differs, then for the cause")
-    return [Fact("\n".join(said), "your drills")]
+        lines.append("- your answers are right but slow: look first for the column that differs, then for the cause")
+    return [Fact("\n".join(lines), "your drills")]
 
 
 def describe_method(request: AdviceRequest) -> list[Fact]:  # noqa: ARG001 - the same for every question
@@ -234,16 +234,16 @@ def _format_ticket(ticket: Ticket) -> str:
 
 async def _describe_ticket(ticket: Ticket, request: AdviceRequest) -> Fact:
     history = await request.sources.tickets.read_history(ticket.id)
-    said = ticket.narrative
+    narrative = ticket.narrative
     view = request.view
-    if said and ticket.over_wall is None:  # its figures are those of its last update
+    if narrative and ticket.over_wall is None:  # its figures are those of its last update
         lasting = (i.id for i in view.incidents if i.ended is None and i.component == ticket.component)
         present = None if request.sources.in_drill else view.verdicts.get(next(lasting, ""))
-        said = present.narrative if present else said
+        narrative = present.narrative if present else narrative
     notes = [f"- {e.what}: {e.text}" for e in history if e.what in ("note", "diagnosed", "over")][-MAX_SHOWN:]
     action = ticket.action if ticket.is_open and not ticket.injection else ""
     advice = ["", f"What to do: {action}"] if action else []
-    text = "\n".join([f"{_format_ticket(ticket)}. {said}".strip(), *advice, *(["", *notes] if notes else [])])
+    text = "\n".join([f"{_format_ticket(ticket)}. {narrative}".strip(), *advice, *(["", *notes] if notes else [])])
     return Fact(text, f"ticket {ticket.id}", (Proposal("incidents", f"shows {ticket.id} with its evidence"),))
 
 

@@ -56,8 +56,8 @@ def describe_open_incidents(request: AdviceRequest) -> list[Fact]:
             *describe_components(request),
         ]
     )
-    if said := [_explain_incident(i, view) for i in (about or incidents)[:MOST_INCIDENTS]]:
-        return [*aside, *said]
+    if lines := [_explain_incident(i, view) for i in (about or incidents)[:MOST_INCIDENTS]]:
+        return [*aside, *lines]
     ended = [i for i in view.incidents if i.ended is not None and i.sure]
     past = [_explain_incident(i, view) for i in ended[-1:]]
     return [*(aside or describe_cluster_state(request)), *past]
@@ -194,18 +194,18 @@ def describe_components(request: AdviceRequest) -> list[Fact]:
 def _describe_component(name: str, view: View) -> Fact:
     cluster = view.cluster
     container = cluster.containers.get(name)
-    said = [] if container is None else [f"its container is {container.state}"]
+    lines = [] if container is None else [f"its container is {container.state}"]
     if container is not None and container.exit_code is not None and container.state == "exited":
-        said.append(f"exit code {container.exit_code}")
+        lines.append(f"exit code {container.exit_code}")
     if name in cluster.members:
         health = judge_member(cluster, name)
-        said += [health.why, "it leads PD" if cluster.leader == name else "it follows"]
+        lines += [health.why, "it leads PD" if cluster.leader == name else "it follows"]
     elif name in cluster.stores:
-        said += _describe_store(cluster.stores[name], cluster.get_port_probe(name))
+        lines += _describe_store(cluster.stores[name], cluster.get_port_probe(name))
     if container is not None and container.stats is not None and container.stats.cpu_pct is not None:
-        said.append(f"CPU {container.stats.cpu_pct:.0f} % of a core, memory {container.stats.mem >> 20} MiB")
+        lines.append(f"CPU {container.stats.cpu_pct:.0f} % of a core, memory {container.stats.mem >> 20} MiB")
     return Fact(
-        f"**{name}**: {'; '.join(said) or 'there are no data about it'}.",
+        f"**{name}**: {'; '.join(lines) or 'there are no data about it'}.",
         format_live_source(name),
         (Proposal(f"details {name}", "everything known of it, and its log"),),
     )
@@ -219,13 +219,13 @@ def _format_cpu(name: str, request: AdviceRequest) -> str:
 
 def _describe_store(store: Store, probe: Probe) -> list[str]:
     pd = store.pd
-    said = [f"its status port is {probe.reach.value}"]
+    lines = [f"its status port is {probe.reach.value}"]
     if probe.rtt_ms is not None:
         usual = "" if probe.rtt_usual_ms is None else f", usually {probe.rtt_usual_ms:.1f}"
-        said[0] += f" ({probe.rtt_ms:.1f} ms{usual})"
+        lines[0] += f" ({probe.rtt_ms:.1f} ms{usual})"
     if pd is not None:
-        said.append(f"PD reports it as {pd.state}, it leads {pd.leaders} of {pd.regions} regions it holds")
-    return said
+        lines.append(f"PD reports it as {pd.state}, it leads {pd.leaders} of {pd.regions} regions it holds")
+    return lines
 
 
 def describe_members(request: AdviceRequest) -> list[Fact]:
@@ -258,15 +258,15 @@ def describe_stores(request: AdviceRequest) -> list[Fact]:
         for h in healths
     ]
     gone = f"lost: {', '.join(lost)}" if lost else "none lost"
-    said = f"{pluralize(len(healths), 'store')}, {gone}."
+    message = f"{pluralize(len(healths), 'store')}, {gone}."
     if leaders_by_store and max(leaders_by_store.values()) > min(leaders_by_store.values()):
         most = min(
             (n for n in leaders_by_store if leaders_by_store[n] == max(leaders_by_store.values())), key=natural_sort_key
         )
-        said += f" {most} leads most."
+        message += f" {most} leads most."
     elif len(leaders_by_store) > 1:
-        said += " All lead the same number of regions."
-    return [Fact(f"{said}\n\n{format_list(listed)}", format_live_source("stores"))]
+        message += " All lead the same number of regions."
+    return [Fact(f"{message}\n\n{format_list(listed)}", format_live_source("stores"))]
 
 
 def describe_versions(request: AdviceRequest) -> list[Fact]:
@@ -330,22 +330,22 @@ def describe_load(request: AdviceRequest) -> list[Fact]:
             )
         ]
     usual = measure_baseline_ops(cluster)
-    said = f"Clients reach {now['throughput']:,.0f} operations/s"
+    message = f"Clients reach {now['throughput']:,.0f} operations/s"
     if usual is not None:
-        said += f" (usually {usual:,.0f})"
+        message += f" (usually {usual:,.0f})"
     if now["latency"] is not None:
-        said += f", {now['latency']:.1f} ms on average"
+        message += f", {now['latency']:.1f} ms on average"
     if now["errors"] is not None:
-        said += f", {now['errors']:.1f} % errors"
+        message += f", {now['errors']:.1f} % errors"
     last = find_last_interval(cluster)
     if (stores_p99 := measure_stores_p99_ms(cluster)) is not None:
-        said += f"; the 99th percentile at the stores is {stores_p99:.1f} ms now, over reads and writes"
+        message += f"; the 99th percentile at the stores is {stores_p99:.1f} ms now, over reads and writes"
     elif request.question.has_match(PERCENTILE_WORDS):
-        said += "; the stores have not told their present 99th percentile"
+        message += "; the stores have not told their present 99th percentile"
     if last is not None and last.p99_us is not None:
-        said += f"; the 99th percentile since the client's start is {last.p99_us / 1000:.1f} ms"
+        message += f"; the 99th percentile since the client's start is {last.p99_us / 1000:.1f} ms"
     switch = (Proposal("load", "starts or stops it"),) if request.question.has_match(r"\bload\b") else ()
-    return [Fact(f"{said}.", format_live_source("clients"), switch)]
+    return [Fact(f"{message}.", format_live_source("clients"), switch)]
 
 
 def describe_injections(request: AdviceRequest) -> list[Fact]:

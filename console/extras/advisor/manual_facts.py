@@ -105,16 +105,16 @@ def _can_inject(spec: Fault, name: str, request: AdviceRequest) -> bool:
 
 def _compare_faults(one: str, other: str) -> list[Fact]:
     """Return how to tell two kinds apart, from the tests of their signatures and from the failure scenarios."""
-    said = []
+    lines = []
     for kind in (one, other):
         signature = load_signatures().get(find_answer_word(kind))
         if signature is not None:
-            said.append(f"- to confirm **{kind}**: {signature.confirm}")
+            lines.append(f"- to confirm **{kind}**: {signature.confirm}")
     for first, second in ((one, other), (other, one)):
         texts = (text for s in _list_scenarios(first) for i, text in s.look_alikes.items() if _has_kind(i, second))
-        said += [f"- with **{second}**: {text}" for text in texts]
+        lines += [f"- with **{second}**: {text}" for text in texts]
     head = f"{one} and {other} look alike. What tells them apart:"
-    return [Fact("\n".join([head, "", *dict.fromkeys(said)]), "signatures and failure scenarios")] if said else []
+    return [Fact("\n".join([head, "", *dict.fromkeys(lines)]), "signatures and failure scenarios")] if lines else []
 
 
 def _list_scenarios(kind: str) -> list[Scenario]:

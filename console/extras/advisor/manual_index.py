@@ -204,21 +204,21 @@ def _split_parts(text: str) -> Iterator[str]:
     held = ""
     at = 0
     for mark in _PART_BOUNDARY.finditer(text):
-        said = text[at : mark.start()].strip()
+        passage = text[at : mark.start()].strip()
         at = mark.end()
         if mark[0].startswith("```"):
-            yield f"{said or held}\n\n{mark[0]}".strip()
+            yield f"{passage or held}\n\n{mark[0]}".strip()
             yield from (f"    {line}" for line in mark[0].splitlines() if line.startswith(COMMAND_PREFIX))
             held = ""
             continue
         if held:
             yield held
-        held = said[:MAX_PART_LENGTH]
+        held = passage[:MAX_PART_LENGTH]
     yield from (p for p in (held, text[at:].strip()[:MAX_PART_LENGTH]) if p)
 
 
 def _read_modules() -> Iterator[Section]:
     for path in sorted(_PACKAGE_ROOT.rglob("*.py")):
         where = f"console/{path.relative_to(_PACKAGE_ROOT).as_posix()}"
-        if (said := _MODULE_DOCSTRING.match(path.read_text(encoding="utf-8"))) is not None:
-            yield Section(where, where.replace("/", " ").replace("_", " ").removesuffix(".py"), said[1])
+        if (docstring := _MODULE_DOCSTRING.match(path.read_text(encoding="utf-8"))) is not None:
+            yield Section(where, where.replace("/", " ").replace("_", " ").removesuffix(".py"), docstring[1])

@@ -44,8 +44,8 @@ def find_answer(heading_start: str) -> Section | None:
 
 def find_definitions(text: str) -> list[Section]:
     """Return the glossary's entries for the terms that a text names: two for a comparison, else the rarest term."""
-    said = f" {' '.join(map(_correct_term, normalize_words(text).split()))} "
-    found = {term: entry for term, entry in _read_glossary().items() if f" {term} " in said}
+    phrase = f" {' '.join(map(_correct_term, normalize_words(text).split()))} "
+    found = {term: entry for term, entry in _read_glossary().items() if f" {term} " in phrase}
     terms = [t for t in sorted(found, key=_count_uses) if not any(t in o and t != o for o in found)]
     compared = re.search(r"\b(differen\w*|vs|versus|or|and|between)\b", text, re.IGNORECASE) is not None
     return list(dict.fromkeys(found[t] for t in terms))[: MAX_DEFINITIONS if compared else 1]

@@ -165,12 +165,12 @@ class ModelAuthor:
         try:
             async with aclosing(
                 client.stream_conversation(request_body, fence, self._run_tool if looks else None)
-            ) as said:
-                async for chunk in said:
+            ) as stream:
+                async for chunk in stream:
                     if isinstance(chunk, Message):
                         break
                     if isinstance(chunk, ModelLook):
-                        tool_output += chunk.said
+                        tool_output += chunk.message
                     answer = self._add_chunk(answer, chunk, size)
                     yield answer
         except DiagnosisError as failed:

@@ -85,5 +85,5 @@ def build_answer(
 
 
 def _format_section(part: AnswerSection | None, found: Sequence[Fact]) -> str:
-    said = "\n\n".join(f.text for f in found)
-    return f"## {part.name}\n\n{said}" if part is not None and said else said
+    passage = "\n\n".join(f.text for f in found)
+    return f"## {part.name}\n\n{passage}" if part is not None and passage else passage

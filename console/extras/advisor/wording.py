@@ -40,7 +40,7 @@ _SYNONYMS_BY_KIND = {
     "disk-slow": "slow disk, disk is slow, disk failure, disk problem, disk problems, disks are slow",
     "hot-keys": "hot region",
 }
-_KIND_BY_SYNONYM = {said: kind for kind, words in _SYNONYMS_BY_KIND.items() for said in words.split(", ")}
+_KIND_BY_SYNONYM = {synonym: kind for kind, words in _SYNONYMS_BY_KIND.items() for synonym in words.split(", ")}
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,8 +82,8 @@ def _find_faults(words: list[str]) -> tuple[str, ...]:
     flat = f" {' '.join(words).replace('-', ' ')} "
     named = []
     for kind in sorted((f.value for f in FaultWord), key=len, reverse=True):  # `quorum-loss` names no `loss`
-        if (said := f" {kind.replace('-', ' ')} ") in flat:
+        if (phrase := f" {kind.replace('-', ' ')} ") in flat:
             named.append(kind)
-            flat = flat.replace(said, "  ")
-    named += [kind for said, kind in _KIND_BY_SYNONYM.items() if f" {said} " in flat]
+            flat = flat.replace(phrase, "  ")
+    named += [kind for phrase, kind in _KIND_BY_SYNONYM.items() if f" {phrase} " in flat]
     return tuple(dict.fromkeys(named))

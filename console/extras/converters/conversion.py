@@ -75,8 +75,8 @@ class Conversion:
         for parameter in fault.params:
             if (value := params.get(parameter.name)) is not None:
                 allowed[parameter.name] = nearest = min(parameter.high, max(parameter.low, value))
-                if said := parameter.check(value):
-                    fields.report(fields.find_name(value), f"{said}; {nearest:g} instead")
+                if explanation := parameter.check(value):
+                    fields.report(fields.find_name(value), f"{explanation}; {nearest:g} instead")
         name = f"{kind}-{len(self.faults) + 1}"
         duration_s = max(1.0, min(MAX_DURATION_S, duration_s))
         self.faults.append(ConvertedFault(name, str(kind), target, duration_s, allowed, self.pause_s))

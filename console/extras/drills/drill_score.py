@@ -137,7 +137,9 @@ def judge_drill(drill: Drill, answer: DrillAnswer, truth: Truth, deed: DeedResul
         if part in points_by_part and (all_correct or part in decisive_parts)
     }
     points = sum(round(points_by_part[part] * share) for part, share in counted.items())
-    lines = [f"{_LABEL_BY_PART.get(part, part)}: {said}" for part, (_, said) in found.items() if part in points_by_part]
+    lines = [
+        f"{_LABEL_BY_PART.get(part, part)}: {message}" for part, (_, message) in found.items() if part in points_by_part
+    ]
     hints = [f"hints: {answer.hints}, {HINT_PRICE} points each"] if answer.hints else []
     return Score(max(0, points - HINT_PRICE * answer.hints), (*lines, *hints))
 

@@ -337,6 +337,6 @@ def format_result(result: Mapping[str, RecordsResult]) -> str:
                 if m["points"] < 1
             ]
             for i in record["false"]:
-                said = f"{i['fault']} {i['component']} ({i['confidence']:.2f})"
-                lines.append(f"    {record['file']} {i['began_s']:.0f} s: false {said}")
+                message = f"{i['fault']} {i['component']} ({i['confidence']:.2f})"
+                lines.append(f"    {record['file']} {i['began_s']:.0f} s: false {message}")
     return "\n".join(lines)

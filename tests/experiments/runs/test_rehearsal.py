@@ -98,7 +98,7 @@ async def _check_not_idempotent(session: Session, rehearsal: Rehearsal, monkeypa
     assert await session.wait_until(lambda: session.view().level.value == "GREEN", 30)
     done = await run_rehearsal(rehearsal, 1)
     assert choose_exit_code(done) == 4, done
-    assert done[0].said.startswith("the second revert changed tikv")
+    assert done[0].message.startswith("the second revert changed tikv")
 
 
 @pytest.mark.parametrize(

@@ -27,7 +27,7 @@ def find_weaknesses(text: str, name: str) -> list[Weakness]:
     checked = check_experiment(document)
     if isinstance(checked, Experiment):
         return list(_check_experiment(checked))
-    return [Weakness(CRITICAL, f"{p.where}: {p.field}", p.said) for p in checked]
+    return [Weakness(CRITICAL, f"{p.where}: {p.field}", p.message) for p in checked]
 
 
 def _check_experiment(experiment: Experiment) -> Iterator[Weakness]:

@@ -47,8 +47,8 @@ def describe_refusal(logged: Sequence[tuple[str, str]]) -> str:
 
 def _read_detail(text: str) -> str:
     if answer := _ANSWER_LINE.fullmatch(text):
-        said = " ".join(_decode_answer(answer[1]).split())
-        return "" if said.startswith("<") else said[:MAX_ANSWER_LENGTH]
+        message = " ".join(_decode_answer(answer[1]).split())
+        return "" if message.startswith("<") else message[:MAX_ANSWER_LENGTH]
     error = _CONNECTION_ERROR.search(text) if "Exception" in text else None
     return next(filter(None, error.groups()), "").strip().lower() if error else ""
 
