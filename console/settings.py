@@ -109,7 +109,7 @@ class RecordSettings(msgspec.Struct, forbid_unknown_fields=True):
 class MapSettings(msgspec.Struct, forbid_unknown_fields=True):
     """Roles and addresses that cannot be detected."""
 
-    roles: dict[str, str] = {}  # container or service name to pd, store, tidb or load
+    roles: dict[str, str] = {}  # instance or service name to pd, store, tidb or load
     # An address as PD or the client's log writes it (`host:port` or `host`) to a component.
     addresses: dict[str, str] = {}
 
@@ -236,7 +236,7 @@ class ScheduleSettings(msgspec.Struct, forbid_unknown_fields=True):
 class Settings(msgspec.Struct, forbid_unknown_fields=True):
     """The whole file, `config.toml`."""
 
-    # Name of a host to its docker context or address, if the containers of the cluster run on several.
+    # Name of a host to its docker context or address, if the instances of the cluster run on several.
     engines: dict[str, str] = {}
     kube: KubeSettings = msgspec.field(default_factory=KubeSettings)
     observe: ObserveSettings = msgspec.field(default_factory=ObserveSettings)

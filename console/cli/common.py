@@ -308,7 +308,7 @@ async def wait_until_observed(session: Session, timeout_s: float = 15.0, *, well
 
     def is_observed() -> bool:
         cluster = session.view().cluster
-        has_containers = session.components.plan.containers is not None
+        has_instances = session.components.plan.instances is not None
         # The console is busy while it starts, so its first data is unreliable, and so is a port's silence later on.
         on_time = not is_console_delayed(cluster) or (
             cluster.t >= SETTLED_S and has_fresh_answers(cluster) and not list_silent(cluster)
@@ -318,7 +318,7 @@ async def wait_until_observed(session: Session, timeout_s: float = 15.0, *, well
         has_health_view = any(m.health for m in cluster.members.values())
         return bool(
             cluster.stores and cluster.leader and has_health_view and not _list_unobserved_stores(session) and on_time
-        ) and (not has_containers or bool(cluster.containers))
+        ) and (not has_instances or bool(cluster.instances))
 
     return await session.wait_until(is_observed, timeout_s)
 
@@ -341,7 +341,7 @@ def check_answered(view: View) -> None:
     """Raise CommandError if nothing at all has answered."""
     cluster = view.cluster
     answered = any(p.reach.answered for name in cluster.members for p in cluster.get_probes(name).values())
-    if not (cluster.stores or cluster.containers or answered):
+    if not (cluster.stores or cluster.instances or answered):
         reason = "; ".join(list_source_errors(cluster)) or "no store, no container"
         raise CommandError(
             clean_line(f"nothing answered: neither engine, nor PD, nor a store ({reason})", 600), ExitCode.UNREACHABLE

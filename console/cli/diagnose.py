@@ -203,8 +203,8 @@ def _format_onset(incident: Mapping[str, Any]) -> str:
 
 def _find_host(session: Session, component: str) -> str | None:
     """Return the host of a component, if the cluster has several."""
-    container = session.view().cluster.containers.get(component)
-    return container.host or None if container is not None else None
+    instance = session.view().cluster.instances.get(component)
+    return instance.host or None if instance is not None else None
 
 
 async def _is_injected(session: Session, judged: JudgedIncident) -> bool | None:

@@ -245,7 +245,7 @@ async def _wait_for_rates(session: Session, kind: str) -> None:
     """Wait until the engine has told what the components use, if the preview of this kind compares with that."""
 
     def has_rates() -> bool:
-        running = (c for c in session.view().cluster.containers.values() if c.state == "running")
+        running = (c for c in session.view().cluster.instances.values() if c.state == "running")
         return all(c.stats is not None and c.stats.cpu_pct is not None for c in running)
 
     if needs_rates(kind) and session.view().cluster.traits.shows_usage:

@@ -28,7 +28,7 @@ from .common import (
     run_session,
 )
 
-CONTAINERS_TIMEOUT_S = 15.0
+INSTANCES_TIMEOUT_S = 15.0
 _NAMING_OPTIONS = ("project", "pd", "docker_host", "sim", *(option.name for option in list_platform_options()))
 
 
@@ -75,17 +75,17 @@ def search(words: tuple[str, ...], logs: bool, as_json: bool, **given: Any) -> i
 
 async def _read_logs(options: Options) -> tuple[Mapping[str, Sequence[str]], str]:
     """Return the end of each component's log, and one line on which logs these are. Raises CommandError."""
-    from console.session.container_details import LOG_LINES
+    from console.session.instance_details import LOG_LINES
 
     if options.pd:
         return {}, "the components' logs were not searched: --pd gives no access to them"
     async with run_session(options, "the logs are read") as session:
-        await session.wait_until(lambda: bool(session.view().cluster.containers), CONTAINERS_TIMEOUT_S)
+        await session.wait_until(lambda: bool(session.view().cluster.instances), INSTANCES_TIMEOUT_S)
         view = session.view()
         check_answered(view)
         lines = await session.lookups.search.read_logs()
     if not lines:
         return {}, "the components' logs were not searched: none could be read"
-    unread = ", ".join(sorted(view.cluster.containers.keys() - lines.keys()))
+    unread = ", ".join(sorted(view.cluster.instances.keys() - lines.keys()))
     searched = f"searched the last {LOG_LINES} lines of the logs of {', '.join(sorted(lines))}"
     return lines, f"{searched}; not searched: {unread}" if unread else searched

@@ -85,8 +85,8 @@ async def _read_redundancy(options: Any) -> tuple[ClusterRedundancy, list[str]]:
             holders_by_region=shortage.holders_by_region,
             location_labels=await lab.pd_queries.read_location_labels(),
             unread=shortage.unread or placement.doubt,
-            hosts={name: c.host for name, c in cluster.containers.items() if c.host},
-            zones={name: c.zone for name, c in cluster.containers.items() if c.zone},
+            hosts={name: c.host for name, c in cluster.instances.items() if c.host},
+            zones={name: c.zone for name, c in cluster.instances.items() if c.zone},
         ), [m.name for m in await lab.list_machines()]
     except PlatformError as error:
         raise CommandError(f"the engine cannot be asked: {error}", ExitCode.UNREACHABLE) from error

@@ -147,20 +147,20 @@ def _measure_cluster(view: View) -> dict[str, Any]:
 
 
 def _list_stores(view: View) -> set[str]:
-    """Return the stores that PD or a probe knows, and those that have a container."""
-    containers = {s for s, c in view.cluster.containers.items() if c.role is Role.STORE}
-    return containers | set(view.cluster.stores)
+    """Return the stores that PD or a probe knows, and those that have an instance."""
+    instances = {s for s, c in view.cluster.instances.items() if c.role is Role.STORE}
+    return instances | set(view.cluster.stores)
 
 
-def _describe_container(view: View, name: str) -> dict[str, Any]:
-    container = view.cluster.containers.get(name)
-    if container is None:
+def _describe_instance(view: View, name: str) -> dict[str, Any]:
+    instance = view.cluster.instances.get(name)
+    if instance is None:
         return {"host": None, "zone": None, "container": None, "unhealthy": False}
     return {
-        "host": container.host or None,
-        "zone": container.zone or None,
-        "container": container.state,
-        "unhealthy": container.unhealthy,
+        "host": instance.host or None,
+        "zone": instance.zone or None,
+        "container": instance.state,
+        "unhealthy": instance.unhealthy,
     }
 
 
@@ -168,7 +168,7 @@ def _describe_plain_servers(view: View) -> dict[str, dict[str, Any]]:
     return {
         health.name: {
             "role": role.value,
-            **_describe_container(view, health.name),
+            **_describe_instance(view, health.name),
             "probe": view.cluster.get_port_probe(health.name).reach.value,
             **_describe_health(health),
         }
@@ -181,7 +181,7 @@ def _describe_member(view: View, name: str) -> dict[str, Any]:
     member = view.cluster.members[name]
     ping = view.cluster.get_probes(name).get("ping")
     return {
-        **_describe_container(view, name),
+        **_describe_instance(view, name),
         "answers": ping.reach.value if ping else None,
         **_describe_health(judge_member(view.cluster, name)),
         "term": member.term,
@@ -194,7 +194,7 @@ def _describe_store(view: View, name: str) -> dict[str, Any]:
     return {
         "id": pd.id if pd else None,
         "address": pd.address if pd else None,
-        **_describe_container(view, name),
+        **_describe_instance(view, name),
         "probe": view.cluster.get_port_probe(name).reach.value,
         "pd": pd.state if pd else None,
         "engine": pd.engine or None if pd else None,
@@ -209,7 +209,7 @@ def _format_place(component: Mapping[str, Any]) -> str:
     return f"{component['host']} ({component['zone']})" if component["zone"] else component["host"] or "-"
 
 
-def _format_container(component: Mapping[str, Any]) -> str:
+def _format_instance(component: Mapping[str, Any]) -> str:
     state = component["container"] or "-"
     return f"{state}, unhealthy" if component["unhealthy"] else state
 
@@ -223,10 +223,10 @@ def _print_status(view: View) -> None:
     click.echo(f"{data['project']}  {data['mode']}  {data['level']}  PD leader {data['pd']['leader'] or 'unknown'}")
     members = data["pd"]["members"]
     noun = view.cluster.traits.noun
-    several = any(c.host for c in view.cluster.containers.values())
+    several = any(c.host for c in view.cluster.instances.values())
     _print_components(
         [
-            (n, _format_place(m), _format_container(m), m["answers"] or "-", m["term"] or "-", _format_health(m))
+            (n, _format_place(m), _format_instance(m), m["answers"] or "-", m["term"] or "-", _format_health(m))
             for n, m in members.items()
         ],
         ("pd", "host", noun, "answers", "term", "health"),
@@ -239,7 +239,7 @@ def _print_status(view: View) -> None:
                 n,
                 _format_place(s),
                 s["id"] or "-",
-                _format_container(s),
+                _format_instance(s),
                 s["probe"],
                 s["pd"] or "-",
                 _format_optional(s["heartbeat_age_s"]),
@@ -256,7 +256,7 @@ def _print_status(view: View) -> None:
         click.echo()
         _print_components(
             [
-                (n, _format_place(s), s["role"], _format_container(s), s["probe"], _format_health(s))
+                (n, _format_place(s), s["role"], _format_instance(s), s["probe"], _format_health(s))
                 for n, s in servers.items()
             ],
             ("server", "host", "role", noun, "probe", "health"),

@@ -1,4 +1,4 @@
-"""The fold of the Docker engine's observations: containers, events, statistics."""
+"""The fold of the Docker engine's observations: instances, events, statistics."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from console.boundary import caps
 from console.boundary.shapes import read_list
-from console.model.cluster import Cluster, Container, ContainerStats, EngineEvent
+from console.model.cluster import Cluster, EngineEvent, Instance, InstanceStats
 from console.model.component import Role
 from console.model.crash import Crash, LastWords
 from console.model.finite_number import read_finite
@@ -35,8 +35,8 @@ _KEPT_ACTIONS = {"kill", "shutdown", "stop", "restart", "update", "oom", "rename
 
 
 def read_service_name(row: Mapping[str, Any]) -> str:
-    """Return the component of a container row or of event attributes: the name given by the source, else the Compose
-    service, else the name derived from the container's."""
+    """Return the component of an instance row or of event attributes: the name given by the source, else the Compose
+    service, else the name derived from the instance's."""
     labels = row.get("labels")
     label = labels.get("com.docker.compose.service") if isinstance(labels, Mapping) else None
     given_name = row.get("service") or label or row.get("com.docker.compose.service")
@@ -44,9 +44,9 @@ def read_service_name(row: Mapping[str, Any]) -> str:
 
 
 def _find_component(cluster: Cluster, attributes: Mapping[str, Any]) -> str:
-    """Return the component of an event. Containers of one scaled service share its label, so their name decides."""
+    """Return the component of an event. Instances of one scaled service share its label, so their name decides."""
     name = str(attributes.get("name", ""))
-    component = next((s for s, c in cluster.containers.items() if c.name == name), None)
+    component = next((s for s, c in cluster.instances.items() if c.name == name), None)
     return component or read_service_name(attributes)
 
 
@@ -55,29 +55,29 @@ def _read_role(row: Mapping[str, Any], service: str) -> Role:
     return Role(role) if role in list(Role) else guess_role(service)
 
 
-def fold_containers(cluster: Cluster, obs: Observation) -> Cluster:
+def fold_instances(cluster: Cluster, obs: Observation) -> Cluster:
     """Fold `containers`: a list of `{name, state, networks}` and, if known, id, image, labels, limits, exit code."""
     if not isinstance(obs.data, list):
         return cluster
-    containers = dict(cluster.containers)
+    instances = dict(cluster.instances)
     listed = set()
     for row in obs.data:
         if not isinstance(row, Mapping) or not row.get("name"):
             continue
         service = read_service_name(row)
         listed.add(service)
-        containers[service] = _update_container(containers.get(service), row, service, obs.t)
-    for service, container in containers.items():
-        if service not in listed and container.state != "removed" and not is_load_run(container.id):
-            containers[service] = replace(container, state="removed", since=obs.t)
-    return replace(cluster, containers=containers)
+        instances[service] = _update_instance(instances.get(service), row, service, obs.t)
+    for service, instance in instances.items():
+        if service not in listed and instance.state != "removed" and not is_load_run(instance.id):
+            instances[service] = replace(instance, state="removed", since=obs.t)
+    return replace(cluster, instances=instances)
 
 
-def _update_container(before: Container | None, row: Mapping[str, Any], service: str, t: float) -> Container:
+def _update_instance(before: Instance | None, row: Mapping[str, Any], service: str, t: float) -> Instance:
     state = str(row.get("state", "unknown"))
     networks = row.get("networks")
     reason = str(row.get("reason") or "")
-    base = before or Container(name=str(row["name"]), service=service, role=Role.OTHER, since=t)
+    base = before or Instance(name=str(row["name"]), service=service, role=Role.OTHER, since=t)
     limits = row.get("limits")
     labels = row.get("labels")
     addresses = row.get("addresses")
@@ -137,50 +137,50 @@ def fold_event(cluster: Cluster, obs: Observation) -> Cluster:
         _read_number(attributes.get("exitCode")),
         str(attributes["signal"]) if "signal" in attributes else None,
     )
-    container = cluster.containers.get(service)
+    instance = cluster.instances.get(service)
     cluster = _add_event(cluster, event)
-    if container is None:
+    if instance is None:
         return cluster
     container_id = str(data["Actor"].get("ID", ""))
-    if container.id and container_id and container_id != container.id:
-        if action != "start" or container.state not in ENDED_STATES:
-            return cluster  # another container of the service, older or newer than this one
-        container = replace(container, id=container_id, name=event.container, recreated_at=event.t)
-    return replace(cluster, containers={**cluster.containers, service: _apply_event(container, event)})
+    if instance.id and container_id and container_id != instance.id:
+        if action != "start" or instance.state not in ENDED_STATES:
+            return cluster  # another instance of the service, older or newer than this one
+        instance = replace(instance, id=container_id, name=event.container, recreated_at=event.t)
+    return replace(cluster, instances={**cluster.instances, service: _apply_event(instance, event)})
 
 
 def _add_event(cluster: Cluster, event: EngineEvent) -> Cluster:
     return replace(cluster, events=(*cluster.events[-MAX_EVENTS + 1 :], event))
 
 
-def _apply_event(container: Container, event: EngineEvent) -> Container:
-    """Return the container as one of its own events changes it."""
-    state = _STATE_AFTER_ACTION.get(event.action, container.state)
-    container = replace(container, state=state, since=container.since if state == container.state else event.t)
+def _apply_event(instance: Instance, event: EngineEvent) -> Instance:
+    """Return the instance as one of its own events changes it."""
+    state = _STATE_AFTER_ACTION.get(event.action, instance.state)
+    instance = replace(instance, state=state, since=instance.since if state == instance.state else event.t)
     if event.action == "die":
-        return replace(container, exit_code=event.exit_code, died=container.died + 1, died_at=event.t, stats=None)
+        return replace(instance, exit_code=event.exit_code, died=instance.died + 1, died_at=event.t, stats=None)
     if event.action == "start":
         return replace(
-            container, started=container.started + 1, started_at=event.t, oom=False, exit_code=None, stats=None
+            instance, started=instance.started + 1, started_at=event.t, oom=False, exit_code=None, stats=None
         )
     if event.action == "oom":
-        return replace(container, oom=True)
-    return container
+        return replace(instance, oom=True)
+    return instance
 
 
 def _fold_network_event(cluster: Cluster, t: float, action: str, container_id: str, network: str) -> Cluster:
-    container = next((c for c in cluster.containers.values() if c.id and container_id.startswith(c.id[:12])), None)
-    if container is None:
+    instance = next((c for c in cluster.instances.values() if c.id and container_id.startswith(c.id[:12])), None)
+    if instance is None:
         return cluster
-    networks = tuple(n for n in container.networks or () if n != network)
+    networks = tuple(n for n in instance.networks or () if n != network)
     if action == "connect":
         networks = (*networks, network)
-    cluster = _add_event(cluster, EngineEvent(t, action, container.name, container.service))
-    # An exiting container leaves its networks too, which is no disconnection.
-    if container.state in ENDED_STATES:
+    cluster = _add_event(cluster, EngineEvent(t, action, instance.name, instance.service))
+    # An exiting instance leaves its networks too, which is no disconnection.
+    if instance.state in ENDED_STATES:
         return cluster
-    container = replace(container, networks=networks)
-    return replace(cluster, containers={**cluster.containers, container.service: container})
+    instance = replace(instance, networks=networks)
+    return replace(cluster, instances={**cluster.instances, instance.service: instance})
 
 
 def fold_last_words(cluster: Cluster, obs: Observation) -> Cluster:
@@ -189,29 +189,29 @@ def fold_last_words(cluster: Cluster, obs: Observation) -> Cluster:
         words = msgspec.convert(obs.data, LastWords)
     except msgspec.ValidationError:
         return cluster
-    container = cluster.containers.get(str(obs.data.get("service")))
-    if container is None:
+    instance = cluster.instances.get(str(obs.data.get("service")))
+    if instance is None:
         return cluster
     noticed = min(read_finite(obs.data.get("noticed")) or obs.t, obs.t)
-    ends = [e.t for e in cluster.events if e.service == container.service and e.action == "die" and e.t <= noticed]
-    if container.state in (*ENDED_STATES, "restarting") and container.since <= noticed:
-        is_told = bool(ends) and ends[-1] >= (container.started_at or 0.0)
+    ends = [e.t for e in cluster.events if e.service == instance.service and e.action == "die" and e.t <= noticed]
+    if instance.state in (*ENDED_STATES, "restarting") and instance.since <= noticed:
+        is_told = bool(ends) and ends[-1] >= (instance.started_at or 0.0)
         if not is_told:  # no event tells of an end before the session
-            ends.append(container.since)
-    crash = Crash(container.service, max(ends, default=noticed), words)
+            ends.append(instance.since)
+    crash = Crash(instance.service, max(ends, default=noticed), words)
     return replace(cluster, crashes=(*cluster.crashes[-MAX_EVENTS + 1 :], crash))
 
 
 def fold_stats(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `stats/<container>`: counters since the container's start; rates are differences from the sample before."""
+    """Fold `stats/<container>`: counters since the instance's start; rates are differences from the sample before."""
     name = obs.kind.split("/", 1)[1]
-    service = next((s for s, c in cluster.containers.items() if c.name == name), extract_service_name(name))
-    container = cluster.containers.get(service)
-    if container is None or not isinstance(obs.data, Mapping):
+    service = next((s for s, c in cluster.instances.items() if c.name == name), extract_service_name(name))
+    instance = cluster.instances.get(service)
+    if instance is None or not isinstance(obs.data, Mapping):
         return cluster
     values = {f: _read_number(obs.data.get(f)) or 0 for f in _STATS_COUNTERS}
-    stats = _calculate_rates(container.stats, ContainerStats(at=obs.t, **values))
-    return replace(cluster, containers={**cluster.containers, service: replace(container, stats=stats)})
+    stats = _calculate_rates(instance.stats, InstanceStats(at=obs.t, **values))
+    return replace(cluster, instances={**cluster.instances, service: replace(instance, stats=stats)})
 
 
 _STATS_COUNTERS = (
@@ -230,7 +230,7 @@ _STATS_COUNTERS = (
 )
 
 
-def _calculate_rates(before: ContainerStats | None, now: ContainerStats) -> ContainerStats:
+def _calculate_rates(before: InstanceStats | None, now: InstanceStats) -> InstanceStats:
     if before is None or now.at <= before.at or now.cpu_total_ns < before.cpu_total_ns:
         return now
     seconds = now.at - before.at
@@ -256,7 +256,7 @@ def fold_forgotten(cluster: Cluster, obs: Observation) -> Cluster:
     }
     return replace(
         cluster,
-        containers=drop(cluster.containers),
+        instances=drop(cluster.instances),
         stores=drop(cluster.stores),
         members=members,
         sql_servers=drop(cluster.sql_servers),

@@ -51,8 +51,8 @@ _Folder = Callable[[Cluster, Observation], Cluster]
 def _fold_probe(cluster: Cluster, obs: Observation) -> Cluster:
     """Fold `status`, `direct` or `tcp`. A component of no known role is taken for a store that PD has not named yet."""
     answer = HttpAnswer.parse(obs.data)
-    container = cluster.containers.get(obs.src)
-    is_guess = container is not None and container.role.traits.is_port_guessed and obs.src not in cluster.probes
+    instance = cluster.instances.get(obs.src)
+    is_guess = instance is not None and instance.role.traits.is_port_guessed and obs.src not in cluster.probes
     if is_guess and answer.reach is not Reach.OK:
         return cluster
     if obs.src not in cluster.stores or obs.src in cluster.members:
@@ -137,7 +137,7 @@ _FOLDERS_BY_KIND: dict[str, _Folder] = {
 }
 _FOLDERS_OF_PLATFORMS: dict[str, _Folder] = {
     "event": engine.fold_event,
-    "containers": engine.fold_containers,
+    "containers": engine.fold_instances,
     "stats/": engine.fold_stats,
     LAST_WORDS_KIND: engine.fold_last_words,
     FORGOTTEN_KIND: engine.fold_forgotten,
@@ -170,8 +170,8 @@ def fold(cluster: Cluster, obs: Observation) -> Cluster:
 
 def _is_from_stranger(cluster: Cluster, obs: Observation) -> bool:
     """Return whether the source has PD's port and is no member, as etcd, or a PD of another cluster."""
-    container = None if obs.src in cluster.members else cluster.containers.get(obs.src)
-    return container is not None and container.role is Role.PD and is_stranger(cluster, obs.src)
+    instance = None if obs.src in cluster.members else cluster.instances.get(obs.src)
+    return instance is not None and instance.role is Role.PD and is_stranger(cluster, obs.src)
 
 
 def fold_all(observations: Iterable[Observation], start: Cluster | None = None) -> Cluster:

@@ -1,4 +1,4 @@
-"""The fold of the console's own load. It stands among the containers as a load client, and its seconds are intervals
+"""The fold of the console's own load. It stands among the instances as a load client, and its seconds are intervals
 like those that any client prints, so that nothing else has to know of it."""
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ import math
 import msgspec
 from msgspec.structs import replace
 
-from console.model.cluster import Cluster, Container, Interval, SummaryCounters, Workload
+from console.model.cluster import Cluster, Instance, Interval, SummaryCounters, Workload
 from console.model.component import Role
 from console.model.observation import Observation
 from console.model.own_load import LOAD_COMPONENT, LoadPhase, LoadTick, OwnLoadState, is_load_run
@@ -25,17 +25,17 @@ def fold_state(cluster: Cluster, obs: Observation) -> Cluster:
         state = msgspec.convert(obs.data, OwnLoadState)
     except msgspec.ValidationError:
         return cluster
-    others = {name: each for name, each in cluster.containers.items() if not is_load_run(each.id)}
+    others = {name: each for name, each in cluster.instances.items() if not is_load_run(each.id)}
     has_generator = any(each.role is Role.LOAD for each in others.values())
     if has_generator or LOAD_COMPONENT in others or not is_load_run(state.run):
-        return cluster if len(others) == len(cluster.containers) else replace(cluster, containers=others)
-    known = cluster.containers.get(LOAD_COMPONENT)
+        return cluster if len(others) == len(cluster.instances) else replace(cluster, instances=others)
+    known = cluster.instances.get(LOAD_COMPONENT)
     load = cluster.workload
     if state.phase is LoadPhase.ENDED:
-        return cluster if known is None else replace(cluster, containers=others, workload=_end_load(load))
+        return cluster if known is None else replace(cluster, instances=others, workload=_end_load(load))
     if known is None or known.id != state.run:
-        known = Container(LOAD_COMPONENT, LOAD_COMPONENT, Role.LOAD, "running", obs.t, state.run, started_at=obs.t)
-        cluster = replace(cluster, containers={**others, LOAD_COMPONENT: known})
+        known = Instance(LOAD_COMPONENT, LOAD_COMPONENT, Role.LOAD, "running", obs.t, state.run, started_at=obs.t)
+        cluster = replace(cluster, instances={**others, LOAD_COMPONENT: known})
         load = _end_load(load)
     if state.phase is LoadPhase.FINISHING:
         load = replace(load, finished=load.finished or load.witness == "client")
@@ -46,7 +46,7 @@ def fold_state(cluster: Cluster, obs: Observation) -> Cluster:
 
 def has_client(cluster: Cluster) -> bool:
     """Return whether the project has a load generator, or the console's own load runs."""
-    return any(each.role is Role.LOAD for each in cluster.containers.values())
+    return any(each.role is Role.LOAD for each in cluster.instances.values())
 
 
 def is_serving_load(cluster: Cluster) -> bool:

@@ -162,13 +162,13 @@ def fold_stores(cluster: Cluster, obs: Observation) -> Cluster:
 def name_stores(cluster: Cluster, rows: Sequence[Mapping[str, Any]]) -> list[str]:
     """Return the component of each of PD's stores. A store is identified by its id; no two ids share a component.
 
-    The name is that of the container reached at the store's address, else the previous name, else the one derived from
+    The name is that of the instance reached at the store's address, else the previous name, else the one derived from
     the address. Stores with the same name (two on one host, or similar host names) are named by their whole address.
     One whose address a successor has taken is named by its id.
     """
     if not rows:
         return []
-    places = AddressBook(c for c in cluster.containers.values() if c.role not in (Role.PD, Role.LOAD))
+    places = AddressBook(c for c in cluster.instances.values() if c.role not in (Role.PD, Role.LOAD))
     before = {store_id: store.name for store_id, store in _map_stores_by_id(cluster).items()}
     addresses = [_read_text(row.get("addr")) or f"store-{row['id']}" for row in rows]
     superseded = find_superseded(rows)
@@ -194,7 +194,7 @@ def _map_stores_by_id(cluster: Cluster) -> dict[int, Store]:
 def _rename_store(stores: Mapping[str, Store], store_id: int, name: str, probed: Collection[str]) -> dict[str, Store]:
     """Move PD's data of a store id to a new name.
 
-    The name changes when its container becomes known, or when a second store appears on the same host.
+    The name changes when its instance becomes known, or when a second store appears on the same host.
     """
     renamed = dict(stores)
     for other, store in stores.items():
@@ -340,11 +340,11 @@ def find_member_component(cluster: Cluster, name: str | None) -> str | None:
 
 
 def _update_members(cluster: Cluster, urls: Mapping[str, str]) -> Cluster:
-    """Join PD's list of members with the polled components and their containers."""
-    containers = [c for c in cluster.containers.values() if c.role is Role.PD]
+    """Join PD's list of members with the polled components and their instances."""
+    instances = [c for c in cluster.instances.values() if c.role is Role.PD]
     names = {
-        name: find_component_at(url, containers)
-        or (name if name in cluster.containers else find_component_at(name, containers))
+        name: find_component_at(url, instances)
+        or (name if name in cluster.instances else find_component_at(name, instances))
         or cluster.member_names.get(name, name)
         for name, url in urls.items()
     }
@@ -374,7 +374,7 @@ def fold_leader(cluster: Cluster, obs: Observation) -> Cluster:
 def _are_names_known(cluster: Cluster) -> bool:
     """Return whether PD's names of its members can be told from those of the platform, which takes PD's list."""
     has_listed = (cluster.get_probe(name, "members").last_ok is not None for name in cluster.members)
-    return not cluster.containers or any(has_listed)
+    return not cluster.instances or any(has_listed)
 
 
 def fold_etcd(cluster: Cluster, obs: Observation) -> Cluster:

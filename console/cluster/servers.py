@@ -46,7 +46,7 @@ def fold_metrics(cluster: Cluster, obs: Observation) -> Cluster:
 
 def fold_sql_metrics(cluster: Cluster, obs: Observation) -> Cluster:
     """Fold `sql-metrics`: `{series: value}` of one TiDB that is known."""
-    if not isinstance(obs.data, Mapping) or (obs.src not in cluster.sql_servers and obs.src not in cluster.containers):
+    if not isinstance(obs.data, Mapping) or (obs.src not in cluster.sql_servers and obs.src not in cluster.instances):
         return cluster
     server = cluster.sql_servers.get(obs.src) or SqlServer()
     server = replace(server, metrics=_read_metrics(server.metrics, obs))
@@ -240,9 +240,7 @@ def find_request_start(t: float, answer: HttpAnswer) -> float:
 
 def add_answer(cluster: Cluster, obs: Observation, endpoint: str, answer: HttpAnswer) -> Cluster:
     """Return the cluster after one more answer of a component. Only known ones have probes, as a limit."""
-    if not any(
-        obs.src in known for known in (cluster.stores, cluster.members, cluster.containers, cluster.sql_servers)
-    ):
+    if not any(obs.src in known for known in (cluster.stores, cluster.members, cluster.instances, cluster.sql_servers)):
         return cluster
     probes = cluster.get_probes(obs.src)
     probe = update_probe(probes.get(endpoint, NEVER_PROBED), obs.t, answer)

@@ -9,7 +9,7 @@ from statistics import median
 from msgspec.structs import replace
 
 from console.model.client_account import MIN_USUAL_INTERVALS, RECENT_INTERVALS, USUAL_INTERVALS
-from console.model.cluster import ClientComplaint, Cluster, Container, Interval, Workload
+from console.model.cluster import ClientComplaint, Cluster, Instance, Interval, Workload
 from console.model.observation import Observation
 from console.model.redaction import REDACTED_TEXT
 from console.model.vocabulary import Complaint
@@ -69,7 +69,7 @@ def fold_line(cluster: Cluster, obs: Observation) -> Cluster:
     elif (row := parse_interval(line)) is not None:
         load = _add_interval(load, obs.t, row)
     elif line.startswith("[20"):
-        load = _add_log_line(load, obs.t, line, cluster.containers.values())
+        load = _add_log_line(load, obs.t, line, cluster.instances.values())
     elif line.startswith('"'):
         load = _add_property(load, line)
     elif line.startswith("Run finished") or is_last_word(line):
@@ -159,19 +159,19 @@ def compare_throughput(load: Workload, since: float) -> tuple[float, float] | No
     return (median(before), median(after)) if len(before) >= MIN_USUAL_INTERVALS and after else None
 
 
-def _add_log_line(load: Workload, t: float, line: str, containers: Iterable[Container]) -> Workload:
+def _add_log_line(load: Workload, t: float, line: str, instances: Iterable[Instance]) -> Workload:
     place = _STORE_ADDRESS.search(line)
     if place and "store became reachable" not in line:
         if not any(s in line for s in _STORE_MESSAGES):
             return load
-        service = resolve_component(place[1], containers)
+        service = resolve_component(place[1], instances)
         if _HEALTHY_ANSWER in line:
             return _remove_complaints(load, service)
         kind = next((kind for text, kind in _COMPLAINT_BY_TEXT if text in line), None)
         return load if kind is None else _add_complaint(load, t, service, kind, place[1])
     pd = _PD_ADDRESS.search(line)
     if pd and "[pd]" in line and ("error" in line or "cannot" in line):
-        return _add_complaint(load, t, resolve_component(pd[1], containers), Complaint.PD_ERROR, pd[1])
+        return _add_complaint(load, t, resolve_component(pd[1], instances), Complaint.PD_ERROR, pd[1])
     return load
 
 

@@ -15,7 +15,7 @@ from console.faults.lab import Lab
 from console.model.component import Role
 from console.model.consistency import CLIENTS, DATABASE_PREFIX, KEY_PREFIX, CheckPreview, CheckRequest
 from console.model.text import join_words
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.tikv.command_line import read_ycsb_properties
 
 MIN_RANGES = 3
@@ -31,35 +31,35 @@ _NOT_KNOWN_RAW_BY_WRITER = {
 }
 
 
-def count_ranges(containers: Sequence[ContainerFacts]) -> int:
+def count_ranges(instances: Sequence[InstanceFacts]) -> int:
     """Return the number of key ranges: one for each store."""
-    return min(max(sum(c.role is Role.STORE for c in containers), MIN_RANGES), MAX_RANGES)
+    return min(max(sum(c.role is Role.STORE for c in instances), MIN_RANGES), MAX_RANGES)
 
 
-def has_sql(containers: Sequence[ContainerFacts]) -> bool:
+def has_sql(instances: Sequence[InstanceFacts]) -> bool:
     """Return whether the platform shows a TiDB, through which everything is then written."""
-    return any(c.role is Role.TIDB for c in containers)
+    return any(c.role is Role.TIDB for c in instances)
 
 
-async def find_refusal(lab: Lab, containers: Sequence[ContainerFacts], writer: str, *, is_raw: bool) -> str:
+async def find_refusal(lab: Lab, instances: Sequence[InstanceFacts], writer: str, *, is_raw: bool) -> str:
     """Return why the `check` or the `load` must not write to this cluster; empty if it may."""
-    stores = [c for c in containers if c.role is Role.STORE]
-    sql_servers = [c for c in containers if c.role is Role.TIDB]
+    stores = [c for c in instances if c.role is Role.STORE]
+    sql_servers = [c for c in instances if c.role is Role.TIDB]
     if not stores and not sql_servers:
         return "no store is known"
-    if forbidden := describe_forbidden(containers, [*stores, *sql_servers], lab.missing_permission):
+    if forbidden := describe_forbidden(instances, [*stores, *sql_servers], lab.missing_permission):
         return forbidden
     if sql_servers:
         return await _check_sql_servers(lab, sql_servers, writer)
-    return await _find_tidb(lab) or _check_clients(containers, is_raw, writer)
+    return await _find_tidb(lab) or _check_clients(instances, is_raw, writer)
 
 
-async def preview_check(lab: Lab, containers: Sequence[ContainerFacts], request: CheckRequest) -> CheckPreview:
+async def preview_check(lab: Lab, instances: Sequence[InstanceFacts], request: CheckRequest) -> CheckPreview:
     """Return what a check would do, and why it must not. Changes nothing."""
-    ranges = count_ranges(containers)
-    refusal = await find_refusal(lab, containers, "check", is_raw=request.is_raw)
-    if has_sql(containers):
-        return _preview_sql([c for c in containers if c.role is Role.TIDB], request, refusal)
+    ranges = count_ranges(instances)
+    refusal = await find_refusal(lab, instances, "check", is_raw=request.is_raw)
+    if has_sql(instances):
+        return _preview_sql([c for c in instances if c.role is Role.TIDB], request, refusal)
     reads = (
         "also from followers, which may be stale: the check is meant to fail" if request.stale_reads else "from leaders"
     )
@@ -75,7 +75,7 @@ async def preview_check(lab: Lab, containers: Sequence[ContainerFacts], request:
     return CheckPreview(rows, refusal)
 
 
-def _preview_sql(servers: Sequence[ContainerFacts], request: CheckRequest, refusal: str) -> CheckPreview:
+def _preview_sql(servers: Sequence[InstanceFacts], request: CheckRequest, refusal: str) -> CheckPreview:
     names = join_words([c.service for c in servers])
     rows = (
         ("clients", f"{CLIENTS}, up to 100 operations a second, on registers, sets and a bank, by SQL through {names}"),
@@ -89,7 +89,7 @@ def _preview_sql(servers: Sequence[ContainerFacts], request: CheckRequest, refus
     return CheckPreview(rows, refusal, through_sql=True)
 
 
-async def _check_sql_servers(lab: Lab, servers: Sequence[ContainerFacts], writer: str) -> str:
+async def _check_sql_servers(lab: Lab, servers: Sequence[InstanceFacts], writer: str) -> str:
     if not any(c.running and not c.paused for c in servers):
         return f"the {writer} needs a TiDB that runs, and {servers[0].service} is {servers[0].state_text}"
     found = await _find_tidb(lab)
@@ -107,9 +107,9 @@ async def _find_tidb(lab: Lab) -> str:
     return ""
 
 
-def _check_clients(containers: Sequence[ContainerFacts], is_raw: bool, writer: str) -> str:
+def _check_clients(instances: Sequence[InstanceFacts], is_raw: bool, writer: str) -> str:
     """go-ycsb's driver `tikv` is raw unless its properties say otherwise; those in a file cannot be read."""
-    types = {c.service: read_ycsb_properties(c.command).get("tikv.type") for c in containers if c.role is Role.LOAD}
+    types = {c.service: read_ycsb_properties(c.command).get("tikv.type") for c in instances if c.role is Role.LOAD}
     if transactional := next((name for name, kind in types.items() if kind == "txn"), None):
         return f"{transactional} uses transactions, and raw writes would damage their data"
     return "" if is_raw or "raw" in types.values() else _NOT_KNOWN_RAW_BY_WRITER[writer]

@@ -101,16 +101,16 @@ class KeySpace:
         if store not in self._rows:
             await self._list_serving()
         row = self._rows.get(store)
-        containers = await self._lab.ask_once("endpoints", self._lab.list_reachable, LIST_PERIOD_S)
-        container = next((c for c in containers if row and c.service == row["component"]), None)
-        if row is None or container is None:
+        instances = await self._lab.ask_once("endpoints", self._lab.list_reachable, LIST_PERIOD_S)
+        instance = next((c for c in instances if row and c.service == row["component"]), None)
+        if row is None or instance is None:
             raise PlatformError(f"no container is known for the store {row['addr'] if row else store}")
-        return await open_store_endpoint(self._lab, container, row["addr"])
+        return await open_store_endpoint(self._lab, instance, row["addr"])
 
     async def _list_serving(self) -> list[int]:
         """Return the ids of the stores that run and may lead."""
-        containers = await self._lab.ask_once("endpoints", self._lab.list_reachable, LIST_PERIOD_S)
-        running = {c.service for c in containers if c.running and not c.paused}
+        instances = await self._lab.ask_once("endpoints", self._lab.list_reachable, LIST_PERIOD_S)
+        running = {c.service for c in instances if c.running and not c.paused}
         rows = [
             row for row in await self._lab.pd_queries.list_stores() if row["state"] != "Tombstone" and not row["engine"]
         ]

@@ -26,7 +26,7 @@ from console.model.consistency import ACCOUNTS, DATABASE_PREFIX, OPENING_BALANCE
 from console.model.own_load import RECORD_BYTES
 from console.model.platform import PlatformError
 from console.model.text import SQL_PASSWORD_VARIABLE, clean_line, register_secret
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.settings import SqlSettings
 from console.tikv.command_line import find_bound_port
 from console.tikv.raw_client import DEADLINE_S, RawResult
@@ -237,13 +237,13 @@ class SqlClient:
             if connection is not None:
                 connection.close()
 
-    async def _list_running(self) -> list[ContainerFacts]:
-        containers = await self._lab.ask_once("endpoints", self._lab.list_reachable, LIST_PERIOD_S)
-        if running := [c for c in containers if c.role is Role.TIDB and c.running and not c.paused]:
+    async def _list_running(self) -> list[InstanceFacts]:
+        instances = await self._lab.ask_once("endpoints", self._lab.list_reachable, LIST_PERIOD_S)
+        if running := [c for c in instances if c.role is Role.TIDB and c.running and not c.paused]:
             return running
         raise PlatformError("no TiDB runs")
 
-    async def _connect(self, server: ContainerFacts) -> Any:
+    async def _connect(self, server: InstanceFacts) -> Any:
         self._login = self._login or await asyncio.to_thread(_read_login, self._settings)
         number = find_bound_port(server.command, "-P") or Role.TIDB.traits.client_port
         host, port = await self._lab.open_port(server, number)

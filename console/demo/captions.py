@@ -31,7 +31,7 @@ class AudienceGuess:
         cluster = self._session.view().cluster
         for word, known, category in (
             (kind, FAULTS, "kind of fault"),
-            (component, {*cluster.stores, *cluster.members, *cluster.containers}, "component"),
+            (component, {*cluster.stores, *cluster.members, *cluster.instances}, "component"),
         ):
             if word not in known:
                 suggestion = find_nearest(word, known)

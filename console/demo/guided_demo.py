@@ -19,7 +19,7 @@ from console.model.incident import Vantage
 from console.model.platform import PlatformError
 from console.model.view import Level
 from console.model.vocabulary import FaultWord
-from console.observe.container_facts import ALLOW_LABEL
+from console.observe.instance_facts import ALLOW_LABEL
 from console.observe.supervised_source import run_meanwhile
 
 from . import captions
@@ -30,45 +30,45 @@ from .script import ChapterAct, Script, ScriptChapter
 from .stage import DemoAbortedError, DemoStage, PlayOptions, WentBackError, show_elections
 
 if TYPE_CHECKING:
-    from console.observe.container_facts import ContainerFacts
+    from console.observe.instance_facts import InstanceFacts
     from console.session.live import Session
 
 CLUSTER_ROLES = (*SERVER_ROLES, Role.LOAD)
 
 
-async def list_stopped_containers(session: Session) -> list[ContainerFacts]:
+async def list_stopped_instances(session: Session) -> list[InstanceFacts]:
     """Return the containers of the cluster that do not run and that the console may start."""
-    return [c for c in await _list_startable_containers(session) if not c.running]
+    return [c for c in await _list_startable_instances(session) if not c.running]
 
 
-async def _list_startable_containers(session: Session) -> list[ContainerFacts]:
+async def _list_startable_instances(session: Session) -> list[InstanceFacts]:
     actor = session.components.actor
     if actor is None or actor.policy.read_only:
         return []
     try:
-        containers = await actor.lab.list_containers()
+        instances = await actor.lab.list_instances()
     except PlatformError as error:
         session.note(f"the lab cannot be read: {error}")
         return []
-    return [c for c in containers if c.role in CLUSTER_ROLES and c.labels.get(ALLOW_LABEL, "").lower() == "true"]
+    return [c for c in instances if c.role in CLUSTER_ROLES and c.labels.get(ALLOW_LABEL, "").lower() == "true"]
 
 
 async def start_stopped_lab(session: Session) -> None:
     """Start the lab if nothing of it runs. Somebody may have stopped a single container on purpose."""
-    containers = await _list_startable_containers(session)
-    if not any(c.running for c in containers):
-        await start_containers(session, containers)
+    instances = await _list_startable_instances(session)
+    if not any(c.running for c in instances):
+        await start_instances(session, instances)
 
 
-async def start_containers(session: Session, stopped: list[ContainerFacts]) -> None:
+async def start_instances(session: Session, stopped: list[InstanceFacts]) -> None:
     """Start these containers, PD first. A failure becomes a note of the session."""
     actor = session.components.actor
     if actor is None or not stopped:
         return
     session.note(f"{', '.join(c.service for c in stopped)} did not run; the demo starts what it needs")
     try:
-        for container in sorted(stopped, key=lambda c: CLUSTER_ROLES.index(c.role)):
-            await actor.lab.find_control(container.id).start(container.id)
+        for instance in sorted(stopped, key=lambda c: CLUSTER_ROLES.index(c.role)):
+            await actor.lab.find_control(instance.id).start(instance.id)
     except PlatformError as error:
         session.note(f"the lab could not be started: {error}")
 
@@ -223,7 +223,7 @@ class GuidedDemo:
         The presenter can have the stopped containers started; an automatic demo starts nothing that somebody may have
         stopped on purpose. Returns whether the cluster may still become healthy.
         """
-        stopped = await list_stopped_containers(self._session)
+        stopped = await list_stopped_instances(self._session)
         names = ", ".join(c.service for c in stopped)
         if not stopped:
             self._stage.show_caption(Caption(f"The cluster is not healthy yet. {self._describe_unhealthy()}"))
@@ -236,7 +236,7 @@ class GuidedDemo:
             self._stage.show_caption(Caption(f"The cluster is not whole: {names} does not run; space starts it."))
             await self._stage.wait_for_presenter(part)
             self._stage.next_step = ""
-            await start_containers(self._session, stopped)
+            await start_instances(self._session, stopped)
         return True
 
     def _is_healthy(self) -> bool:

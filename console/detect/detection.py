@@ -1,6 +1,6 @@
 """Detection: fold, detectors and fusion turn observations into incidents.
 
-In data-plane mode the observations of containers are reduced to whether they run, exited or restart.
+In data-plane mode the observations of instances are reduced to whether they run, exited or restart.
 """
 
 from __future__ import annotations

@@ -41,7 +41,7 @@ class Kind(Flag):
 class Witness(Enum):
     """The instruments of the vantage points. Each is present, and can be trusted, as a whole (`noise.py`)."""
 
-    STATE = auto()  # whether containers run, which data-plane mode sees too
+    STATE = auto()  # whether instances run, which data-plane mode sees too
     ENGINE = auto()  # their flags, limits and statistics
     TRAFFIC = auto()  # the bytes that stores receive
     PORT = auto()  # connections that are refused or closed
@@ -301,7 +301,7 @@ def describe_finding(finding: Finding, *, is_past: bool, by_pronoun: bool = Fals
         by_pronoun: Its component has just been named.
     """
     name = finding.component
-    it, its, container = ("it", "its", f"its {noun}") if by_pronoun else (f"{name}", f"{name}'s", f"{noun} {name}")
+    it, its, instance = ("it", "its", f"its {noun}") if by_pronoun else (f"{name}", f"{name}'s", f"{noun} {name}")
     figures = {"value": format_figure(finding.value), "usual": format_figure(finding.usual)}
     template = _TENSES_PATTERN.sub(r"\2" if is_past else r"\1", SYMPTOMS[finding.symptom].words)
-    return template.format(it=it, its=its, container=container, other=finding.other, **figures)
+    return template.format(it=it, its=its, container=instance, other=finding.other, **figures)

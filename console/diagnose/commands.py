@@ -29,12 +29,12 @@ class KnownComponent:
 
 def find_component(name: str, cluster: Cluster) -> KnownComponent:
     """Return the names of a component. Its network is that of its peers, as it may have lost its own."""
-    own = cluster.containers.get(name)
+    own = cluster.instances.get(name)
     store = cluster.stores.get(name)
-    peers = (c for c in cluster.containers.values() if own and (c.role, c.host) == (own.role, own.host))
+    peers = (c for c in cluster.instances.values() if own and (c.role, c.host) == (own.role, own.host))
     store_id = str(store.pd.id) if store and store.pd else ""
     network = next((c.networks[0] for c in peers if c.networks), "")
-    namespace = next((c.namespace for c in cluster.containers.values()), "")
+    namespace = next((c.namespace for c in cluster.instances.values()), "")
     return KnownComponent(name, own.name if own else name, cluster.platform, store_id, network, namespace)
 
 
@@ -44,8 +44,8 @@ def fill_commands(signature: Signature, known: KnownComponent) -> Iterator[str]:
     Names are quoted, since they may contain any character.
     """
     qualified = _NAME_ON_HOST.fullmatch(known.container)
-    host, container = qualified.groups() if qualified else ("", known.container)
-    blanks = {"c": known.name, "container": container, "store_id": known.store_id, "network": known.network}
+    host, instance = qualified.groups() if qualified else ("", known.container)
+    blanks = {"c": known.name, "container": instance, "store_id": known.store_id, "network": known.network}
     places = {"host": host, "namespace": known.namespace}
     place = _fill_blanks(load_traits(known.platform).place, places) or ""
     for command in signature.commands:

@@ -8,7 +8,7 @@ from statistics import fmean, median, pstdev
 
 from console.cluster.workload import compare_throughput
 from console.detect.cause import SHORT_S
-from console.detect.detectors.containers import RESTART_S
+from console.detect.detectors.instances import RESTART_S
 from console.detect.symptoms import MOMENT_S, SYMPTOMS, Standing, Witness
 from console.model.client_account import MIN_USUAL_INTERVALS
 from console.model.cluster import Cluster, Store, name_vantage
@@ -75,7 +75,7 @@ def list_candidates(incident: Incident, cluster: Cluster) -> tuple[str, ...]:
     """
     if incident.components:
         return incident.components
-    client = next((c.service for c in cluster.containers.values() if c.role is Role.LOAD), "ycsb")
+    client = next((c.service for c in cluster.instances.values() if c.role is Role.LOAD), "ycsb")
     carriers = [f.other for f in incident.findings if f.symptom is Symptom.CARRIES_ALL]
     slow = [f.component for f in incident.findings if f.component and SYMPTOMS[f.symptom].standing < Standing.HINT]
     return tuple(dict.fromkeys((*carriers, *slow, UNKNOWN_COMPONENT, client)))
@@ -148,7 +148,7 @@ def _add_witnesses(evidence: Evidence, cluster: Cluster, blind: bool) -> None:
     is_probed = bool(port.at or (is_member and name in cluster.probes))
     has_metrics = bool(store and store.metrics and "append_n" in store.metrics.rates)  # more than its CPU time
     for witnesses, is_present in (
-        ((Witness.ENGINE,), name in cluster.containers and not blind),
+        ((Witness.ENGINE,), name in cluster.instances and not blind),
         ((Witness.PORT, Witness.TIMEOUT), is_probed),
         ((Witness.DELAY,), not is_member and port.rtt_usual_ms is not None),
         ((Witness.PATH,), cluster.get_probe(name, "direct").path_ms is not None),
@@ -166,7 +166,7 @@ def _add_witnesses(evidence: Evidence, cluster: Cluster, blind: bool) -> None:
 def _add_what_is_well(evidence: Evidence, cluster: Cluster, began: float) -> None:
     clues = evidence.clues
     name = evidence.component
-    if name in cluster.containers and cluster.containers[name].state != "unobservable":  # an exit would be a fact
+    if name in cluster.instances and cluster.instances[name].state != "unobservable":  # an exit would be a fact
         evidence.add_clue(Clue.RUNNING, "its process runs")
         if Symptom.REFUSED in clues or Symptom.CLOSED in clues:
             evidence.add_clue(Clue.ALIVE_BUT_REFUSED, "its process is running but unreachable")

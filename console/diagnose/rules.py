@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass, replace
 
-from console.detect.detectors.containers import RESTART_S
+from console.detect.detectors.instances import RESTART_S
 from console.detect.symptoms import SYMPTOMS, Standing
 from console.model.cluster import Cluster
 from console.model.component import natural_sort_key

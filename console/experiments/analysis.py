@@ -46,7 +46,7 @@ class RunSetting:
     mode: str
     began_wall: float
     ended_wall: float
-    environments: Sequence[str]  # environment labels of every touched container
+    environments: Sequence[str]  # environment labels of every touched instance
     rerun_command: str = ""  # the command that repeats the run on a cluster of the same kind
     how: str = ""  # seed, speed and version, for comparisons
     record: str = ""

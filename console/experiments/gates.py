@@ -22,7 +22,7 @@ _GateJudgement = tuple[bool | None, str]
 class RunEnding:
     """The facts that are only known at the end."""
 
-    environments: Sequence[str]  # environment labels of every container
+    environments: Sequence[str]  # environment labels of every instance
     stopped: str  # why the method did not come to its end
     rerun_command: str  # the command that repeats the run
     record: str  # the flight record

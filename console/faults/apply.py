@@ -53,7 +53,7 @@ class Applier:
     ) -> str | None:
         """Return None when the fault is applied and its effect was read back, else the error."""
         try:
-            await self._check_same_container(injection)
+            await self._check_same_instance(injection)
             lands = read_boot_clock() + MAX_LANDING_S
             injection = await self._registry.move(injection, InjectionEvent.CALL_BEGAN, lands_boot=lands)
             if is_halted():
@@ -73,15 +73,15 @@ class Applier:
             self._registry.forget_ended_call(injection.id)
         return None
 
-    async def _check_same_container(self, injection: Injection) -> None:
-        """Check that the container is still the chosen one: its name may have been reused. Raises TargetGoneError."""
+    async def _check_same_instance(self, injection: Injection) -> None:
+        """Check that the instance is still the chosen one: its name may have been reused. Raises TargetGoneError."""
         for target in injection.targets:
             if is_load_run(target.container_id):  # No platform knows it, and its kind tells one run from another.
                 continue
-            facts = await self._lab.at_host(injection.host).inspect_container(target.container_id)
+            facts = await self._lab.at_host(injection.host).inspect_instance(target.container_id)
             if facts is None:
                 raise TargetGoneError(f"{target.service} was removed after it was chosen")
-            if not target.is_same_container(facts.id, facts.started_at):
+            if not target.is_same_instance(facts.id, facts.started_at):
                 raise TargetGoneError(f"{target.service} was restarted after it was chosen")
 
     async def _call_engine(

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from console.model.component import Role
 from console.model.platform import PlatformError
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.tikv.address import PD_PORT, join_address
 from console.tikv.canary import CanaryError, LoadClient
 from console.tikv.command_line import list_advertised_addresses
@@ -25,25 +25,25 @@ class LabCanaryAccess:
     async def find_load_client(self) -> LoadClient | None:
         """Return the first load generator that runs, or None. Raises CanaryError."""
         try:
-            containers = await self._lab.list_reachable()
+            instances = await self._lab.list_reachable()
         except PlatformError as error:
             raise CanaryError(str(error)) from error
-        running = [c for c in containers if c.running and not c.paused]
+        running = [c for c in instances if c.running and not c.paused]
         client = next((c for c in running if c.role is Role.LOAD), None)
         if client is None:
             return None
         members = [a for c in running if c.role is Role.PD for a in _list_client_addresses(c)]
         return LoadClient(client.id, client.service, client.command, tuple(members))
 
-    async def run_command(self, container: str, argv: Sequence[str]) -> tuple[int, str]:
+    async def run_command(self, instance: str, argv: Sequence[str]) -> tuple[int, str]:
         """Run a command in the container. Returns exit code and output. Raises CanaryError."""
         try:
-            return await self._lab.execute(container, list(argv))
+            return await self._lab.execute(instance, list(argv))
         except PlatformError as error:
             raise CanaryError(str(error)) from error
 
 
-def _list_client_addresses(member: ContainerFacts) -> list[str]:
+def _list_client_addresses(member: InstanceFacts) -> list[str]:
     """Return where a PD member is reached inside its network: its advertised address, else its service name."""
     client_addresses = [a for a in list_advertised_addresses(member.command) if a.endswith(f":{_CLIENT_PORT}")]
     return client_addresses or [join_address(member.service, _CLIENT_PORT)]

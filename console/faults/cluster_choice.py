@@ -12,7 +12,7 @@ from console.model.component import Role
 from console.model.exit_codes import ExitCode
 from console.model.platform import OpenError
 from console.model.text import clean_line, join_words
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.tikv.address import PD_API, PD_PORT, AddressBook
 from console.tikv.pd_client import read_cluster_id
 
@@ -25,37 +25,37 @@ _ADDRESS_PATTERN = re.compile(r"[\w.-]{1,253}:\d{1,5}")
 class ListedCluster:
     """One of several clusters: its PD members, and all its components with those that name one of the members."""
 
-    members: tuple[ContainerFacts, ...]
+    members: tuple[InstanceFacts, ...]
     components: frozenset[str]
 
 
-async def list_clusters(lab: Lab, containers: Sequence[ContainerFacts]) -> list[ListedCluster]:
-    """Return the clusters among the containers if PD's members give several ids, else none."""
+async def list_clusters(lab: Lab, instances: Sequence[InstanceFacts]) -> list[ListedCluster]:
+    """Return the clusters among the instances if PD's members give several ids, else none."""
     try:
-        return await _ask_members(lab, containers)
+        return await _ask_members(lab, instances)
     finally:
         await lab.pd.close()  # the lab may be dropped for that of one cluster
 
 
-async def _ask_members(lab: Lab, containers: Sequence[ContainerFacts]) -> list[ListedCluster]:
-    asked = [c for c in containers if c.role is Role.PD and c.running and not c.paused]
+async def _ask_members(lab: Lab, instances: Sequence[InstanceFacts]) -> list[ListedCluster]:
+    asked = [c for c in instances if c.role is Role.PD and c.running and not c.paused]
     urls = {c.service: url for c in asked if (url := lab.build_url(c, PD_PORT))}
     answers = await asyncio.gather(*(lab.pd.ask_member(n, url, "GET", f"{PD_API}/members") for n, url in urls.items()))
     ids = {answer.member: read_cluster_id(answer.body) for answer in answers}
     answer_by_id = {ids[answer.member]: answer for answer in answers if ids[answer.member]}
     if len(answer_by_id) < 2:
         return []
-    book = AddressBook(containers)
+    book = AddressBook(instances)
     clusters = []
     for cluster_id, answer in answer_by_id.items():
         named = {book.find_component(url) for url in _list_client_urls(answer.body)}
         # A member that answers tells its own cluster. One that does not belongs to the cluster that names it.
         silent = {name for name in named if name and not ids.get(name)}
         answering = {name for name, told_id in ids.items() if told_id == cluster_id}
-        members = tuple(c for c in containers if c.role is Role.PD and c.service in answering | silent)
+        members = tuple(c for c in instances if c.role is Role.PD and c.service in answering | silent)
         stores = await lab.pd.ask_member(answer.member, urls[answer.member], "GET", f"{PD_API}/stores")
         own = {member.service for member in members}
-        clients = {c.service for c in containers if own & set(map(book.find_component, _list_addresses(c)))}
+        clients = {c.service for c in instances if own & set(map(book.find_component, _list_addresses(c)))}
         listed = {name for address in _list_store_addresses(stores.body) if (name := book.find_component(address))}
         clusters.append(ListedCluster(members, frozenset(own | listed | clients)))
     return sorted(clusters, key=lambda cluster: cluster.members[0].service)
@@ -71,8 +71,8 @@ def _list_store_addresses(stores_answer: object) -> list[str]:
     return [str(read_mapping(row.get("store")).get("address")) for row in rows]
 
 
-def _list_addresses(container: ContainerFacts) -> list[str]:
-    return [address for word in container.command for address in _ADDRESS_PATTERN.findall(word)]
+def _list_addresses(instance: InstanceFacts) -> list[str]:
+    return [address for word in instance.command for address in _ADDRESS_PATTERN.findall(word)]
 
 
 def choose_cluster(clusters: Sequence[ListedCluster], project: str, name: str) -> ListedCluster:

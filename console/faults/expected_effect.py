@@ -48,11 +48,11 @@ class TargetUse:
 
 def read_use(cluster: Cluster, name: str, cores: int | None) -> TargetUse:
     """Return what a component uses, by the engine's statistics and PD."""
-    container = cluster.containers.get(name)
+    instance = cluster.instances.get(name)
     store = cluster.stores.get(name)
-    stats = container.stats if container else None
+    stats = instance.stats if instance else None
     pd = store.pd if store else None
-    limits = container.limits if container else {}
+    limits = instance.limits if instance else {}
     quota = limits.get("CpuQuota", 0) / (limits.get("CpuPeriod") or 100_000)
     return TargetUse(
         name,

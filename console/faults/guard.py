@@ -9,13 +9,13 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from console.model.cluster import Cluster, is_container_source
+from console.model.cluster import Cluster, is_instance_source
 from console.model.component import VOTING_ROLES, Role
 from console.model.component_health import Condition, is_stranger, judge_component
 from console.model.fault import Availability, Fault, Injection, Refusal
 from console.model.standing_trouble import describe_unlisted, list_unlisted
 from console.model.text import pluralize
-from console.observe.container_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, MISSING_PERMISSION, ContainerFacts
+from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, MISSING_PERMISSION, InstanceFacts
 from console.tikv.placement_rules import Placement, VoterLayout, VoterRule
 
 from .replica_shortage import ReplicaShortage
@@ -34,9 +34,9 @@ class Situation:
     fault: Fault
     params: Mapping[str, float]
     duration_s: float
-    targets: Sequence[ContainerFacts]  # as the selector has chosen them
+    targets: Sequence[InstanceFacts]  # as the selector has chosen them
     selector: str
-    containers: Sequence[ContainerFacts]  # the whole project
+    instances: Sequence[InstanceFacts]  # the whole project
     cluster: Cluster
     live: Sequence[Injection]
     availability: Availability
@@ -49,7 +49,7 @@ class Situation:
     placement: Placement = field(default_factory=Placement)
     shortage: ReplicaShortage = field(default_factory=ReplicaShortage)  # read only if the fault takes a store away
     now: float = 0.0  # on the session's clock
-    far_side: Sequence[ContainerFacts] = ()  # of a cut between two
+    far_side: Sequence[InstanceFacts] = ()  # of a cut between two
     extra: Mapping[str, str] = field(default_factory=dict)
 
 
@@ -91,7 +91,7 @@ def _check_availability(situation: Situation) -> str | None:
 
 
 def _check_any_target(situation: Situation) -> str | None:
-    there = ", ".join(c.service for c in situation.containers if c.role in situation.fault.targets)
+    there = ", ".join(c.service for c in situation.instances if c.role in situation.fault.targets)
     return (
         None
         if situation.targets
@@ -99,21 +99,21 @@ def _check_any_target(situation: Situation) -> str | None:
     )
 
 
-def describe_forbidden(containers: Sequence[ContainerFacts], targets: Sequence[ContainerFacts], missing: str) -> str:
+def describe_forbidden(instances: Sequence[InstanceFacts], targets: Sequence[InstanceFacts], missing: str) -> str:
     """Return why labels forbid to touch these targets; empty if they allow it.
 
     Args:
         missing: Why one has no permission.
     """
-    for container in containers:
-        if container.labels.get(ENVIRONMENT_LABEL, "").strip().lower() in ("production", "prod"):
-            return f"{container.service} is labelled {ENVIRONMENT_LABEL}=production; nothing is ever injected there"
+    for instance in instances:
+        if instance.labels.get(ENVIRONMENT_LABEL, "").strip().lower() in ("production", "prod"):
+            return f"{instance.service} is labelled {ENVIRONMENT_LABEL}=production; nothing is ever injected there"
     unlabelled = [t.service for t in targets if t.labels.get(ALLOW_LABEL, "").strip().lower() != "true"]
     return f"{', '.join(unlabelled)}: {missing}" if unlabelled else ""
 
 
 def _check_environment(situation: Situation) -> str | None:
-    return describe_forbidden(situation.containers, (), "") or None
+    return describe_forbidden(situation.instances, (), "") or None
 
 
 def _check_allow_label(situation: Situation) -> str | None:
@@ -150,7 +150,7 @@ def _check_network_owner(situation: Situation) -> str | None:
         owner_id = target.network_mode.removeprefix("container:")
         if owner_id != target.network_mode:
             owner = next(
-                (c.service for c in situation.containers if c.id == owner_id or c.name == owner_id), owner_id[:12]
+                (c.service for c in situation.instances if c.id == owner_id or c.name == owner_id), owner_id[:12]
             )
             return f"{target.service} has the network of {owner}: {situation.fault.kind} would affect both"
         if not target.networks:
@@ -227,14 +227,14 @@ def _check_blast_radius(situation: Situation) -> str | None:
 
 def _check_monitoring(situation: Situation) -> str | None:
     for source in situation.cluster.sources.values():
-        if not is_container_source(source.name) and source.name != "probes":
+        if not is_instance_source(source.name) and source.name != "probes":
             continue
         max_age_s = MAX_MISSED_PERIODS * (source.period_s or DEFAULT_PERIOD_S) + LATE_ANSWER_S
         if source.ok and situation.now - source.at <= max_age_s:
             continue
         why = source.error or f"no data for {situation.now - source.at:.0f} s"
         return f"monitoring is stale ({source.name}: {why}); faults are injected only into a monitored cluster"
-    if not any(map(is_container_source, situation.cluster.sources)):
+    if not any(map(is_instance_source, situation.cluster.sources)):
         return "monitoring has not begun; faults are injected only into a monitored cluster"
     return None
 
@@ -253,7 +253,7 @@ def _check_quorum(situation: Situation) -> str | None:
     return None
 
 
-def _check_last_replicas(situation: Situation, targets: Sequence[ContainerFacts]) -> str | None:
+def _check_last_replicas(situation: Situation, targets: Sequence[InstanceFacts]) -> str | None:
     """Check each region that lacks a replica: its majority can be at risk while every store is healthy."""
     taken = {t.service for t in targets if t.role is Role.STORE}
     replicas = situation.placement.most_voters
@@ -275,12 +275,12 @@ def _check_last_replicas(situation: Situation, targets: Sequence[ContainerFacts]
     return None
 
 
-def _check_majority(situation: Situation, targets: Sequence[ContainerFacts], role: Role) -> str | None:
+def _check_majority(situation: Situation, targets: Sequence[InstanceFacts], role: Role) -> str | None:
     """Check that PD, or every region, keeps its majority. Unhealthy members count as lost, whatever the cause.
 
     A region's voters can be on any stores that its rules admit, so the worst such choice counts.
     """
-    members = [container.service for container in _list_voters(situation, role)]
+    members = [instance.service for instance in _list_voters(situation, role)]
     taken = {t.service for t in targets if t.role is role}
     lost = _find_lost_voters(situation, role) | _find_lost_elsewhere(situation, role) | taken
     layouts = situation.placement.layouts if role is Role.STORE else (VoterLayout((VoterRule(len(members)),)),)
@@ -302,9 +302,9 @@ def _check_majority(situation: Situation, targets: Sequence[ContainerFacts], rol
     return None
 
 
-def _list_voters(situation: Situation, role: Role) -> list[ContainerFacts]:
-    """Return the containers that may have a vote. One that PD does not list has none."""
-    return [c for c in situation.containers if c.role is role and not is_stranger(situation.cluster, c.service)]
+def _list_voters(situation: Situation, role: Role) -> list[InstanceFacts]:
+    """Return the instances that may have a vote. One that PD does not list has none."""
+    return [c for c in situation.instances if c.role is role and not is_stranger(situation.cluster, c.service)]
 
 
 def _find_lost_voters(situation: Situation, role: Role) -> set[str]:
@@ -319,8 +319,8 @@ def _find_lost_elsewhere(situation: Situation, role: Role) -> set[str]:
     return {name for name in unlisted if judge_component(situation.cluster, name, role).failing}
 
 
-def _is_unhealthy(cluster: Cluster, container: ContainerFacts) -> bool:
-    health = judge_component(cluster, container.service, container.role)
+def _is_unhealthy(cluster: Cluster, instance: InstanceFacts) -> bool:
+    health = judge_component(cluster, instance.service, instance.role)
     return health.failing or health.condition is Condition.LEAVING  # its replicas are on their way to other stores
 
 

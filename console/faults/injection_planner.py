@@ -14,7 +14,7 @@ from console.model.measures import describe_load
 from console.model.own_load import LOAD_COMPONENT
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.storage import StorageError
 from console.storage.leases import read_boot_clock, read_boot_id
 from console.tikv.names import HOTTEST_STORE
@@ -93,7 +93,7 @@ class InjectionPlanner:
 
     async def _predict_effect(self, situation: Situation) -> Effect:
         """Return the effect on the target that will feel it least. Raises PlatformError."""
-        stores = sum(c.role is Role.STORE for c in situation.containers)
+        stores = sum(c.role is Role.STORE for c in situation.instances)
         if situation.fault.kind == FaultWord.SHUFFLE_REGION and stores <= situation.placement.fewest_voters:
             return Effect(f"No effect is to be expected: each of the {stores} stores holds every region.", False)
         effects = []
@@ -143,7 +143,7 @@ class InjectionPlanner:
         return Refusal("UNKNOWN_KIND", f"there is no fault kind {kind!r}; there are: {', '.join(sorted(self._kinds))}")
 
     async def _close_removed(self) -> None:
-        """Close stuck injections whose container was removed: they would block every new one."""
+        """Close stuck injections whose instance was removed: they would block every new one."""
         stuck = [i for i in self._control.live if i.state.stuck]
         for closed in await revert_procedure.close_removed(self._lab, self._control.journal, stuck):
             self._control.registry.put(closed)
@@ -154,8 +154,8 @@ class InjectionPlanner:
         control = self._control
         # A preview and the injection after it use the same seed, so the previewed targets are the ones injected.
         rng = random.Random(f"{self._seed}:{self._request_count}")
-        containers, region_holders, availability, live, placement = await asyncio.gather(
-            self._lab.list_containers(),
+        instances, region_holders, availability, live, placement = await asyncio.gather(
+            self._lab.list_instances(),
             self._look_up_selector(request.selector),
             control.check_availability(request.kind),
             control.journal.list_live(),
@@ -163,19 +163,19 @@ class InjectionPlanner:
         )
         is_own_load = isinstance(kind, OwnLoadKind)
         if is_own_load:
-            containers = [c for c in containers if c.role is not Role.LOAD]
+            instances = [c for c in instances if c.role is not Role.LOAD]
             if (own_load := find_own_load(self._lab)) is not None:
-                containers.append(own_load)
+                instances.append(own_load)
         select = partial(
             select_targets,
-            containers=containers,
+            instances=instances,
             cluster=cluster,
             roles=kind.spec.targets,
             rng=rng,
             region_holders=region_holders,
         )
         if request.kind == FaultWord.CUT_BETWEEN:
-            targets, far_side = select_sides(request.selector, containers, select)
+            targets, far_side = select_sides(request.selector, instances, select)
         else:
             targets = select(request.selector)
             far_side = []
@@ -189,7 +189,7 @@ class InjectionPlanner:
             duration_s=request.duration_s if request.duration_s is not None else kind.choose_duration(targets),
             targets=targets,
             selector=request.selector,
-            containers=containers,
+            instances=instances,
             cluster=cluster,
             live=live,
             availability=availability,
@@ -213,7 +213,7 @@ class InjectionPlanner:
         return None if region is None else await self._lab.pd_queries.find_region_stores(region)
 
     async def _plan_injection(
-        self, kind: FaultKind[Any, Any], situation: Situation, target: ContainerFacts, settings: SettingsUndo
+        self, kind: FaultKind[Any, Any], situation: Situation, target: InstanceFacts, settings: SettingsUndo
     ) -> Injection:
         order = _build_order(self._lab.create_id(), situation)
         undo = await kind.plan(self._lab.at_host(target.host), target, order) | settings
@@ -252,11 +252,11 @@ def _build_order(injection: str, situation: Situation) -> Order:
         injection,
         situation.params,
         situation.duration_s,
-        others=situation.containers,
+        others=situation.instances,
         far_side=situation.far_side,
         targets=situation.targets,
     )
 
 
-def _freeze_target(target: ContainerFacts) -> Target:
+def _freeze_target(target: InstanceFacts) -> Target:
     return Target(target.service, target.id, target.name, target.started_at)

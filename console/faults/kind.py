@@ -18,7 +18,7 @@ from console.model.finite_number import parse_whole
 from console.model.platform import PlatformError
 from console.model.store_return import StoreSigns, find_missing_sign
 from console.model.vocabulary import FaultWord
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 
 from .lab import Lab
 from .pd.admin import find_leader
@@ -55,7 +55,7 @@ class Undo(SettingsUndo):
     host: NotRequired[str]
 
 
-class ContainerUndo(Undo):
+class InstanceUndo(Undo):
     """What a revert needs to find the very process that the fault has met."""
 
     container: str  # its id
@@ -63,11 +63,11 @@ class ContainerUndo(Undo):
     was: str  # its state before the fault
 
 
-class TargetPlan(ContainerUndo, closed=True):
+class TargetPlan(InstanceUndo, closed=True):
     """The part of a plan that names its target. It is closed, so mypy knows all keys that unpacking it gives."""
 
 
-class MarkedUndo(ContainerUndo):
+class MarkedUndo(InstanceUndo):
     """The plan of a fault that marks what it leaves in the system."""
 
     id: str  # of the injection
@@ -98,9 +98,9 @@ class Order:
     id: str  # marks everything that the fault leaves in the system
     params: Mapping[str, float]
     duration_s: float
-    others: Sequence[ContainerFacts] = ()  # the rest of the project
-    far_side: Sequence[ContainerFacts] = ()  # of a cut between two
-    targets: Sequence[ContainerFacts] = ()  # all of the request
+    others: Sequence[InstanceFacts] = ()  # the rest of the project
+    far_side: Sequence[InstanceFacts] = ()  # of a cut between two
+    targets: Sequence[InstanceFacts] = ()  # all of the request
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,7 +122,7 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
     spec: Fault
     interruptible: ClassVar[bool] = False  # applying takes long and may be cancelled between its steps
     slows_store: ClassVar[bool] = False  # PD may find a store slow; see `slow_store_eviction.py`
-    outlives_container: ClassVar[bool] = False  # the fault outlives its container, because PD stores it
+    outlives_instance: ClassVar[bool] = False  # the fault outlives its instance, because PD stores it
     works_everywhere: ClassVar[bool] = False  # it asks no more of a lab than `Lab` declares
     ends_by_itself: ClassVar[bool] = False  # soon after its time is up, even if no console can reach the platform
 
@@ -136,7 +136,7 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
         return Availability(True)
 
     @abstractmethod
-    async def plan(self, lab: LabT, target: ContainerFacts, order: Order) -> UndoT:
+    async def plan(self, lab: LabT, target: InstanceFacts, order: Order) -> UndoT:
         """Read what the revert will need. Changes nothing."""
 
     @abstractmethod
@@ -162,7 +162,7 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
         """
         return ""
 
-    def choose_duration(self, targets: Sequence[ContainerFacts]) -> float:
+    def choose_duration(self, targets: Sequence[InstanceFacts]) -> float:
         """Return how long the fault lasts if the request names no duration."""
         return self.spec.default_duration_s
 
@@ -179,8 +179,8 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
         return f"revert of: {self.spec.mechanism} on {undo.get('name', 'the target')}"
 
 
-def list_cut_off(word: str, target: ContainerFacts, order: Order) -> list[ContainerFacts]:
-    """Return the containers that a partial cut parts its target from: PD, the clients, the far side, or the others
+def list_cut_off(word: str, target: InstanceFacts, order: Order) -> list[InstanceFacts]:
+    """Return the instances that a partial cut parts its target from: PD, the clients, the far side, or the others
     of its role."""
     if order.far_side:
         return list(order.far_side)
@@ -188,8 +188,8 @@ def list_cut_off(word: str, target: ContainerFacts, order: Order) -> list[Contai
     return [other for other in order.others if other.role in roles and other.id != target.id]
 
 
-def build_undo(target: ContainerFacts) -> TargetPlan:
-    """Return what every container fault records about its target."""
+def build_undo(target: InstanceFacts) -> TargetPlan:
+    """Return what every instance fault records about its target."""
     undo: TargetPlan = {
         "container": target.id,
         "name": target.name,
@@ -224,9 +224,9 @@ async def finish_despite_cancel(work: Coroutine[Any, Any, T] | asyncio.Task[T]) 
     return task.result()
 
 
-async def require_container(lab: Lab, undo: ContainerUndo) -> ContainerFacts:
-    """Return the target's present state. Raises TargetGoneError if the container was removed."""
-    facts = await lab.inspect_container(str(undo["container"]))
+async def require_instance(lab: Lab, undo: InstanceUndo) -> InstanceFacts:
+    """Return the target's present state. Raises TargetGoneError if the instance was removed."""
+    facts = await lab.inspect_instance(str(undo["container"]))
     if facts is None:
         raise TargetGoneError(f"container {undo['name']} was removed")
     return replace(facts, service=str(undo.get("service") or facts.service))
@@ -241,14 +241,14 @@ async def find_lost_effect(kind: FaultKind[LabT, UndoT], lab: LabT, undo: UndoT)
     return ""
 
 
-async def find_restart(lab: Lab, undo: ContainerUndo) -> str:
+async def find_restart(lab: Lab, undo: InstanceUndo) -> str:
     """Return the end of a fault that a new process of its target does not have; see `FaultKind.find_end`."""
-    facts = await require_container(lab, undo)
+    facts = await require_instance(lab, undo)
     return f"{facts.service} was started anew" if facts.running and facts.started_at != undo["started_at"] else ""
 
 
-async def _read_start_on_pd_clock(lab: Lab, facts: ContainerFacts) -> float | None:
-    """Return when a container started, by the clock of PD's leader, which may be on another host.
+async def _read_start_on_pd_clock(lab: Lab, facts: InstanceFacts) -> float | None:
+    """Return when an instance started, by the clock of PD's leader, which may be on another host.
 
     Raises PlatformError.
     """
@@ -260,7 +260,7 @@ async def _read_start_on_pd_clock(lab: Lab, facts: ContainerFacts) -> float | No
     return facts.started_s - await lab.read_clock_lead(facts.host) + await lab.read_clock_lead(host)
 
 
-async def _check_with_pd(lab: Lab, facts: ContainerFacts) -> Check:
+async def _check_with_pd(lab: Lab, facts: InstanceFacts) -> Check:
     row = await lab.pd_queries.find_store(facts.service)
     if row is None:
         return Check(True, f"PD's state of {facts.service} could not be read, so it was not checked")
@@ -273,9 +273,9 @@ async def _check_with_pd(lab: Lab, facts: ContainerFacts) -> Check:
     return Check(True, f"PD reports {facts.service} as {signs.pd_state}{heard}")
 
 
-async def check_running(lab: Lab, undo: ContainerUndo) -> list[Check]:
-    """Check that a container has recovered: it runs, answers on its own port, and PD reports its store as Up."""
-    facts = await require_container(lab, undo)
+async def check_running(lab: Lab, undo: InstanceUndo) -> list[Check]:
+    """Check that an instance has recovered: it runs, answers on its own port, and PD reports its store as Up."""
+    facts = await require_instance(lab, undo)
     if not facts.running or facts.paused or facts.state == "restarting":
         return [Check(False, f"{facts.service} is {facts.state_text}", final=False)]
     checks = [Check(True, f"{facts.service} is running (since {facts.started_at[:19]}Z)")]

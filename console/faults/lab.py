@@ -1,4 +1,4 @@
-"""The lab that faults act on, on whatever platform: how its containers are found, reached and controlled."""
+"""The lab that faults act on, on whatever platform: how its instances are found, reached and controlled."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from console.model.component import Role
 from console.model.crash import LastWords
 from console.model.observation import PROXY_FORBIDS
 from console.model.platform import PlatformError
-from console.observe.container_facts import MISSING_PERMISSION, ContainerFacts
-from console.observe.container_source import SourceOutlet, poll_containers
+from console.observe.instance_facts import MISSING_PERMISSION, InstanceFacts
+from console.observe.instance_source import SourceOutlet, poll_instances
 from console.settings import Settings
 from console.tikv.address import PD_PORT
 from console.tikv.pd_client import PdClient
@@ -27,7 +27,7 @@ from console.tikv.tls import NO_TLS, TlsAccess, load_tls
 from .pd_queries import MEMBERS_CACHE_S, PdQueries
 
 ASK_TIMEOUT_S = 2.0
-GRACE_S = 10  # until a container that is restarted by hand is killed
+GRACE_S = 10  # until an instance that is restarted by hand is killed
 CLEANUP_TIMEOUT_S = 8.0  # time for a cancelled query to remove its helper container
 T = TypeVar("T")
 
@@ -44,7 +44,7 @@ def build_tls(settings: Settings) -> TlsAccess:
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """A machine that containers of the lab run on."""
+    """A machine that instances of the lab run on."""
 
     name: str
     clock: float | None  # its time in Unix seconds when it was asked, if it told
@@ -58,40 +58,40 @@ class _SharedAnswer(NamedTuple):
 
 
 class ProcessControl(Protocol):
-    """Signals for the process of a container: all that kill, stop, restart and pause need of a platform.
+    """Signals for the process of a instance: all that kill, stop, restart and pause need of a platform.
 
     Each call returns when it has taken effect, or raises PlatformError.
     """
 
-    async def kill(self, container: str) -> None:
+    async def kill(self, instance: str) -> None:
         """End it with SIGKILL."""
 
-    async def stop(self, container: str, grace_s: int) -> None:
+    async def stop(self, instance: str, grace_s: int) -> None:
         """Ask it to end, and kill it after `grace_s` seconds."""
 
-    async def start(self, container: str) -> None:
+    async def start(self, instance: str) -> None:
         """Start it; starting a running one does nothing."""
 
-    async def restart(self, container: str, grace_s: int) -> None:
+    async def restart(self, instance: str, grace_s: int) -> None:
         """Stop it, then start it."""
 
-    async def pause(self, container: str) -> None:
+    async def pause(self, instance: str) -> None:
         """Freeze all its threads."""
 
-    async def unpause(self, container: str) -> None:
+    async def unpause(self, instance: str) -> None:
         """Let it go on."""
 
 
 class Lab(ABC):
     """One cluster as the fault engine sees it.
 
-    A platform says how its containers are found and reached; `pd_queries` asks PD. `id` names the lab on disk,
+    A platform says how its instances are found and reached; `pd_queries` asks PD. `id` names the lab on disk,
     and `address` says where its platform is, so that a revert in another process finds it.
     """
 
     platform: str  # the name of its module in `console/platforms`
     missing_permission: ClassVar[str] = MISSING_PERMISSION
-    can_execute: ClassVar[bool] = False  # whether commands can be run in its containers
+    can_execute: ClassVar[bool] = False  # whether commands can be run in its instances
     own_platform: Any = None  # the `Platform` of a lab that has no module in `console/platforms`
     is_simulated = False
     simulated_at = ""  # the address at which another process opens a simulation of this one
@@ -136,90 +136,90 @@ class Lab(ABC):
         """Return the number of cores of this host; None if the platform does not say. Raises PlatformError."""
         return None
 
-    async def list_reachable(self) -> list[ContainerFacts]:
-        """Return the containers of all hosts that answer. Raises PlatformError if none does."""
-        return await self.list_containers()
+    async def list_reachable(self) -> list[InstanceFacts]:
+        """Return the instances of all hosts that answer. Raises PlatformError if none does."""
+        return await self.list_instances()
 
     # -- what a platform says ---------------------------------------------------------------------------------------
 
     @abstractmethod
-    async def list_containers(self) -> list[ContainerFacts]:
-        """Return every container of the lab, sorted by component. Raises PlatformError, as all these calls do."""
+    async def list_instances(self) -> list[InstanceFacts]:
+        """Return every instance of the lab, sorted by component. Raises PlatformError, as all these calls do."""
 
-    async def inspect_container(self, container: str) -> ContainerFacts | None:
-        """Return the present state of one container, or None if it does not exist."""
-        return next((c for c in await self.list_containers() if c.id == container), None)
+    async def inspect_instance(self, instance: str) -> InstanceFacts | None:
+        """Return the present state of one instance, or None if it does not exist."""
+        return next((c for c in await self.list_instances() if c.id == instance), None)
 
-    def find_control(self, container: str) -> ProcessControl:
-        """Return the control over the process of a container."""
-        raise PlatformError(f"{container[:12]} cannot be started or stopped from here")
+    def find_control(self, instance: str) -> ProcessControl:
+        """Return the control over the process of an instance."""
+        raise PlatformError(f"{instance[:12]} cannot be started or stopped from here")
 
     async def observe(self, outlet: SourceOutlet) -> None:
-        """Emit the states and events of the containers and write down their addresses, until cancelled."""
-        await poll_containers(self.list_reachable, outlet)
+        """Emit the states and events of the instances and write down their addresses, until cancelled."""
+        await poll_instances(self.list_reachable, outlet)
 
-    async def open_port(self, container: ContainerFacts, port: int) -> tuple[str, int]:
-        """Return the host and port at which this machine reaches a TCP port of a container."""
-        if (published := container.published.get(f"{port}/tcp")) is not None:
+    async def open_port(self, instance: InstanceFacts, port: int) -> tuple[str, int]:
+        """Return the host and port at which this machine reaches a TCP port of an instance."""
+        if (published := instance.published.get(f"{port}/tcp")) is not None:
             return published
-        if container.network_mode == "host" and container.published:
-            host, _ = next(iter(container.published.values()))
+        if instance.network_mode == "host" and instance.published:
+            host, _ = next(iter(instance.published.values()))
             return host, port
-        if container.own_addresses:
-            return container.own_addresses[0], port
-        raise PlatformError(f"{container.service} neither publishes its port {port} nor has an address here")
+        if instance.own_addresses:
+            return instance.own_addresses[0], port
+        raise PlatformError(f"{instance.service} neither publishes its port {port} nor has an address here")
 
     def load_tls(self, settings: Settings) -> TlsAccess:
         """Return the certificates for `open_port`, in a context that no other client shares. Raises TlsError."""
         return build_tls(settings)
 
-    async def describe_container(self, container: str) -> tuple[ContainerFacts, Mapping[str, Any]]:
-        """Return the facts of a container, and the platform's whole description of it."""
-        facts = await self.inspect_container(container)
+    async def describe_instance(self, instance: str) -> tuple[InstanceFacts, Mapping[str, Any]]:
+        """Return the facts of an instance, and the platform's whole description of it."""
+        facts = await self.inspect_instance(instance)
         if facts is None:
-            raise PlatformError(f"there is no container {container[:12]}", 404)
+            raise PlatformError(f"there is no container {instance[:12]}", 404)
         return facts, asdict(facts)
 
-    async def repair_container(self, repair: str, container: ContainerFacts) -> str:
-        """Unpause, start or restart a container by hand; return one line of result.
+    async def repair_instance(self, repair: str, instance: InstanceFacts) -> str:
+        """Unpause, start or restart an instance by hand; return one line of result.
 
         It belongs to no injection, and nothing reverts it.
         """
-        control = self.find_control(container.id)
+        control = self.find_control(instance.id)
         calls: Mapping[str, Callable[[str], Awaitable[None]]] = {
             "start": control.start,
             "unpause": control.unpause,
             "restart": partial(control.restart, grace_s=GRACE_S),
         }
         if repair not in calls:
-            raise PlatformError(f"{repair} {container.service}: not possible here")
-        await calls[repair](container.id)
-        return f"{repair} {container.service}: done"
+            raise PlatformError(f"{repair} {instance.service}: not possible here")
+        await calls[repair](instance.id)
+        return f"{repair} {instance.service}: done"
 
-    async def read_log_tail(self, container: str, lines: int) -> str:
-        """Return the last lines of a container's output."""
+    async def read_log_tail(self, instance: str, lines: int) -> str:
+        """Return the last lines of an instance's output."""
         return ""
 
-    async def read_last_words(self, ended: ContainerFacts) -> LastWords | None:
+    async def read_last_words(self, ended: InstanceFacts) -> LastWords | None:
         """Return the reason that a process gave for its end; None if it gave none. Another may run in its place."""
         return None
 
-    def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:
-        """Yield the lines of a container's output as they are written; only the load generator's are followed."""
+    def follow_log(self, instance: str, tail: int) -> AsyncIterator[str]:
+        """Yield the lines of an instance's output as they are written; only the load generator's are followed."""
         raise PlatformError("logs cannot be followed on this platform")
 
-    async def execute(self, container: str, command: list[str]) -> tuple[int, str]:
-        """Run a command in a running container, if `can_execute`. Returns its exit code and output."""
+    async def execute(self, instance: str, command: list[str]) -> tuple[int, str]:
+        """Run a command in a running instance, if `can_execute`. Returns its exit code and output."""
         raise PlatformError("the console runs no commands in containers on this platform")
 
     async def list_machines(self) -> list[Machine]:
-        """Return the machines that the containers run on."""
-        return [Machine(host, time.time()) for host in sorted({c.host for c in await self.list_containers()} - {""})]
+        """Return the machines that the instances run on."""
+        return [Machine(host, time.time()) for host in sorted({c.host for c in await self.list_instances()} - {""})]
 
     async def take_snapshot(self) -> dict[str, Any]:
-        """Return the state of every container and every helper, reduced to what a revert may change."""
-        containers = await self.list_containers()
-        return {c.service: {"container": c.id, "state": (c.state, c.started_at), "image": c.image} for c in containers}
+        """Return the state of every instance and every helper, reduced to what a revert may change."""
+        instances = await self.list_instances()
+        return {c.service: {"container": c.id, "state": (c.state, c.started_at), "image": c.image} for c in instances}
 
     async def disconnect(self) -> None:
         """Close the lab and its connections to the platform."""
@@ -269,22 +269,22 @@ class Lab(ABC):
                 await asyncio.wait(tasks, timeout=CLEANUP_TIMEOUT_S)
         await self.pd.close()
 
-    async def check_health(self, container: ContainerFacts) -> tuple[bool, str]:
-        """Return whether the container's own health port answers, and a sentence about it.
+    async def check_health(self, instance: InstanceFacts) -> tuple[bool, str]:
+        """Return whether the instance's own health port answers, and a sentence about it.
 
         A port that is not published counts as healthy, and the sentence says that it was not checked.
         """
-        port = container.role.health_port
-        path = container.role.traits.path
-        base = self.build_url(container, port) if port else None
+        port = instance.role.health_port
+        path = instance.role.traits.path
+        base = self.build_url(instance, port) if port else None
         if base is None:
-            return True, f"{container.service}: no health port that can be reached from here, not checked"
-        answer = await self.pd.ask_member(container.service, base, "GET", path)
+            return True, f"{instance.service}: no health port that can be reached from here, not checked"
+        answer = await self.pd.ask_member(instance.service, base, "GET", path)
         if answer.status == PROXY_FORBIDS:
-            return True, f"{container.service}: no right to ask its health port, not checked"
+            return True, f"{instance.service}: no right to ask its health port, not checked"
         if not answer.status:
-            return False, f"{container.service} does not answer {path}"
-        return answer.status < 500, f"{container.service} answers {path} with {answer.status}"
+            return False, f"{instance.service} does not answer {path}"
+        return answer.status < 500, f"{instance.service} answers {path} with {answer.status}"
 
     async def _list_members(self) -> dict[str, str]:
         """Return the base addresses of the running PD members."""
@@ -294,9 +294,9 @@ class Lab(ABC):
         members = [c for c in await self.list_reachable() if c.role is Role.PD and c.running and not c.paused]
         return {member.service: url for member in members if (url := self.build_url(member, PD_PORT)) is not None}
 
-    def build_url(self, container: ContainerFacts, port: str) -> str | None:
-        """Return the base address of a container's port; None if it cannot be reached from here."""
-        url = container.build_url(port, self.pd.tls.scheme)
+    def build_url(self, instance: InstanceFacts, port: str) -> str | None:
+        """Return the base address of an instance's port; None if it cannot be reached from here."""
+        url = instance.build_url(port, self.pd.tls.scheme)
         if url is not None:
-            self.pd.tls.add_names(url, container.addresses)
+            self.pd.tls.add_names(url, instance.addresses)
         return url

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from console.model.component import Role
 from console.model.fault import Injection
-from console.observe.container_facts import ALLOW_LABEL
+from console.observe.instance_facts import ALLOW_LABEL
 from console.tikv.ycsb_output import TOTAL_OPERATION, parse_rows, strip_line
 
 from .lab import Lab
@@ -81,7 +81,7 @@ async def set_load(lab: Lab, on: bool, live: Sequence[Injection]) -> tuple[bool,
 
     Returns whether anything was done, and one line about it. Raises PlatformError.
     """
-    generators = [c for c in await lab.list_containers() if c.role is Role.LOAD]
+    generators = [c for c in await lab.list_instances() if c.role is Role.LOAD]
     if not generators:
         return False, "this project has no load generator"
     generator = generators[0]

@@ -13,7 +13,7 @@ from console.model.fault import Injection
 from console.model.own_load import LOAD_COMPONENT, LoadPhase, is_load_run
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
-from console.observe.container_facts import ALLOW_LABEL, ContainerFacts
+from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 from console.storage.load_files import Beacon, LoadFault, LoadFiles
 
 from .fault_catalogue import FAULTS
@@ -31,12 +31,12 @@ def read_own_load(lab: Lab) -> Beacon | None:
     return None if lab.folder is None else LoadFiles(lab.folder, lab.id).read_beacon()
 
 
-def find_own_load(lab: Lab) -> ContainerFacts | None:
+def find_own_load(lab: Lab) -> InstanceFacts | None:
     """Return the load as a target, while it sends requests. Whoever started it had the cluster's consent."""
     beacon = read_own_load(lab)
     if beacon is None or beacon.state.phase is not LoadPhase.RUNNING:
         return None
-    return ContainerFacts(
+    return InstanceFacts(
         beacon.state.run, LOAD_COMPONENT, LOAD_COMPONENT, Role.LOAD, lab.project, labels={ALLOW_LABEL: "true"}
     )
 
@@ -63,7 +63,7 @@ class OwnLoadKind(FaultKind[Lab, OwnLoadUndo]):
 
     interruptible: ClassVar[bool] = True
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> OwnLoadUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> OwnLoadUndo:
         return {
             "id": order.id,
             "run": target.id,

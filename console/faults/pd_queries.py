@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from console.model.cluster_level import DEFAULT_REPLICAS
 from console.model.component import Role
 from console.model.platform import PlatformError
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.tikv.address import AddressBook, find_component_at
 from console.tikv.pd_answers import AnswerError, find_superseded, reduce_flow, reduce_labels, reduce_stores
 from console.tikv.placement_rules import Placement, parse_placement
@@ -60,7 +60,7 @@ class PdQueries:
         return str(names.get(max(sorted(flow), key=flow.__getitem__), ""))
 
     async def list_stores(self) -> list[dict[str, Any]]:
-        """Return PD's stores, `{id, addr, state, component, ...}`; `component` is the container reached at the address.
+        """Return PD's stores, `{id, addr, state, component, ...}`; `component` is the instance reached at the address.
 
         Empty where no PD member answers.
         """
@@ -73,7 +73,7 @@ class PdQueries:
         except AnswerError:
             return []
         self._store_count = len(rows)
-        book = AddressBook(await self._list_containers())
+        book = AddressBook(await self._list_instances())
         names = {str(store): f"store-{store}" for store in find_superseded(rows)}
         return [
             {**row, "component": names.get(str(row["id"])) or book.resolve_component(str(row["addr"] or ""))}
@@ -84,7 +84,7 @@ class PdQueries:
         """Return PD's name of each member, by component. Empty where no PD member answers."""
         body = await self._ask_pd("/members")
         rows = body.get("members") if isinstance(body, dict) else None
-        members = [c for c in await self._list_containers() if c.role is Role.PD]
+        members = [c for c in await self._list_instances() if c.role is Role.PD]
         names: dict[str, str] = {}
         for row in (r for r in rows or () if isinstance(r, dict) and r.get("name")):
             name = str(row["name"])
@@ -171,5 +171,5 @@ class PdQueries:
         answer = await self._lab.pd.ask_any("GET", path)
         return answer.body if answer.ok else None
 
-    async def _list_containers(self) -> list[ContainerFacts]:
+    async def _list_instances(self) -> list[InstanceFacts]:
         return await self._lab.ask_once("containers", self._lab.list_reachable, MEMBERS_CACHE_S)

@@ -47,13 +47,13 @@ class DoctorCheck:
 
 @dataclass(frozen=True, slots=True)
 class Orphan:
-    """A leftover without an owner, or a container that could not be scanned."""
+    """A leftover without an owner, or an instance that could not be scanned."""
 
     what: str  # helper, rules, qdisc, file, object, unseen
     container_id: str
-    name: str  # of the container, in messages
+    name: str  # of the instance, in messages
     injection: str = ""  # the id in its mark, if it has one
-    unchecked_reason: str = ""  # why the container could not be scanned
+    unchecked_reason: str = ""  # why the instance could not be scanned
 
     def __str__(self) -> str:
         description = {
@@ -73,7 +73,7 @@ Sweep = list[tuple[Orphan, str]]  # each leftover with the error if it could not
 def describe_sweep(swept: Iterable[tuple[Orphan, str]]) -> list[tuple[str, bool]]:
     """Return one message per leftover, and whether it reports a problem.
 
-    Containers that could not be scanned for the same reason share one message.
+    Instances that could not be scanned for the same reason share one message.
     """
     found = []
     unseen = defaultdict[str, list[str]](list)
@@ -127,21 +127,21 @@ class Platform(ABC, Generic[LabT]):
         """Check what the console needs here, for `doctor`. Raises OpenError, PlatformError, TlsError."""
         lab = await self.find_lab(WantedLab(address, settings=settings))
         try:
-            return [DoctorCheck(lab.platform, True, f"{len(await lab.list_containers())} components at {address}")]
+            return [DoctorCheck(lab.platform, True, f"{len(await lab.list_instances())} components at {address}")]
         finally:
             await lab.disconnect()
 
-    async def find_orphans(self, lab: LabT, live: Collection[str], containers: Collection[str]) -> Sweep:
+    async def find_orphans(self, lab: LabT, live: Collection[str], instances: Collection[str]) -> Sweep:
         """Return everything with this console's mark that belongs to none of the `live` injections.
 
         Raises PlatformError.
 
         Args:
-            containers: Ids of the containers that carry live injections.
+            instances: Ids of the instances that carry live injections.
         """
         return []
 
-    async def sweep(self, lab: LabT, live: Collection[str], containers: Collection[str]) -> Sweep:
+    async def sweep(self, lab: LabT, live: Collection[str], instances: Collection[str]) -> Sweep:
         """Remove the orphans. Returns what was found, each with the error if it could not be removed."""
         return await self.sweep_helpers(lab, live)
 
@@ -151,7 +151,7 @@ class Platform(ABC, Generic[LabT]):
 
     async def find_drift(self, lab: LabT) -> list[str]:
         """Return a message for each deviation from the normal state that carries no mark. Raises PlatformError."""
-        return [f"{c.service} is {c.state_text}" for c in await lab.list_containers() if c.paused or not c.running]
+        return [f"{c.service} is {c.state_text}" for c in await lab.list_instances() if c.paused or not c.running]
 
 
 @cache

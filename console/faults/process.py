@@ -14,13 +14,13 @@ from console.model.component import Role
 from console.model.fault import Availability, Fault
 from console.model.platform import Action, PlatformError, load_traits
 from console.model.vocabulary import FaultWord
-from console.observe.container_facts import ALLOW_LABEL, ContainerFacts
+from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 
 from .fault_catalogue import FAULTS
 from .kind import (
     Check,
-    ContainerUndo,
     FaultKind,
+    InstanceUndo,
     NoEffectError,
     Order,
     TargetGoneError,
@@ -29,7 +29,7 @@ from .kind import (
     find_lost_effect,
     find_restart,
     finish_despite_cancel,
-    require_container,
+    require_instance,
 )
 from .lab import Lab, read_loop_time
 from .load_generator import (
@@ -50,7 +50,7 @@ POLL_S = 0.5
 
 
 class ReturnPlan(TypedDict, total=False):
-    """How a bare process comes back. An engine knows that of its containers, so they have none of these keys."""
+    """How a bare process comes back. An engine knows that of its instances, so they have none of these keys."""
 
     ends_process: bool  # False for a pause
     server: dict[str, Any]  # a process of this machine, without its secrets
@@ -66,7 +66,7 @@ class SignalPlan(_SignalKeys, closed=True):
     """What a platform adds to the plan of a signal."""
 
 
-class SignalUndo(ContainerUndo, _SignalKeys):
+class SignalUndo(InstanceUndo, _SignalKeys):
     """What a platform is told about a process that it has to bring back."""
 
 
@@ -85,7 +85,7 @@ class SignalHooks:
         """Return whether the console may send signals in this lab."""
         return Availability(True)
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order, *, ends_process: bool) -> SignalPlan:
+    async def plan(self, lab: Lab, target: InstanceFacts, order: Order, *, ends_process: bool) -> SignalPlan:
         """Return what the platform needs for the revert. Raises PlatformError if there could be none."""
         return {}
 
@@ -128,7 +128,7 @@ class ProcessKind(FaultKind[Lab, ProcessUndo]):
     async def check_availability(self, lab: Lab) -> Availability:
         return await self._hooks.check_availability(lab)
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> ProcessUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> ProcessUndo:
         of_platform = await self._hooks.plan(lab, target, order, ends_process=self.ends_process)
         return {**build_undo(target), "params": dict(order.params), **of_platform}
 
@@ -153,10 +153,10 @@ class ProcessKind(FaultKind[Lab, ProcessUndo]):
 
 
 class _ProcessEnd(ProcessKind):
-    """The base of kinds that end the process; reverting starts the container."""
+    """The base of kinds that end the process; reverting starts the instance."""
 
     async def check_effect(self, lab: Lab, undo: ProcessUndo) -> str:
-        facts = await require_container(lab, undo)
+        facts = await require_instance(lab, undo)
         if facts.running and facts.started_at == undo["started_at"]:
             raise NoEffectError(f"{facts.service} is still {facts.state_text}")
         return f"{facts.service} is {facts.state_text}"
@@ -165,7 +165,7 @@ class _ProcessEnd(ProcessKind):
         return await find_restart(lab, undo)
 
     async def restore_process(self, lab: Lab, undo: ProcessUndo) -> None:
-        facts = await require_container(lab, undo)
+        facts = await require_instance(lab, undo)
         if facts.paused and facts.started_at != undo["started_at"]:
             return  # started and frozen again by somebody else, so this console does not resume it
         if not facts.running:
@@ -196,13 +196,13 @@ class Restart(ProcessKind):
         await lab.find_control(undo["container"]).restart(undo["container"], int(undo["params"]["grace"]))
 
     async def check_effect(self, lab: Lab, undo: ProcessUndo) -> str:
-        facts = await require_container(lab, undo)
+        facts = await require_instance(lab, undo)
         if facts.started_at == undo["started_at"]:
             raise NoEffectError(f"{facts.service} still has the start time {facts.started_at[:19]}Z")
         return f"{facts.service} has a new start time, {facts.started_at[:19]}Z"
 
     async def restore_process(self, lab: Lab, undo: ProcessUndo) -> None:
-        facts = await require_container(lab, undo)
+        facts = await require_instance(lab, undo)
         if not facts.running:  # the restart was interrupted between stop and start
             await lab.find_control(facts.id).start(facts.id)
 
@@ -219,7 +219,7 @@ class Pause(ProcessKind):
         await lab.find_control(undo["container"]).pause(undo["container"])
 
     async def check_effect(self, lab: Lab, undo: ProcessUndo) -> str:
-        facts = await require_container(lab, undo)
+        facts = await require_instance(lab, undo)
         if not facts.paused:
             raise NoEffectError(f"{facts.service} is {facts.state_text}")
         return f"{facts.service} is paused"
@@ -233,19 +233,19 @@ class Pause(ProcessKind):
             try:
                 await lab.find_control(facts.id).unpause(facts.id)
             except PlatformError:
-                if (await require_container(lab, undo)).paused:  # else somebody was faster
+                if (await require_instance(lab, undo)).paused:  # else somebody was faster
                     raise
 
     async def check_recovery(self, lab: Lab, undo: ProcessUndo) -> list[Check]:
         await self._require_same_process(lab, undo)
         return await check_running(lab, undo)
 
-    async def _require_same_process(self, lab: Lab, undo: ProcessUndo) -> ContainerFacts:
+    async def _require_same_process(self, lab: Lab, undo: ProcessUndo) -> InstanceFacts:
         """Return the target if its frozen process still exists.
 
         Raises TargetGoneError if it has exited or was restarted.
         """
-        facts = await require_container(lab, undo)
+        facts = await require_instance(lab, undo)
         if facts.started_at != undo["started_at"] and not facts.paused:
             raise TargetGoneError(f"the process that was frozen in {undo['name']} is gone: the container was restarted")
         if not facts.running:
@@ -259,11 +259,11 @@ class Pause(ProcessKind):
 
 
 class CrashLoop(Kill):
-    """A fault that kills and starts the container a fixed number of times and leaves it dead after the last kill."""
+    """A fault that kills and starts the instance a fixed number of times and leaves it dead after the last kill."""
 
     interruptible = True
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> ProcessUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> ProcessUndo:
         times = int(order.params["times"])
         every = order.params["every"]
         if times * every > order.duration_s:
@@ -287,7 +287,7 @@ class RollingRestart(Restart):
     """A restart of one target after the other, each only when the one before has recovered, as a careful operator
     does."""
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> ProcessUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> ProcessUndo:
         row = await lab.pd_queries.find_store(target.service) or {}
         rate = calculate_usual_rate(await read_summaries(lab))
         return {**await super().plan(lab, target, order), "leaders": row.get("leaders") or 0, "client_rate": rate}

@@ -189,7 +189,7 @@ class _ResultRecorder:
         detail = "; ".join(filter(None, (detail, self.remains)))
         left = get_landing_seconds(self.injection)
         is_final = event is not InjectionEvent.REVERT_POSTPONED
-        if is_final and left > 0 and not await is_container_removed(self.lab, self.injection):
+        if is_final and left > 0 and not await is_instance_removed(self.lab, self.injection):
             # A late call may have made a check fail, or may undo the revert: keep trying until none can arrive.
             complete = outcome is Outcome.COMPLETE
             event = InjectionEvent.RECOVERED_EARLY if complete else InjectionEvent.REVERT_POSTPONED
@@ -263,22 +263,22 @@ async def _undo_and_verify(
     return await recorder.record(InjectionEvent.RECOVERED, "reverted and verified", verified)
 
 
-async def is_container_removed(lab: Lab, injection: Injection, *, with_data: bool = False) -> bool:
-    """Return whether the injection's container was removed, so that nothing is left of the fault and no call can reach
+async def is_instance_removed(lab: Lab, injection: Injection, *, with_data: bool = False) -> bool:
+    """Return whether the injection's instance was removed, so that nothing is left of the fault and no call can reach
     it.
 
     Args:
         with_data: The volumes were removed too, and with them what PD had stored.
     """
     kind = find_kind(lab, injection)
-    container = str(injection.undo.get("container", ""))
-    if kind is None or not container:
+    instance = str(injection.undo.get("container", ""))
+    if kind is None or not instance:
         return False
-    is_stored_elsewhere = kind.outlives_container or DOWN_TIME in injection.undo
+    is_stored_elsewhere = kind.outlives_instance or DOWN_TIME in injection.undo
     if is_stored_elsewhere and not with_data:
         return False
     try:
-        return await lab.at_host(injection.host).inspect_container(container) is None
+        return await lab.at_host(injection.host).inspect_instance(instance) is None
     except PlatformError:
         return False
 
@@ -286,11 +286,11 @@ async def is_container_removed(lab: Lab, injection: Injection, *, with_data: boo
 async def close_removed(
     lab: Lab, journal: Journal, injections: Sequence[Injection], *, with_data: bool = False
 ) -> list[Injection]:
-    """Mark the injections whose container was removed as gone, and return them. Raises StorageError."""
+    """Mark the injections whose instance was removed as gone, and return them. Raises StorageError."""
     return [
         await journal.move(i, InjectionEvent.TARGET_REMOVED, "its container was removed, and the fault with it")
         for i in injections
-        if await is_container_removed(lab, i, with_data=with_data)
+        if await is_instance_removed(lab, i, with_data=with_data)
     ]
 
 

@@ -1,14 +1,14 @@
-"""Selectors: the text that names an injection's targets, and the containers that it selects.
+"""Selectors: the text that names an injection's targets, and the instances that it selects.
 
-    tikv1                     a service or container name, or the beginning of an id (12 characters or more)
-    tikv*, tikv0,tikv1        every container whose name fits; each of several names
+    tikv1                     a service or instance name, or the beginning of an id (12 characters or more)
+    tikv*, tikv0,tikv1        every instance whose name fits; each of several names
     pd                        PD as a whole, for faults that change its settings or leadership
     pd-leader, pd-follower, store-with-most-leaders, load
     hottest-store             the store that gets most requests, by PD's count
     store-of-region:7         the store that leads region 7; stores-of-region:7 selects all that hold a peer of it
-    host:b, host:any          every container on that host, or on one chosen at random, that the fault can target
+    host:b, host:any          every instance on that host, or on one chosen at random, that the fault can target
     zone:a, zone:any          the same for the zone of the host, which only Kubernetes tells
-    zone=a                    every container with that label that the fault can target
+    zone=a                    every instance with that label that the fault can target
     n-1, n-2                  one or two stores, chosen at random (PD members, if the fault cannot target stores)
     40%                       that share of them, rounded down, at least one
     random, random:2, random:2@7    one, two, or two chosen with seed 7
@@ -32,7 +32,7 @@ from console.model.component import (
     Role,
     natural_sort_key,
 )
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.tikv.names import (
     ALL_BUT_PATTERN,
     ANY_PLACE,
@@ -55,7 +55,7 @@ _REASON_WITHOUT_PLACES = {
     "host": "this cluster runs on a single engine, whose host has no name",
     "zone": "the zones of this cluster's hosts are not known",
 }
-Containers = Sequence[ContainerFacts]
+Instances = Sequence[InstanceFacts]
 
 
 class SelectorError(Exception):
@@ -74,15 +74,15 @@ def parse_region(selector: str) -> int | None:
 
 def select_targets(
     selector: str,
-    containers: Containers,
+    instances: Instances,
     cluster: Cluster,
     roles: tuple[Role, ...],
     rng: random.Random,
     region_holders: RegionHolders | None = None,
-) -> list[ContainerFacts]:
-    """Return the selected containers, sorted by service; empty if there is none. A name selects at most one container.
+) -> list[InstanceFacts]:
+    """Return the selected instances, sorted by service; empty if there is none. A name selects at most one instance.
 
-    Random selectors and shares choose among the running containers that the fault can target. A name, a role or a label
+    Random selectors and shares choose among the running instances that the fault can target. A name, a role or a label
     is taken as it is, and the guard checks the result. Raises SelectorError.
 
     Args:
@@ -92,9 +92,9 @@ def select_targets(
     if SIDES_PATTERN.fullmatch(text):
         raise SelectorError(f"{text}: only cut-between has two sides")
     if text == "majority":
-        fitting = [c for c in containers if c.role in roles]
+        fitting = [c for c in instances if c.role in roles]
         text = f"random:{len(fitting) // 2 + 1}"
-    ordered = sorted(containers, key=lambda c: natural_sort_key(c.service))
+    ordered = sorted(instances, key=lambda c: natural_sort_key(c.service))
     may_be_id = len(text) >= MIN_ID_LENGTH
     exact = [c for c in ordered if text in (c.service, c.name) or (may_be_id and c.id.startswith(text))]
     if exact:
@@ -124,12 +124,12 @@ def select_targets(
 
 
 def select_sides(
-    selector: str, containers: Containers, select: Callable[[str], list[ContainerFacts]]
-) -> tuple[list[ContainerFacts], list[ContainerFacts]]:
+    selector: str, instances: Instances, select: Callable[[str], list[InstanceFacts]]
+) -> tuple[list[InstanceFacts], list[InstanceFacts]]:
     """Return the two sides of a cut. Where only one is named, the other is the next store. Raises SelectorError."""
     if (sides := SIDES_PATTERN.fullmatch(selector.strip())) is None:
         near = select(selector)
-        stores = sorted((c for c in containers if c.role is Role.STORE), key=lambda c: natural_sort_key(c.service))
+        stores = sorted((c for c in instances if c.role is Role.STORE), key=lambda c: natural_sort_key(c.service))
         start = stores.index(near[-1]) if near and near[-1] in stores else 0
         in_turn = stores[start:] + stores[:start]  # The first store follows the last.
         far = [c for c in in_turn if c.running and c not in near][:1]
@@ -141,12 +141,12 @@ def select_sides(
     return near, far
 
 
-def _select_names(text: str, containers: Containers, fitting: Containers) -> list[ContainerFacts]:
-    """Return the containers with these names; a pattern selects only what the fault can target."""
-    found: dict[str, ContainerFacts] = {}
+def _select_names(text: str, instances: Instances, fitting: Instances) -> list[InstanceFacts]:
+    """Return the instances with these names; a pattern selects only what the fault can target."""
+    found: dict[str, InstanceFacts] = {}
     for name in filter(None, re.split(r"[,\s]+", text)):
         is_pattern = "*" in name or "?" in name
-        named = [c for c in (fitting if is_pattern else containers) if fnmatchcase(c.service, name) or c.name == name]
+        named = [c for c in (fitting if is_pattern else instances) if fnmatchcase(c.service, name) or c.name == name]
         if not named:
             there = ", ".join(c.service for c in fitting) or "none"
             raise SelectorError(f"{name!r} selects nothing; this fault can target {there}")
@@ -154,8 +154,8 @@ def _select_names(text: str, containers: Containers, fitting: Containers) -> lis
     return sorted(found.values(), key=lambda c: natural_sort_key(c.service))
 
 
-def _select_place(kind: str, place: str, fitting: Containers, rng: random.Random) -> list[ContainerFacts]:
-    """Return the containers on a host or in a zone."""
+def _select_place(kind: str, place: str, fitting: Instances, rng: random.Random) -> list[InstanceFacts]:
+    """Return the instances on a host or in a zone."""
     place_by_id = {c.id: c.zone if kind == "zone" else c.host for c in fitting}
     places = sorted({p for p in place_by_id.values() if p})
     if not places:
@@ -166,7 +166,7 @@ def _select_place(kind: str, place: str, fitting: Containers, rng: random.Random
     return [c for c in fitting if place_by_id[c.id] == chosen]
 
 
-def _choose_at_random(text: str, fitting: Containers, rng: random.Random) -> list[ContainerFacts] | None:
+def _choose_at_random(text: str, fitting: Instances, rng: random.Random) -> list[InstanceFacts] | None:
     """Return the random choice, or None if the selector is not a random one."""
     for pattern, count in _RANDOM_SELECTORS:
         if match := pattern.fullmatch(text):
@@ -204,13 +204,13 @@ _RANDOM_SELECTORS: tuple[tuple[re.Pattern[str], _Count], ...] = (
 )
 
 
-def _find_by_role(text: str, cluster: Cluster, containers: Containers) -> set[str]:
+def _find_by_role(text: str, cluster: Cluster, instances: Instances) -> set[str]:
     if text == "load":
-        return {c.service for c in containers if c.role is Role.LOAD}
+        return {c.service for c in instances if c.role is Role.LOAD}
     if text == "pd-leader":
         return {cluster.leader} if cluster.leader else set()
     if text == "pd-follower":
-        followers = [c.service for c in containers if c.role is Role.PD and c.running and c.service != cluster.leader]
+        followers = [c.service for c in instances if c.role is Role.PD and c.running and c.service != cluster.leader]
         return set(followers[:1]) if cluster.leader else set()
     if text == "store-with-most-leaders":
         leaders_by_store = {n: s.pd.leaders for n, s in cluster.stores.items() if s.pd and s.pd.leaders is not None}

@@ -98,8 +98,8 @@ class Probe(Struct, frozen=True):
 NEVER_PROBED = Probe()
 
 
-class ContainerStats(Struct, frozen=True):
-    """Engine statistics of one container. Counters run since its start; rates cover the last interval."""
+class InstanceStats(Struct, frozen=True):
+    """Engine statistics of one instance. Counters run since its start; rates cover the last interval."""
 
     at: float
     cpu_total_ns: int = 0
@@ -121,8 +121,8 @@ class ContainerStats(Struct, frozen=True):
     written_rate: float | None = None  # to disk, bytes/s
 
 
-class Container(Struct, frozen=True):
-    """One container as the engine describes it."""
+class Instance(Struct, frozen=True):
+    """What runs one component, as its platform describes it: a container, a pod or a bare process."""
 
     name: str
     service: str
@@ -138,8 +138,8 @@ class Container(Struct, frozen=True):
     died: int = 0  # die events seen
     started_at: float | None = None  # t of the last start event
     died_at: float | None = None
-    recreated_at: float | None = None  # t at which another container replaced it: a sign of a deployment
-    stats: ContainerStats | None = None
+    recreated_at: float | None = None  # t at which another instance replaced it: a sign of a deployment
+    stats: InstanceStats | None = None
     limits: Mapping[str, int] = EMPTY_MAPPING
     labels: Mapping[str, str] = EMPTY_MAPPING
     image: str = ""
@@ -305,7 +305,7 @@ class Workload(Struct, frozen=True):
 
 
 class EngineEvent(Struct, frozen=True):
-    """A Docker event about a container or its network, reduced to the fields in use."""
+    """A Docker event about an instance or its network, reduced to the fields in use."""
 
     t: float
     action: str
@@ -337,8 +337,8 @@ def name_vantage(vantage: str, cluster: Cluster) -> str:
     return cluster.traits.title if vantage == DOCKER else vantage
 
 
-def is_container_source(name: str) -> bool:
-    """Return whether a source lists containers: that of the platform, or `docker@HOST` for each of several hosts."""
+def is_instance_source(name: str) -> bool:
+    """Return whether a source lists instances: that of the platform, or `docker@HOST` for each of several hosts."""
     return name.partition("@")[0] in PLATFORM_SOURCES and " " not in name
 
 
@@ -368,9 +368,9 @@ class Cluster(Struct, frozen=True):
     stores: Mapping[str, Store] = EMPTY_MAPPING
     members: Mapping[str, Member] = EMPTY_MAPPING
     sql_servers: Mapping[str, SqlServer] = EMPTY_MAPPING
-    containers: Mapping[str, Container] = EMPTY_MAPPING  # by service name
+    instances: Mapping[str, Instance] = EMPTY_MAPPING  # by service name
     # By component and endpoint. Every server has `status` (PD: `ping`) at its published port, `direct` at its
-    # container's own address if this machine can reach that, and `tcp`, the idle connection: RESET when the process
+    # instance's own address if this machine can reach that, and `tcp`, the idle connection: RESET when the process
     # died. A PD member has stores, members, health, leader and etcd too.
     probes: Mapping[str, Mapping[str, Probe]] = EMPTY_MAPPING
     regions: Regions = Regions()

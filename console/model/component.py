@@ -67,7 +67,7 @@ class Role(StrEnum):
 
 SERVER_ROLES = tuple(role for role in Role if role.traits.port)
 VOTING_ROLES = tuple(role for role in Role if role.traits.votes)
-# The servers of which the console knows only their row: their container and their port tell their health.
+# The servers of which the console knows only their row: their instance and their port tell their health.
 PLAIN_ROLES = tuple(role for role in SERVER_ROLES if role not in (Role.PD, Role.STORE))
 ROLE_BY_FAMILY = {role.traits.family: role for role in Role if role.traits.family}
 ROLE_BY_CLIENT_PORT = {role.traits.client_port: role for role in Role if role.traits.client_port}

@@ -70,44 +70,44 @@ _NEVER_HEARD = (Condition.UNKNOWN, "nothing was heard of it")
 
 
 def judge_store(cluster: Cluster, name: str) -> ComponentHealth:
-    """Judge one store by its container, its own port and PD."""
+    """Judge one store by its instance, its own port and PD."""
     store = cluster.stores.get(name) or Store(name)
     if is_tombstone(store.pd):
         return ComponentHealth(name, Role.STORE, Condition.REMOVED, "it has left the cluster")
-    if is_joining(store.pd) and _judge_container(cluster, name) is None:
+    if is_joining(store.pd) and _judge_instance(cluster, name) is None:
         return ComponentHealth(name, Role.STORE, Condition.UNKNOWN, "it is new, and PD has not heard from it yet")
     state = store.pd.state if store.pd is not None else None
     port = _judge_store_port(cluster, store)
-    if port is None and name not in cluster.containers:
+    if port is None and name not in cluster.instances:
         port = _judge_by_heartbeats(store.pd)
-    condition, why = _judge_container(cluster, name) or _judge_unobservable(cluster, name, port) or port or _NEVER_HEARD
+    condition, why = _judge_instance(cluster, name) or _judge_unobservable(cluster, name, port) or port or _NEVER_HEARD
     if condition is Condition.LOST:
         return ComponentHealth(name, Role.STORE, condition, why)
     if state is None:  # a port that answers does not make a store that serves
         return ComponentHealth(name, Role.STORE, Condition.UNKNOWN, f"{why}, PD says nothing of it")
     if store.pd is not None and is_leaving(store.pd):
         return ComponentHealth(name, Role.STORE, Condition.LEAVING, f"{store.pd.regions or 0} regions to move")
-    container = cluster.containers.get(name)
-    started_at = container.started_at - MAX_EVENT_DELAY_S if container and container.started_at is not None else None
+    instance = cluster.instances.get(name)
+    started_at = instance.started_at - MAX_EVENT_DELAY_S if instance and instance.started_at is not None else None
     if missing := find_missing_sign(StoreSigns(state, started_at, store.pd.beat_at if store.pd else None)):
         return ComponentHealth(name, Role.STORE, Condition.ILL, missing)
     return ComponentHealth(name, Role.STORE, Condition.WELL, "PD calls it Up")
 
 
 def is_unable_to_lead(cluster: Cluster, name: str) -> bool:
-    """Return whether a store leads no region, whatever PD still counts for it: its container is down, or it answers
+    """Return whether a store leads no region, whatever PD still counts for it: its instance is down, or it answers
     neither the console nor PD. A silent port alone also occurs on a store that is only slow."""
     store = cluster.stores.get(name)
     is_missed_by_pd = store is not None and store.pd is not None and store.pd.state in ("Disconnected", "Down")
     is_lost = is_missed_by_pd and judge_store(cluster, name).condition is Condition.LOST
-    return is_lost or _judge_container(cluster, name) is not None
+    return is_lost or _judge_instance(cluster, name) is not None
 
 
 def judge_member(cluster: Cluster, name: str) -> ComponentHealth:
-    """Judge one PD member by its container, its own port and the other members' views of it."""
+    """Judge one PD member by its instance, its own port and the other members' views of it."""
     port = _judge_port(_choose_probe(cluster, name))
-    container = _judge_container(cluster, name) or _judge_unobservable(cluster, name, port)
-    condition, why = container or port or _judge_by_others(cluster, name) or _NEVER_HEARD
+    instance = _judge_instance(cluster, name) or _judge_unobservable(cluster, name, port)
+    condition, why = instance or port or _judge_by_others(cluster, name) or _NEVER_HEARD
     if condition is Condition.WELL and _never_answered_as_pd(cluster.get_probes(name)):
         return ComponentHealth(name, Role.PD, Condition.UNKNOWN, "its port answers, and not as PD does")
     if condition is not Condition.LOST and (doubting := _list_doubting(cluster, name)):
@@ -116,13 +116,13 @@ def judge_member(cluster: Cluster, name: str) -> ComponentHealth:
 
 
 def judge_component(cluster: Cluster, name: str, role: Role) -> ComponentHealth:
-    """Judge one server of any role. A plain one is judged by its container and its port, else by what PD knows."""
+    """Judge one server of any role. A plain one is judged by its instance and its port, else by what PD knows."""
     if role is Role.STORE:
         return judge_store(cluster, name)
     if role is Role.PD:
         return judge_member(cluster, name)
     port = _judge_port(_choose_probe(cluster, name))
-    judged = _judge_container(cluster, name) or _judge_unobservable(cluster, name, port) or port
+    judged = _judge_instance(cluster, name) or _judge_unobservable(cluster, name, port) or port
     pd = cluster.stores[name].pd if name in cluster.stores else None  # of a TiFlash
     if (judged is None or judged[0] is Condition.WELL) and pd is not None and pd.state in ("Disconnected", "Down"):
         judged = Condition.ILL, f"PD calls it {pd.state}"
@@ -131,25 +131,25 @@ def judge_component(cluster: Cluster, name: str, role: Role) -> ComponentHealth:
 
 def _judge_unprobed(cluster: Cluster, name: str, role: Role) -> tuple[Condition, str]:
     """Judge a plain server whose port cannot be reached from here."""
-    container = cluster.containers.get(name)
+    instance = cluster.instances.get(name)
     server = cluster.sql_servers.get(name)
     if server is not None and server.has_lease is not None:
         return (Condition.WELL, "PD holds its lease") if server.has_lease else (Condition.LOST, "its lease in PD ended")
-    if container is not None and container.state == "restarting":
+    if instance is not None and instance.state == "restarting":
         return Condition.LOST, "its container is restarting"
     is_settled = role.traits.is_port_guessed or cluster.t >= FIRST_PROBE_S
-    if container is not None and container.state == "running" and is_settled:
+    if instance is not None and instance.state == "running" and is_settled:
         return Condition.WELL, "it runs, and its port cannot be reached from here"
     return _NEVER_HEARD
 
 
-def _judge_container(cluster: Cluster, name: str) -> tuple[Condition, str] | None:
-    container = cluster.containers.get(name)
-    if container is not None and container.reason:
-        return Condition.LOST, f"it {container.reason}"
-    if container is None or container.state not in _DOWN_STATES:
+def _judge_instance(cluster: Cluster, name: str) -> tuple[Condition, str] | None:
+    instance = cluster.instances.get(name)
+    if instance is not None and instance.reason:
+        return Condition.LOST, f"it {instance.reason}"
+    if instance is None or instance.state not in _DOWN_STATES:
         return None
-    return Condition.LOST, f"its {cluster.traits.noun} is {container.state}"
+    return Condition.LOST, f"its {cluster.traits.noun} is {instance.state}"
 
 
 def _judge_by_heartbeats(store: PdStore | None) -> tuple[Condition, str] | None:
@@ -166,10 +166,10 @@ def _judge_unobservable(
     cluster: Cluster, name: str, port: tuple[Condition, str] | None
 ) -> tuple[Condition, str] | None:
     """Judge a component that cannot be reached, on a host that cannot be observed: it may well run, unseen."""
-    container = cluster.containers.get(name)
-    if container is None or container.state != "unobservable" or port is None or port[0] is not Condition.LOST:
+    instance = cluster.instances.get(name)
+    if instance is None or instance.state != "unobservable" or port is None or port[0] is not Condition.LOST:
         return None
-    return Condition.UNKNOWN, f"{port[1]}, and its host {container.host} cannot be observed"
+    return Condition.UNKNOWN, f"{port[1]}, and its host {instance.host} cannot be observed"
 
 
 def _judge_port(probe: Probe) -> tuple[Condition, str] | None:
@@ -211,8 +211,8 @@ def is_waiting_for_scrape(name: str, probe: Probe, cluster: Cluster) -> bool:
 def _has_worked_since(name: str, t: float, cluster: Cluster) -> bool:
     """Return whether PD still hears a store, or the engine still sees it use CPU time, well after `t`."""
     pd = cluster.stores[name].pd
-    container = cluster.containers.get(name)
-    stats = container.stats if container is not None else None
+    instance = cluster.instances.get(name)
+    stats = instance.stats if instance is not None else None
     if stats is not None and stats.cpu_pct is not None and stats.at > t + MAX_SCRAPE_SILENCE_S / 2:
         return stats.cpu_pct >= MIN_WORKING_CPU_PCT
     beat_at = pd.beat_at if pd is not None else None
@@ -286,14 +286,14 @@ def has_votes(store: PdStore | None) -> bool:
 
 
 def is_stranger(cluster: Cluster, name: str) -> bool:
-    """Return whether a container looks like a store or a PD member, and PD does not list it.
+    """Return whether an instance looks like a store or a PD member, and PD does not list it.
 
-    That is known only where all on PD's list are known containers; otherwise it may be one of them.
+    That is known only where all on PD's list are known instances; otherwise it may be one of them.
     """
-    container = cluster.containers.get(name)
-    if container is None or container.role not in (Role.STORE, Role.PD):
+    instance = cluster.instances.get(name)
+    if instance is None or instance.role not in (Role.STORE, Role.PD):
         return False
-    if container.role is Role.PD:
+    if instance.role is Role.PD:
         listed = set(cluster.member_names.values())
         if len(listed) != cluster.member_count:
             return False
@@ -301,27 +301,27 @@ def is_stranger(cluster: Cluster, name: str) -> bool:
         return False
     else:
         listed = {n for n, s in cluster.stores.items() if s.pd is not None}
-    if name in listed or not listed <= cluster.containers.keys():
+    if name in listed or not listed <= cluster.instances.keys():
         return False
-    return any(cluster.containers[n].state != "removed" for n in listed)  # else the list is of an earlier cluster
+    return any(cluster.instances[n].state != "removed" for n in listed)  # else the list is of an earlier cluster
 
 
 def is_leftover(cluster: Cluster, name: str) -> bool:
-    """Return whether a container is a stranger that does not run, as after `docker run ... --version`."""
-    container = cluster.containers.get(name)
-    return container is not None and container.state in ("created", "exited", "dead") and is_stranger(cluster, name)
+    """Return whether an instance is a stranger that does not run, as after `docker run ... --version`."""
+    instance = cluster.instances.get(name)
+    return instance is not None and instance.state in ("created", "exited", "dead") and is_stranger(cluster, name)
 
 
 def list_components(cluster: Cluster, role: Role, *, voters: bool = True) -> list[str]:
-    """List the names of a role's components in natural order, from containers, PD's own list and answers.
+    """List the names of a role's components in natural order, from instances, PD's own list and answers.
 
     Tombstones are left out, and with `voters` also the stores whose replicas do not vote.
     """
-    names = {s for s, c in cluster.containers.items() if c.role is role}
+    names = {s for s, c in cluster.instances.items() if c.role is role}
     if role is Role.STORE:
         names |= cluster.stores.keys() - set(list_plain_servers(cluster))  # PD lists TiFlash as a store
         names -= {n for n, s in cluster.stores.items() if (voters and not has_votes(s.pd)) or is_tombstone(s.pd)}
-        names -= {n for n, c in cluster.containers.items() if c.state != "running" and is_leftover(cluster, n)}
+        names -= {n for n, c in cluster.instances.items() if c.state != "running" and is_leftover(cluster, n)}
     elif role is Role.PD:
         names = {name for name in names | set(cluster.members) if not is_stranger(cluster, name)}
     elif role is Role.TIDB:
@@ -346,7 +346,7 @@ class _Judgements:
     """
 
     last: tuple[Cluster | None, dict[tuple[Role, bool], list[ComponentHealth]]] = (None, {})
-    by_store: Mapping[str, tuple[object, object, object, ComponentHealth]] = {}  # after its store, container and probes
+    by_store: Mapping[str, tuple[object, object, object, ComponentHealth]] = {}  # after its store, instance and probes
 
 
 def judge_components(cluster: Cluster, role: Role, *, voters: bool = True) -> list[ComponentHealth]:
@@ -365,7 +365,7 @@ def judge_components(cluster: Cluster, role: Role, *, voters: bool = True) -> li
 
 
 def _judge_stores(cluster: Cluster, names: list[str]) -> list[ComponentHealth]:
-    """Judge anew only the stores that have changed, or whose container or probes have.
+    """Judge anew only the stores that have changed, or whose instance or probes have.
 
     `judge_store` looks at nothing else, except at the load of the host for a silent one.
     """
@@ -373,12 +373,12 @@ def _judge_stores(cluster: Cluster, names: list[str]) -> list[ComponentHealth]:
     judged = {}
     for name in names:
         store = cluster.stores.get(name)
-        container = cluster.containers.get(name)
+        instance = cluster.instances.get(name)
         known = before.get(name)
         probes = cluster.get_probes(name)
         is_silent = any(probe.reach is Reach.SILENT for probe in probes.values())
-        if is_silent or known is None or known[0] is not store or known[1] is not container or known[2] is not probes:
-            known = store, container, probes, judge_store(cluster, name)
+        if is_silent or known is None or known[0] is not store or known[1] is not instance or known[2] is not probes:
+            known = store, instance, probes, judge_store(cluster, name)
         judged[name] = known
     _Judgements.by_store = judged
     return [health for *_, health in judged.values()]
@@ -395,6 +395,6 @@ def list_failing(cluster: Cluster) -> list[ComponentHealth]:
 
 
 def is_load_running(cluster: Cluster) -> bool | None:
-    """Return whether the container of the load generator runs; None where there is none, or it is unobservable."""
-    container = next((c for c in cluster.containers.values() if c.role is Role.LOAD), None)
-    return None if container is None or container.state == "unobservable" else container.state == "running"
+    """Return whether the instance of the load generator runs; None where there is none, or it is unobservable."""
+    instance = next((c for c in cluster.instances.values() if c.role is Role.LOAD), None)
+    return None if instance is None or instance.state == "unobservable" else instance.state == "running"

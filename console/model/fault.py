@@ -81,15 +81,15 @@ class Availability:
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """A frozen target: the container as it was when it was chosen, since another one may reuse its name."""
+    """A frozen target: the instance as it was when it was chosen, since another one may reuse its name."""
 
     service: str
     container_id: str
     container_name: str
     started_at: str  # the engine's State.StartedAt, RFC 3339
 
-    def is_same_container(self, container_id: str, started_at: str) -> bool:
-        """Return whether this is still the container that was chosen."""
+    def is_same_instance(self, container_id: str, started_at: str) -> bool:
+        """Return whether this is still the instance that was chosen."""
         return self.container_id == container_id and self.started_at == started_at
 
 
@@ -128,7 +128,7 @@ class InjectionState(StrEnum):
     REVERTING = "reverting"  # a revert has begun, or has to be repeated
     WATCHED = "watched"  # reverted, but the injecting call may still land
     REVERTED = "reverted"
-    GONE = "gone-with-target"  # the container was removed, and the fault with it
+    GONE = "gone-with-target"  # the instance was removed, and the fault with it
     PARTIAL = "partial"  # reverted, but something did not recover
     FAILED = "failed"  # could not be reverted
 

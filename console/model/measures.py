@@ -10,7 +10,7 @@ import statistics
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from .cluster import Cluster, Interval, Store, is_container_source
+from .cluster import Cluster, Interval, Store, is_instance_source
 from .cluster_level import count_well
 from .component import Role
 from .component_health import has_votes, is_unable_to_lead, list_failing
@@ -41,9 +41,9 @@ def _describe_component(cluster: Cluster, name: str) -> str:
             f"leads {leaders_by_store[name]:,} of {total:,} regions, "
             f"{100 * leaders_by_store[name] / total:.0f} %{first}"
         )
-    container = cluster.containers.get(name)
-    if container is not None and container.stats is not None and container.stats.cpu_pct is not None:
-        parts.append(f"uses {container.stats.cpu_pct:.0f} % of a core")
+    instance = cluster.instances.get(name)
+    if instance is not None and instance.stats is not None and instance.stats.cpu_pct is not None:
+        parts.append(f"uses {instance.stats.cpu_pct:.0f} % of a core")
     return f"{name} {' and '.join(parts)}" if parts else ""
 
 
@@ -234,8 +234,7 @@ def _measure_staleness(cluster: Cluster) -> float | None:
     ages = [
         cluster.t - (s.last_ok if s.last_ok is not None else s.since)
         for s in cluster.sources.values()
-        if s.name == "probes"
-        or is_container_source(s.name)  # a silent PD member is a finding, not a monitoring failure
+        if s.name == "probes" or is_instance_source(s.name)  # a silent PD member is a finding, not a monitoring failure
     ]
     return max(ages, default=None)
 

@@ -140,7 +140,7 @@ def name_engine_source(host: str) -> str:
     return f"{DOCKER}@{host}" if host else DOCKER
 
 
-def build_container_event(action: str, container_id: str, name: str, exit_code: int | None = None) -> dict[str, Any]:
+def build_instance_event(action: str, container_id: str, name: str, exit_code: int | None = None) -> dict[str, Any]:
     """Build the data of an `event` (`start`, `shutdown`, `die`, `pause`, `unpause`) in Docker's form."""
     attributes = {"name": name} | ({} if exit_code is None else {"exitCode": str(exit_code)})
     return {"Type": "container", "Action": action, "Actor": {"ID": container_id, "Attributes": attributes}}

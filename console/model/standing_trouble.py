@@ -1,6 +1,6 @@
 """Troubles that last until somebody acts: full disks, lost replicas or leaders, dead servers.
 
-A store that is taken out on purpose is none, and neither is a failing health check of a container that serves; both are
+A store that is taken out on purpose is none, and neither is a failing health check of an instance that serves; both are
 notes. Header, `status`, `incidents`, chats and the advisor name the same ones (`cluster_level.py`).
 """
 
@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
-from .cluster import Cluster, Container, PdStore
+from .cluster import Cluster, Instance, PdStore
 from .component import PLAIN_ROLES, VOTING_ROLES, Role, natural_sort_key
 from .quantity import format_size, parse_size
 from .store_return import SERVING_STATES
@@ -53,14 +53,14 @@ def find_troubles(cluster: Cluster) -> list[Trouble]:
             troubles.append(Trouble(check, "", text))
     if count := cluster.regions.leaderless:
         troubles.append(Trouble("leaderless", "", f"PD knows no leader of {count} of {total} regions"))
-    return troubles + _find_restarting(cluster, stores) + _find_container_troubles(cluster)
+    return troubles + _find_restarting(cluster, stores) + _find_instance_troubles(cluster)
 
 
 def _find_restarting(cluster: Cluster, stores: Mapping[str, PdStore]) -> list[Trouble]:
-    """Return the stores that keep restarting, of those that only PD shows: the deaths of a container are incidents."""
+    """Return the stores that keep restarting, of those that only PD shows: the deaths of an instance are incidents."""
     found = []
     for name, pd in stores.items():
-        if pd.restarted_at and name not in cluster.containers:
+        if pd.restarted_at and name not in cluster.instances:
             starts = sum(pd.at - t < RESTARTS_WINDOW_S for t in pd.restarted_at)
             if starts > 1:
                 text = f"{name} keeps restarting: PD saw {starts} starts within {RESTARTS_WINDOW_S / 60:g} minutes"
@@ -68,10 +68,10 @@ def _find_restarting(cluster: Cluster, stores: Mapping[str, PdStore]) -> list[Tr
     return found
 
 
-def _find_container_troubles(cluster: Cluster) -> list[Trouble]:
+def _find_instance_troubles(cluster: Cluster) -> list[Trouble]:
     """Return the components that have never started, and the cluster's other servers that have died."""
     found = []
-    for name, c in cluster.containers.items():
+    for name, c in cluster.instances.items():
         if c.role is Role.OTHER and _has_died(c) and (server := _name_server(c)):
             found.append(Trouble("dead-server", name, f"{name}, the cluster's {server}, {_describe_death(c)}"))
         elif c.role is not Role.OTHER and c.reason and c.state == "created":
@@ -79,22 +79,22 @@ def _find_container_troubles(cluster: Cluster) -> list[Trouble]:
     return found
 
 
-def _has_died(container: Container) -> bool:
-    is_orderly = container.exit_code in (None, 0, 143) and not container.oom
-    return container.state in ("restarting", "dead") or (container.state == "exited" and not is_orderly)
+def _has_died(instance: Instance) -> bool:
+    is_orderly = instance.exit_code in (None, 0, 143) and not instance.oom
+    return instance.state in ("restarting", "dead") or (instance.state == "exited" and not is_orderly)
 
 
-def _name_server(container: Container) -> str:
+def _name_server(instance: Instance) -> str:
     """Return the title of a server that an old flight record lists without its role; empty for anything else."""
-    program = container.image.rpartition("/")[2].partition("@")[0].partition(":")[0]
-    names = (program, container.service.rstrip("-_0123456789"))
+    program = instance.image.rpartition("/")[2].partition("@")[0].partition(":")[0]
+    names = (program, instance.service.rstrip("-_0123456789"))
     return next((role.traits.title for name in names for role in PLAIN_ROLES if role.traits.family == name), "")
 
 
-def _describe_death(container: Container) -> str:
-    if container.state != "exited":
-        return f"is {container.state}"
-    return f"has exited with code {container.exit_code}{', out of memory' if container.oom else ''}"
+def _describe_death(instance: Instance) -> str:
+    if instance.state != "exited":
+        return f"is {instance.state}"
+    return f"has exited with code {instance.exit_code}{', out of memory' if instance.oom else ''}"
 
 
 @lru_cache(maxsize=4096)
@@ -141,14 +141,14 @@ def is_tombstone(store: PdStore | None) -> bool:
 
 def list_notes(cluster: Cluster) -> list[str]:
     """Return one line for each state that is worth a look and no trouble: a store that is taken out on purpose, a
-    container whose own health check fails, another one of the project that has died."""
+    instance whose own health check fails, another one of the project that has died."""
     leaving = [
         f"{name} is leaving: {s.pd.regions or 0} regions to move"
         for name, s in sorted(cluster.stores.items(), key=lambda x: natural_sort_key(x[0]))
         if s.pd is not None and is_leaving(s.pd)
     ]
-    unhealthy = sorted((n for n, c in cluster.containers.items() if c.unhealthy), key=natural_sort_key)
-    dead = [c for c in cluster.containers.values() if c.role is Role.OTHER and _has_died(c) and not _name_server(c)]
+    unhealthy = sorted((n for n, c in cluster.instances.items() if c.unhealthy), key=natural_sort_key)
+    dead = [c for c in cluster.instances.values() if c.role is Role.OTHER and _has_died(c) and not _name_server(c)]
     return [
         *leaving,
         *cluster.platform_notes,
@@ -165,9 +165,9 @@ def list_notes(cluster: Cluster) -> list[str]:
 
 def list_unlisted(cluster: Cluster, role: Role) -> set[str]:
     """Return the stores or members that vote according to PD, and that lie beyond the platform's sight."""
-    if not cluster.traits.unlisted_reason or not cluster.containers:
+    if not cluster.traits.unlisted_reason or not cluster.instances:
         return set()
-    return _list_pd_voters(cluster, role) - cluster.containers.keys()
+    return _list_pd_voters(cluster, role) - cluster.instances.keys()
 
 
 def describe_unlisted(cluster: Cluster, role: Role) -> str:

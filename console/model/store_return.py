@@ -16,7 +16,7 @@ class StoreSigns:
     """The evidence about a store whose port answers. Both times are of one clock, in seconds; None: unknown."""
 
     pd_state: str
-    running_since: float | None  # the start of its container
+    running_since: float | None  # the start of its instance
     heard_at: float | None  # its latest heartbeat at PD
 
 

@@ -1,4 +1,4 @@
-"""Cleaning of untrusted text for terminals and files: container names, log lines, PD answers, model output."""
+"""Cleaning of untrusted text for terminals and files: instance names, log lines, PD answers, model output."""
 
 from __future__ import annotations
 

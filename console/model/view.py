@@ -276,7 +276,7 @@ class View:
 
 @dataclass(frozen=True, slots=True)
 class UsageSeries:
-    """One measure of a container over the last minutes, oldest value first."""
+    """One measure of an instance over the last minutes, oldest value first."""
 
     name: str
     unit: str  # %, bytes or bytes/s

@@ -39,7 +39,7 @@ class Symptom(StrEnum):
     CPU_LIMITED = "cpu-limited"  # the limit was lowered
     MEMORY_LIMITED = "memory-limited"
     THROTTLED = "throttled"
-    CAPPED = "capped"  # the container sends the same number of bytes every second
+    CAPPED = "capped"  # the instance sends the same number of bytes every second
     FOREIGN_LOAD = "foreign-load"  # the stores receive more than the watched client sends
     # the console's own requests, to status ports and to PD members
     REFUSED = "refused"
@@ -144,7 +144,7 @@ class FaultWord(StrEnum):
     OVERLOAD = "overload"
     HOT_KEYS = "hot-keys"
     CLIENT_PAUSED = "client-paused"
-    PLANNED = "planned"  # new containers replaced the old ones: no fault
+    PLANNED = "planned"  # new instances replaced the old ones: no fault
     UNKNOWN = "unknown"
     STORE_LIMIT = "store-limit"
     PLACEMENT_CONFLICT = "placement-conflict"

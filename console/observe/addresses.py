@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Iterable, Mapping
 
 from console.model.component import PLAIN_ROLES, Role
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.tikv.tls import NO_TLS, TlsAccess
 
 
@@ -27,18 +27,18 @@ class ComponentAddresses:
         self._by_role = {Role.STORE: self.status_urls, Role.PD: self.pd_urls}
         self._by_role.update((role, {}) for role in PLAIN_ROLES)
         self.own_urls: dict[str, str] = {}  # URLs at the containers' own addresses; unreachable on a remote engine
-        self.load: ContainerFacts | None = None
-        self.containers: dict[str, ContainerFacts] = {}
+        self.load: InstanceFacts | None = None
+        self.instances: dict[str, InstanceFacts] = {}
         self.changed = asyncio.Event()
 
     async def list_members(self) -> dict[str, str]:
         """Return the URLs of the PD members by name, as `PdClient` asks for them."""
         return self.pd_urls
 
-    def update(self, containers: Iterable[ContainerFacts]) -> None:
+    def update(self, instances: Iterable[InstanceFacts]) -> None:
         """Adopt the present state of the project's containers."""
-        for facts in containers:
-            self.containers[facts.service] = facts
+        for facts in instances:
+            self.instances[facts.service] = facts
             if facts.role is Role.LOAD:
                 self.load = facts
             elif (port := facts.role.health_port) and (url := facts.build_url(port, self._tls.scheme)):
@@ -51,7 +51,7 @@ class ComponentAddresses:
         """Drop a server, which is then asked no more."""
         for urls in (*self._by_role.values(), self.own_urls):
             urls.pop(name, None)
-        self.containers.pop(name, None)
+        self.instances.pop(name, None)
         self.changed.set()
 
     def add_url(self, role: Role, name: str, url: str) -> None:
@@ -67,7 +67,7 @@ class ComponentAddresses:
         """Return the URLs of all components of a role, by name."""
         return self._by_role.get(role, {})
 
-    def _update_own_url(self, facts: ContainerFacts, port: str, published: str) -> None:
+    def _update_own_url(self, facts: InstanceFacts, port: str, published: str) -> None:
         own = facts.build_own_url(port, self._tls.scheme) if facts.own_addresses else None
         if own is not None and own != published:
             self.own_urls[facts.service] = own

@@ -19,27 +19,27 @@ from console.model.observation import Observation
 from console.model.platform import PlatformError
 
 from .clock import Clock
-from .container_facts import ContainerFacts
+from .instance_facts import InstanceFacts
 from .record import TIME_DIGITS
 from .supervised_source import Emit, Tasks
 
 LOG = logging.getLogger(__name__)
 READ_DEADLINE_S = 20.0
 MAX_PARALLEL_READS = 4
-WordReader = Callable[[ContainerFacts], Awaitable[LastWords | None]]
+WordReader = Callable[[InstanceFacts], Awaitable[LastWords | None]]
 
 
 class LastWordsSource:
     """Stands between the source of a platform and the session, and adds the last words of the servers that end."""
 
-    def __init__(self, read: WordReader, containers: Mapping[str, ContainerFacts], clock: Clock, emit: Emit) -> None:
+    def __init__(self, read: WordReader, instances: Mapping[str, InstanceFacts], clock: Clock, emit: Emit) -> None:
         """Create the reader.
 
         Args:
-            containers: The present facts by component, which the platform's source keeps up to date.
+            instances: The present facts by component, which the platform's source keeps up to date.
         """
         self._read = read
-        self._containers = containers
+        self._instances = instances
         self._clock = clock
         self._emit = emit
         self._ends = EndedProcesses()
@@ -54,7 +54,7 @@ class LastWordsSource:
         self._emit(obs)
         if obs.kind != "containers":
             return
-        for ended in self._ends.take_new(self._containers):
+        for ended in self._ends.take_new(self._instances):
             self._pending += 1
             self._is_idle.clear()
             self._tasks.start(f"{ended.id} {ended.started_at}", self._tell_words(obs.src, ended))
@@ -69,7 +69,7 @@ class LastWordsSource:
         """Stop reading."""
         await self._tasks.close()
 
-    async def _tell_words(self, source: str, ended: ContainerFacts) -> None:
+    async def _tell_words(self, source: str, ended: InstanceFacts) -> None:
         noticed = self._clock.now()
         try:
             async with self._gate, asyncio.timeout(READ_DEADLINE_S):
@@ -89,15 +89,15 @@ class LastWordsSource:
 
 
 class EndedProcesses:
-    """Tells each process of a server once, when it has ended. Its container and its start time identify a process."""
+    """Tells each process of a server once, when it has ended. Its instance and its start time identify a process."""
 
     def __init__(self) -> None:
-        self._known: dict[str, ContainerFacts] = {}  # by component
+        self._known: dict[str, InstanceFacts] = {}  # by component
 
-    def take_new(self, containers: Mapping[str, ContainerFacts]) -> list[ContainerFacts]:
+    def take_new(self, instances: Mapping[str, InstanceFacts]) -> list[InstanceFacts]:
         """Return the processes that have ended since the last call, or before the first."""
         ended = []
-        for name, now in containers.items():
+        for name, now in instances.items():
             before = self._known.get(name)
             if now is before or now.role not in SERVER_ROLES or now.state == "unobservable":
                 continue
@@ -110,7 +110,7 @@ class EndedProcesses:
         return ended
 
 
-def _is_alive(facts: ContainerFacts) -> bool:
+def _is_alive(facts: InstanceFacts) -> bool:
     return facts.state in ("running", "paused")
 
 

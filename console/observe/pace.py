@@ -129,7 +129,7 @@ class RepeatedQuestion(Enum):
     PD_MEMBER = auto()  # what a PD member knows by itself: its leader and its etcd
     PD_STORES = auto()  # stores, members and their health; in polls, as the settings define them
     PD_DETAILS = auto()  # region checks, operators and configuration; in polls
-    CONTAINERS = auto()
+    INSTANCES = auto()
     STATISTICS = auto()
     TICK = auto()  # to the console itself: how late its event loop is
 
@@ -151,7 +151,7 @@ PERIODS: dict[RepeatedQuestion, Periods] = {
     RepeatedQuestion.PD_MEMBER: Periods(0.5, 1.0, 2.0, 4.0),
     RepeatedQuestion.PD_STORES: Periods(1, 1, 2, 4),
     RepeatedQuestion.PD_DETAILS: Periods(2.5, 2.5, 2.5, 5),
-    RepeatedQuestion.CONTAINERS: Periods(2.0, 2.0, 4.0, 8.0),
+    RepeatedQuestion.INSTANCES: Periods(2.0, 2.0, 4.0, 8.0),
     RepeatedQuestion.STATISTICS: Periods(2.0, 2.0, 4.0, 8.0),
     RepeatedQuestion.TICK: Periods(0.25, 0.25, 0.25, 0.5),
 }

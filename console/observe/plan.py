@@ -17,8 +17,8 @@ from console.tikv.tls import NO_TLS, TlsAccess
 from . import probe
 from .addresses import ComponentAddresses
 from .clock import Clock
-from .container_source import ContainerReader, SourceOutlet
 from .host_pressure import HostSource
+from .instance_source import InstanceReader, SourceOutlet
 from .last_words import LastWordsSource
 from .pace import PERIODS, Pace, RepeatedQuestion, Tempo
 from .pd import SQL_QUESTION, PdMemberProbe, StoreListTurn, reduce_answer
@@ -82,7 +82,7 @@ SQL_LIST_PERIOD_S = 10.0  # a lease lasts 45 s
 class Plan:
     """The plan of what a session observes."""
 
-    containers: ContainerReader | None = None  # without them only PD is asked
+    instances: InstanceReader | None = None  # without them only PD is asked
     pd: dict[str, str] = field(default_factory=dict)  # the URLs of its members by name, where no platform lists them
     poll_s: float = 2.0  # between two reads of the answers that PD's leader serves
     tls: TlsAccess = NO_TLS
@@ -121,7 +121,7 @@ class Sources:
         self._suspects = suspects
         self._store_list = StoreListTurn(lambda: len(self.directory.status_urls))
         self._tasks = Tasks()
-        self._is_proxied = plan.containers is not None and load_traits(plan.containers.platform).is_proxied
+        self._is_proxied = plan.instances is not None and load_traits(plan.instances.platform).is_proxied
         self.regions = RegionSource(lambda path, count: self.pd.ask_any("GET", path, count_only=count), clock, emit)
         self._region_watchers = 0
         self._probed: set[str] = set()  # the names of the probes' tasks
@@ -137,13 +137,13 @@ class Sources:
         self._tasks.start("tick", self._emit_ticks())
         self._tasks.start("host", HostSource(self._clock, self._emit).run())
         self._tasks.start("join", self._start_probes())
-        if self._plan.containers is not None:
-            self._emit(Observation(self._clock.now(), CONSOLE, "platform", self._plan.containers.platform))
-            read = self._plan.containers.read_last_words
-            self._last_words = LastWordsSource(read, self.directory.containers, self._clock, self._emit)
+        if self._plan.instances is not None:
+            self._emit(Observation(self._clock.now(), CONSOLE, "platform", self._plan.instances.platform))
+            read = self._plan.instances.read_last_words
+            self._last_words = LastWordsSource(read, self.directory.instances, self._clock, self._emit)
             outlet = SourceOutlet(self.directory, self._clock, self._last_words.pass_on, self._pace)
-            self._tasks.start("containers", self._plan.containers.observe(outlet))
-            load = YcsbSource(self._plan.containers, lambda: self.directory.load, self._clock, self._emit)
+            self._tasks.start("containers", self._plan.instances.observe(outlet))
+            load = YcsbSource(self._plan.instances, lambda: self.directory.load, self._clock, self._emit)
             self._tasks.start("ycsb", load.run())
         else:
             self._tasks.start("stores", self._find_status_ports(Role.STORE))

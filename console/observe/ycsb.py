@@ -9,7 +9,7 @@ from typing import Protocol
 from console.boundary import caps
 from console.model.observation import YCSB, Observation
 from console.model.platform import PlatformError
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.tikv.ycsb_output import is_decoration, parse_interval, parse_rows, strip_line
 
 from .clock import Clock
@@ -52,7 +52,7 @@ class LogThinner:
 class LogReader(Protocol):
     """A reader of the output of containers."""
 
-    def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:
+    def follow_log(self, instance: str, tail: int) -> AsyncIterator[str]:
         """Yield the lines of a container's output as they are written."""
         ...
 
@@ -61,9 +61,9 @@ class YcsbSource:
     """The output of one container as a source, which reconnects when the container is restarted or replaced."""
 
     def __init__(
-        self, containers: LogReader, load: Callable[[], ContainerFacts | None], clock: Clock, emit: Emit
+        self, instances: LogReader, load: Callable[[], InstanceFacts | None], clock: Clock, emit: Emit
     ) -> None:
-        self._containers = containers
+        self._instances = instances
         self._load = load
         self._clock = clock
         self._emit = emit
@@ -80,7 +80,7 @@ class YcsbSource:
             await self._clock.sleep(0.5)
             facts = self._load()
         try:
-            async for line in self._containers.follow_log(facts.id, TAIL_LINES):
+            async for line in self._instances.follow_log(facts.id, TAIL_LINES):
                 for obs in self._thinner.filter_line(self._clock.now(), line):
                     self._emit(obs)
                 self._health.report_ok()
@@ -92,8 +92,8 @@ class YcsbSource:
         # The log stream of a container that has ended just ends. Wait for its restart instead of reading in a loop.
         await self._clock.sleep(1.0)
 
-    async def _wait_for_another(self, container: str, reason: str) -> None:
+    async def _wait_for_another(self, instance: str, reason: str) -> None:
         """Wait until another container takes the place of one whose log driver cannot be read."""
-        while (facts := self._load()) is None or facts.id == container:
+        while (facts := self._load()) is None or facts.id == instance:
             self._health.report_failure(reason)
             await self._clock.sleep(HEALTH_REPEAT_S)

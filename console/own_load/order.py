@@ -10,7 +10,7 @@ from console.consistency.order import CheckOrder, ClientProcess
 from console.faults.lab import Lab
 from console.model.consistency import DATABASE_PREFIX, KEY_PREFIX, CheckPreview
 from console.model.own_load import RECORD_BYTES, RECORDS, OwnLoadState, describe_workload
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 
 # A thread then waits 0.1 s between two requests. So the rate holds up to that latency, and all threads are stuck
 # within a fraction of a second after a range has stopped serving.
@@ -39,10 +39,10 @@ def start_load_process(order: LoadOrder) -> ClientProcess[OwnLoadState]:
 
 
 async def preview_load(
-    lab: Lab, containers: Sequence[ContainerFacts], workload: str, rate: int, *, is_raw: bool
+    lab: Lab, instances: Sequence[InstanceFacts], workload: str, rate: int, *, is_raw: bool
 ) -> CheckPreview:
     """Return what a load would do, and why it must not. Changes nothing."""
-    through_sql = has_sql(containers)
+    through_sql = has_sql(instances)
     if through_sql:
         place = f"rows of a new database {DATABASE_PREFIX}…, by SQL"
     else:
@@ -50,6 +50,6 @@ async def preview_load(
     rows = (
         ("load", describe_workload(workload, rate)),
         ("records", f"{RECORDS} of {RECORD_BYTES:,} bytes: {place}; they are removed afterwards, also after a crash"),
-        ("splits", f"them into {count_ranges(containers)} regions, and asks PD to let each store lead one"),
+        ("splits", f"them into {count_ranges(instances)} regions, and asks PD to let each store lead one"),
     )
-    return CheckPreview(rows, await find_refusal(lab, containers, "load", is_raw=is_raw), through_sql)
+    return CheckPreview(rows, await find_refusal(lab, instances, "load", is_raw=is_raw), through_sql)

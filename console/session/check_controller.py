@@ -74,7 +74,7 @@ class CheckController:
                 refusal=f"the console is disarmed: {actor.disarmed}" if actor.disarmed else ALREADY_RUNNING
             )
         try:
-            return await preview_check(actor.lab, await actor.lab.list_containers(), replace(request, is_raw=is_raw))
+            return await preview_check(actor.lab, await actor.lab.list_instances(), replace(request, is_raw=is_raw))
         except PlatformError as error:
             return CheckPreview(refusal=str(error))
 
@@ -98,7 +98,7 @@ class CheckController:
         clock = components.clock
         run = create_run_name(actor.lab, clock.wall())
         try:
-            parts = count_ranges(await actor.lab.list_containers())
+            parts = count_ranges(await actor.lab.list_instances())
             order = build_order(actor.lab, actor.db.path, components.settings, run, parts)
             order = replace(
                 order, zero=clock.zero, speed=clock.speed, stale_reads=request.stale_reads, through_sql=through_sql

@@ -72,8 +72,8 @@ class ModelTools:
         return clean_line(" ".join(reply.split()), MAX_ANSWER_LENGTH)
 
     async def _read_log_tail(self, component: str, lines: object) -> str:
-        if component not in self._directory.containers:
-            return f"no such component; there are {', '.join(sorted(self._directory.containers))}"
+        if component not in self._directory.instances:
+            return f"no such component; there are {', '.join(sorted(self._directory.instances))}"
         line_count = min(MAX_LOG_LINES, max(1, lines)) if isinstance(lines, int) else MAX_LOG_LINES
         details = await self._details(component)
         if details.error:
@@ -223,7 +223,8 @@ class Diagnoser:
 def save_looks(folder: Path, incident: str, looks: Sequence[ModelLook]) -> Path:
     """Write the looks that the model made by itself beside its prompt, in a private file."""
     path = refuse_link(folder / f"prompt-{incident}-looks.json")
-    path.write_bytes(msgspec.json.format(msgspec.json.encode(looks)))
+    rows = [{"tool": look.tool, "asked": look.asked, "said": look.message} for look in looks]
+    path.write_bytes(msgspec.json.format(msgspec.json.encode(rows)))
     path.chmod(0o600)
     return path
 

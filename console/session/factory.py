@@ -141,7 +141,7 @@ async def open_on_lab(
         mode=mode,
         project=lab.project,
         clock=clock,
-        plan=Plan(containers=lab, poll_s=options.settings.observe.poll, tls=lab.pd.tls),
+        plan=Plan(instances=lab, poll_s=options.settings.observe.poll, tls=lab.pd.tls),
         settings=options.settings,
         pipeline=DiagnosisPipeline(blind=options.blind),
         actor=actor,

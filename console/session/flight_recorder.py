@@ -29,7 +29,7 @@ COMPRESSION_LEVEL = 4
 FLUSH_PERIOD_S = 1.0
 MAX_NAME_LENGTH = 80  # characters of the project in a file's name
 START_DELAY_S = 5.0  # the start of a session needs the processor itself
-_UNSAFE_CHARACTERS = re.compile(r"[^\w-]+", re.ASCII)  # the name of a project comes from container labels
+_UNSAFE_CHARACTERS = re.compile(r"[^\w-]+", re.ASCII)  # the name of a project comes from instance labels
 
 
 def remove_old_records(folder: Path, settings: RecordSettings, needed: Collection[str]) -> None:

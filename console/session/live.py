@@ -30,12 +30,12 @@ from console.observe.supervised_source import Tasks
 
 from .check_controller import CheckController
 from .components import SessionResources
-from .container_details import ComponentInspector, UsageHistory
 from .contests import DecidingTests
 from .detection_timer import DetectionTiming
 from .diagnoser import Diagnoser, ModelTools
 from .diagnosis_policy import DiagnosisPolicy
 from .game_master import remove_opinion
+from .instance_details import ComponentInspector, UsageHistory
 from .load_controller import LoadController
 from .lookups import Lookups
 from .operations import Operations
@@ -313,7 +313,7 @@ class Session:
 
     def _has_begun(self, cluster: Cluster) -> bool:
         """Return whether there is anything to judge: before that, the state of the cluster is unknown."""
-        seen = bool(cluster.stores or cluster.members or cluster.containers)
+        seen = bool(cluster.stores or cluster.members or cluster.instances)
         return seen or cluster.t > MAX_START_S
 
     async def inspect_component(self, component: str) -> ComponentDetails:

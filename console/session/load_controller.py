@@ -75,7 +75,7 @@ class LoadController:
             return CheckPreview(refusal=f"a load of another console runs already, as process {beacon.process.pid}")
         workload, rate, is_raw = self._complete(request)
         try:
-            return await preview_load(actor.lab, await actor.lab.list_containers(), workload, rate, is_raw=is_raw)
+            return await preview_load(actor.lab, await actor.lab.list_instances(), workload, rate, is_raw=is_raw)
         except PlatformError as error:
             return CheckPreview(refusal=str(error))
 
@@ -107,7 +107,7 @@ class LoadController:
         self._request = LoadRequest(workload, rate, is_raw)
         run = create_run_name(actor.lab, components.clock.wall()) + LOAD_RUN_SUFFIX
         try:
-            parts = count_ranges(await actor.lab.list_containers())
+            parts = count_ranges(await actor.lab.list_instances())
             common = build_order(actor.lab, actor.db.path, components.settings, run, parts)
             common = replace(common, speed=components.clock.speed, through_sql=through_sql)
             order = LoadOrder(**asdict(common), workload=workload, rate=rate, threads=count_threads(rate))

@@ -200,7 +200,7 @@ async def _sweep_labs(db: Database, project: str | None, reverts: RevertReport) 
 
 
 async def close_removed_lab(project: str, *, with_data: bool) -> list[Injection]:
-    """Close the injections that ended with the containers of a removed lab.
+    """Close the injections that ended with the instances of a removed lab.
 
     Returns those that remain, in PD's data. Raises StorageError, PlatformError.
     """

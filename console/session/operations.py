@@ -359,7 +359,7 @@ class Operations:
         if self.actor is None:
             return self._components.no_actor_reason
         try:
-            generators = [c.service for c in await self.actor.lab.list_containers() if c.role is Role.LOAD]
+            generators = [c.service for c in await self.actor.lab.list_instances() if c.role is Role.LOAD]
             if not generators:
                 sentence = await self._set_own_load(on, request or LoadRequest())
             elif request is None:

@@ -65,16 +65,16 @@ class ReadingSupervisor:
     def _find_refusal(self) -> str | None:
         if self._choice != "auto":
             return TURNED_OFF if self._choice == "off" else None
-        containers = list(self._sources.directory.containers.values())
-        stores = [container for container in containers if container.role is Role.STORE]
-        if self._components.read_only or describe_forbidden(containers, stores, "no consent"):
+        instances = list(self._sources.directory.instances.values())
+        stores = [instance for instance in instances if instance.role is Role.STORE]
+        if self._components.read_only or describe_forbidden(instances, stores, "no consent"):
             return NOT_ALLOWED
         return None
 
     def _list_up_stores(self) -> list[int]:
         """Return the ids of the stores that PD calls up, without those that are known not to run."""
         cluster = self._components.pipeline.cluster
-        ended = {name for name, container in cluster.containers.items() if container.state != "running"}
+        ended = {name for name, instance in cluster.instances.items() if instance.state != "running"}
         listed = (store.pd for name, store in cluster.stores.items() if name not in ended)
         return [pd.id for pd in listed if pd is not None and pd.state == "Up"]
 
@@ -99,8 +99,8 @@ class ReadingSupervisor:
         store = next((store for store in stores if store.pd is not None and store.pd.id == store_id), None)
         if store is None or store.pd is None:
             raise PlatformError(f"PD lists no store {store_id}")
-        container = self._sources.directory.containers.get(store.name)
-        if self._components.actor is not None and container is not None:
-            return await open_store_endpoint(self._components.actor.lab, container, store.pd.address)
+        instance = self._sources.directory.instances.get(store.name)
+        if self._components.actor is not None and instance is not None:
+            return await open_store_endpoint(self._components.actor.lab, instance, store.pd.address)
         host, port = split_address(store.pd.address)
         return StoreEndpoint(store.name, host, port or STORE_PORT, (store.pd.address,))

@@ -95,15 +95,15 @@ class Timeline:
             return
         event = cluster.events[-1]
         wording = WORDING_BY_ACTION.get(event.action)
-        container = cluster.containers.get(event.service)
-        ends_with_container = event.action in ("connect", "disconnect") and (
-            container is None or container.state != "running"
+        instance = cluster.instances.get(event.service)
+        ends_with_instance = event.action in ("connect", "disconnect") and (
+            instance is None or instance.state != "running"
         )
-        if wording is None or ends_with_container:
+        if wording is None or ends_with_instance:
             return
         text = wording[0].format(signal=event.signal or "?")
         code = "" if event.exit_code is None else f" with code {event.exit_code}"
-        where = f" on {container.host}" if container is not None and container.host else ""
+        where = f" on {instance.host}" if instance is not None and instance.host else ""
         self.add_event(event.t, source, f"{event.service} {text}{code}{where}", wording[1])
 
     def _add_source_changes(self, t: float, cluster: Cluster) -> None:

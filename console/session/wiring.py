@@ -12,11 +12,11 @@ from console.settings import get_state_dir
 
 from .check_controller import CheckController
 from .components import SessionResources
-from .container_details import ComponentInspector, UsageHistory
 from .contests import DecidingTests
 from .detection_timer import DetectionTiming
 from .diagnoser import PROMPTS_FOLDER, UNRECORDED_FOLDER, Diagnoser, ModelTools
 from .diagnosis_policy import DiagnosisPolicy
+from .instance_details import ComponentInspector, UsageHistory
 from .live import Session
 from .load_controller import LoadController
 from .lookups import Lookups
@@ -62,7 +62,7 @@ def build_session(components: SessionResources) -> Session:
         components.plan, clock, feed, lambda: pipeline.cluster.leader, list_status_addresses, list_suspects
     )
     usage = UsageHistory()
-    inspector = ComponentInspector(components.plan.containers, pipeline, usage)
+    inspector = ComponentInspector(components.plan.instances, pipeline, usage)
 
     # Acting
     def report_diagnosis(run: DiagnosisRun) -> None:

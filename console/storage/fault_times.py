@@ -67,7 +67,7 @@ class FaultTime:
     components: frozenset[str]
     began_wall: float
     ended_wall: float
-    is_over: bool = False  # completely reverted, or gone with its container
+    is_over: bool = False  # completely reverted, or gone with its instance
 
     def explains(self, lab: str, component: str, began_wall: float) -> bool:
         """Return whether an incident that began then, on these components, is an effect of this injection."""

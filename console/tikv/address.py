@@ -1,6 +1,6 @@
 """Default ports, and the component behind an address: this joins what PD and the platform know about a store.
 
-PD knows a store by the address it advertises; the engine knows containers by name, network aliases, own addresses,
+PD knows a store by the address it advertises; the engine knows instances by name, network aliases, own addresses,
 published ports and their command line. `Reachable.addresses` holds all of these: an entry with a port stands for that
 port alone, one without for every port of the host.
 """

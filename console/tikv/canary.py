@@ -41,7 +41,7 @@ class ClientAccess(Protocol):
         """Return a running load generator; None if there is none. Raises CanaryError."""
         ...
 
-    async def run_command(self, container: str, argv: Sequence[str]) -> tuple[int, str]:
+    async def run_command(self, instance: str, argv: Sequence[str]) -> tuple[int, str]:
         """Run a command in the container; return its exit code and output. Raises CanaryError."""
         ...
 

@@ -65,13 +65,13 @@ _FAMILY_SERVICE = re.compile(rf"^({'|'.join(ROLE_BY_FAMILY)})[-_]?\d*$")
 _LOAD_SERVICE = re.compile(r"^(go)?ycsb\d*$")
 
 
-def extract_service_name(container: str) -> str:
+def extract_service_name(instance: str) -> str:
     """Return the service name in a container name: its last part that is one.
 
     `operator-tikv-tikv0-1`, `tikvlab_tikv0_1` and `tikv0` all give `tikv0`. The project part `tikv` alone never counts,
     because the names of members have a number. A name without such a part is returned without its leading slash.
     """
-    name = container.lstrip("/")
+    name = instance.lstrip("/")
     parts = _SEPARATOR_PATTERN.split(name)
     for part in reversed(parts):
         if _NUMBERED_SERVICE.match(part) or _LOAD_SERVICE.match(part):
@@ -93,9 +93,9 @@ def guess_role(service: str) -> Role:
 
 def find_role(cluster: Cluster, component: str) -> Role:
     """Return the role of a component: by its container, else by PD's lists, else by its name."""
-    container = cluster.containers.get(component)
-    if container is not None and container.role is not Role.OTHER:
-        return container.role
+    instance = cluster.instances.get(component)
+    if instance is not None and instance.role is not Role.OTHER:
+        return instance.role
     if component in cluster.members:
         return Role.PD
     if component in cluster.sql_servers:

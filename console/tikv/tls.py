@@ -34,7 +34,7 @@ class TlsAccess:
     """The way to reach the cluster's ports."""
 
     context: ssl.SSLContext | None = None  # None without TLS
-    # The name in the certificates, if it is neither the address nor a name of the container.
+    # The name in the certificates, if it is neither the address nor a name of the instance.
     server_name: str | None = None
     _names: dict[str, tuple[str, ...]] = field(default_factory=dict, compare=False, repr=False)
 
@@ -51,7 +51,7 @@ class TlsAccess:
 
     def add_names(self, url: str, names: Iterable[str]) -> None:
         """Accept certificates for these names too at a URL: a certificate seldom names a published port or a
-        container's own address."""
+        instance's own address."""
         if self.context is not None and not self.server_name:
             right_before = self._names.get(url, ())[:1]
             hosts = dict.fromkeys((*right_before, get_host(url), *map(get_host, names)))

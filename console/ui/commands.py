@@ -149,7 +149,7 @@ def _parse_number(verb: str, text: str, key: Key) -> Command | Problem:
 
 
 def _parse_component(verb: str, name: str, view: View) -> Command | Problem:
-    components = [n for n in list_targets(view) if n in view.cluster.containers or n in _list_components(view)]
+    components = [n for n in list_targets(view) if n in view.cluster.instances or n in _list_components(view)]
     if not name:
         return Problem(f"missing component; use: {verb} COMPONENT")
     if name not in components:
@@ -215,7 +215,7 @@ def _list_arguments(verb: str, before: Sequence[str], view: View) -> list[tuple[
     if verb == "ask":
         return _list_advisor_modes()
     if verb in ("details", "logs"):
-        return [(n, "") for n in list_targets(view) if n in view.cluster.containers or n in _list_components(view)]
+        return [(n, "") for n in list_targets(view) if n in view.cluster.instances or n in _list_components(view)]
     if verb in WORDS_BY_VERB:
         return [(word, "") for word in WORDS_BY_VERB[verb]]
     if verb == "revert":

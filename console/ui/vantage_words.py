@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from console.model.cluster import Cluster, Container, Member, PdStore, Probe
+from console.model.cluster import Cluster, Instance, Member, PdStore, Probe
 from console.model.observation import Reach
 from console.model.view import View
 
@@ -18,25 +18,25 @@ HEARTBEAT_PERIOD_S = 10.5  # stores send a heartbeat every 10 s, and PD is polle
 LATE_HEARTBEAT_S = 12.0  # PD itself reports Disconnected only after 20 s
 
 
-def describe_container(container: Container | None, engine_asked: bool = False) -> Span:
-    """Return the container's state: `running`, `exited 137`, `paused`.
+def describe_instance(instance: Instance | None, engine_asked: bool = False) -> Span:
+    """Return the instance's state: `running`, `exited 137`, `paused`.
 
-    Without a container it is `absent` if the engine was asked, and a dash otherwise.
+    Without an instance it is `absent` if the engine was asked, and a dash otherwise.
     """
-    if container is None:
+    if instance is None:
         return ("absent" if engine_asked else "—", "dim")
-    word = container.state
+    word = instance.state
     if word == "unobservable":
         return ("unseen", "dim")  # its engine does not answer; it may well run
-    if word in ("exited", "dead") and container.exit_code is not None:
-        word = f"{word} {container.exit_code}"
-    elif word == "running" and container.networks == ():
+    if word in ("exited", "dead") and instance.exit_code is not None:
+        word = f"{word} {instance.exit_code}"
+    elif word == "running" and instance.networks == ():
         return ("no network", "bad")
-    elif word == "running" and container.unhealthy:
+    elif word == "running" and instance.unhealthy:
         return ("unhealthy", "warn")
-    if container.oom and container.state != "running":
+    if instance.oom and instance.state != "running":
         word = "oom-killed"
-    return (word, _DOCKER_STYLES.get(container.state, "bad"))
+    return (word, _DOCKER_STYLES.get(instance.state, "bad"))
 
 
 def describe_probe(probe: Probe | None, now: float) -> Span:
@@ -108,7 +108,7 @@ def _find_worst_tone(*tones: str) -> str:
 
 def choose_glyph(cluster: Cluster, name: str, now: float) -> Span:
     """Return the glyph for a server: healthy, impaired, down, paused or unknown."""
-    container = cluster.containers.get(name)
+    instance = cluster.instances.get(name)
     store = cluster.stores.get(name)
     if name in cluster.members:
         probe = find_member_probe(cluster, name)
@@ -116,10 +116,10 @@ def choose_glyph(cluster: Cluster, name: str, now: float) -> Span:
     else:
         probe = cluster.get_port_probe(name)
         reported_tone = describe_pd_state(store.pd if store else None)[1]
-    if container is not None and container.state == "paused":
+    if instance is not None and instance.state == "paused":
         return ("‖", "warn")
-    docker = describe_container(container)[1] if container is not None else "t"
-    if container is None and (probe is None or probe.reach is Reach.UNKNOWN) and reported_tone == "dim":
+    docker = describe_instance(instance)[1] if instance is not None else "t"
+    if instance is None and (probe is None or probe.reach is Reach.UNKNOWN) and reported_tone == "dim":
         return ("○", "dim")
     tone = _find_worst_tone(docker, describe_probe(probe, now)[1], reported_tone)
     return {"bad": ("✖", "bad"), "warn": ("▲", "warn")}.get(tone, ("●", "ok"))

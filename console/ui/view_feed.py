@@ -145,7 +145,7 @@ def _has_changed(before: View, view: View) -> bool:
 def _summarize_cluster(view: View) -> tuple[object, ...]:
     """Return which components exist, and their states."""
     cluster = view.cluster
-    states = tuple((name, c.state) for name, c in cluster.containers.items())
+    states = tuple((name, c.state) for name, c in cluster.instances.items())
     return cluster.leader, tuple(cluster.stores), (*cluster.members, *cluster.sql_servers), states, cluster.region_list
 
 

@@ -280,8 +280,8 @@ def test_a_dying_container_leaving_its_network_is_no_cut() -> None:
     gone = build_event("network", "disconnect", container="abcdef0123456789", name="lab")
     die = build_event("container", "die", name="p-tikv0-1", exitCode="137")
     seen = [observe(1, "docker", "containers", listed)]
-    assert fold_all([*seen, observe(2, "docker", "event", gone)]).containers["tikv0"].networks == ()
-    after = fold_all([*seen, observe(2, "docker", "event", die), observe(3, "docker", "event", gone)]).containers[
+    assert fold_all([*seen, observe(2, "docker", "event", gone)]).instances["tikv0"].networks == ()
+    after = fold_all([*seen, observe(2, "docker", "event", die), observe(3, "docker", "event", gone)]).instances[
         "tikv0"
     ]
     assert (after.state, after.exit_code, after.networks) == ("exited", 137, ("lab",))
@@ -294,7 +294,7 @@ def test_statistics_become_rates() -> None:
     kind = "stats/p_tikv0_1"
     stats = (
         fold_all([*seen, observe(1, "docker", kind, sample), observe(3, "docker", kind, later)])
-        .containers["tikv0"]
+        .instances["tikv0"]
         .stats
     )
     assert stats is not None

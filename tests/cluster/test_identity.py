@@ -177,7 +177,7 @@ def test_a_network_event_finds_its_container(actor: dict[str, Any]) -> None:
     listed = observe_containers(0, ("tikv0", "store", []))
     listed.data[0]["id"] = "c" * 64
     event = Observation(1, DOCKER, "event", {"Type": "network", "Action": "disconnect", "Actor": actor})
-    assert fold_all([listed, event]).containers["tikv0"].networks == ()
+    assert fold_all([listed, event]).instances["tikv0"].networks == ()
 
 
 def test_a_leader_that_is_named_before_the_list_of_members_has_not_changed() -> None:

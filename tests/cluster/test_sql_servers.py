@@ -14,7 +14,7 @@ from console.model.cluster_level import list_reasons
 from console.model.component import Role
 from console.model.component_health import judge_components
 from console.model.measures import measure_cluster
-from console.model.observation import DOCKER, YCSB, Observation, build_container_event
+from console.model.observation import DOCKER, YCSB, Observation, build_instance_event
 from console.model.standing_trouble import list_notes
 from console.observe.tikv_metrics import reduce_sql_metrics
 from console.platforms.kubernetes.pods import COMPONENT_LABEL, parse_pod
@@ -72,7 +72,7 @@ def test_a_death_is_an_incident_also_without_a_port(role: Role) -> None:
     for obs in (_list_container(role), Observation(5, "console", "tick", {})):
         pipeline.feed(obs)
     assert [h.well for h in judge_components(pipeline.cluster, role)] == [True]
-    pipeline.feed(Observation(6, DOCKER, "event", build_container_event("die", "", "a", 137)))
+    pipeline.feed(Observation(6, DOCKER, "event", build_instance_event("die", "", "a", 137)))
     pipeline.feed(Observation(8, "console", "tick", {}))
     assert [(j.incident.component, j.diagnosis.fault) for j in pipeline.judged] == [("a", "kill")]
 

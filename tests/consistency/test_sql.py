@@ -26,7 +26,7 @@ from console.demo.tape.world_recorder import WorldRecorder
 from console.model.component import Role
 from console.model.consistency import CheckRequest, CheckState, Ending, Model, Verdict
 from console.model.platform import PlatformError
-from console.observe.container_facts import ALLOW_LABEL, ContainerFacts
+from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 from console.settings import Settings, SqlSettings
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
@@ -34,7 +34,7 @@ from console.storage import Database
 
 from .test_recorder import keep_advancing
 
-TIDB = ContainerFacts(
+TIDB = InstanceFacts(
     "1", "tidb0", "tidb0", Role.TIDB, "lab", labels={ALLOW_LABEL: "true"}, own_addresses=("127.0.0.1",)
 )
 REWRITES = (
@@ -94,7 +94,7 @@ class StandInConnection:
 def server(monkeypatch: pytest.MonkeyPatch) -> Any:
     stand_in, list_others = SqlStandIn(), WorldLab.list_reachable
 
-    async def list_reachable(lab: WorldLab) -> list[ContainerFacts]:
+    async def list_reachable(lab: WorldLab) -> list[InstanceFacts]:
         return [*await list_others(lab), TIDB]
 
     monkeypatch.setattr(aiomysql, "connect", stand_in.connect)
@@ -191,12 +191,12 @@ def test_only_a_conflict_tells_that_a_commit_was_not_done(
         (replace(TIDB, labels={}), True, f"tidb0: the container has no label {ALLOW_LABEL}=true"),
     ],
 )
-def test_beside_a_tidb_the_check_is_never_raw(tidb: ContainerFacts, is_registered: bool, refusal: str) -> None:
+def test_beside_a_tidb_the_check_is_never_raw(tidb: InstanceFacts, is_registered: bool, refusal: str) -> None:
     async def play() -> None:
         lab = build_lab()
         lab.world.pd.registered |= {b"/topology/tidb/tidb0:4000/info": b"{}"} if is_registered else {}
         ticking = asyncio.create_task(keep_advancing(lab))
-        preview = await preview_check(lab, [*await lab.list_containers(), tidb], CheckRequest(is_raw=True))
+        preview = await preview_check(lab, [*await lab.list_instances(), tidb], CheckRequest(is_raw=True))
         ticking.cancel()
         assert (preview.through_sql, preview.refusal) == (True, refusal)
 

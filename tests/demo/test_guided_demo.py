@@ -360,8 +360,8 @@ async def test_to_quit_at_the_report_is_stored_as_a_whole_demo(last: int, code: 
 async def test_the_caption_says_that_space_starts_a_stopped_store(monkeypatch: pytest.MonkeyPatch) -> None:
     """At 80 columns the key hint only says `continues`."""
     stopped, start = [SimpleNamespace(service="tikv1")], AsyncMock()
-    monkeypatch.setattr("console.demo.guided_demo.list_stopped_containers", AsyncMock(return_value=stopped))
-    monkeypatch.setattr("console.demo.guided_demo.start_containers", start)
+    monkeypatch.setattr("console.demo.guided_demo.list_stopped_instances", AsyncMock(return_value=stopped))
+    monkeypatch.setattr("console.demo.guided_demo.start_instances", start)
     monkeypatch.setattr(GuidedDemo, "_is_healthy", lambda _: start.called)
     stage = DemoSession()
     await play_demo(stage, auto=False)
@@ -370,7 +370,7 @@ async def test_the_caption_says_that_space_starts_a_stopped_store(monkeypatch: p
 
 async def test_an_automatic_demo_names_the_command_for_a_stopped_store(monkeypatch: pytest.MonkeyPatch) -> None:
     stopped = [SimpleNamespace(service="tikv1", name="lab-tikv1-1")]
-    monkeypatch.setattr("console.demo.guided_demo.list_stopped_containers", AsyncMock(return_value=stopped))
+    monkeypatch.setattr("console.demo.guided_demo.list_stopped_instances", AsyncMock(return_value=stopped))
     code, lines, _ = await play_demo(DemoSession(level=Level.YELLOW))
     assert code == 6
     assert any("`docker start lab-tikv1-1`" in line for _, line in lines)

@@ -6,7 +6,7 @@ import pytest
 
 from console.detect.detectors.clients import ClientLogDetector
 from console.detect.ledger import Ledger
-from console.model.cluster import Cluster, Container, Interval, SourceHealth, Workload
+from console.model.cluster import Cluster, Instance, Interval, SourceHealth, Workload
 from console.model.component import Role
 
 from .builders import run_detector
@@ -17,7 +17,7 @@ def test_silence_counts_once_the_engine_has_answered(engine_answered_at: float, 
     intervals = tuple(Interval(t, 1.0, 100, 100.0, None, 0, None) for t in range(1, 21))
     cluster = Cluster(
         t=30.0,
-        containers={"ycsb": Container("ycsb", "ycsb", Role.LOAD, "running", host="b")},
+        instances={"ycsb": Instance("ycsb", "ycsb", Role.LOAD, "running", host="b")},
         sources={"docker@b": SourceHealth("docker@b", True, 0.0, engine_answered_at, engine_answered_at)},
         workload=Workload(intervals, last_summary=20.0),
     )

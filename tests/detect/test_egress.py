@@ -6,7 +6,7 @@ import pytest
 
 from console.detect.detectors.path import EgressDetector
 from console.detect.ledger import Ledger
-from console.model.cluster import Cluster, Container, ContainerStats
+from console.model.cluster import Cluster, Instance, InstanceStats
 from console.model.component import Role
 from console.model.incident import Vantage
 from console.model.vocabulary import Symptom
@@ -20,8 +20,8 @@ def is_reported_capped(*rates: float) -> bool:
     """Return whether a cap is reported after these samples, one a second."""
     detector, ledger = EgressDetector(), Ledger()
     for t, rate in enumerate(rates):
-        box = Container("lab-tikv2-1", "tikv2", Role.STORE, stats=ContainerStats(at=float(t), tx_rate=rate))
-        run_detector(detector, ledger, Cluster(t=float(t), containers={"tikv2": box}))
+        box = Instance("lab-tikv2-1", "tikv2", Role.STORE, stats=InstanceStats(at=float(t), tx_rate=rate))
+        run_detector(detector, ledger, Cluster(t=float(t), instances={"tikv2": box}))
     return (Vantage.DOCKER, Symptom.CAPPED, "tikv2") in ledger.active
 
 
@@ -60,8 +60,8 @@ def test_two_samples_of_a_slow_engine_show_the_cap_of_a_silent_store(
     for number, rate in enumerate((*USUAL_RATES, *then)):
         if is_silent and number > len(USUAL_RATES):
             ledger.report(Symptom.SILENT, "tikv2", 54)
-        container = Container("lab-tikv2-1", "tikv2", Role.STORE, stats=ContainerStats(at=8.0 * number, tx_rate=rate))
-        run_detector(detector, ledger, Cluster(t=8.0 * number, containers={"tikv2": container}))
+        container = Instance("lab-tikv2-1", "tikv2", Role.STORE, stats=InstanceStats(at=8.0 * number, tx_rate=rate))
+        run_detector(detector, ledger, Cluster(t=8.0 * number, instances={"tikv2": container}))
     assert bool(ledger.find(Symptom.CAPPED, "tikv2")) is capped
 
 
@@ -69,7 +69,7 @@ def test_two_samples_of_a_slow_engine_show_the_cap_of_a_silent_store(
 def test_a_member_that_no_longer_leads_sends_less_without_a_cap(leader: str, capped: bool) -> None:
     detector, ledger = EgressDetector(), Ledger()
     for t, rate in enumerate((*USUAL_RATES, *(28e3,) * 8)):
-        container = Container("lab-pd0-1", "pd0", Role.PD, stats=ContainerStats(at=float(t), tx_rate=rate))
-        cluster = Cluster(t=float(t), containers={"pd0": container}, leader=leader if rate == 28e3 else "pd0")
+        container = Instance("lab-pd0-1", "pd0", Role.PD, stats=InstanceStats(at=float(t), tx_rate=rate))
+        cluster = Cluster(t=float(t), instances={"pd0": container}, leader=leader if rate == 28e3 else "pd0")
         run_detector(detector, ledger, cluster)
     assert bool(ledger.find(Symptom.CAPPED, "pd0")) is capped

@@ -5,7 +5,7 @@ from __future__ import annotations
 from console.diagnose.llm.bundle import CalmHistory, build_bundle
 from console.diagnose.llm.prompt import build_answer_schema, build_system_prompt
 from console.faults.fault_catalogue import FAULTS
-from console.model.cluster import Cluster, Container, ContainerStats, Probe, SourceHealth, Store
+from console.model.cluster import Cluster, Instance, InstanceStats, Probe, SourceHealth, Store
 from console.model.component import Role
 from console.model.fault import DIAGNOSIS_WORDS
 from console.model.incident import Incident
@@ -28,12 +28,12 @@ def test_the_usual_time_is_from_before_the_incident() -> None:
 
 
 def test_all_times_are_on_one_clock_and_no_figure_is_impossible() -> None:
-    stats = ContainerStats(120, cpu_pct=10, throttled_pct=188)
+    stats = InstanceStats(120, cpu_pct=10, throttled_pct=188)
     cluster = Cluster(
         120,
         stores={"tikv2": Store("tikv2")},
         probes={"tikv2": {"status": Probe(Reach.SILENT, rtt_ms=1.4, down_since=101)}},
-        containers={n: Container(n, n, Role.STORE, s, stats=stats) for n, s in (("a", "running"), ("b", "exited"))},
+        instances={n: Instance(n, n, Role.STORE, s, stats=stats) for n, s in (("a", "running"), ("b", "exited"))},
         sources={"docker": SourceHealth("docker", ok=False, last_ok=112)},
     )
     text = build_bundle(INCIDENT, cluster).text

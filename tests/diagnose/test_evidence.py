@@ -6,7 +6,7 @@ import pytest
 
 from console.diagnose.evidence import Evidence, gather_evidence
 from console.diagnose.signatures import Clue
-from console.model.cluster import Cluster, Container, Interval, PdStore, Probe, Store, Workload
+from console.model.cluster import Cluster, Instance, Interval, PdStore, Probe, Store, Workload
 from console.model.component import Role
 from console.model.incident import Finding, Incident, Vantage
 from console.model.observation import Reach
@@ -31,7 +31,7 @@ def build_store_cluster(**more: object) -> Cluster:
 
 
 def build_running_cluster() -> Cluster:
-    return Cluster(t=NOW, containers={"tikv1": Container("lab-tikv1-1", "tikv1", Role.STORE, "running")})
+    return Cluster(t=NOW, instances={"tikv1": Instance("lab-tikv1-1", "tikv1", Role.STORE, "running")})
 
 
 def collect_after_rates(*then: float) -> Evidence:

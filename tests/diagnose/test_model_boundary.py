@@ -21,7 +21,7 @@ from console.diagnose.llm.model_client import ModelClient, ModelSettings
 from console.diagnose.llm.prompt import build_system_prompt, build_user_text
 from console.faults.fault_catalogue import FAULTS
 from console.model.changed_copy import replace
-from console.model.cluster import Cluster, Container, Store
+from console.model.cluster import Cluster, Instance, Store
 from console.model.component import Role
 from tests.marks import parametrize_first_quick
 from tests.model.secret_shapes import PASSWORD_TEXTS
@@ -39,8 +39,8 @@ def build_named_bundle(name: str) -> Bundle:
     watch = observe_kill()
     cluster: Cluster = watch.cluster
     stores = {**cluster.stores, name: Store(name)}
-    boxes = {**cluster.containers, name: Container(name, name, Role.STORE, name)}
-    hostile = replace(cluster, stores=stores, containers=boxes, leader=name, schedulers=(name,), operators=(name,) * 9)
+    boxes = {**cluster.instances, name: Instance(name, name, Role.STORE, name)}
+    hostile = replace(cluster, stores=stores, instances=boxes, leader=name, schedulers=(name,), operators=(name,) * 9)
     return build_bundle(watch.judged[-1].incident, hostile, ((name, (name, name)),))
 
 

@@ -38,7 +38,7 @@ def recreate_container(t: float, service: str, code: str) -> list[Observation]:
 
 def test_the_one_that_stands_is_the_new_one() -> None:
     listed = Observation(0.0, DOCKER, "containers", [build_row("old", "ycsb", "running")])
-    (box,) = fold_all([listed, *recreate_container(1.0, "ycsb", "137")]).containers.values()
+    (box,) = fold_all([listed, *recreate_container(1.0, "ycsb", "137")]).instances.values()
     assert (box.id, box.name, box.state) == ("new", "lab-ycsb-1", "running")
 
 
@@ -67,5 +67,5 @@ def test_one_that_ended_and_was_started_again_is_no_other() -> None:
     listed = Observation(0.0, DOCKER, "containers", [build_row("old", "tikv1", "running")])
     name = "lab-tikv1-1"
     again = [build_event(1, "die", "old", name, "tikv1", exitCode="137"), build_event(3, "start", "old", name, "tikv1")]
-    (box,) = fold_all([listed, *again]).containers.values()
+    (box,) = fold_all([listed, *again]).instances.values()
     assert box.recreated_at is None

@@ -14,7 +14,7 @@ from console.diagnose.llm.prompt import PD_PATHS
 from console.faults.fault_catalogue import FAULTS
 from console.model.view import ComponentDetails
 from console.observe.addresses import ComponentAddresses
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.session.diagnoser import ModelTools, save_looks
 from console.tikv.pd_client import PdClient
 from tests.model_server import ScriptedEndpoint
@@ -101,5 +101,5 @@ async def test_a_log_is_cut_cleaned_and_redacted() -> None:
 
 def build_model_tools() -> ModelTools:
     directory = ComponentAddresses({"pd0": "http://127.0.0.1:1"})
-    directory.containers["tikv1"] = ContainerFacts.__new__(ContainerFacts)
+    directory.instances["tikv1"] = InstanceFacts.__new__(InstanceFacts)
     return ModelTools(PdClient(directory.list_members), directory, _inspect_component)

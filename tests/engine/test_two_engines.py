@@ -100,7 +100,7 @@ async def test_an_engine_that_is_frozen(session: Session, two: TwoEngineBed) -> 
     before = {i.id for i in session.view().incidents}
 
     def read_states() -> set[str]:
-        containers = session.view().cluster.containers
+        containers = session.view().cluster.instances
         return {containers[name].state if name in containers else "unknown" for name in SECOND_HOST}
 
     assert await session.wait_until(lambda: read_states() == {"running"}, PATIENCE_S), "the engine lists nothing"

@@ -46,7 +46,7 @@ async def session(server: SimServer, tmp_path: Path) -> AsyncIterator[Session]:
     count = len(listeners)
     await opened.start()
     assert await opened.wait_until(lambda: server.kube or len(listeners) > count, PATIENCE_S)  # it hears the events
-    assert await opened.wait_until(lambda: len(opened.view().cluster.containers) == 7, PATIENCE_S)
+    assert await opened.wait_until(lambda: len(opened.view().cluster.instances) == 7, PATIENCE_S)
     yield opened
     await opened.close("the test is over")
     kill_watchdog(tmp_path / "state" / "console.db")
@@ -67,7 +67,7 @@ async def test_a_crash_that_a_supervisor_has_mended_is_told_and_kept(server: Sim
     server.call(lambda world: panic_under_supervisor(world, "tikv1"))
     assert await session.wait_until(lambda: session.view().cluster.crashes, PATIENCE_S)
     assert await session.wait_until(lambda: server.call(lambda w: w.find_container("tikv1").running), PATIENCE_S)
-    assert await session.wait_until(lambda: session.view().cluster.containers["tikv1"].state == "running", PATIENCE_S)
+    assert await session.wait_until(lambda: session.view().cluster.instances["tikv1"].state == "running", PATIENCE_S)
     diagnosis = next(j.diagnosis for j in session.judged if j.diagnosis.fault == "crash")
     assert diagnosis.narrative.startswith(f"tikv1 crashed: {SNAPSHOT_WORDS}.")
     assert diagnosis.action.startswith("Keep the log and a copy of the data of tikv1")

@@ -11,7 +11,7 @@ from console.faults.process import build_process_kinds
 from console.model.component import Role
 from console.model.platform import Action, Traits
 from console.model.vocabulary import FaultWord
-from console.observe.container_facts import ALLOW_LABEL, ContainerFacts
+from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 from console.settings import Settings
 
 TRAITS = Traits(title="paper", commands={Action.START: "pencil write {container}"})
@@ -24,11 +24,11 @@ class PaperLab(Lab):
     def __init__(self, lab_id: str, address: str, project: str) -> None:
         super().__init__(lab_id, address, project)
         self.rows = {
-            name: ContainerFacts(name, name, name, Role.STORE, project, labels={ALLOW_LABEL: "true"})
+            name: InstanceFacts(name, name, name, Role.STORE, project, labels={ALLOW_LABEL: "true"})
             for name in ("tikv0", "tikv1", "tikv2")
         }
 
-    async def list_containers(self) -> list[ContainerFacts]:
+    async def list_instances(self) -> list[InstanceFacts]:
         return list(self.rows.values())
 
     def find_control(self, container: str) -> PaperLab:

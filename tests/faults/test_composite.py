@@ -121,7 +121,7 @@ async def test_the_game_master_keeps_it_secret_until_it_is_over(bed: Bed, sessio
     """No view, event or answer names the fault while it is active; the revert reveals it."""
     session = await sessions(seed=7)
     assert await session.wait_until(
-        lambda: bool(session.view().cluster.containers and session.view().cluster.leader), 20
+        lambda: bool(session.view().cluster.instances and session.view().cluster.leader), 20
     )
     await session.operations.check_availability()
     told = len(session.timeline.events)

@@ -21,9 +21,7 @@ from .shell import Shell
 
 async def wait_until_observed(session: Session) -> None:
     """Wait until the session has seen the cluster."""
-    assert await session.wait_until(lambda: len(session.view().cluster.containers) >= 7, DEADLINE_S), (
-        "it saw no cluster"
-    )
+    assert await session.wait_until(lambda: len(session.view().cluster.instances) >= 7, DEADLINE_S), "it saw no cluster"
 
 
 async def inject_or_fail(session: Session, kind: str, target: str, seconds: float | None = None) -> Injection:

@@ -45,7 +45,7 @@ async def test_the_group_of_the_target_is_found(
     pretend(hand, monkeypatch, info, parent)
     lab = hand.actor.lab
     assert [(await KINDS[kind].check_availability(lab)).ok for kind in ("cpu-stress", "disk-slow")] == [True, True]
-    target = next(c for c in await lab.list_containers() if c.service == "tikv1")
+    target = next(c for c in await lab.list_instances() if c.service == "tikv1")
     undo = await KINDS["cpu-stress"].plan(lab, target, Order("test", {"workers": 2}, 60))
     assert undo.get("members") == (members and members.format(target.id))
 

@@ -130,7 +130,7 @@ async def test_a_session_lives_through_it(bed: Bed, sessions: Sessions, tmp_path
     door = Doorway(bed.docker_host, tmp_path)
     await door.open()
     session = await sessions(address=door.url, record=False)
-    assert await session.wait_until(lambda: len(session.view().cluster.containers) >= 7, 20)
+    assert await session.wait_until(lambda: len(session.view().cluster.instances) >= 7, 20)
     assert session.components.actor is not None
     await (
         session.components.actor.list_availability()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.model.cluster import Cluster, Container, ContainerStats
+from console.model.cluster import Cluster, Instance, InstanceStats
 from console.model.component import Role
 
 from .fixtures import KINDS
@@ -12,8 +12,8 @@ from .fixtures import KINDS
 
 @pytest.mark.parametrize(("sent", "sees_it"), [(90_000.0, False), (200_000.0, True), (None, True)])
 def test_a_cap_above_the_present_traffic_shows_nothing(sent: float | None, sees_it: bool) -> None:
-    container = Container("lab-tikv1-1", "tikv1", Role.STORE, stats=ContainerStats(1.0, tx_rate=sent))
+    container = Instance("lab-tikv1-1", "tikv1", Role.STORE, stats=InstanceStats(1.0, tx_rate=sent))
     kind = KINDS["bandwidth"]
-    signs = kind.predict_signs(Cluster(containers={"tikv1": container}), ["tikv1"], {"rate": 1000.0})
+    signs = kind.predict_signs(Cluster(instances={"tikv1": container}), ["tikv1"], {"rate": 1000.0})
     expected = "none at present: tikv1 sent 720 kbit/s, less than the cap"
     assert signs == (kind.spec.signature if sees_it else expected)

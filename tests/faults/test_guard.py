@@ -9,10 +9,10 @@ from hypothesis import strategies as st
 from console.faults.guard import REFUSAL_CODES, Situation, describe_quorum_effect, find_refusal
 from console.faults.replica_shortage import ReplicaShortage
 from console.model.changed_copy import replace
-from console.model.cluster import Cluster, Container, Member, PdStore, Probe, SourceHealth, Store
+from console.model.cluster import Cluster, Instance, Member, PdStore, Probe, SourceHealth, Store
 from console.model.fault import Availability, Injection, InjectionState, Target
 from console.model.observation import Reach
-from console.observe.container_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, ContainerFacts
+from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, InstanceFacts
 from console.tikv.names import guess_role
 from console.tikv.placement_rules import Placement, VoterLayout, VoterRule
 
@@ -21,8 +21,8 @@ from .fixtures import KINDS
 SERVICE_NAMES = ("pd0", "pd1", "pd2", "tikv0", "tikv1", "tikv2", "ycsb")
 
 
-def build_container(service: str, **more: object) -> ContainerFacts:
-    facts = ContainerFacts(
+def build_container(service: str, **more: object) -> InstanceFacts:
+    facts = InstanceFacts(
         id=service * 8,
         name=f"lab-{service}-1",
         service=service,
@@ -52,7 +52,7 @@ def build_situation(kind: str = "kill", targets: tuple[str, ...] = ("tikv1",), *
         duration_s=60,
         targets=tuple(b for b in boxes if b.service in targets),
         selector=",".join(targets),
-        containers=boxes,
+        instances=boxes,
         cluster=Cluster(sources={"docker": SourceHealth("docker", True, 0, 100, 100)}),
         live=(),
         availability=Availability(True),
@@ -71,9 +71,9 @@ def build_live_injection(service: str, state: InjectionState = InjectionState.VE
 
 
 def change_container(s: Situation, service: str, **more: object) -> Situation:
-    boxes = tuple(replace(b, **more) if b.service == service else b for b in s.containers)
+    boxes = tuple(replace(b, **more) if b.service == service else b for b in s.instances)
     wanted = {t.service for t in s.targets}
-    return replace(s, containers=boxes, targets=tuple(b for b in boxes if b.service in wanted))
+    return replace(s, instances=boxes, targets=tuple(b for b in boxes if b.service in wanted))
 
 
 def test_a_good_request_passes() -> None:
@@ -128,9 +128,9 @@ def test_a_leftover_is_no_lost_store() -> None:
     known = {
         n: Store(n, PdStore(i, f"{n}:20160", "Up", None, 1, 1, 1)) for i, n in enumerate(("tikv0", "tikv1", "tikv2"))
     }
-    boxes = {b.service: Container(b.name, b.service, b.role, b.state) for b in (*base.containers, old)}
-    cluster = replace(base.cluster, stores=known, containers=boxes)
-    assert find_refusal(replace(base, containers=(*base.containers, old), cluster=cluster)) is None
+    boxes = {b.service: Instance(b.name, b.service, b.role, b.state) for b in (*base.instances, old)}
+    cluster = replace(base.cluster, stores=known, instances=boxes)
+    assert find_refusal(replace(base, instances=(*base.instances, old), cluster=cluster)) is None
 
 
 @pytest.mark.parametrize("wanted", REFUSAL_CODES)
@@ -276,9 +276,9 @@ def test_what_pd_did_not_say_counts_as_short_of_a_replica() -> None:
 
 def test_only_those_whom_pd_lists_are_targets_and_vote() -> None:
     """pd1 and pd2 have PD's port, and pd0 is the only member."""
-    containers = {name: Container(name, name, guess_role(name), "running") for name in SERVICE_NAMES}
+    containers = {name: Instance(name, name, guess_role(name), "running") for name in SERVICE_NAMES}
     sources = build_situation().cluster.sources
-    cluster = Cluster(sources=sources, containers=containers, member_names={"pd0": "pd0"}, member_count=1)
+    cluster = Cluster(sources=sources, instances=containers, member_names={"pd0": "pd0"}, member_count=1)
     assert find_refusal_code(build_situation("kill", ("pd1",), cluster=cluster)) == "WRONG_TARGET"
     assert find_refusal_code(build_situation("kill", ("pd0",), cluster=cluster)) == "QUORUM"
 
@@ -301,7 +301,7 @@ ONLY_FIRST_TWO = VoterRule(2, excluded=frozenset(("tikv2", "tikv3", "tikv4")))
 )
 def test_the_majority_is_that_of_the_ruled_voters(placement: Placement, targets: int, reason: str | None) -> None:
     situation = replace(
-        build_situation(), containers=FIVE_STORES, targets=FIVE_STORES[:targets], limit=5, placement=placement
+        build_situation(), instances=FIVE_STORES, targets=FIVE_STORES[:targets], limit=5, placement=placement
     )
     refused = find_refusal(situation)
     assert refused is None if reason is None else (refused.code, reason in refused.reason) == ("QUORUM", True)

@@ -40,7 +40,7 @@ def installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]
 async def session(installed: None, tmp_path: Path) -> AsyncIterator[Session]:
     opened = await open_session(Options(address=ADDRESS, home=tmp_path / "state"))
     await opened.start()
-    assert await opened.wait_until(lambda: len(opened.view().cluster.containers) == 3, DEADLINE_S)
+    assert await opened.wait_until(lambda: len(opened.view().cluster.instances) == 3, DEADLINE_S)
     yield opened
     await opened.close("the test is over")
 
@@ -59,7 +59,7 @@ async def test_it_is_observed_broken_diagnosed_and_reverted(session: Session, ki
 
     (result,) = await session.components.actor.revert_all("enough", disarm=False)
     assert result.outcome is Outcome.COMPLETE
-    assert await session.wait_until(lambda: session.view().cluster.containers["tikv1"].state == "running", DEADLINE_S)
+    assert await session.wait_until(lambda: session.view().cluster.instances["tikv1"].state == "running", DEADLINE_S)
 
 
 async def test_a_fault_that_it_lacks_is_refused(session: Session) -> None:

@@ -45,7 +45,7 @@ async def test_limits_are_left_alone(labs: tuple[DockerLab, DockerLab], kind: st
 async def test_a_container_gets_its_address_back(labs: tuple[DockerLab, DockerLab]) -> None:
     """Podman does not say which addresses were fixed, so each counts as fixed."""
     lab = labs[0]
-    target = next(c for c in await lab.list_containers() if c.service == "tikv1")
+    target = next(c for c in await lab.list_instances() if c.service == "tikv1")
     undo = await KINDS["partition"].plan(lab, target, Order("partition", {}, 10.0))
     (network, endpoint), *_ = undo["networks"].items()
     assert endpoint["ipv4"] == target.networks[network]["IPAddress"]
@@ -53,6 +53,6 @@ async def test_a_container_gets_its_address_back(labs: tuple[DockerLab, DockerLa
 
 
 async def test_busy_loops_join_the_control_group_that_podman_made(labs: tuple[DockerLab, DockerLab]) -> None:
-    target = next(c for c in await labs[0].list_containers() if c.service == "tikv1")
+    target = next(c for c in await labs[0].list_instances() if c.service == "tikv1")
     undo = await KINDS["cpu-stress"].plan(labs[0], target, Order("stress", {"workers": 1}, 10.0))
     assert undo["group"] == f"/libpod_parent/libpod-{target.id}"

@@ -11,7 +11,7 @@ from typing import Any
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, SourceHealth
 from console.model.fault import InjectionRequest, Outcome, Refusal
-from console.observe.container_facts import ALLOW_LABEL, ENVIRONMENT_LABEL
+from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL
 from console.tikv.placement_rules import Placement
 from tests.marks import parametrize_first_quick
 

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from console.faults.target_selection import SelectorError, parse_region, select_sides, select_targets
 from console.model.cluster import Cluster, PdStore, Store
 from console.model.component import Role
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 
 from .test_guard import SERVICE_NAMES, build_container
 
@@ -26,7 +26,7 @@ LED_CLUSTER = Cluster(
 
 
 def choose_targets(selector: str, fits: tuple[Role, ...] = STORE_KINDS, seed: int = 1, **more: object) -> list[str]:
-    boxes: list[ContainerFacts] = list(more.pop("boxes", ALL_CONTAINERS))  # type: ignore[call-overload]
+    boxes: list[InstanceFacts] = list(more.pop("boxes", ALL_CONTAINERS))  # type: ignore[call-overload]
     found = select_targets(selector, boxes, LED_CLUSTER, fits, random.Random(seed), **more)  # type: ignore[arg-type]
     return [c.service for c in found]
 

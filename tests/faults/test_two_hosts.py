@@ -61,14 +61,14 @@ async def hosts(tmp_path: Path) -> AsyncIterator[TwoHosts]:
 async def session(hosts: TwoHosts) -> AsyncIterator[Session]:
     opened = await open_session(Options(address=hosts.address, home=hosts.home))
     await opened.start()
-    assert await opened.wait_until(lambda: len(opened.view().cluster.containers) == 7, PATIENCE_S)
+    assert await opened.wait_until(lambda: len(opened.view().cluster.instances) == 7, PATIENCE_S)
     yield opened
     await opened.close("the test is over")
     kill_watchdog(hosts.home / "console.db")
 
 
 def list_services(cluster: Cluster, host: str) -> set[str]:
-    return {name for name, c in cluster.containers.items() if c.host == host}
+    return {name for name, c in cluster.instances.items() if c.host == host}
 
 
 async def inject(session: Session, kind: str, target: str) -> str:
@@ -100,7 +100,7 @@ async def test_an_engine_that_is_gone_makes_its_containers_unobservable(hosts: T
     await hosts.door.shut()
 
     def read_states() -> set[str]:
-        containers = session.view().cluster.containers
+        containers = session.view().cluster.instances
         return {containers[name].state for name in ON_SECOND}
 
     assert await session.wait_until(lambda: read_states() == {"unobservable"}, PATIENCE_S)
@@ -147,7 +147,7 @@ async def test_a_host_is_a_target(hosts: TwoHosts, session: Session) -> None:
 
 async def test_a_cut_leaves_out_no_peer_on_another_host(hosts: TwoHosts) -> None:
     lab = await DockerLab.create(map(Engine, find_endpoints(hosts.address)), hosts.project)
-    found = {c.service: c for c in await lab.list_containers()}
+    found = {c.service: c for c in await lab.list_instances()}
     await lab.disconnect()
     peers, order = [found["tikv2"], replace(found["tikv1"], networks={})], Order("cut", {}, 10.0)
     with pytest.raises(EngineError, match="tikv1 on b, whose address is unknown"):

@@ -30,7 +30,7 @@ async def snapshot_everything(bed: Bed) -> tuple[Any, ...]:
 async def test_reverting_any_kind_changes_nothing(bed: Bed, lab: DockerLab) -> None:
     """A console died, or the engine lost the call, just before the injection: the journal says that it may have
     happened. The revert only runs helpers that look, and removes them."""
-    was, boxes = await snapshot_everything(bed), await lab.list_containers()
+    was, boxes = await snapshot_everything(bed), await lab.list_instances()
 
     async def revert_unapplied(name: str, kind: FaultKind) -> str:
         target = was[2]["leader"] if name == "leader-transfer" else TARGET_BY_ROLE[kind.spec.targets[0].value]

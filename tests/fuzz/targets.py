@@ -46,8 +46,8 @@ from console.observe.ycsb import LogThinner
 from console.platforms.docker.engine import EngineEndpoint, parse_container
 from console.platforms.docker.engine.project import name_components
 from console.platforms.docker.source import _trim_event, build_row, reduce_stats
-from console.session.container_details import build_rows as container_rows
-from console.session.container_details import format_inspection as container_text
+from console.session.instance_details import build_rows as container_rows
+from console.session.instance_details import format_inspection as container_text
 from console.session.replay.judge import build_report
 from console.settings import SettingsError, load_settings
 from console.sim.physics.kernel.kernel import ClusterSpec

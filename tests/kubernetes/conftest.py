@@ -40,7 +40,7 @@ def kube(server: SimServer) -> KubeServer:
 async def session(server: SimServer, tmp_path: Path) -> AsyncIterator[Session]:
     opened = await open_session(Options(address=ADDRESS, home=tmp_path / "state"))
     await opened.start()
-    assert await opened.wait_until(lambda: len(opened.view().cluster.containers) == 7, PATIENCE_S)
+    assert await opened.wait_until(lambda: len(opened.view().cluster.instances) == 7, PATIENCE_S)
     yield opened
     await opened.close("the test is over")
     kill_watchdog(tmp_path / "state" / "console.db")

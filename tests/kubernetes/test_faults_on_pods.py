@@ -55,7 +55,7 @@ async def test_a_process_that_ends_comes_back_by_itself(
     await inject(session, kind)
     assert count_objects(server, kube) == 0
     assert await session.wait_until(lambda: any("tikv1 exited" in e.text for e in session.timeline.events), PATIENCE_S)
-    assert await session.wait_until(lambda: session.view().cluster.containers["tikv1"].state == "running", PATIENCE_S)
+    assert await session.wait_until(lambda: session.view().cluster.instances["tikv1"].state == "running", PATIENCE_S)
 
 
 @pytest.mark.thorough
@@ -129,10 +129,10 @@ async def test_a_pod_that_is_cut_off_is_unreachable(session: Session) -> None:
 
 @pytest.mark.thorough
 async def test_a_pod_that_is_replaced_ends_its_fault(session: Session, server: SimServer, kube: KubeServer) -> None:
-    before = session.view().cluster.containers["tikv1"].id
+    before = session.view().cluster.instances["tikv1"].id
     injection = await inject(session, "latency")
     server.call(lambda world: kube.state.replace_pod(world.find_container("tikv1"), 0))
-    assert await session.wait_until(lambda: session.view().cluster.containers["tikv1"].id != before, PATIENCE_S)
+    assert await session.wait_until(lambda: session.view().cluster.instances["tikv1"].id != before, PATIENCE_S)
     assert "it ended early: the pod tikv1 was replaced" in await wait_until_ended(session, injection)
     assert count_objects(server, kube) == 0
 
@@ -167,7 +167,7 @@ async def test_a_full_disk_is_a_crash_that_ends_the_fault(
 
 async def test_a_full_disk_does_not_take_the_majority(session: Session, server: SimServer, kube: KubeServer) -> None:
     server.call(lambda world: kube.chaos._apply_pod_action({"action": "pod-failure"}, world.find_container("tikv0")))
-    assert await session.wait_until(lambda: session.view().cluster.containers["tikv0"].state != "running", PATIENCE_S)
+    assert await session.wait_until(lambda: session.view().cluster.instances["tikv0"].state != "running", PATIENCE_S)
     preview = await session.operations.preview(InjectionRequest("disk-full", "tikv1"))
     assert preview.refusal.code == "QUORUM"
 

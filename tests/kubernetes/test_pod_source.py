@@ -20,7 +20,7 @@ async def test_pods_have_the_names_and_nodes_that_pd_and_kubernetes_use(session:
     assert await session.wait_until(lambda: len(session.view().cluster.stores) == 3, PATIENCE_S)
     cluster = session.view().cluster
     assert sorted(cluster.stores) == ["tikv0", "tikv1", "tikv2"]
-    assert {c.host for c in cluster.containers.values()} == {"node1", "node2", "node3"}
+    assert {c.host for c in cluster.instances.values()} == {"node1", "node2", "node3"}
 
 
 async def test_a_watch_that_is_too_old_begins_anew(session: Session, server: SimServer, kube: KubeServer) -> None:
@@ -36,16 +36,16 @@ async def test_a_watch_that_is_too_old_begins_anew(session: Session, server: Sim
 
 
 async def test_a_pod_made_anew_is_another_container(session: Session) -> None:
-    before = session.view().cluster.containers["tikv0"].id
+    before = session.view().cluster.instances["tikv0"].id
     done = await session.operations.inject(InjectionRequest("stop", "tikv0", params={"grace": 1}))
     assert not isinstance(done, Refusal), done
     assert await session.wait_until(
-        lambda: (c := session.view().cluster.containers["tikv0"]).id != before and c.state == "running", PATIENCE_S
+        lambda: (c := session.view().cluster.instances["tikv0"]).id != before and c.state == "running", PATIENCE_S
     )
 
 
 async def test_a_pod_has_the_zone_of_its_node(session: Session) -> None:
-    zones = {name: c.zone for name, c in session.view().cluster.containers.items()}
+    zones = {name: c.zone for name, c in session.view().cluster.instances.items()}
     assert (zones["pd0"], zones["tikv1"], zones["tikv2"]) == ("zone-a", "zone-b", "zone-c")
     preview = await session.operations.preview(InjectionRequest("partition", "zone:zone-b"))
     assert [t.service for t in preview.targets] == ["pd1", "tikv1"]
@@ -55,7 +55,7 @@ async def test_without_the_right_to_list_nodes_the_pods_are_seen(server: SimServ
     server.call(lambda _: kube.denied.add("list nodes"))
     pods = KubePods.find(ADDRESS)
     try:
-        assert {p.zone for p in await pods.list_containers()} == {""}
+        assert {p.zone for p in await pods.list_instances()} == {""}
     finally:
         await pods.close()
 
@@ -63,7 +63,7 @@ async def test_without_the_right_to_list_nodes_the_pods_are_seen(server: SimServ
 async def test_nodes_are_listed_once(server: SimServer) -> None:
     pods = KubePods.find(ADDRESS)
     with mock.patch.object(pods.api, "ask", wraps=pods.api.ask) as ask:
-        assert await pods.list_containers() == await pods.list_containers()
+        assert await pods.list_instances() == await pods.list_instances()
     await pods.close()
     assert [call.args[1] for call in ask.call_args_list].count("/api/v1/nodes") == 1
 

@@ -208,7 +208,7 @@ async def test_without_settings_a_port_is_said_to_speak_tls(server: SimServer) -
 
 async def test_a_clock_is_read_through_a_tunnel(lab: KubeLab, kube: KubeServer) -> None:
     kube.denied.add("get pods/proxy")
-    member = next(p for p in await lab.list_containers() if p.name == "pd0")
+    member = next(p for p in await lab.list_instances() if p.name == "pd0")
     undo = await PodClockSkew().plan(lab, member, Order("test", {"offset": 600}, 60))
     await PodClockSkew().apply(lab, undo)
     assert "ahead" in await PodClockSkew().check_effect(lab, undo)

@@ -7,13 +7,13 @@ from typing import Any
 import pytest
 
 from console.model.component import Role
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.platforms.kubernetes.pods import parse_pod
 
 PD_PORT = {"ports": [{"containerPort": 2379}]}
 
 
-def read(container: dict[str, Any], component: str = "", status: dict[str, Any] | None = None) -> ContainerFacts:
+def read(container: dict[str, Any], component: str = "", status: dict[str, Any] | None = None) -> InstanceFacts:
     labels = {"app.kubernetes.io/component": component} if component else {}
     spec = {"containers": [{"name": component or "main", **container}]}
     return parse_pod({"metadata": {"name": "a-0", "labels": labels}, "spec": spec, "status": status or {}}, {})

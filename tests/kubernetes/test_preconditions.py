@@ -62,7 +62,7 @@ async def test_faults_of_disks_are_refused_on_arm(lab: KubeLab, kube: KubeServer
 
 @pytest.mark.parametrize("kind", ["kill", "eviction"])
 async def test_what_operator_2_undoes_is_refused(lab: KubeLab, kind: str) -> None:
-    store = next(p for p in await lab.list_containers() if p.name == "tikv1")
+    store = next(p for p in await lab.list_instances() if p.name == "tikv1")
     managed = replace(store, labels={"pingcap.com/managed-by": "tidb-operator"})
     with pytest.raises(PlatformError, match="TiDB Operator v2"):
         await KubePlatform().kinds[kind].plan(lab, managed, Order("test", {}, 60))

@@ -13,7 +13,7 @@ import yaml
 
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.observation import KUBE
-from console.observe.container_source import SourceOutlet
+from console.observe.instance_source import SourceOutlet
 from console.observe.pace import FIXED_PACE
 from console.platforms.kubernetes.checks import NEEDED_RIGHTS, PROXY_RIGHTS, ROLE_FILE, check_all
 from console.platforms.kubernetes.lab import KubeLab
@@ -105,7 +105,7 @@ async def test_a_fault_is_injected_and_reverted(real: RealApiServer, session: Se
 
 
 async def test_a_version_from_before_a_restart_is_too_old(real: RealApiServer, session: Session) -> None:
-    pods = session.components.plan.containers.pods
+    pods = session.components.plan.instances.pods
     _, version = await pods.list_pods()
     await real.admin.ask("PATCH", f"{PODS}/tikv0", {"metadata": {"labels": {"changed": "yes"}}})
     real.kill_program("kube-apiserver")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from console.model.changed_copy import replace
-from console.model.cluster import Cluster, Container, Member, Observer, PdStore, Probe, SourceHealth, Store
+from console.model.cluster import Cluster, Instance, Member, Observer, PdStore, Probe, SourceHealth, Store
 from console.model.cluster_level import count_well, find_lost_majority, is_unobservable, judge_level
 from console.model.component import Role
 from console.model.component_health import (
@@ -31,9 +31,9 @@ def build_pd_store(state: str | None, number: int = 1) -> PdStore:
 
 
 def build_store_cluster(probe: Probe = HEALTHY_PROBE, state: str | None = "Up", container: str = "running") -> Cluster:
-    box = Container("lab-tikv1-1", "tikv1", Role.STORE, container)
+    box = Instance("lab-tikv1-1", "tikv1", Role.STORE, container)
     store = Store("tikv1", build_pd_store(state) if state else None)
-    return Cluster(t=10, stores={"tikv1": store}, containers={"tikv1": box}, probes={"tikv1": {"status": probe}})
+    return Cluster(t=10, stores={"tikv1": store}, instances={"tikv1": box}, probes={"tikv1": {"status": probe}})
 
 
 def build_heard_cluster(state: str, age_s: float) -> Cluster:
@@ -139,8 +139,8 @@ def test_a_majority_is_counted_over_what_holds_replicas() -> None:
 def test_what_never_joined_took_no_replica_with_it(state: str) -> None:
     """`docker run IMAGE --version` leaves a stopped container that PD has never heard of."""
     cluster = build_store_cluster()
-    old = Container("old-tikv", "old-tikv", Role.STORE, state)
-    beside = replace(cluster, containers={**cluster.containers, "old-tikv": old})
+    old = Instance("old-tikv", "old-tikv", Role.STORE, state)
+    beside = replace(cluster, instances={**cluster.instances, "old-tikv": old})
     assert is_leftover(beside, "old-tikv") == (state != "running")
     assert ("old-tikv" in list_components(beside, Role.STORE)) == (state == "running")
     elsewhere = {**cluster.stores, "10.0.0.7:20160": replace(cluster.stores["tikv1"], name="10.0.0.7:20160")}

@@ -6,7 +6,7 @@ import pytest
 
 from console.cluster.fold import fold_all
 from console.model.changed_copy import replace
-from console.model.cluster import Cluster, Container, Member, PdStore, Regions, SourceHealth, Store
+from console.model.cluster import Cluster, Instance, Member, PdStore, Regions, SourceHealth, Store
 from console.model.cluster_level import judge_level, list_reasons
 from console.model.component import Role
 from console.model.observation import Observation
@@ -46,8 +46,8 @@ def test_a_trouble_is_named_and_makes_the_level_yellow(pd: PdStore, regions: dic
 
 def test_what_is_worth_a_look_is_no_trouble() -> None:
     cluster = build_cluster(replace(WELL, state="Offline"))
-    container = Container("lab-tikv0-1", "tikv0", Role.STORE, "running", unhealthy=True)
-    cluster = replace(cluster, containers={"tikv0": container})
+    container = Instance("lab-tikv0-1", "tikv0", Role.STORE, "running", unhealthy=True)
+    cluster = replace(cluster, instances={"tikv0": container})
     assert judge_level(cluster, ()) is Level.GREEN
     assert list_notes(cluster) == [
         "tikv0 is leaving: 12 regions to move",
@@ -107,6 +107,6 @@ def test_a_store_that_only_pd_shows_keeps_restarting() -> None:
     ],
 )
 def test_another_container_that_died_is_named(image: str, code: int, troubles: list[str], notes: list[str]) -> None:
-    container = Container("lab-sql-1", "sql", Role.OTHER, "exited", exit_code=code, image=image)
-    cluster = replace(build_cluster(WELL), containers={"sql": container})
+    container = Instance("lab-sql-1", "sql", Role.OTHER, "exited", exit_code=code, image=image)
+    cluster = replace(build_cluster(WELL), instances={"sql": container})
     assert ([t.text for t in find_troubles(cluster)], list_notes(cluster)) == (troubles, notes)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.model.cluster import Cluster, Container, PdStore, Store
+from console.model.cluster import Cluster, Instance, PdStore, Store
 from console.model.component import Role
 from console.model.component_health import judge_store
 from console.model.store_return import StoreSigns, find_missing_sign
@@ -31,8 +31,8 @@ def test_the_health_of_a_store_rests_on_it() -> None:
 
     def judge(beat_at: float) -> tuple[bool, str]:
         store = Store("tikv0", pd=PdStore(1, "tikv0:20160", "Up", 1, 3, 9, 1, beat_at=beat_at))
-        container = Container("tikv0", "tikv0", Role.STORE, "running", started_at=100.0)
-        health = judge_store(Cluster(containers={"tikv0": container}, stores={"tikv0": store}), "tikv0")
+        container = Instance("tikv0", "tikv0", Role.STORE, "running", started_at=100.0)
+        health = judge_store(Cluster(instances={"tikv0": container}, stores={"tikv0": store}), "tikv0")
         return health.failing, health.why
 
     assert judge(92.0) == (True, "PD has not heard from it since its start")

@@ -8,7 +8,7 @@ from typing import Any, cast
 import pytest
 
 from console.model.component import Role
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine import Engine, EngineEndpoint, parse_container
 from console.platforms.docker.engine.facts import NUMBER_LABEL, ONE_OFF_LABEL, PROJECT_LABEL, SERVICE_LABEL
 from console.platforms.docker.engine.project import NO_MAP, ComponentMap, list_project_containers, name_components
@@ -18,7 +18,7 @@ LOCAL_ENGINE = EngineEndpoint("unix:///x.sock", "test")
 
 def build_container(
     name: str, service: str | None, *, image: str = "busybox", number: str = "", **config: Any
-) -> ContainerFacts:
+) -> InstanceFacts:
     labels = {} if service is None else {PROJECT_LABEL: "lab", SERVICE_LABEL: service}
     if number:
         labels[NUMBER_LABEL] = number
@@ -32,7 +32,7 @@ def build_container(
     return parse_container(inspected, LOCAL_ENGINE)
 
 
-def list_names(*boxes: ContainerFacts, mapping: ComponentMap = NO_MAP) -> list[tuple[str, Role]]:
+def list_names(*boxes: InstanceFacts, mapping: ComponentMap = NO_MAP) -> list[tuple[str, Role]]:
     return [(b.service, b.role) for b in name_components(boxes, mapping)]
 
 
@@ -47,7 +47,7 @@ async def test_what_compose_run_left_is_no_component() -> None:
     """It has the labels of its service, and must not take its name."""
 
     class Listed:
-        async def list_containers(self, _: object = None) -> list[dict[str, Any]]:
+        async def list_instances(self, _: object = None) -> list[dict[str, Any]]:
             return [
                 {"Id": "1", "Labels": {PROJECT_LABEL: "lab", SERVICE_LABEL: "kv-a", ONE_OFF_LABEL: once}}
                 for once in ("False", "True")

@@ -178,12 +178,12 @@ def test_beside_a_tidb_it_goes_through_sql(
 ) -> None:
     async def scene(session: Session) -> None:
         lab = get_world_lab(session)
-        containers = [*await lab.list_containers(), TIDB]
+        containers = [*await lab.list_instances(), TIDB]
 
-        async def list_containers() -> Any:
+        async def list_instances() -> Any:
             return containers
 
-        monkeypatch.setattr(lab, "list_containers", list_containers)
+        monkeypatch.setattr(lab, "list_instances", list_instances)
         lab.world.pd.registered[b"/topology/tidb/tidb0:4000/info"] = b"{}"
         assert "through SQL" in await session.own_load.start(LoadRequest(rate=RATE))
         await asyncio.sleep(2.5)
@@ -229,7 +229,7 @@ def test_a_record_folds_to_intervals_and_outlasts_a_list_of_containers(tick: Any
         ]
     )
     assert [interval.count for interval in cluster.workload.intervals] == counts
-    assert cluster.containers["load"].state == "running"
+    assert cluster.instances["load"].state == "running"
 
 
 def test_the_words_of_a_request() -> None:

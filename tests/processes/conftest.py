@@ -193,7 +193,7 @@ async def open_console(address: str, *, is_allowed: bool = True, store_count: in
     try:
         stores = lambda: session.view().cluster.stores.values()  # noqa: E731
         assert await session.wait_until(lambda: sum(s.pd is not None for s in stores()) == store_count, DEADLINE_S)
-        assert await session.wait_until(lambda: bool(session.view().cluster.containers), DEADLINE_S)
+        assert await session.wait_until(lambda: bool(session.view().cluster.instances), DEADLINE_S)
         yield session
     finally:
         await session.close("the test is over")

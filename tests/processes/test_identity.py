@@ -16,7 +16,7 @@ from console.model.component_health import judge_components, judge_store
 from console.model.fault import InjectionRequest
 from console.model.platform import OpenError
 from console.model.standing_trouble import list_notes
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.platforms.processes import discovery, local, membership
 from console.platforms.processes.local_choice import find_local_lab
 from console.platforms.processes.ports import locate_instance
@@ -25,9 +25,9 @@ from console.tikv.tls import NO_TLS
 from .conftest import DEADLINE_S, STORES, StandIns, is_listening, open_console, wait_until
 
 
-async def list_servers(servers: StandIns) -> dict[str, ContainerFacts]:
+async def list_servers(servers: StandIns) -> dict[str, InstanceFacts]:
     lab = await find_local_lab(servers.id, NO_TLS)
-    listed = await lab.list_containers()
+    listed = await lab.list_instances()
     await lab.disconnect()
     return {facts.service: facts for facts in listed}
 
@@ -59,7 +59,7 @@ async def test_a_microservice_of_pd_is_no_member_and_is_named_as_unwatched(serve
     servers.start("pd0")
     with run_idle_program(servers, f"pd-server services tso --backend-endpoints=http://{servers.address['pd0']}"):
         lab = await find_local_lab(servers.id, NO_TLS)
-        assert [facts.service for facts in await lab.list_containers()] == ["pd0"]
+        assert [facts.service for facts in await lab.list_instances()] == ["pd0"]
         await lab.disconnect()
     assert lab.list_notes() == ["the console does not watch PD's microservices: tso"]
 
@@ -112,7 +112,7 @@ async def test_a_store_that_has_left_the_cluster_leaves_the_screen(
         servers.states["tikv2"] = "Tombstone"
         servers.update_pd()
         servers.find("tikv2").kill()
-        assert await session.wait_until(lambda: "tikv2" not in session.view().cluster.containers, DEADLINE_S)
+        assert await session.wait_until(lambda: "tikv2" not in session.view().cluster.instances, DEADLINE_S)
         assert not [f for i in session.view().incidents for f in i.findings if f.active and f.component == "tikv2"]
     assert list(await list_servers(servers)) == ["pd0", "tikv0", "tikv1"]
 
@@ -127,10 +127,10 @@ async def test_a_process_at_the_address_of_a_tombstone_counts_once_pd_lists_it(
     servers.update_pd()
     servers.start()
     async with open_console(f"local://{servers.id}", store_count=2) as session:
-        assert "tikv2" not in session.view().cluster.containers
+        assert "tikv2" not in session.view().cluster.instances
         servers.states["tikv2"] = "Up"
         servers.update_pd()
-        assert await session.wait_until(lambda: "tikv2" in session.view().cluster.containers, DEADLINE_S)
+        assert await session.wait_until(lambda: "tikv2" in session.view().cluster.instances, DEADLINE_S)
 
 
 async def test_a_store_whose_configuration_is_gone_is_known_by_its_port(servers: StandIns) -> None:

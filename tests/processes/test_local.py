@@ -78,7 +78,7 @@ def test_allow_asks_and_is_audited(servers: StandIns, capsys: pytest.CaptureFixt
 async def test_a_process_with_a_used_number_gets_no_signal(servers: StandIns) -> None:
     servers.start()
     lab = await find_local_lab(servers.id, NO_TLS)
-    store = (await lab.list_containers())[-1]
+    store = (await lab.list_instances())[-1]
     await lab.disconnect()
     servers.find(store.service).kill()
     bystander = subprocess.Popen(["sleep", "60"])
@@ -87,7 +87,7 @@ async def test_a_process_with_a_used_number_gets_no_signal(servers: StandIns) ->
         roster.write_text(roster.read_text().replace(f'"pid":{store.pid},', f'"pid":{bystander.pid},'))
         wait_until(lambda: servers.find(store.service) is None)
         lab = LocalLab(servers.id, "local", NO_TLS)
-        assert [c.service for c in await lab.list_containers() if not c.running] == [store.service]
+        assert [c.service for c in await lab.list_instances() if not c.running] == [store.service]
         await lab.kill(store.id)
         await lab.disconnect()
         assert bystander.poll() is None
@@ -153,7 +153,7 @@ async def test_a_store_that_calls_pd_by_another_name_is_found_in_its_list(server
         try:
             servers.wait()
             lab = await find_local_lab(servers.id, NO_TLS)
-            assert (await lab.list_containers())[-1].pid == store.pid
+            assert (await lab.list_instances())[-1].pid == store.pid
             await lab.disconnect()
         finally:
             store.kill()
@@ -167,7 +167,7 @@ async def test_several_clusters_are_named(servers: StandIns, tmp_path: Path) -> 
         with pytest.raises(OpenError, match=f"several clusters run here.*{other.id}"):
             await find_local_lab("", NO_TLS)
         lab = await find_local_lab(other.id, NO_TLS)
-        assert {c.addresses[0] for c in await lab.list_containers()} == set(other.address.values())
+        assert {c.addresses[0] for c in await lab.list_instances()} == set(other.address.values())
         await lab.disconnect()
         assert "`chaos-console --local` opens" in discovery.describe_running()
     finally:

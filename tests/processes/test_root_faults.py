@@ -77,7 +77,7 @@ async def test_a_cpu_limit_is_a_fact(servers: StandIns) -> None:
     servers.start()
     groups = read_groups(servers)
     async with open_console(f"local://{servers.id}") as session:
-        assert await session.wait_until(lambda: bool(session.view().cluster.containers["tikv1"].limits), 60)
+        assert await session.wait_until(lambda: bool(session.view().cluster.instances["tikv1"].limits), 60)
         await inject(session, "cpu", "tikv1", percent=50)
         await wait_for_name(session, "cpu", "tikv1")
         await revert(session)
@@ -93,7 +93,7 @@ async def test_a_partition_ends_without_the_console(
     monkeypatch.setattr(held_fault, "TIMER_MARGIN_S", 0)
     servers.start()
     groups, lab = read_groups(servers), await find_local_lab(servers.id, NO_TLS)
-    listed, kind = await lab.list_containers(), load_platform("processes").kinds["partition"]
+    listed, kind = await lab.list_instances(), load_platform("processes").kinds["partition"]
     undo = await kind.plan(lab, listed[1], Order(f"{time.time_ns():x}"[-8:], {}, 4, listed))
     await kind.apply(lab, undo)
     assert not is_listening(servers.address["tikv0"])
@@ -125,7 +125,7 @@ async def test_memory_is_limited_only_where_a_process_is_alone(servers: StandIns
             (group / "memory.limit_in_bytes").write_text(str(64 << 20))
             with contextlib.suppress(httpx.HTTPError):
                 await asyncio.to_thread(httpx.get, f"http://{servers.status['tikv1']}/grow", trust_env=False)
-            assert await session.wait_until(lambda: session.view().cluster.containers["tikv1"].oom, 60)
+            assert await session.wait_until(lambda: session.view().cluster.instances["tikv1"].oom, 60)
             (crash,) = await session.list_crashes(0.0, allows_kills=True)
             assert crash.summary == "tikv1 crashed: the kernel killed it for lack of memory"
     finally:

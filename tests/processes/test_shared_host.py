@@ -79,7 +79,7 @@ class SharedHost(StandIns):
     async def open_lab(self) -> AsyncIterator[LocalLab]:
         lab = await find_local_lab(self.id, NO_TLS)
         try:
-            await lab.list_containers()
+            await lab.list_instances()
             if not lab.is_allowed:
                 lab.set_allowed(True, "a test")
             yield lab
@@ -98,7 +98,7 @@ def host(own_network: bool, users: list[User]) -> Iterator[SharedHost]:
 
 async def plan_fault(lab: LocalLab, word: str, **params: float) -> dict:
     """Return the plan of a fault on tikv0 as the journal would give it back."""
-    listed = await lab.list_containers()
+    listed = await lab.list_instances()
     target = next(c for c in listed if c.service == "tikv0")
     order = Order(uuid.uuid4().hex[:8], params, 30, listed)
     return json.loads(json.dumps(await load_platform("processes").kinds[word].plan(lab, target, order)))
@@ -132,7 +132,7 @@ async def test_a_link_in_place_of_a_log_shows_nothing_of_root(host: SharedHost) 
     store = host.start_as(host.owner, "tikv0")
     log = host.folder["tikv0"] / "tikv.log"
     async with host.open_lab() as lab:
-        facts = next(c for c in await lab.list_containers() if c.pid == store.pid)
+        facts = next(c for c in await lab.list_instances() if c.pid == store.pid)
         assert "Welcome" in await lab.read_log_tail(facts.id, 5)
         log.unlink()
         log.symlink_to(host.private / "secret")
@@ -147,7 +147,7 @@ async def test_a_configuration_of_root_is_not_read_for_a_user(host: SharedHost) 
         try:
             host.wait("tikv0")
             async with host.open_lab() as lab:
-                facts = next(c for c in await lab.list_containers() if c.pid == store.pid)
+                facts = next(c for c in await lab.list_instances() if c.pid == store.pid)
         finally:
             store.kill()
     assert "only-root-knows" not in repr(facts)
@@ -218,7 +218,7 @@ async def test_a_stranger_does_not_take_the_place_of_a_killed_server(host: Share
         undo = await kill_store(lab)
         (host.folder["tikv0"] / "tikv.log").chmod(0o666)
         impostor = host.start_as(host.stranger, "tikv0")
-        assert [c.service for c in await lab.list_containers() if not c.running] == ["tikv0"]
+        assert [c.service for c in await lab.list_instances() if not c.running] == ["tikv0"]
         assert f"servers of {host.stranger.name} name this cluster and are left out" in lab.describe_start()
         assert lab.read_allowed_users() == {host.owner.uid}
     impostor.kill()

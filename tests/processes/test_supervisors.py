@@ -18,7 +18,7 @@ from console.faults.kind import Order
 from console.faults.platform import load_platform
 from console.model.component import Role
 from console.model.platform import PlatformError
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.platforms.processes import control_groups, limits
 from console.platforms.processes.local_choice import find_local_lab
 from console.settings import get_state_dir
@@ -203,7 +203,7 @@ async def test_a_limit_where_version_2_does_not_hand_the_controller_down(
     results: list[str] = []
     monkeypatch.setattr(limits, "_read_group", read_group)
     kind = load_platform("processes").kinds["cpu"]
-    target = ContainerFacts("store@db1:20160", "tikv0", "tikv0", Role.STORE, "lab", pid=7)
+    target = InstanceFacts("store@db1:20160", "tikv0", "tikv0", Role.STORE, "lab", pid=7)
     try:
         await kind.apply_on(Recorder(), await kind.plan(None, target, Order("0a", {"percent": 50}, 30)))
     except PlatformError as error:

@@ -158,7 +158,7 @@ async def test_an_open_console_follows_a_scale_out_and_a_scale_in(hosts: StandIn
         hosts.update_pd()
         with edit_topology() as topology:
             topology["tikv_servers"][1]["offline"] = True
-        await wait_for(lambda cluster: "tikv1" not in cluster.containers)
+        await wait_for(lambda cluster: "tikv1" not in cluster.instances)
         await wait_for(lambda cluster: f"platform@{HOST_ADDRESSES[1]}" not in cluster.sources)
         control_unit(hosts, "stop", "tikv1")
         with edit_topology() as topology:
@@ -180,7 +180,7 @@ async def test_a_store_that_pd_has_buried_is_left_out_until_its_address_is_used_
     for state, expected in (("Down", ["tikv0"]), ("Tombstone", []), ("Down", ["tikv0"])):
         hosts.states["tikv0"] = state
         hosts.update_pd()
-        assert [c.service for c in await lab.list_containers() if not c.running] == expected
+        assert [c.service for c in await lab.list_instances() if not c.running] == expected
     await lab.disconnect()
 
 
@@ -189,7 +189,7 @@ async def test_a_server_is_asked_at_the_address_that_this_machine_reaches(hosts:
         row = topology["tikv_servers"][0]
         row |= {"manage_host": row["host"], "host": "127.0.0.5", "advertise_addr": "db1.example:7"}
     lab = tiup.TiupLab(find_cluster_folder("lab"), Settings())
-    store = (await lab.list_containers())[1]
+    store = (await lab.list_instances())[1]
     await lab.disconnect()
     assert store.build_url(Role.STORE.health_port, "http") == f"http://{hosts.status['tikv0']}"
     assert "db1.example:7" in store.addresses
@@ -243,7 +243,7 @@ async def test_a_damaged_file_and_servers_of_unknown_roles_are_named(
 async def test_the_timer_of_a_host_ends_a_fault(hosts: StandIns, monkeypatch: pytest.MonkeyPatch, word: str) -> None:
     monkeypatch.setattr(tiup, "TIMER_MARGIN_S", 0)
     lab, kind = tiup.TiupLab(find_cluster_folder("lab"), Settings()), load_platform("processes").kinds[word]
-    listed = await lab.list_containers()
+    listed = await lab.list_instances()
     undo = await kind.plan(lab, listed[-1], Order(hosts.id[:8], {"grace": 5}, 4, listed))
     await kind.apply(lab, undo)
     await kind.check_effect(lab, undo)
@@ -258,7 +258,7 @@ async def test_a_stop_that_has_not_ended_keeps_its_timer_and_is_finished_by_the_
     monkeypatch.setattr(platform, "LAST_GRACE_S", 0)
     lab = tiup.TiupLab(find_cluster_folder("lab"), Settings())
     kind = load_platform("processes").kinds["stop"]
-    listed = await lab.list_containers()
+    listed = await lab.list_instances()
     undo = await kind.plan(lab, listed[-1], Order(hosts.id[:8], {"grace": 5}, 60, listed))
     slow = hosts.find("tikv2")
     slow.suspend()
@@ -306,7 +306,7 @@ async def test_a_cut_spares_ssh_and_a_silent_host_is_unseen(hosts: StandIns) -> 
         )
         subprocess.run(["nft", silence], check=True)
         assert await session.wait_until(
-            lambda: session.view().cluster.containers["tikv2"].state == "unobservable", DEADLINE_S
+            lambda: session.view().cluster.instances["tikv2"].state == "unobservable", DEADLINE_S
         )
         assert "kill" not in [d.fault for d in session.view().verdicts.values()]
         assert HOST_ADDRESSES[2] in await refuse(session, "pause", "tikv1")

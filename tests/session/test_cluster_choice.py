@@ -14,17 +14,17 @@ from aiohttp.test_utils import TestServer
 from console.faults.cluster_choice import choose_cluster, list_clusters
 from console.model.component import Role
 from console.model.platform import OpenError
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine.project import ComposeProject
 from console.platforms.docker.lab import DockerLab
 from console.session.factory import open_session
 from console.session.options import Options
 
 
-def build_container(name: str, role: Role, **more: Any) -> ContainerFacts:
+def build_container(name: str, role: Role, **more: Any) -> InstanceFacts:
     running = {"state": "running", "running": True, "paused": False, "exit_code": 0, "oom": False, "pid": 0}
     started = {"started_at": "", "restart_count": 0, "restart_policy": ""}
-    return ContainerFacts(name, name, name, role, "shop", "", **running, **started, addresses=(name,), **more)
+    return InstanceFacts(name, name, name, role, "shop", "", **running, **started, addresses=(name,), **more)
 
 
 async def serve_pd(side: str, cluster_id: int) -> TestServer:
@@ -51,7 +51,7 @@ async def servers() -> AsyncIterator[dict[str, TestServer]]:
         await server.close()
 
 
-def build_side(side: str, server: TestServer) -> list[ContainerFacts]:
+def build_side(side: str, server: TestServer) -> list[InstanceFacts]:
     return [
         build_container(f"{side}-pd0", Role.PD, published={"2379/tcp": ("127.0.0.1", server.port)}),
         replace(build_container(f"{side}-pd1", Role.PD), running=False, state="exited"),
@@ -60,7 +60,7 @@ def build_side(side: str, server: TestServer) -> list[ContainerFacts]:
     ]
 
 
-async def find_clusters(containers: list[ContainerFacts]) -> Any:
+async def find_clusters(containers: list[InstanceFacts]) -> Any:
     lab = DockerLab("test", ComposeProject("shop", ()))
     try:
         return await list_clusters(lab, containers)

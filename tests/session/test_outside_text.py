@@ -11,7 +11,7 @@ import pytest
 from console.model.observation import Observation
 from console.observe.record import read_record
 from console.platforms.docker.engine import EngineEndpoint, parse_container
-from console.session import container_details
+from console.session import instance_details
 from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import Options
@@ -62,7 +62,7 @@ async def test_a_cluster_of_any_name_is_watched_and_recorded(session: Session, n
     for observation in build_answers(name):
         session.feed(observation)
     view = session.view()
-    texts = [*view.cluster.stores, *view.cluster.members, *view.cluster.containers, *(e.text for e in view.timeline)]
+    texts = [*view.cluster.stores, *view.cluster.members, *view.cluster.instances, *(e.text for e in view.timeline)]
     shown = "".join(texts)
     assert "hunter" not in shown
     assert not set(shown) & {"\x1b", "\x07", "\u202e"}
@@ -78,8 +78,8 @@ def test_details_of_any_container_can_be_shown() -> None:
         "Name": "/half \ud800", "Id": "\udcff" * 20, "Config": {"Env": ["A=hunter"], "Cmd": ["--password", "hunter2"],
         "Labels": {"DB_PASS": "hunter3", "chaos-console.\ud800": "\x1b[2J"}}, "State": {"Status": "\ud800"},
     }  # fmt: skip
-    shown = container_details.format_inspection(inspected) + json.dumps(
-        container_details.build_rows(parse_container(inspected, EngineEndpoint("", ""))), ensure_ascii=False
+    shown = instance_details.format_inspection(inspected) + json.dumps(
+        instance_details.build_rows(parse_container(inspected, EngineEndpoint("", ""))), ensure_ascii=False
     )
     assert shown.encode()
     assert "hunter" not in shown

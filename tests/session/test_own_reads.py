@@ -44,7 +44,7 @@ async def test_it_reads_where_faults_are_allowed_and_sees_a_frozen_store(tmp_pat
         async with run_session(Options(address=server.addresses.docker_host, home=tmp_path)) as session:
             assert await wait_for_round(session)
             assert len({read.store for read in session.view().cluster.reads.rounds[-1].served}) == 3
-            await session.operations.actor.lab.find_control("").pause(session.view().cluster.containers["tikv1"].id)
+            await session.operations.actor.lab.find_control("").pause(session.view().cluster.instances["tikv1"].id)
             assert await session.wait_until(lambda: bool(measure_present_stall(session.view().cluster)), PATIENCE_S)
             cluster = session.view().cluster
             assert set(cluster.reads.rounds[-1].stalled) == {cluster.stores["tikv1"].pd.id}

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from console.model.cluster import Cluster, Container, ContainerStats
+from console.model.cluster import Cluster, Instance, InstanceStats
 from console.model.component import Role
-from console.session.container_details import MAX_SAMPLES, UsageHistory
+from console.session.instance_details import MAX_SAMPLES, UsageHistory
 
 
 def build_sampled_cluster(at: float, cpu: float | None) -> Cluster:
-    stats = None if at < 0 else ContainerStats(at=at, mem=1 << 28, cpu_pct=cpu)
-    return Cluster(t=at, containers={"tikv0": Container("lab-tikv0-1", "tikv0", Role.STORE, stats=stats)})
+    stats = None if at < 0 else InstanceStats(at=at, mem=1 << 28, cpu_pct=cpu)
+    return Cluster(t=at, instances={"tikv0": Instance("lab-tikv0-1", "tikv0", Role.STORE, stats=stats)})
 
 
 def test_samples_are_kept_in_order_and_bounded_and_begin_anew_with_the_container() -> None:

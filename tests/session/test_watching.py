@@ -42,5 +42,5 @@ async def test_pd_ends_with_0_while_a_console_watches(tmp_path: Path) -> None:
                 lambda: bool(session.view().cluster.members) and session.now() > 5, PATIENCE_S
             )
             stop_member(server)
-            assert await session.wait_until(lambda: session.view().cluster.containers["pd1"].died > 0, PATIENCE_S)
-            assert session.view().cluster.containers["pd1"].exit_code == 0
+            assert await session.wait_until(lambda: session.view().cluster.instances["pd1"].died > 0, PATIENCE_S)
+            assert session.view().cluster.instances["pd1"].exit_code == 0

@@ -76,11 +76,11 @@ class MovingSession(FakeSession):
                 probes[n] = {**probes[n], "status": replace(probes[n]["status"], at=now, rtt_ms=rtt_ms)}
         boxes = {
             n: c if c.stats is None else replace(c, stats=replace(c.stats, cpu_pct=30 + 9 * math.sin(int(now) + i)))
-            for i, (n, c) in enumerate(base.containers.items())
+            for i, (n, c) in enumerate(base.instances.items())
         }
         work = replace(base.workload, intervals=self._build_intervals(now), last_line=now, last_summary=float(int(now)))
         cluster = replace(
-            base, t=now, stores=stores, probes=probes, containers=boxes, workload=work, sources=parts.build_sources(now)
+            base, t=now, stores=stores, probes=probes, instances=boxes, workload=work, sources=parts.build_sources(now)
         )
         view = fakes.build_view(
             seq=self.version,

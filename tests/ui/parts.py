@@ -7,8 +7,8 @@ import math
 from console.model.changed_copy import replace
 from console.model.cluster import (
     Cluster,
-    Container,
-    ContainerStats,
+    Instance,
+    InstanceStats,
     Interval,
     Member,
     PdStore,
@@ -100,15 +100,15 @@ def build_probe(reach: Reach = Reach.OK, since: float = 2.0, rtt: float | None =
     return Probe(reach, since, NOW, NOW if reach is Reach.OK else since, rtt if reach is Reach.OK else None, 0.6)
 
 
-def build_stats(n: int) -> ContainerStats:
-    return ContainerStats(NOW, mem=(610 + 37 * n) << 20, mem_limit=2 << 30, cpu_pct=21.0 + 9 * n, throttled_pct=0.0)
+def build_stats(n: int) -> InstanceStats:
+    return InstanceStats(NOW, mem=(610 + 37 * n) << 20, mem_limit=2 << 30, cpu_pct=21.0 + 9 * n, throttled_pct=0.0)
 
 
 def build_container(
     service: str, state: str = "running", since: float = 2.0, code: int | None = None, n: int = 0
-) -> Container:
+) -> Instance:
     role = Role.PD if service.startswith("pd") else Role.LOAD if "ycsb" in service else Role.STORE
-    return Container(
+    return Instance(
         f"tikvlab-{service}-1",
         service,
         role,
@@ -177,7 +177,7 @@ def build_cluster(stores: int = 3) -> Cluster:
         stores={n: build_store(n, i) for i, n in enumerate(names)},
         members={n: Member(n, "pd0", "pd0", 7, dict.fromkeys(members, True)) for n in members},
         probes={n: build_probes(n) for n in (*names, *members)},
-        containers={n: build_container(n, n=i) for i, n in enumerate(services)},
+        instances={n: build_container(n, n=i) for i, n in enumerate(services)},
         regions=Regions(
             36 * stores // 3,
             dict.fromkeys(("miss-peer", "down-peer", "pending-peer", "extra-peer", "offline-peer"), 0),
@@ -200,7 +200,7 @@ def build_killed_cluster(state: str = "Up", beat: float = 12.0, at: float = NOW)
             "tikv1": build_store("tikv1", 1, state, beat, 0 if state != "Up" else 12),
         },
         probes={**base.probes, "tikv1": build_probes("tikv1", Reach.REFUSED, FAULT_AT + 0.5)},
-        containers={**base.containers, "tikv1": build_container("tikv1", "exited", FAULT_AT + 0.3, 137)},
+        instances={**base.instances, "tikv1": build_container("tikv1", "exited", FAULT_AT + 0.3, 137)},
         regions=replace(base.regions, counts={**base.regions.counts, "down-peer": 0 if state == "Up" else 36}),
         workload=build_workload(until=at, dip_from=FAULT_AT, dip=6100.0),
     )

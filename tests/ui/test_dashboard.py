@@ -111,7 +111,7 @@ async def test_the_cursor_begins_at_a_store_and_moves_with_jk_and_arrows() -> No
 
 async def test_members_known_before_stores_do_not_keep_the_cursor() -> None:
     whole = fakes.build_view()
-    members = replace(whole.cluster, stores={}, containers={})
+    members = replace(whole.cluster, stores={}, instances={})
     async with open_app(view=replace(whole, cluster=members)) as d:
         pane = d.app.current.panes[0]  # type: ignore[attr-defined]
         assert pane.cursor == "pd0"
@@ -121,7 +121,7 @@ async def test_members_known_before_stores_do_not_keep_the_cursor() -> None:
 
 async def test_a_cursor_that_was_moved_stays_when_stores_appear() -> None:
     whole = fakes.build_view()
-    members = replace(whole.cluster, stores={}, containers={})
+    members = replace(whole.cluster, stores={}, instances={})
     async with open_app(view=replace(whole, cluster=members)) as d:
         pane = d.app.current.panes[0]  # type: ignore[attr-defined]
         await d.press("j")

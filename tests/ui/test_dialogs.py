@@ -70,8 +70,8 @@ async def test_typing_finds_a_kind_and_esc_shows_all_again() -> None:
 
 def test_a_store_is_one_by_what_it_is_whatever_its_name() -> None:
     view = fakes.build_view()
-    box = next(c for c in view.cluster.containers.values() if c.role is Role.STORE)
-    other = replace(view, cluster=replace(view.cluster, containers={"kv-a": replace(box, service="kv-a")}))
+    box = next(c for c in view.cluster.instances.values() if c.role is Role.STORE)
+    other = replace(view, cluster=replace(view.cluster, instances={"kv-a": replace(box, service="kv-a")}))
     kill = next(e.fault for e in view.faults if e.fault.kind == "kill")
     assert can_inject(other, kill, "kv-a")
     assert "kv-a" in list_targets(other, kill)

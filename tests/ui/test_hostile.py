@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from console.model.changed_copy import replace
-from console.model.cluster import Container
+from console.model.cluster import Instance
 from console.model.component import Role
 from console.model.view import ComponentDetails, TimelineEvent, View
 from console.ui.keys import Where
@@ -97,9 +97,9 @@ def test_only_cells_that_differ_are_sent_and_all_of_them(a: list[tuple[str, str]
 
 async def test_a_container_nobody_knows_is_no_reason_to_fail() -> None:
     base = fakes.build_view()
-    odd = Container("weird", "weird", Role.OTHER, "removed")
+    odd = Instance("weird", "weird", Role.OTHER, "removed")
     broken = replace(
-        base.cluster, containers={**base.cluster.containers, "weird": odd, "tikv0": replace(odd, service="tikv0")}
+        base.cluster, instances={**base.cluster.instances, "weird": odd, "tikv0": replace(odd, service="tikv0")}
     )
     async with open_app(view=replace(base, cluster=broken)) as d:
         assert "removed" in d.read_text("#topology")

@@ -19,7 +19,7 @@ from console.model.fault import Availability, Fault
 from console.model.platform import DEFAULT_PLATFORM, PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.clock import Clock
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.settings import Settings
 from console.sim.evaluate.engine_view import read_container_facts
 from console.sim.evaluate.staged_changes import UnstageableError, throttle_disk
@@ -61,17 +61,17 @@ class WorldLab(Lab):
     def create_id(self) -> str:
         return f"{self._ids.getrandbits(32):08x}"
 
-    async def list_containers(self) -> list[ContainerFacts]:
+    async def list_instances(self) -> list[InstanceFacts]:
         return sorted(read_container_facts(self.advance_world()), key=lambda c: natural_sort_key(c.service))
 
-    async def read_log_tail(self, container: str, lines: int) -> str:
-        return "\n".join(line.text for line in list(self.world.engine.containers[container].log)[-lines:])
+    async def read_log_tail(self, instance: str, lines: int) -> str:
+        return "\n".join(line.text for line in list(self.world.engine.containers[instance].log)[-lines:])
 
-    def find_control(self, container: str) -> _WorldControl:
+    def find_control(self, instance: str) -> _WorldControl:
         return _WorldControl(self.advance_world())
 
-    def build_url(self, container: ContainerFacts, port: str) -> str | None:
-        return f"http://{container.service}"
+    def build_url(self, instance: InstanceFacts, port: str) -> str | None:
+        return f"http://{instance.service}"
 
 
 class _WorldControl:
@@ -80,27 +80,27 @@ class _WorldControl:
     def __init__(self, world: World) -> None:
         self._world = world
 
-    async def kill(self, container: str) -> None:
-        await self._call(self._world.calls.kill, container)
+    async def kill(self, instance: str) -> None:
+        await self._call(self._world.calls.kill, instance)
 
-    async def stop(self, container: str, grace_s: int) -> None:
-        await self._call(self._world.calls.stop, container, grace_s)
+    async def stop(self, instance: str, grace_s: int) -> None:
+        await self._call(self._world.calls.stop, instance, grace_s)
 
-    async def start(self, container: str) -> None:
-        await self._call(self._world.calls.start, container)
+    async def start(self, instance: str) -> None:
+        await self._call(self._world.calls.start, instance)
 
-    async def restart(self, container: str, grace_s: int) -> None:
-        await self._call(self._world.calls.restart, container, grace_s)
+    async def restart(self, instance: str, grace_s: int) -> None:
+        await self._call(self._world.calls.restart, instance, grace_s)
 
-    async def pause(self, container: str) -> None:
-        await self._call(self._world.calls.pause, container)
+    async def pause(self, instance: str) -> None:
+        await self._call(self._world.calls.pause, instance)
 
-    async def unpause(self, container: str) -> None:
-        await self._call(self._world.calls.unpause, container)
+    async def unpause(self, instance: str) -> None:
+        await self._call(self._world.calls.unpause, instance)
 
-    async def _call(self, call: Callable[..., SimOperation | None], container: str, *arguments: int) -> None:
+    async def _call(self, call: Callable[..., SimOperation | None], instance: str, *arguments: int) -> None:
         try:
-            operation = call(self._world.engine.find_container(container), *arguments)
+            operation = call(self._world.engine.find_container(instance), *arguments)
         except EngineRefusalError as refusal:
             raise PlatformError(str(refusal), refusal.status) from refusal
         if operation is not None:
@@ -158,7 +158,7 @@ class _StagedKind(FaultKind[WorldLab, _StagedUndo]):
         is_staged = self.spec.kind in ACT_BY_NAME
         return Availability(True) if is_staged else Availability(False, "it cannot be staged without an engine")
 
-    async def plan(self, lab: WorldLab, target: ContainerFacts, order: Order) -> _StagedUndo:
+    async def plan(self, lab: WorldLab, target: InstanceFacts, order: Order) -> _StagedUndo:
         return {**build_undo(target), "id": order.id, "params": dict(order.params)}
 
     async def apply(self, lab: WorldLab, undo: _StagedUndo) -> None:

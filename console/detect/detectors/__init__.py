@@ -3,7 +3,7 @@
 from console.detect.ledger import Detector
 
 from .clients import ClientLatencyDetector, ClientLogDetector, ThroughputDetector, ViolationDetector
-from .containers import ContainerDetector, CrashDetector, LimitDetector
+from .instances import CrashDetector, InstanceDetector, LimitDetector
 from .load import CarrierDetector, ForeignLoadDetector
 from .metrics import MetricsDetector
 from .own_reads import OwnReadsDetector
@@ -17,7 +17,7 @@ from .slow_score import SlowScoreDetector
 from .store_links import StoreLinksDetector
 
 DETECTORS: tuple[type[Detector], ...] = (
-    *(LimitDetector, ContainerDetector, CrashDetector),
+    *(LimitDetector, InstanceDetector, CrashDetector),
     *(PortDetector, PatchyDetector, RoundTripDetector, EgressDetector, PathDetector),
     *(MetricsDetector, StoreLinksDetector, SlowScoreDetector),
     *(PdConfigDetector, PdMemberDetector, PdLeaderDetector, PdStoreDetector, PdPeersDetector),

@@ -96,9 +96,9 @@ class ClientLatencyDetector(_IntervalDetector):
 
 
 def is_load_off(cluster: Cluster) -> bool:
-    """Return whether the container of the load has ended."""
+    """Return whether the instance of the load has ended."""
     return any(
-        c.role is Role.LOAD and c.state in ("exited", "created", "dead", "removed") for c in cluster.containers.values()
+        c.role is Role.LOAD and c.state in ("exited", "created", "dead", "removed") for c in cluster.instances.values()
     )
 
 
@@ -155,17 +155,17 @@ class ClientLogDetector(Detector):
 
 def _judge_silence(last_summary: float, cluster: Cluster, ledger: Ledger) -> None:
     load = cluster.workload
-    container = next((c for c in cluster.containers.values() if c.role is Role.LOAD), None)
-    name = container.service if container else "ycsb"
+    instance = next((c for c in cluster.instances.values() if c.role is Role.LOAD), None)
+    name = instance.service if instance else "ycsb"
     period_s = median(i.seconds for i in load.intervals[-THROUGHPUT_TUNING.warm_up :])
     last = max(last_summary, load.last_line or 0.0)
-    is_starting = container is not None and (container.started_at or 0.0) > last_summary
+    is_starting = instance is not None and (instance.started_at or 0.0) > last_summary
     if cluster.t - last <= MAX_QUIET_INTERVALS * period_s or load.finished or is_starting or is_load_off(cluster):
         ledger.clear(Symptom.NO_LINES, name, last)
         return
     # The lines come through the engine of the client's host, which may be the one that is silent.
     source = cluster.sources.get("ycsb")
-    engine = cluster.sources.get(name_engine_source(container.host)) if container and container.host else None
+    engine = cluster.sources.get(name_engine_source(instance.host)) if instance and instance.host else None
     is_heard = (source is None or source.ok) and (engine is None or (engine.last_ok or 0.0) >= last + 2 * period_s)
     if is_heard and not ledger.noise.is_void(Witness.PACE):
         ledger.report(Symptom.NO_LINES, name, last_summary + period_s / 2)

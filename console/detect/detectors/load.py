@@ -19,7 +19,7 @@ from console.model.vocabulary import Symptom
 from .clients import find_newer_intervals
 from .metrics import FRESH_SCRAPE_S, find_middle
 
-# TiKV publishes its counters in bursts, and containers are sampled at different moments: an excess has to last.
+# TiKV publishes its counters in bursts, and instances are sampled at different moments: an excess has to last.
 REQUESTS_PER_OP = Tuning(ratio=1.5, run=2, adapts=True)
 BYTES_PER_BYTE = Tuning(ratio=1.6, run=3, window=40, adapts=True)
 MIN_TOTAL_GROWTH = 1.15  # when the client is quiet, only the stores' own traffic remains
@@ -165,12 +165,12 @@ def _rate_own_requests(cluster: Cluster, store: str) -> float:
 
 def _read_bytes(cluster: Cluster, after: float) -> _Round | None:
     """Return what the stores receive, if the client has a sample that is later than `after`."""
-    client = next((c.stats for c in cluster.containers.values() if c.role is Role.LOAD and c.stats), None)
+    client = next((c.stats for c in cluster.instances.values() if c.role is Role.LOAD and c.stats), None)
     if client is None or client.at <= after or not client.tx_rate:
         return None
     if cluster.consistency is not None and cluster.consistency.is_running:
         return None  # the bytes of its requests are not counted apart
-    received = {n: c.stats.rx_rate or 0.0 for n, c in cluster.containers.items() if c.role is Role.STORE and c.stats}
+    received = {n: c.stats.rx_rate or 0.0 for n, c in cluster.instances.items() if c.role is Role.STORE and c.stats}
     return _Round(client.at - 1.0, client.at, client.tx_rate, received) if received else None
 
 
@@ -216,6 +216,6 @@ class CarrierDetector(Detector):
         for name, store in cluster.stores.items():
             if store.pd is not None and store.pd.leaders is not None:
                 self._leaders[name] = store.pd.leaders
-            stats = cluster.containers[name].stats if name in cluster.containers else None
+            stats = cluster.instances[name].stats if name in cluster.instances else None
             if stats is not None and stats.tx_rate is not None and stats.at > sampled_at:
                 self._sent[name].add_value(stats.at, stats.tx_rate)

@@ -113,7 +113,7 @@ class EgressDetector(Detector):
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Judge the samples that are new."""
-        for name, c in cluster.containers.items():
+        for name, c in cluster.instances.items():
             stats = c.stats
             if c.role in SERVER_ROLES and stats and stats.tx_rate and self._samples.take(name, stats.at):
                 key = name, cluster.leader == name

@@ -65,7 +65,7 @@ class CalmHistory:
         if self._samples and cluster.t - self._samples[-1][0] < 1:
             return
         figures = {name: p.rtt_ms for name, p in _list_probes(cluster) if p.reach is Reach.OK}
-        figures |= {f"{name} CPU": c.stats.cpu_pct for name, c in cluster.containers.items() if c.stats}
+        figures |= {f"{name} CPU": c.stats.cpu_pct for name, c in cluster.instances.items() if c.stats}
         figures["throughput"] = cluster.workload.intervals[-1].ops if cluster.workload.intervals else None
         self._samples.append((cluster.t, {name: x for name, x in figures.items() if x is not None}))
 
@@ -128,7 +128,7 @@ def build_bundle(
 
 def _map_components(incident: Incident, cluster: Cluster) -> dict[str, KnownComponent]:
     """Return every component by a unique safe name; those of the incident come first, so that a cut spares them."""
-    everything = sorted({*cluster.stores, *cluster.members, *cluster.containers}, key=natural_sort_key)
+    everything = sorted({*cluster.stores, *cluster.members, *cluster.instances}, key=natural_sort_key)
     known: dict[str, KnownComponent] = {}
     for name in sorted(everything, key=lambda n: n not in incident.components):
         safe_name = _UNSAFE_CHARACTERS.sub("_", clean_line(name, MAX_NAME)) or "_"
@@ -187,17 +187,17 @@ def _add_topology(lines: _Lines, cluster: Cluster, zero: float) -> None:
     for name in sorted(cluster.stores, key=natural_sort_key):
         store = cluster.stores[name]
         pd = store.pd
-        container = cluster.containers.get(name)
-        parts = [f"store {name}", f"container {container.state}" if container else "container unknown"]
-        if container and container.exit_code is not None and container.state == "exited":
-            parts.append(f"exit code {container.exit_code}")
+        instance = cluster.instances.get(name)
+        parts = [f"store {name}", f"container {instance.state}" if instance else "container unknown"]
+        if instance and instance.exit_code is not None and instance.state == "exited":
+            parts.append(f"exit code {instance.exit_code}")
         if pd is not None:
             age = "" if pd.beat_at is None else f", last heartbeat at {min(pd.beat_at, cluster.t) - zero:+.1f}"
             parts.append(f"PD says {pd.state}{age}, leads {pd.leaders or 0}, holds {pd.regions or 0}")
         lines.add_evidence("; ".join(parts))
     for name in sorted(cluster.members, key=natural_sort_key):
-        container = cluster.containers.get(name)
-        lines.add_evidence(f"PD member {name}: container {container.state if container else 'unknown'}")
+        instance = cluster.instances.get(name)
+        lines.add_evidence(f"PD member {name}: container {instance.state if instance else 'unknown'}")
 
 
 def _add_load(lines: _Lines, cluster: Cluster, zero: float, usual: Mapping[str, float]) -> None:
@@ -209,9 +209,9 @@ def _add_load(lines: _Lines, cluster: Cluster, zero: float, usual: Mapping[str, 
     lines.add_evidence(f"throughput in ops/s{by_servers}{_format_usual(usual_ops)}, last intervals: {since}")
     if find_telling_round(cluster) is not None or cluster.workload.by_stores:
         lines.add_evidence(describe_account(build_account(cluster, zero, None), is_open=True))
-    for name in sorted(cluster.containers, key=natural_sort_key):
-        stats = cluster.containers[name].stats
-        if stats and stats.cpu_pct is not None and cluster.containers[name].state == "running":
+    for name in sorted(cluster.instances, key=natural_sort_key):
+        stats = cluster.instances[name].stats
+        if stats and stats.cpu_pct is not None and cluster.instances[name].state == "running":
             # The engine sums the throttled time over all threads, so it is no share of the time.
             throttled = ", held back by its CPU quota" if (stats.throttled_pct or 0) >= MIN_THROTTLED_PCT else ""
             cpu = f"CPU {stats.cpu_pct:.0f} % of a core{_format_usual(usual.get(f'{name} CPU'))}"

@@ -90,11 +90,11 @@ async def store_campaign(db: Database, session: Session, planned: Campaign, opti
 def build_reopen_options(options: Options, session: Session) -> dict[str, Any]:
     """Return the options for the session of a resumed campaign. They name its cluster, so that no other one is used."""
     simulated = session.components.embedded
-    containers = session.components.plan.containers
+    instances = session.components.plan.instances
     return {
         "sim": simulated,
         "project": None if simulated else session.components.project,
-        "docker_host": containers.address if containers is not None and not simulated else None,
+        "docker_host": instances.address if instances is not None and not simulated else None,
         "seed": options.seed,
         "speed": options.speed,
         "blind": options.blind,

@@ -33,7 +33,7 @@ from console.model.fault import Injection, InjectionRequest, InjectionState, Out
 from console.model.incident import Incident
 from console.model.session_events import RunEnded
 from console.model.text import clean_line, redact_known_secrets, redact_known_secrets_in
-from console.observe.container_facts import ENVIRONMENT_LABEL
+from console.observe.instance_facts import ENVIRONMENT_LABEL
 from console.observe.record import RecordError, list_parts, read_lines
 from console.reports.run_plot import draw_plot
 from console.reports.run_report import build_report
@@ -163,8 +163,8 @@ class SessionContext:
         return await self._session.consistency.stop()
 
     async def list_environments(self) -> list[str]:
-        """Return the environment labels of all containers of the project."""
-        return sorted({c.labels.get(ENVIRONMENT_LABEL, "none") for c in await self._actor.lab.list_containers()})
+        """Return the environment labels of all instances of the project."""
+        return sorted({c.labels.get(ENVIRONMENT_LABEL, "none") for c in await self._actor.lab.list_instances()})
 
 
 def create_run_id(wall: float) -> str:

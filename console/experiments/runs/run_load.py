@@ -21,7 +21,7 @@ async def needs_own_load(session: Session, experiment: Experiment) -> bool:
     actor = session.components.actor
     if actor is None or not experiment.breaks or experiment.runtime.dry:
         return False
-    await session.wait_until(lambda: bool(session.view().cluster.containers), MAX_WARM_UP_S)
+    await session.wait_until(lambda: bool(session.view().cluster.instances), MAX_WARM_UP_S)
     if has_client(session.view().cluster) or read_own_load(actor.lab) is not None:
         return False
     if any(step.injects and step.kind in OWN_LOAD_KINDS for step in experiment.method):

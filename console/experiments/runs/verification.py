@@ -19,7 +19,7 @@ from console.model.component import SERVER_ROLES, Role
 from console.model.component_health import ComponentHealth, Condition, judge_components
 from console.model.platform import PlatformError
 from console.model.text import clean_line
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.storage import Database, audit, runs_begun
 from console.storage.journal import Journal
 from console.storage.runs import StoredRun
@@ -145,14 +145,14 @@ async def check_logs(lab: Lab, began_wall: float, ended_wall: float, now_wall: f
             return [
                 CheckResult("logs", None, f"the clock of {machine.name} {off}, so the age of a log line is unknown")
             ]
-    containers = [c for c in await lab.list_containers() if c.role is not Role.OTHER]
-    return list(await asyncio.gather(*(_check_log(lab, box, began_wall, ended_wall) for box in containers)))
+    instances = [c for c in await lab.list_instances() if c.role is not Role.OTHER]
+    return list(await asyncio.gather(*(_check_log(lab, box, began_wall, ended_wall) for box in instances)))
 
 
-async def _check_log(lab: Lab, container: ContainerFacts, began_wall: float, ended_wall: float) -> CheckResult:
-    name = f"log of {container.service}"
+async def _check_log(lab: Lab, instance: InstanceFacts, began_wall: float, ended_wall: float) -> CheckResult:
+    name = f"log of {instance.service}"
     try:
-        text = await lab.read_log_tail(container.id, LOG_LINES)
+        text = await lab.read_log_tail(instance.id, LOG_LINES)
     except PlatformError as error:
         return CheckResult(name, None, clean_line(error, 200))
     during, after = find_errors(text.splitlines(), began_wall, ended_wall)

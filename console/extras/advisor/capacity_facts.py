@@ -175,7 +175,7 @@ def describe_balance(request: AdviceRequest) -> list[Fact]:
             "uses CPU",
             {
                 n: c.stats.cpu_pct
-                for n, c in cluster.containers.items()
+                for n, c in cluster.instances.items()
                 if n in cluster.stores and c.stats is not None and c.stats.cpu_pct is not None
             },
         ),

@@ -15,7 +15,7 @@ from console.boundary.log_stream import LogStream
 from console.boundary.shapes import read_mapping
 from console.model.diagnosis import AttachedFile
 from console.model.text import clean_line, strip_unprintable
-from console.observe.container_facts import CONFIG_FILES_LABEL
+from console.observe.instance_facts import CONFIG_FILES_LABEL
 from console.settings import get_config_path
 
 from .checks import (
@@ -154,7 +154,7 @@ async def describe_exposure(request: AdviceRequest) -> list[Fact]:
         return []
     lines = []
     read = 0
-    for name in sorted(request.view.cluster.containers)[:MAX_CONTAINERS]:
+    for name in sorted(request.view.cluster.instances)[:MAX_CONTAINERS]:
         rows = dict((await request.sources.read_details(name)).inspected)
         read += bool(rows)
         ports = rows.get("ports", "")
@@ -170,8 +170,8 @@ def check_compose_file(request: AdviceRequest) -> list[Fact]:
     """Check the Compose files from which the running project was started, if they are on this machine."""
     if request.material is not None:
         return check_file(request)
-    containers = request.cluster_view.cluster.containers.values() if request.cluster_view is not None else ()
-    paths = next((c.labels[CONFIG_FILES_LABEL] for c in containers if c.labels.get(CONFIG_FILES_LABEL)), "")
+    instances = request.cluster_view.cluster.instances.values() if request.cluster_view is not None else ()
+    paths = next((c.labels[CONFIG_FILES_LABEL] for c in instances if c.labels.get(CONFIG_FILES_LABEL)), "")
     if not paths:
         return [Fact("The Compose file of this cluster is not known; name one.", "labels")]
     facts = []

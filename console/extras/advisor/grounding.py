@@ -71,7 +71,7 @@ def is_possible(line: str, view: View | None) -> bool:
 
 
 def _list_components(view: View | None) -> set[str]:
-    return set() if view is None else {*view.cluster.stores, *view.cluster.members, *view.cluster.containers}
+    return set() if view is None else {*view.cluster.stores, *view.cluster.members, *view.cluster.instances}
 
 
 def remove_duplicates(proposals: Iterable[Proposal]) -> tuple[Proposal, ...]:
@@ -89,7 +89,7 @@ def find_citations(text: str) -> list[str]:
 
 def find_invented(text: str, known: str, view: View | None) -> list[str]:
     """Return the components, tickets and figures of an answer that do not occur in the known text."""
-    names = set() if view is None else {*view.cluster.stores, *view.cluster.members, *view.cluster.containers}
+    names = set() if view is None else {*view.cluster.stores, *view.cluster.members, *view.cluster.instances}
     lowered = known.lower()
     bare = _CITATION_PATTERN.sub("", text)
     unknown = [n for n in _COMPONENT_PATTERN.findall(bare) if n not in names and n.lower() not in lowered]

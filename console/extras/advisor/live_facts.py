@@ -193,17 +193,17 @@ def describe_components(request: AdviceRequest) -> list[Fact]:
 
 def _describe_component(name: str, view: View) -> Fact:
     cluster = view.cluster
-    container = cluster.containers.get(name)
-    lines = [] if container is None else [f"its container is {container.state}"]
-    if container is not None and container.exit_code is not None and container.state == "exited":
-        lines.append(f"exit code {container.exit_code}")
+    instance = cluster.instances.get(name)
+    lines = [] if instance is None else [f"its container is {instance.state}"]
+    if instance is not None and instance.exit_code is not None and instance.state == "exited":
+        lines.append(f"exit code {instance.exit_code}")
     if name in cluster.members:
         health = judge_member(cluster, name)
         lines += [health.why, "it leads PD" if cluster.leader == name else "it follows"]
     elif name in cluster.stores:
         lines += _describe_store(cluster.stores[name], cluster.get_port_probe(name))
-    if container is not None and container.stats is not None and container.stats.cpu_pct is not None:
-        lines.append(f"CPU {container.stats.cpu_pct:.0f} % of a core, memory {container.stats.mem >> 20} MiB")
+    if instance is not None and instance.stats is not None and instance.stats.cpu_pct is not None:
+        lines.append(f"CPU {instance.stats.cpu_pct:.0f} % of a core, memory {instance.stats.mem >> 20} MiB")
     return Fact(
         f"**{name}**: {'; '.join(lines) or 'there are no data about it'}.",
         format_live_source(name),
@@ -212,8 +212,8 @@ def _describe_component(name: str, view: View) -> Fact:
 
 
 def _format_cpu(name: str, request: AdviceRequest) -> str:
-    container = request.view.cluster.containers.get(name)
-    used = container.stats.cpu_pct if container is not None and container.stats is not None else None
+    instance = request.view.cluster.instances.get(name)
+    used = instance.stats.cpu_pct if instance is not None and instance.stats is not None else None
     return "" if used is None else f", CPU {used:.0f} %"
 
 
@@ -273,9 +273,9 @@ def describe_versions(request: AdviceRequest) -> list[Fact]:
     """Return the running versions, as PD and the engine report them."""
     cluster = request.view.cluster
     found = list[str]()
-    for name in sorted({*cluster.stores, *cluster.containers}, key=natural_sort_key):
+    for name in sorted({*cluster.stores, *cluster.instances}, key=natural_sort_key):
         store = cluster.stores.get(name)
-        box = cluster.containers.get(name)
+        box = cluster.instances.get(name)
         told = (
             [f"version {store.pd.version}"] if store is not None and store.pd is not None and store.pd.version else []
         )

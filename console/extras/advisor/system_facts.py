@@ -38,7 +38,7 @@ def _build_document(view: View) -> str:
         for name, store in cluster.stores.items()
         if (pd := store.pd) is not None
     ]
-    services = [(c.name, c.role.value, c.image, c.host, ", ".join(c.addresses)) for c in cluster.containers.values()]
+    services = [(c.name, c.role.value, c.image, c.host, ", ".join(c.addresses)) for c in cluster.instances.values()]
     faults = [(e.fault.kind, e.fault.title) for e in view.faults if e.availability.ok]
     checked = (check_experiment(read_document(path)) for path in library.list_files())
     experiments = [(e.name, e.hypothesis) for e in checked if isinstance(e, Experiment)]

@@ -157,7 +157,7 @@ async def _read_model_cost(request: AdviceRequest) -> str:
 
 async def _list_hosts(request: AdviceRequest) -> str:
     view = request.cluster_view
-    hosts = sorted({c.host for c in view.cluster.containers.values() if c.host}) if view is not None else []
+    hosts = sorted({c.host for c in view.cluster.instances.values() if c.host}) if view is not None else []
     return f"{pluralize(len(hosts), 'host')}: {', '.join(hosts)}" if hosts else "1"
 
 

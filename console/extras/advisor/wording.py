@@ -74,7 +74,7 @@ def parse_question(text: str, view: View | None) -> Question:
 
 def _list_components(view: View) -> Iterable[str]:
     cluster = view.cluster
-    return sorted({*cluster.stores, *cluster.members, *cluster.containers})
+    return sorted({*cluster.stores, *cluster.members, *cluster.instances})
 
 
 def _find_faults(words: list[str]) -> tuple[str, ...]:

@@ -79,13 +79,13 @@ class _Stage:
 async def _check_memory_tight(stage: _Stage) -> SpecialCheckResult:
     """Check a store that is nearly out of memory but runs: its figure stands out, and there is no alarm."""
     hit = stage.find_container("store")
-    before = stage.session.view().cluster.containers[hit.service].stats
+    before = stage.session.view().cluster.instances[hit.service].stats
     limit = int((before.mem if before is not None else 1 << 29) * MEMORY_LIMIT_FACTOR)
     stage.world.calls.update(hit, {"memory": limit, "memory_swap": limit})
     await stage.wait(SETTLE_S)
-    containers = stage.session.view().cluster.containers
+    instances = stage.session.view().cluster.instances
     used = {
-        n: b.stats.mem / b.stats.mem_limit for n, b in containers.items() if b.stats is not None and b.stats.mem_limit
+        n: b.stats.mem / b.stats.mem_limit for n, b in instances.items() if b.stats is not None and b.stats.mem_limit
     }
     near = [n for n, share in used.items() if share >= MIN_MEMORY_SHARE]
     observation = f"{hit.service} uses {used.get(hit.service, 0):.0%} of its memory limit and runs; no other is near it"

@@ -41,10 +41,10 @@ def parse_repair(text: str) -> tuple[str, str]:
 
 async def repair_component(lab: Lab, repair: str, component: str) -> str:
     """Carry out a repair, and return one line of result. Raises RepairError and PlatformError."""
-    containers = {c.service: c for c in await lab.list_containers()}
-    if component not in containers:
-        raise RepairError(describe_not_found("component", component, containers))
-    return await lab.repair_container(repair, containers[component])
+    instances = {c.service: c for c in await lab.list_instances()}
+    if component not in instances:
+        raise RepairError(describe_not_found("component", component, instances))
+    return await lab.repair_instance(repair, instances[component])
 
 
 @dataclass

@@ -189,7 +189,7 @@ class DeedWatch:
     def __init__(self, deed: Deed, before: View) -> None:
         self._deed = deed
         self._earlier_ids = {i.id for i in before.injections}
-        self._started = {name: box.started for name, box in before.cluster.containers.items()}
+        self._started = {name: box.started for name, box in before.cluster.instances.items()}
         self._usual = measure_baseline_ops(before.cluster) or 0.0
         self._well_since: float | None = None
         self._refuting_checks = 0
@@ -203,7 +203,7 @@ class DeedWatch:
         """Start the time limit of the deed."""
         self.due = self._checked_at = view.now
         self._running = bool(view.active)
-        self._started = {name: box.started for name, box in view.cluster.containers.items()}
+        self._started = {name: box.started for name, box in view.cluster.instances.items()}
 
     def check_view(self, view: View) -> None:
         """Check the present view."""
@@ -234,7 +234,7 @@ class DeedWatch:
         self._well_since = view.now if self._well_since is None else self._well_since
         if view.now - self._well_since < MIN_HEALTHY_S:
             return None
-        restarted = [n for n, box in view.cluster.containers.items() if box.started > self._started.get(n, 0)]
+        restarted = [n for n, box in view.cluster.instances.items() if box.started > self._started.get(n, 0)]
         if restarted:
             return DeedResult(0.25, f"healthy again, but {', '.join(restarted)} was restarted needlessly")
         return DeedResult(1.0, f"healthy again {self._format_duration(view)}, and nothing was restarted")

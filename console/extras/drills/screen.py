@@ -282,7 +282,7 @@ class DrillScreen(ConsoleScreen):
         if field == "kind":
             return ("none", *(w.value for w in FaultWord if w != FaultWord.UNKNOWN))
         cluster = self.view.cluster
-        known = sorted({*cluster.stores, *cluster.members, *cluster.containers}, key=natural_sort_key)
+        known = sorted({*cluster.stores, *cluster.members, *cluster.instances}, key=natural_sort_key)
         return tuple(known) if field == "component" else ()
 
     @on(FieldFilled)

@@ -32,12 +32,12 @@ def _remove_engine_details(view: View) -> View:
     That it is frozen or on no network would be the answer; `docker ps` and `docker inspect` in another terminal tell
     it.
     """
-    containers = {
+    instances = {
         name: structs.replace(c, state="running" if c.state == "paused" else c.state, networks=None)
-        for name, c in view.cluster.containers.items()
+        for name, c in view.cluster.instances.items()
     }
     events = tuple(e for e in view.timeline if not (e.source == DOCKER and any(w in e.text for w in _TELLING_WORDS)))
-    return replace(view, cluster=structs.replace(view.cluster, containers=containers), timeline=events)
+    return replace(view, cluster=structs.replace(view.cluster, instances=instances), timeline=events)
 
 
 class _VeiledLookups:

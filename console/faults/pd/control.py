@@ -9,8 +9,8 @@ from typing_extensions import TypedDict
 from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import (
     Check,
-    ContainerUndo,
     FaultKind,
+    InstanceUndo,
     NoEffectError,
     Order,
     UndoT,
@@ -22,7 +22,7 @@ from console.model.component import Role
 from console.model.fault import Availability
 from console.model.platform import PlatformError
 from console.model.vocabulary import SHUFFLE_SCHEDULERS, FaultWord
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.tikv.address import PD_PORT
 
 from . import admin as pd_admin
@@ -43,17 +43,17 @@ SCHEDULE_LIMITS = (
 _Members = TypedDict("_Members", {"from": str, "to": str})
 
 
-class TransferUndo(ContainerUndo, _Members):
+class TransferUndo(InstanceUndo, _Members):
     """The plan of a transfer of PD's leadership."""
 
 
-class StoreUndo(ContainerUndo):
+class StoreUndo(InstanceUndo):
     """The plan of a fault that PD keeps for one store."""
 
     store: int  # PD's id of it
 
 
-class ScheduleUndo(ContainerUndo):
+class ScheduleUndo(InstanceUndo):
     """The plan of a stop of all scheduling."""
 
     limits: dict[str, int]  # the former values
@@ -70,7 +70,7 @@ class StoreLimitUndo(StoreUndo):
 class _ControlPlaneFault(FaultKind[Lab, UndoT]):
     """The base of kinds that need a PD member which this console can reach."""
 
-    outlives_container: ClassVar[bool] = True
+    outlives_instance: ClassVar[bool] = True
     works_everywhere: ClassVar[bool] = True
 
     async def check_availability(self, lab: Lab) -> Availability:
@@ -85,7 +85,7 @@ class LeaderTransfer(_ControlPlaneFault[TransferUndo]):
 
     spec = FAULTS[FaultWord.LEADER_TRANSFER].done_by("POST /leader/transfer/{member}")
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> TransferUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> TransferUndo:
         leader = await pd_admin.find_leader(lab)
         names = await lab.pd_queries.map_member_names()
         if leader != names.get(target.service, target.service):
@@ -128,7 +128,7 @@ class Eviction(_ControlPlaneFault[StoreUndo]):
 
     spec = FAULTS[FaultWord.EVICTION].done_by(f"POST /schedulers {_EVICT_SCHEDULER}")
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> StoreUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> StoreUndo:
         number = await lab.pd_queries.find_store_id(target.service)
         if number in await list_evicted_stores(lab):
             raise PlatformError(f"the leaders of {target.service} are being evicted already, not by this console")
@@ -158,38 +158,38 @@ class Eviction(_ControlPlaneFault[StoreUndo]):
         return f"DELETE /schedulers/{_EVICT_SCHEDULER}-{undo['store']}"
 
 
-class Shuffle(_ControlPlaneFault[ContainerUndo]):
+class Shuffle(_ControlPlaneFault[InstanceUndo]):
     """A fault that adds one of PD's schedulers for tests, which move or merge regions at random."""
 
     def __init__(self, word: FaultWord) -> None:
         self._scheduler, *_ = SHUFFLE_SCHEDULERS[word]
         super().__init__(FAULTS[word].done_by(f"POST /schedulers {self._scheduler}"))
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> ContainerUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> InstanceUndo:
         if self._scheduler in await list_schedulers(lab):
             raise PlatformError(f"PD runs {self._scheduler} already")
         return build_undo(target)
 
-    async def apply(self, lab: Lab, undo: ContainerUndo) -> None:
+    async def apply(self, lab: Lab, undo: InstanceUndo) -> None:
         await pd_admin.ask(lab, "POST", "/schedulers", {"name": self._scheduler})
 
-    async def check_effect(self, lab: Lab, undo: ContainerUndo) -> str:
+    async def check_effect(self, lab: Lab, undo: InstanceUndo) -> str:
         if self._scheduler not in await list_schedulers(lab):
             raise NoEffectError(f"PD does not list {self._scheduler}")
         return f"PD runs {self._scheduler}"
 
-    async def find_end(self, lab: Lab, undo: ContainerUndo) -> str:
+    async def find_end(self, lab: Lab, undo: InstanceUndo) -> str:
         return await find_lost_effect(self, lab, undo)
 
-    async def revert(self, lab: Lab, undo: ContainerUndo) -> None:
+    async def revert(self, lab: Lab, undo: InstanceUndo) -> None:
         if self._scheduler in await list_schedulers(lab):
             await _remove_scheduler(lab, self._scheduler)
 
-    async def verify(self, lab: Lab, undo: ContainerUndo) -> list[Check]:
+    async def verify(self, lab: Lab, undo: InstanceUndo) -> list[Check]:
         removed = self._scheduler not in await list_schedulers(lab)
         return [Check(removed, f"PD {'no longer' if removed else 'still'} runs {self._scheduler}", final=removed)]
 
-    def describe_revert(self, undo: ContainerUndo) -> str:
+    def describe_revert(self, undo: InstanceUndo) -> str:
         lasting = "; merged regions stay merged" if self.spec.kind == FaultWord.RANDOM_MERGE else ""
         return f"DELETE /schedulers/{self._scheduler}{lasting}"
 
@@ -229,7 +229,7 @@ class SchedulingStopped(_ControlPlaneFault[ScheduleUndo]):
     ends_by_itself: ClassVar[bool] = True
     spec = FAULTS[FaultWord.SCHEDULING_STOPPED].done_by("POST /config?ttlSecond=... with every schedule limit 0")
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> ScheduleUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> ScheduleUndo:
         before = await pd_admin.ask(lab, "GET", "/config/schedule")
         limits = {k: before[k] for k in SCHEDULE_LIMITS if isinstance(before, dict) and k in before}
         return {**build_undo(target), "limits": limits, "seconds": int(order.duration_s) + EXTRA_LIFETIME_S}
@@ -263,7 +263,7 @@ class StoreLimit(_ControlPlaneFault[StoreLimitUndo]):
 
     spec = FAULTS[FaultWord.STORE_LIMIT].done_by("POST /store/{id}/limit")
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> StoreLimitUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> StoreLimitUndo:
         number = await lab.pd_queries.find_store_id(target.service)
         limits = await pd_admin.ask(lab, "GET", "/stores/limit")
         before = limits.get(str(number)) if isinstance(limits, dict) else None

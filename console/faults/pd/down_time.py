@@ -19,7 +19,7 @@ from console.model.fault import Injection
 from console.model.platform import PlatformError
 from console.model.quantity import parse_quantity
 from console.model.text import pluralize
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 
 from . import admin as pd_admin
 
@@ -30,7 +30,7 @@ _SHARE_BY_STORE_SETTING = {"max-peer-down-duration": 1.0, "peer-stale-state-chec
 
 
 async def plan_down_time(
-    lab: Lab, targets: Sequence[ContainerFacts], seconds: float, live: Sequence[Injection]
+    lab: Lab, targets: Sequence[InstanceFacts], seconds: float, live: Sequence[Injection]
 ) -> SettingsUndo:
     """Return the present values for the plan of the revert; nothing for 0 seconds. Raises PlatformError."""
     if not seconds:
@@ -92,7 +92,7 @@ async def verify_down_time(lab: Lab, undo: SettingsUndo) -> list[Check]:
 async def _write_all(lab: Lab, of_pd: str, by_store: Mapping[str, Mapping[str, str]]) -> None:
     """Try every server, and raise the first failure afterwards."""
 
-    async def write_store(store: ContainerFacts) -> None:
+    async def write_store(store: InstanceFacts) -> None:
         values = {f"raftstore.{name}": value for name, value in by_store[store.service].items()}
         await _ask_store(lab, store, "POST", "/config?persist=false", values)
 
@@ -111,7 +111,7 @@ def _raise_first(results: Sequence[object]) -> None:
             raise result
 
 
-async def _list_running(lab: Lab, names: Mapping[str, object]) -> list[ContainerFacts]:
+async def _list_running(lab: Lab, names: Mapping[str, object]) -> list[InstanceFacts]:
     """Return those of the stores that run. One that has ended has forgotten the values: they are not in its file."""
     return [c for c in await lab.list_reachable() if c.service in names and c.running]
 
@@ -120,7 +120,7 @@ async def _read_pd(lab: Lab) -> str:
     return _read_duration("PD", read_mapping(await pd_admin.ask(lab, "GET", "/config/schedule")), PD_SETTING)
 
 
-async def _read_store(lab: Lab, store: ContainerFacts) -> dict[str, str]:
+async def _read_store(lab: Lab, store: InstanceFacts) -> dict[str, str]:
     section = read_mapping(read_mapping(await _ask_store(lab, store, "GET", "/config")).get("raftstore"))
     return {name: _read_duration(store.service, section, name) for name in _SHARE_BY_STORE_SETTING}
 
@@ -134,7 +134,7 @@ def _read_duration(owner: str, section: Mapping[str, Any], name: str) -> str:
     return text
 
 
-async def _ask_store(lab: Lab, store: ContainerFacts, method: str, path: str, body: Any = None) -> Any:
+async def _ask_store(lab: Lab, store: InstanceFacts, method: str, path: str, body: Any = None) -> Any:
     if (url := lab.build_url(store, Role.STORE.health_port)) is None:
         raise PlatformError(f"the status port of {store.service} cannot be reached from here; publish it")
     answer = await lab.pd.ask_member(store.service, url, method, path, body, deadline_s=pd_admin.ORDER_TIMEOUT_S)

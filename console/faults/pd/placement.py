@@ -15,7 +15,7 @@ from console.model.component import Role
 from console.model.fault import Availability
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.tikv.address import PD_PORT
 from console.tikv.pd_answers import reduce_rules
 
@@ -42,7 +42,7 @@ class LabelUndo(StoreUndo):
 class _PlacementFault(FaultKind[Lab, UndoT]):
     """The base of kinds that need a reachable PD with placement rules enabled, which is PD's default."""
 
-    outlives_container: ClassVar[bool] = True
+    outlives_instance: ClassVar[bool] = True
     works_everywhere: ClassVar[bool] = True
 
     async def check_availability(self, lab: Lab) -> Availability:
@@ -64,7 +64,7 @@ class PlacementConflict(_PlacementFault[RuleUndo]):
         f"POST /config/rule in a rule group of its own ({RULE_GROUP}): one replica more than there are stores"
     )
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> RuleUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> RuleUndo:
         replicas = int(reduce_rules(await list_rules(lab))["replicas"])
         stores = await _count_candidate_stores(lab)
         if stores > replicas:
@@ -108,7 +108,7 @@ class MissingLabel(_PlacementFault[LabelUndo]):
         "DELETE /store/{id}/label: the first location label the store has, else its first label"
     )
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> LabelUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> LabelUndo:
         labels = (await lab.pd_queries.read_store_labels()).get(target.service) or {}
         key = next(
             (name for name in (*await lab.pd_queries.read_location_labels(), *sorted(labels)) if name in labels), None

@@ -120,9 +120,9 @@ async def _wait_until_ready(project: str, timeout_s: float) -> int:
 
 async def _explain_client(session: Session) -> str:
     """Return the client's last line, and the way to another build of it."""
-    client = next(c for c in session.view().cluster.containers.values() if c.role is Role.LOAD)
+    client = next(c for c in session.view().cluster.instances.values() if c.role is Role.LOAD)
     lines: list[str] = []
-    if (containers := session.components.plan.containers) is not None:
+    if (containers := session.components.plan.instances) is not None:
         with contextlib.suppress(PlatformError):
             lines = (await containers.read_log_tail(client.id, 50)).strip().splitlines()
     last = next((line for line in reversed(lines) if line.startswith("panic")), lines[-1] if lines else "nothing")

@@ -13,8 +13,8 @@ from typing import Any
 from console.faults.lab import Lab, Machine, build_tls
 from console.model.crash import LastWords
 from console.model.finite_number import parse_whole
-from console.observe.container_facts import HELPER_LABEL, ContainerFacts
-from console.observe.container_source import SourceOutlet
+from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
+from console.observe.instance_source import SourceOutlet
 from console.settings import Settings
 from console.tikv.tls import NO_TLS, TlsAccess
 
@@ -100,13 +100,13 @@ class DockerLab(Lab):
     async def count_cores(self) -> int | None:
         return parse_whole((await self.ask_once(f"info of {self.host}", self.engine.read_info)).get("NCPU"))
 
-    async def list_containers(self) -> list[ContainerFacts]:
+    async def list_instances(self) -> list[InstanceFacts]:
         return await self.compose.list_containers()
 
-    async def list_reachable(self) -> list[ContainerFacts]:
+    async def list_reachable(self) -> list[InstanceFacts]:
         return await self.compose.list_containers(reachable=True)
 
-    async def inspect_container(self, container: str) -> ContainerFacts | None:
+    async def inspect_instance(self, container: str) -> InstanceFacts | None:
         return await self.compose.inspect_container(container, self.compose.engines.get(self.host))
 
     def find_control(self, container: str) -> Engine:
@@ -116,18 +116,18 @@ class DockerLab(Lab):
     async def observe(self, outlet: SourceOutlet) -> None:
         await DockerSource(self.compose, outlet.directory, outlet.clock, outlet.emit, outlet.pace).run()
 
-    async def describe_container(self, container: str) -> tuple[ContainerFacts, dict[str, Any]]:
+    async def describe_instance(self, container: str) -> tuple[InstanceFacts, dict[str, Any]]:
         inspected = await self.compose.inspect(container)
         return parse_container(inspected, EngineEndpoint("", "")), inspected
 
-    async def repair_container(self, repair: str, container: ContainerFacts) -> str:
+    async def repair_instance(self, repair: str, container: InstanceFacts) -> str:
         if repair == "connect":
             return await self._connect_container(self.find_control(container.id), container)
-        return await super().repair_container(repair, container)
+        return await super().repair_instance(repair, container)
 
-    async def _connect_container(self, engine: Engine, container: ContainerFacts) -> str:
+    async def _connect_container(self, engine: Engine, container: InstanceFacts) -> str:
         """Attach a container to every network of the others, under its own name."""
-        others = [c for c in await self.list_containers() if c.id != container.id and c.host == container.host]
+        others = [c for c in await self.list_instances() if c.id != container.id and c.host == container.host]
         missing = sorted({n for c in others for n in c.networks} - set(container.networks))
         for network in missing:
             await engine.connect(network, container.id, aliases=[container.service])
@@ -137,7 +137,7 @@ class DockerLab(Lab):
     async def read_log_tail(self, container: str, lines: int) -> str:
         return await self.find_control(container).read_log_tail(container, lines)
 
-    async def read_last_words(self, ended: ContainerFacts) -> LastWords | None:
+    async def read_last_words(self, ended: InstanceFacts) -> LastWords | None:
         return await last_words.read_last_words(self.compose.engines.get(ended.host, self.engine), ended)
 
     def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:
@@ -163,7 +163,7 @@ class DockerLab(Lab):
     async def take_snapshot(self) -> dict[str, Any]:
         helpers = [r for e in self.compose.engines.values() for r in await e.list_containers({HELPER_LABEL: None})]
         seen: dict[str, Any] = {"helpers": sorted(str(r["Id"]) for r in helpers)}
-        for container in await self.list_containers():
+        for container in await self.list_instances():
             raw = await self.compose.inspect(container.id)
             state = raw.get("State") or {}
             host = raw.get("HostConfig") or {}

@@ -8,7 +8,7 @@ from datetime import datetime
 
 from console.boundary import caps
 from console.model.crash import LastWords
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.tikv.command_line import read_flags
 from console.tikv.last_words import find_last_words, select_logged_since
 
@@ -18,7 +18,7 @@ from .engine import Engine, EngineError, parse_container
 START_MARGIN_S = 0.1
 
 
-async def read_last_words(engine: Engine, ended: ContainerFacts) -> LastWords | None:
+async def read_last_words(engine: Engine, ended: InstanceFacts) -> LastWords | None:
     """Return the last words of a process; None if it left none, or its container is gone. Raises EngineError."""
     try:
         output = await engine.read_log_tail(ended.id, caps.LAST_OUTPUT.most_items, with_times=True)
@@ -52,7 +52,7 @@ def _join_pieces(text: str, stamp: str) -> str:
     return text.replace(f"{stamp} ", "")
 
 
-async def _read_log_file(engine: Engine, ended: ContainerFacts, since: float) -> LastWords | None:
+async def _read_log_file(engine: Engine, ended: InstanceFacts, since: float) -> LastWords | None:
     path = read_flags(ended.command).get("--log-file", "")
     if not path.startswith("/"):
         return None

@@ -11,7 +11,7 @@ from console.faults.platform import WantedLab
 from console.model.exit_codes import ExitCode
 from console.model.platform import MEMBERS_MARK, NoClusterError, OpenError, PlatformError
 from console.model.text import clean_line
-from console.observe.container_facts import ALLOW_LABEL
+from console.observe.instance_facts import ALLOW_LABEL
 from console.settings import Settings
 
 from .engine import Engine, EngineEndpoint, find_endpoints

@@ -11,8 +11,8 @@ from console.model.finite_number import parse_whole
 from console.model.observation import DOCKER, Observation, name_engine_source, read_network_event
 from console.observe.addresses import ComponentAddresses
 from console.observe.clock import Clock
-from console.observe.container_facts import HELPER_LABEL, ContainerFacts
-from console.observe.container_source import build_row
+from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
+from console.observe.instance_source import build_row
 from console.observe.pace import FIXED_PACE, PERIODS, Pace, RepeatedQuestion
 from console.observe.supervised_source import Emit, HealthReporter, repeat_every, supervise
 
@@ -58,7 +58,7 @@ class DockerSource:
             for watch in self._watches:
                 group.create_task(watch.run())
 
-    def publish(self, host: str, containers: Sequence[ContainerFacts], report_ok: Callable[[], None]) -> None:
+    def publish(self, host: str, containers: Sequence[InstanceFacts], report_ok: Callable[[], None]) -> None:
         """Pass on what a host's engine shows now, together with the containers of the other hosts."""
         self._away.discard(host)
         named = self._project.adopt(host, containers)
@@ -70,9 +70,9 @@ class DockerSource:
         """Show the containers of a host as unobservable, where there are others to show. They may well run."""
         if len(self._watches) > 1 and host not in self._away:
             self._away.add(host)
-            self._emit_containers(list(self._directory.containers.values()))
+            self._emit_containers(list(self._directory.instances.values()))
 
-    def _emit_containers(self, containers: Sequence[ContainerFacts]) -> None:
+    def _emit_containers(self, containers: Sequence[InstanceFacts]) -> None:
         rows = [{**build_row(c), "name": _qualify_name(c.name, c.host)} for c in containers]
         rows = [{**r, "state": UNOBSERVABLE} if r.get("host") in self._away else r for r in rows]
         self._emit(Observation(self._clock.now(), DOCKER, "containers", rows))
@@ -99,10 +99,10 @@ class _EngineWatch:
         self._emit = emit
         self._host = engine.where.host
         name = name_engine_source(self._host)
-        self._health = HealthReporter(name, emit, clock, PERIODS[RepeatedQuestion.CONTAINERS].full)
-        self._events = HealthReporter(f"{name} events", emit, clock, PERIODS[RepeatedQuestion.CONTAINERS].full)
+        self._health = HealthReporter(name, emit, clock, PERIODS[RepeatedQuestion.INSTANCES].full)
+        self._events = HealthReporter(f"{name} events", emit, clock, PERIODS[RepeatedQuestion.INSTANCES].full)
         self._counters = HealthReporter(f"{name} stats", emit, clock, PERIODS[RepeatedQuestion.STATISTICS].full)
-        self._pace = Pace(lambda: len(directory.containers))
+        self._pace = Pace(lambda: len(directory.instances))
         self._probes = probes
         self._gate = asyncio.Semaphore(MAX_PARALLEL_CALLS)
         self._sample_gate = asyncio.Semaphore(MAX_PARALLEL_SAMPLES)
@@ -110,7 +110,7 @@ class _EngineWatch:
         self._answered = asyncio.Event()  # set while the engine answers
         self._hears_events = False  # whether the engine's events are received
         self._all_sampled = False  # whether the last read got all statistics; if not, each container is read on its own
-        self._containers: list[ContainerFacts] = []  # the result of the last inspection
+        self._containers: list[InstanceFacts] = []  # the result of the last inspection
         self._inspected = -INSPECT_PERIOD_S
 
     async def run(self) -> None:
@@ -134,7 +134,7 @@ class _EngineWatch:
         while True:
             self._look.clear()
             try:
-                await self._list_containers(changed)
+                await self._list_instances(changed)
             except EngineError:
                 self._answered.clear()
                 self._source.mark_away(self._host)
@@ -142,9 +142,9 @@ class _EngineWatch:
             self._answered.set()
             try:
                 # Without the engine's events, only the list tells of a change.
-                full_s = PERIODS[RepeatedQuestion.CONTAINERS].full
+                full_s = PERIODS[RepeatedQuestion.INSTANCES].full
                 self._health.period_s = (
-                    self._probes.get_period(RepeatedQuestion.CONTAINERS) if self._hears_events else full_s
+                    self._probes.get_period(RepeatedQuestion.INSTANCES) if self._hears_events else full_s
                 )
                 async with asyncio.timeout(self._clock.to_real_seconds(self._health.period_s)):
                     await self._look.wait()
@@ -153,7 +153,7 @@ class _EngineWatch:
             except TimeoutError:
                 changed = False
 
-    async def _list_containers(self, changed: bool) -> None:
+    async def _list_instances(self, changed: bool) -> None:
         listed = await list_project_containers(self._engine, self._project.name, self._project.mapping)
         if changed or not self._is_unchanged(listed):
             answers = await asyncio.gather(*(self._inspect_container(str(c["Id"])) for c in listed))
@@ -167,7 +167,7 @@ class _EngineWatch:
             return False
         return {(b.id, b.state) for b in self._containers} == {(str(c["Id"]), str(c.get("State"))) for c in listed}
 
-    async def _inspect_container(self, container: str) -> ContainerFacts | None:
+    async def _inspect_container(self, container: str) -> InstanceFacts | None:
         try:
             async with self._gate:
                 return parse_container(await self._engine.inspect(container), self._engine.where)
@@ -194,18 +194,18 @@ class _EngineWatch:
     def _is_from_project(self, event: Mapping[str, Any]) -> bool:
         attributes = read_mapping(read_mapping(event.get("Actor")).get("Attributes"))
         if event.get("Type") == "network":
-            known = {f.id for f in self._directory.containers.values()}
+            known = {f.id for f in self._directory.instances.values()}
             return read_network_event(event)[0] in known
         if HELPER_LABEL in attributes or str(event.get("Action", "")).startswith("exec_"):
             return False
         if self._project.name == NO_COMPOSE_PROJECT:
             return str(read_mapping(event.get("Actor")).get("ID", "")) in {
-                b.id for b in self._directory.containers.values()
+                b.id for b in self._directory.instances.values()
             }
         return attributes.get(PROJECT_LABEL) == self._project.name
 
     async def _read_stats(self) -> None:
-        running = [f for f in self._directory.containers.values() if f.running and f.host == self._host]
+        running = [f for f in self._directory.instances.values() if f.running and f.host == self._host]
         together = SAMPLES_PER_CALL if self._all_sampled and self._engine.samples_at_once else 1
         self._all_sampled = False
         await asyncio.gather(*(self._read_samples(running[n : n + together]) for n in range(0, len(running), together)))
@@ -213,7 +213,7 @@ class _EngineWatch:
         self._counters.period_s = self._get_stats_period()
         self._counters.report_ok()
 
-    async def _read_samples(self, containers: Sequence[ContainerFacts]) -> None:
+    async def _read_samples(self, containers: Sequence[InstanceFacts]) -> None:
         async with self._sample_gate:
             samples = await self._engine.read_stats([c.id for c in containers])
         for container in containers:

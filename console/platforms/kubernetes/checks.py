@@ -12,7 +12,7 @@ from console.faults.kind import Order
 from console.faults.platform import DoctorCheck
 from console.model.component import Role
 from console.model.platform import PlatformError
-from console.observe.container_facts import ALLOW_LABEL, ContainerFacts
+from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 from console.platforms.kubernetes.pods import ZONE_LABEL, to_kube_label
 from console.tikv.command_line import read_flags
 
@@ -78,7 +78,7 @@ async def check_all(lab: KubeLab) -> list[DoctorCheck]:
     found = [DoctorCheck("kubernetes", True, served), *(_describe_rights(missing) or [all_there])]
     if any(r.resource == "pods" and r.verb != "delete" for r in missing):
         return found
-    pods = await lab.list_containers()
+    pods = await lab.list_instances()
     count = {role: sum(p.role is role for p in pods) for role in (Role.PD, Role.STORE, Role.LOAD)}
     text = f"{count[Role.PD]} PD members, {count[Role.STORE]} stores and {count[Role.LOAD]} load clients"
     if not count[Role.PD] or not count[Role.STORE]:
@@ -143,14 +143,14 @@ def _check_permission(lab: KubeLab) -> DoctorCheck:
     return DoctorCheck("permission", None, f"the namespace has no label {label}=true, so nothing is injected", remedy)
 
 
-def _check_zones(pods: Sequence[ContainerFacts]) -> DoctorCheck:
+def _check_zones(pods: Sequence[InstanceFacts]) -> DoctorCheck:
     if zones := sorted({p.zone for p in pods if p.zone}):
         return DoctorCheck("zones", True, ", ".join(zones))
     remedy = "a ClusterRole with the right to list nodes shows them, if the nodes have the label"
     return DoctorCheck("zones", None, f"no pod or node shows its {ZONE_LABEL}", remedy)
 
 
-async def _check_kinds(lab: KubeLab, pods: Sequence[ContainerFacts]) -> list[DoctorCheck]:
+async def _check_kinds(lab: KubeLab, pods: Sequence[InstanceFacts]) -> list[DoctorCheck]:
     """Let the server, its webhooks and Chaos Mesh judge an object of each kind; nothing is injected."""
     target = next((p for p in pods if p.role is Role.STORE), None)
     if target is None:

@@ -9,8 +9,8 @@ from typing import Any, ClassVar
 from console.faults.lab import Lab, ProcessControl, build_tls
 from console.model.crash import LastWords
 from console.model.platform import PlatformError
-from console.observe.container_facts import ALLOW_LABEL, ContainerFacts
-from console.observe.container_source import SourceOutlet
+from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
+from console.observe.instance_source import SourceOutlet
 from console.settings import Settings
 from console.tikv.last_words import find_last_words
 from console.tikv.tls import NO_TLS
@@ -39,16 +39,16 @@ class KubeLab(Lab):
         pods.bridge.tls = build_tls(settings)
         return KubeLab(f"{pods.api.access.server}/{pods.namespace}/{pods.cluster}", pods)
 
-    async def list_containers(self) -> list[ContainerFacts]:
-        return await self.pods.list_containers()
+    async def list_instances(self) -> list[InstanceFacts]:
+        return await self.pods.list_instances()
 
-    async def list_reachable(self) -> list[ContainerFacts]:
-        return self.pods.watched or await self.list_containers()
+    async def list_reachable(self) -> list[InstanceFacts]:
+        return self.pods.watched or await self.list_instances()
 
-    async def inspect_container(self, container: str) -> ContainerFacts | None:
+    async def inspect_instance(self, container: str) -> InstanceFacts | None:
         name = self.pods.find_name(container)
         if name is None:
-            return await super().inspect_container(container)
+            return await super().inspect_instance(container)
         pod = await self.pods.find_pod(name)
         return pod if pod is not None and pod.id == container else None
 
@@ -58,17 +58,17 @@ class KubeLab(Lab):
     async def observe(self, outlet: SourceOutlet) -> None:
         await PodSource(self.pods, outlet).run()
 
-    async def open_port(self, container: ContainerFacts, port: int) -> tuple[str, int]:
+    async def open_port(self, container: InstanceFacts, port: int) -> tuple[str, int]:
         return "127.0.0.1", await self.pods.bridge.forward(f"{self.pods.path}/{container.name}", port)
 
-    async def describe_container(self, container: str) -> tuple[ContainerFacts, Mapping[str, Any]]:
+    async def describe_instance(self, container: str) -> tuple[InstanceFacts, Mapping[str, Any]]:
         inspected = await self.pods.inspect(container)
         return parse_pod(inspected, self.pods.permissions), inspected
 
     async def read_log_tail(self, container: str, lines: int) -> str:
         return await self.pods.read_log_tail(container, lines)
 
-    async def read_last_words(self, ended: ContainerFacts) -> LastWords | None:
+    async def read_last_words(self, ended: InstanceFacts) -> LastWords | None:
         return await asyncio.to_thread(find_last_words, await self.pods.read_last_output(ended))
 
     def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:

@@ -13,7 +13,7 @@ from console.boundary.shapes import read_list, read_mapping
 from console.model.component import Role, natural_sort_key
 from console.model.own_process import allow_files_for
 from console.model.platform import KUBE_SCHEME, PlatformError, format_kube_address
-from console.observe.container_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, ContainerFacts
+from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, InstanceFacts
 
 from .api.client import KubeApi
 from .api.config import load_access
@@ -44,11 +44,11 @@ class KubePods:
         self.permissions: dict[str, str] = {}  # the console's own labels on the namespace
         self._labels_by_node: dict[str, Mapping[str, Any]] = {}
         self._may_list_nodes = True
-        self.watched: list[ContainerFacts] = []  # the cluster's pods, as long as a watch keeps them up to date
+        self.watched: list[InstanceFacts] = []  # the cluster's pods, as long as a watch keeps them up to date
         self.last_list: tuple[list[Mapping[str, Any]], str] | None = None  # the last answer of `list_pods`
         self.bridge = PortBridge(api)
         self._pods: dict[str, Mapping[str, Any]] = {}  # by uid, as listed last
-        self._facts: dict[tuple[str, ...], ContainerFacts] = {}  # of these, by `_get_key`
+        self._facts: dict[tuple[str, ...], InstanceFacts] = {}  # of these, by `_get_key`
 
     @staticmethod
     def find(address: str) -> KubePods:
@@ -99,7 +99,7 @@ class KubePods:
         self.last_list = pods, str(read_mapping(answer.get("metadata")).get("resourceVersion", ""))
         return self.last_list
 
-    async def adopt(self, pods: Iterable[Mapping[str, Any]]) -> list[ContainerFacts]:
+    async def adopt(self, pods: Iterable[Mapping[str, Any]]) -> list[InstanceFacts]:
         """Return the cluster's pods, sorted by name, with ports that can be reached from here."""
         keyed = {self._get_key(pod): pod for pod in pods}
         read = {key: self._facts.get(key) or parse_pod(pod, self.permissions) for key, pod in keyed.items()}
@@ -117,7 +117,7 @@ class KubePods:
         metadata = read_mapping(pod.get("metadata"))
         return str(metadata.get("uid")), str(metadata.get("resourceVersion")), *self.permissions.values()
 
-    async def _publish(self, facts: ContainerFacts) -> ContainerFacts:
+    async def _publish(self, facts: InstanceFacts) -> InstanceFacts:
         path = f"{self.path}/{facts.name}"
         ports = {
             port: ("127.0.0.1", await self.bridge.open(path, int(port.partition("/")[0]), facts.addresses))
@@ -126,7 +126,7 @@ class KubePods:
         zone = facts.zone or str(self._labels_by_node.get(facts.host, {}).get(ZONE_LABEL, ""))
         return replace(facts, published=ports, zone=zone)
 
-    async def list_containers(self) -> list[ContainerFacts]:
+    async def list_instances(self) -> list[InstanceFacts]:
         """Return the cluster's pods, sorted by name, with the namespace's present permissions.
 
         Raises PlatformError.
@@ -134,7 +134,7 @@ class KubePods:
         (pods, _), _ = await asyncio.gather(self.list_pods(), self.read_permissions())
         return await self.adopt(pods)
 
-    async def find_pod(self, name: str) -> ContainerFacts | None:
+    async def find_pod(self, name: str) -> InstanceFacts | None:
         """Return the present pod of this name, which may be another one than before; None if there is none."""
         try:
             pod = read_mapping(await self.api.ask("GET", f"{self.path}/{name}"))
@@ -168,7 +168,7 @@ class KubePods:
         """Return the last lines of the main container's output."""
         return "\n".join([line async for line in self._read_log(container, lines, follow=False)])
 
-    async def read_last_output(self, ended: ContainerFacts) -> list[str]:
+    async def read_last_output(self, ended: InstanceFacts) -> list[str]:
         """Return the last lines of a process that has ended; none if its pod is gone, which takes them along."""
         try:
             if not await self._is_restarted(ended):
@@ -181,7 +181,7 @@ class KubePods:
                 return []
             raise
 
-    async def _is_restarted(self, ended: ContainerFacts) -> bool:
+    async def _is_restarted(self, ended: InstanceFacts) -> bool:
         present = parse_pod(await self.inspect(ended.id), self.permissions)
         if present.id != ended.id:
             raise PlatformError(f"the pod {ended.name} was replaced", 404)

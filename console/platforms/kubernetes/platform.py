@@ -18,7 +18,7 @@ from console.model.component import VOTING_ROLES, Role
 from console.model.exit_codes import ExitCode
 from console.model.platform import KUBE_SCHEME, OpenError, PlatformError
 from console.model.vocabulary import FaultWord
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.settings import Settings
 
 from .api.client import KubeApi
@@ -36,7 +36,7 @@ from .namespace import KubePods, parse_kube_address
 class PodEviction(Eviction):
     """An eviction, unless the operator would remove its scheduler."""
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> StoreUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> StoreUndo:
         if target.labels.get(OPERATOR_2_LABEL):
             raise PlatformError("TiDB Operator v2 removes every eviction that is not its own")
         return await super().plan(lab, target, order)
@@ -45,7 +45,7 @@ class PodEviction(Eviction):
 class PodMissingLabel(MissingLabel):
     """A missing label, unless the operator would set it again."""
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order) -> LabelUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> LabelUndo:
         undo = await super().plan(lab, target, order)
         if target.labels.get(OPERATOR_2_LABEL) and undo["label"] in await lab.pd_queries.read_location_labels():
             raise PlatformError(f"TiDB Operator v2 sets the label {undo['label']} again from the node")
@@ -152,7 +152,7 @@ class KubePlatform(Platform[KubeLab]):
 async def _require_one_cluster(lab: KubeLab) -> None:
     """Raise OpenError unless the pods of the lab are those of exactly one cluster."""
     pods = lab.pods
-    found = await lab.list_containers()
+    found = await lab.list_instances()
     if not any(c.role in VOTING_ROLES for c in found):
         of = f" of the cluster {pods.cluster!r}" if pods.cluster else ""
         raise OpenError(

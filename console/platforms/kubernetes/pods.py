@@ -10,7 +10,7 @@ from console.boundary.shapes import read_list, read_mapping
 from console.model.component import ROLE_BY_CLIENT_PORT, ROLE_BY_FAMILY, Role
 from console.model.finite_number import parse_whole
 from console.model.text import clean_line
-from console.observe.container_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, ContainerFacts
+from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, InstanceFacts
 from console.tikv.command_line import find_program_role, list_advertised_addresses
 
 # Both versions of TiDB Operator set these two labels.
@@ -37,7 +37,7 @@ _FACTOR_BY_SUFFIX = {
 }
 
 
-def parse_pod(pod: Mapping[str, Any], permissions: Mapping[str, str]) -> ContainerFacts:
+def parse_pod(pod: Mapping[str, Any], permissions: Mapping[str, str]) -> InstanceFacts:
     """Read one pod.
 
     Args:
@@ -60,7 +60,7 @@ def parse_pod(pod: Mapping[str, Any], permissions: Mapping[str, str]) -> Contain
         ended = last or running
         running = {}
     reason = "" if running else _find_reason(status, container, waiting, last)
-    return ContainerFacts(
+    return InstanceFacts(
         id=str(metadata.get("uid", "")),
         name=name,
         service=name,

@@ -10,7 +10,7 @@ from console.boundary import caps, json_text
 from console.boundary.shapes import read_mapping
 from console.model.observation import KUBE
 from console.model.platform import PlatformError
-from console.observe.container_source import ListPublisher, SourceOutlet
+from console.observe.instance_source import ListPublisher, SourceOutlet
 from console.observe.supervised_source import supervise
 
 from .api.client import TOO_MANY_REQUESTS, wait_as_asked

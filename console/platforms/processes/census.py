@@ -14,7 +14,7 @@ from console.tikv.names import extract_service_name
 from console.tikv.pd_client import PdClient
 
 from . import discovery, membership
-from .discovery import Instance, LocalServer, ProcessId
+from .discovery import LocalServer, ProcessId, ServerSpec
 from .ports import OwnPorts, is_listening_elsewhere, list_held, locate_instance
 from .roster import read_roster, update_roster
 
@@ -33,7 +33,7 @@ class Census:
         self.ports = OwnPorts()
         self.strangers: list[LocalServer] = []  # processes of other users that pass for servers of this cluster
         self._microservices: list[str] = []  # the names of those of PD that run here
-        self._departed: dict[ProcessId, Instance] = {}  # the servers that have left, by their last process
+        self._departed: dict[ProcessId, ServerSpec] = {}  # the servers that have left, by their last process
 
     def get_server(self, server_id: str) -> LocalServer:
         """Return a server by its id. Raises PlatformError."""
@@ -175,7 +175,7 @@ class _OwnPd:
     ) -> None:
         self._client = client
         self._members = members  # those that run here
-        self._located: list[Instance] = []  # the same, at the ports that they hold
+        self._located: list[ServerSpec] = []  # the same, at the ports that they hold
         self._names: list[str] = []  # PD's own, of all its members
         self._addresses = _list_member_addresses((*members, *known))
         # Those of members here that belong to other clusters.
@@ -225,7 +225,7 @@ class _OwnPd:
         # It may call this PD by an address that PD does not know of itself.
         return self._foreign_addresses.isdisjoint(server.pd) and await self._is_listed(server.instance)
 
-    async def _is_listed(self, instance: Instance) -> bool:
+    async def _is_listed(self, instance: ServerSpec) -> bool:
         if instance.role is Role.STORE:
             return instance.dialled[0] in await membership.list_store_addresses(self._client, self._located)
         if instance.role is Role.TIDB:
@@ -237,7 +237,7 @@ def _list_member_addresses(servers: Iterable[LocalServer]) -> set[str]:
     return {address for server in servers if server.instance.role is Role.PD for address in server.pd}
 
 
-def _read_own_name(instance: Instance) -> str:
+def _read_own_name(instance: ServerSpec) -> str:
     """Return the name that a server has by PD or by its folder; empty if that is none of the console's kind."""
     name = membership.convert_member_name(instance.name) or extract_service_name(instance.name)
     return name if re.fullmatch(rf"{instance.role.traits.family}\d+", name) else ""

@@ -18,7 +18,7 @@ from console.faults.platform import WantedLab
 from console.model.exit_codes import ExitCode
 from console.model.platform import OpenError, PlatformError
 from console.model.text import clean_line
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.session.factory import describe_operator
 from console.settings import SettingsError, load_settings
 from console.storage import audit
@@ -91,7 +91,7 @@ async def _find_cluster(address: str) -> tuple[ProcessLab, list[str]]:
     return lab, [_describe_server(lab, facts) for facts in listed]
 
 
-def _describe_server(lab: ProcessLab, facts: ContainerFacts) -> str:
+def _describe_server(lab: ProcessLab, facts: InstanceFacts) -> str:
     user = lab.find_local_user(lab.get_instance(facts.id))
     place = f"{facts.service} at {facts.addresses[0]}"
     return f"{place} (user {user.name})" if user else place

@@ -63,7 +63,7 @@ _VERSION_PATTERN = re.compile(
 )  # as in pd-server-v8.5.0
 
 
-class Instance(Struct, frozen=True):
+class ServerSpec(Struct, frozen=True):
     """One server of a cluster, apart from its process: where it is reached, and where its files are."""
 
     name: str
@@ -119,7 +119,7 @@ class Playground(Struct, frozen=True):
 class LocalServer(Struct, frozen=True):
     """A server of this machine with its last process, and all that starts it again."""
 
-    instance: Instance
+    instance: ServerSpec
     process: ProcessId
     started_at: str
     command: tuple[str, ...]
@@ -151,7 +151,7 @@ def identify_process(process: psutil.Process) -> ProcessId:
 
 
 def format_start(process: psutil.Process) -> str:
-    """Return the start of a process as `ContainerFacts` has it."""
+    """Return the start of a process as `InstanceFacts` has it."""
     return datetime.fromtimestamp(process.create_time(), UTC).isoformat()
 
 
@@ -310,7 +310,7 @@ def _read_first(given: Mapping[str, str], places: Sequence[str]) -> str:
     return next((given[place] for place in places if given.get(place)), "")
 
 
-def _read_addresses(role: Role, given: Mapping[str, str]) -> Instance:
+def _read_addresses(role: Role, given: Mapping[str, str]) -> ServerSpec:
     """Return a server with its addresses alone. Others dial what it advertises; the console asks where it listens."""
     usual_port = role.traits.client_port or role.traits.port
     advertised_host = _read_first(given, _HOST_PLACES)
@@ -326,10 +326,10 @@ def _read_addresses(role: Role, given: Mapping[str, str]) -> Instance:
         dialled.append(complete_address(_read_first(given, _PEER_PLACES), "", PD_PEER_PORT))
     named = [text for place in _ALIAS_PLACES for text in given.get(place, "").split(",") if text]
     aliases = dict.fromkeys((listening, *(complete_address(text, "", role.traits.port) for text in named)))
-    return Instance("", role, tuple(dialled), status, listening=listening, aliases=tuple(aliases))
+    return ServerSpec("", role, tuple(dialled), status, listening=listening, aliases=tuple(aliases))
 
 
-def _list_pd_addresses(instance: Instance, given: Mapping[str, str]) -> tuple[str, ...]:
+def _list_pd_addresses(instance: ServerSpec, given: Mapping[str, str]) -> tuple[str, ...]:
     """Return the addresses by which a server knows its PD; none for a TiDB with a storage of its own."""
     if instance.role is Role.PD:
         return tuple(dict.fromkeys((instance.dialled[0], *instance.aliases)))

@@ -8,8 +8,8 @@ from typing import ClassVar, NamedTuple, TypeVar
 
 from console.faults.kind import (
     Check,
-    ContainerUndo,
     FaultKind,
+    InstanceUndo,
     MarkedUndo,
     NoEffectError,
     Order,
@@ -17,11 +17,11 @@ from console.faults.kind import (
     build_undo,
     check_running,
     find_restart,
-    require_container,
+    require_instance,
 )
 from console.model.fault import Availability
 from console.model.platform import PlatformError
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 
 from .lab import ProcessLab
 from .shell import LoginError, Shell
@@ -113,7 +113,7 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
                 return availability
         return Availability(True)
 
-    def plan_timer(self, target: ContainerFacts, order: Order) -> TimerPlan:
+    def plan_timer(self, target: InstanceFacts, order: Order) -> TimerPlan:
         """Return the part of a plan that all these faults have."""
         seconds = int(order.duration_s) + TIMER_MARGIN_S
         return {**build_undo(target), "id": order.id, "seconds": seconds, "hosts": [target.host], "pid": target.pid}
@@ -169,7 +169,7 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
     async def verify(self, lab: ProcessLab, undo: HostUndoT) -> list[Check]:
         if holding := await self._list_holding(lab, undo):
             return [Check(False, f"it is still there on {holding[0].title}", final=False)]
-        if not (facts := await require_container(lab, undo)).running:
+        if not (facts := await require_instance(lab, undo)).running:
             raise TargetGoneError(f"it is removed, and {facts.service} is {facts.state_text}, not by this console")
         return [Check(True, "nothing of it is left on the host"), *await check_running(lab, undo)]
 
@@ -178,8 +178,8 @@ def _list_shells(lab: ProcessLab, undo: HostUndo) -> list[Shell]:
     return [lab.get_shell(host) for host in undo["hosts"]]
 
 
-async def require_same_process(lab: ProcessLab, undo: ContainerUndo) -> None:
+async def require_same_process(lab: ProcessLab, undo: InstanceUndo) -> None:
     """Raise PlatformError unless the process that was chosen still runs."""
-    facts = await lab.inspect_container(undo["container"])
+    facts = await lab.inspect_instance(undo["container"])
     if facts is None or not facts.running or facts.started_at != undo["started_at"]:
         raise PlatformError(f"the process of {undo['name']} that was chosen has ended")

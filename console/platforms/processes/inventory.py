@@ -17,7 +17,7 @@ from console.tikv.address import get_host
 from console.tikv.pd_client import PdClient
 
 from . import membership
-from .discovery import Instance
+from .discovery import ServerSpec
 from .ports import find_open, move_to_host
 from .shell import Shell
 from .ssh import SshShell
@@ -47,7 +47,7 @@ class Inventory:
             raise PlatformError(f"there is no server {server_id}", 404)
         return self.deployment.servers[server_id]
 
-    def get_instance(self, server_id: str) -> Instance:
+    def get_instance(self, server_id: str) -> ServerSpec:
         """Return a server with the addresses at which this machine reaches it. Raises PlatformError."""
         instance = self.get_server(server_id).instance
         status = self._reached.get(server_id, instance.status)
@@ -60,7 +60,7 @@ class Inventory:
         is_absent = server_id in self._departed or server_id in self._unstarted
         return server_id in self.deployment.servers and not is_absent
 
-    def list_present(self) -> list[Instance]:
+    def list_present(self) -> list[ServerSpec]:
         """Return the servers that are part of the cluster now."""
         return [self.get_instance(server_id) for server_id in self.deployment.servers if self.is_present(server_id)]
 

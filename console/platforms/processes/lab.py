@@ -28,13 +28,13 @@ from console.model.crash import LastWords
 from console.model.finite_number import parse_whole
 from console.model.observation import PLATFORM, Observation
 from console.model.platform import PlatformError
-from console.observe.container_facts import ALLOW_LABEL, ContainerFacts
-from console.observe.container_source import SourceOutlet
+from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
+from console.observe.instance_source import SourceOutlet
 from console.settings import get_state_dir
 from console.tikv.address import split_address
 
 from .control_groups import NO_LIMIT
-from .discovery import LOOPBACK_HOST, Instance
+from .discovery import LOOPBACK_HOST, ServerSpec
 from .log_files import FileEnd, LogFiles, read_local_end, read_remote_end
 from .shell import Shell
 from .users import User, open_as
@@ -72,15 +72,15 @@ class ProcessLab(Lab, ProcessControl):
         return LogFiles(self._read_file_end, self.get_instance)
 
     @abstractmethod
-    def find_local_user(self, instance: Instance) -> User | None:
+    def find_local_user(self, instance: ServerSpec) -> User | None:
         """Return the user of a server on this machine; None on another host, where the login is that user."""
 
-    async def _read_file_end(self, instance: Instance, path: str, offset: int, most: int) -> FileEnd | None:
+    async def _read_file_end(self, instance: ServerSpec, path: str, offset: int, most: int) -> FileEnd | None:
         if user := self.find_local_user(instance):
             return await asyncio.to_thread(read_local_end, user, path, offset, most)
         return await read_remote_end(self.get_shell(instance.host), path, offset, most)
 
-    async def find_data_device(self, instance: Instance) -> str:
+    async def find_data_device(self, instance: ServerSpec) -> str:
         """Return `MAJOR:MINOR` of the device with a server's data; empty if it is not known. Raises PlatformError."""
         if user := self.find_local_user(instance):
             return await asyncio.to_thread(_read_device, user, instance.data or ".")
@@ -88,7 +88,7 @@ class ProcessLab(Lab, ProcessControl):
         device = (await self.get_shell(instance.host).run(script)).strip()
         return device if DEVICE_PATTERN.fullmatch(device) else ""
 
-    async def read_last_words(self, ended: ContainerFacts) -> LastWords | None:
+    async def read_last_words(self, ended: InstanceFacts) -> LastWords | None:
         return await self.log_files.read_last_words(ended, ended.started_s or math.inf)
 
     @property
@@ -110,11 +110,11 @@ class ProcessLab(Lab, ProcessControl):
         await self.start(container)
 
     @abstractmethod
-    def get_instance(self, container: str) -> Instance:
+    def get_instance(self, container: str) -> ServerSpec:
         """Return a server by its id. Raises PlatformError."""
 
     @abstractmethod
-    async def plan_signal(self, target: ContainerFacts, order: Order, *, ends_process: bool) -> SignalPlan:
+    async def plan_signal(self, target: InstanceFacts, order: Order, *, ends_process: bool) -> SignalPlan:
         """Return what the revert of a pause or an end needs. Raises PlatformError if it could not be reverted."""
 
     async def begin_signal(self, undo: SignalUndo) -> None:
@@ -165,7 +165,7 @@ class ProcessLab(Lab, ProcessControl):
         except (OSError, ValueError):
             return {}
 
-    async def list_anew(self) -> list[ContainerFacts]:
+    async def list_anew(self) -> list[InstanceFacts]:
         """Return the servers that can be reached, by no earlier search. Raises PlatformError."""
         return await self.list_reachable()
 
@@ -199,12 +199,12 @@ class ProcessLab(Lab, ProcessControl):
             notes = [f"observing only: {self.missing_permission}", *notes]
         return "; ".join(notes)
 
-    def build_facts(self, instance: Instance, **state: Any) -> ContainerFacts:
+    def build_facts(self, instance: ServerSpec, **state: Any) -> InstanceFacts:
         """Return the facts of a server whose process has this state."""
         host, port = split_address(instance.status)
         # PD may know a server on the loopback by that name.
         by_name = [a.replace(LOOPBACK_HOST, "localhost") for a in instance.addresses if LOOPBACK_HOST in a]
-        facts = ContainerFacts(
+        facts = InstanceFacts(
             instance.id,
             instance.name,
             instance.name,
@@ -217,7 +217,7 @@ class ProcessLab(Lab, ProcessControl):
         )
         return replace(facts, **state)
 
-    async def open_port(self, container: ContainerFacts, port: int) -> tuple[str, int]:
+    async def open_port(self, container: InstanceFacts, port: int) -> tuple[str, int]:
         """A server has one port for its clients, whatever its number."""
         instance = self.get_instance(container.id)
         host, own_port = split_address(instance.listening or instance.dialled[0])

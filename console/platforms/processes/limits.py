@@ -8,12 +8,12 @@ from shlex import quote
 from typing import ClassVar, NamedTuple, NotRequired, cast
 
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Order, require_container
+from console.faults.kind import Order, require_instance
 from console.faults.process import ReturnPlan, SignalUndo
 from console.model.finite_number import parse_whole
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 
 from .control_groups import MOUNT, NAME_PREFIX, check_group, find_unit
 from .held_fault import DISSOLVE_GROUP, HostFault, HostUndo
@@ -93,7 +93,7 @@ class Limit(HostFault[LimitUndo]):
 
     slows_store: ClassVar[bool] = True
 
-    async def plan(self, lab: ProcessLab, target: ContainerFacts, order: Order) -> LimitUndo:
+    async def plan(self, lab: ProcessLab, target: InstanceFacts, order: Order) -> LimitUndo:
         word = FaultWord(self.spec.kind)
         files = _LIMIT_FILES[word]
         controller = files.v2.controller
@@ -162,13 +162,13 @@ class Limit(HostFault[LimitUndo]):
         return f"grep -sw -- {quote(value)} {_quote_file(undo)} || :"
 
     async def check_effect(self, lab: ProcessLab, undo: LimitUndo) -> str:
-        if self.spec.kind == FaultWord.MEMORY and not (await require_container(lab, undo)).running:
+        if self.spec.kind == FaultWord.MEMORY and not (await require_instance(lab, undo)).running:
             return f"{undo['service']} has died at the limit"
         return await super().check_effect(lab, undo)
 
     async def revert(self, lab: ProcessLab, undo: LimitUndo) -> None:
         await super().revert(lab, undo)
-        if self.spec.kind == FaultWord.MEMORY and not (await require_container(lab, undo)).running:
+        if self.spec.kind == FaultWord.MEMORY and not (await require_instance(lab, undo)).running:
             lab.recall_server(undo, will_start=True)
             await lab.start(undo["container"])
             undo["ends_process"] = True
@@ -179,7 +179,7 @@ class Limit(HostFault[LimitUndo]):
         return f"{how}; a timer on the host does that after {undo['seconds']} s in any case"
 
 
-async def _read_group(lab: ProcessLab, target: ContainerFacts, word: FaultWord) -> dict[str, str]:
+async def _read_group(lab: ProcessLab, target: InstanceFacts, word: FaultWord) -> dict[str, str]:
     files = _LIMIT_FILES[word]
     is_of_disk = word is FaultWord.DISK_SLOW
     script = _READ_GROUP.format(

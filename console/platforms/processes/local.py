@@ -25,15 +25,15 @@ from console.model.observation import PLATFORM
 from console.model.own_process import BEAT_S, calculate_beat_delay
 from console.model.platform import LOCAL_SCHEME, PlatformError
 from console.model.text import join_words
-from console.observe.container_facts import ContainerFacts
-from console.observe.container_source import ListPublisher, SourceOutlet
+from console.observe.instance_facts import InstanceFacts
+from console.observe.instance_source import ListPublisher, SourceOutlet
 from console.observe.pace import RepeatedQuestion
 from console.observe.supervised_source import run_meanwhile, supervise
 from console.tikv.tls import TlsAccess
 
 from . import discovery, lab, launch, membership
 from .census import Census
-from .discovery import Instance, LocalServer
+from .discovery import LocalServer, ServerSpec
 from .process_watch import OomCounter, ProcessWatch, ShutdownLog, read_status
 from .roster import remove_secrets
 from .shell import DEADLINE_S, Shell
@@ -69,21 +69,21 @@ class LocalLab(lab.ProcessLab):
         self._planned: dict[str, LocalServer] = {}  # as they were right before the fault that is in force
         self._lives: dict[discovery.ProcessId, _ProcessLife] = {}
 
-    def get_instance(self, container: str) -> Instance:
+    def get_instance(self, container: str) -> ServerSpec:
         return self._census.ports.get_instance(self._census.get_server(container))
 
     # -- looking ----------------------------------------------------------------------------------------------------
 
-    async def list_containers(self) -> list[ContainerFacts]:
+    async def list_instances(self) -> list[InstanceFacts]:
         return await self._list_servers(0.0)
 
-    async def list_anew(self) -> list[ContainerFacts]:
+    async def list_anew(self) -> list[InstanceFacts]:
         self._searched_at = -math.inf
-        return await self.list_containers()
+        return await self.list_instances()
 
     async def _list_servers(
-        self, urgent_search_period_s: float, published: Sequence[ContainerFacts] = ()
-    ) -> list[ContainerFacts]:
+        self, urgent_search_period_s: float, published: Sequence[InstanceFacts] = ()
+    ) -> list[InstanceFacts]:
         """Return the servers, after a search for new ones if that is due.
 
         Args:
@@ -114,7 +114,7 @@ class LocalLab(lab.ProcessLab):
     def list_users(self) -> list[User]:
         return [server.owner for server in self._census.servers.values()]
 
-    def find_local_user(self, instance: Instance) -> User:
+    def find_local_user(self, instance: ServerSpec) -> User:
         return self._census.get_server(instance.id).owner
 
     def describe_start(self) -> str:
@@ -126,13 +126,13 @@ class LocalLab(lab.ProcessLab):
     def list_notes(self) -> list[str]:
         return self._census.list_notes()
 
-    def _read_facts(self) -> list[ContainerFacts]:
+    def _read_facts(self) -> list[InstanceFacts]:
         servers = sorted(self._census.servers.values(), key=lambda s: natural_sort_key(s.instance.name))
         for process in self._lives.keys() - {server.process for server in servers}:
             self._lives.pop(process).log.close()
         return [self._read_server_facts(server) for server in servers]
 
-    def _read_server_facts(self, server: LocalServer) -> ContainerFacts:
+    def _read_server_facts(self, server: LocalServer) -> InstanceFacts:
         instance = self._census.ports.get_instance(server)
         facts = self.build_facts(instance, started_at=server.started_at, command=server.command)
         status = read_status(server.process)
@@ -157,12 +157,12 @@ class LocalLab(lab.ProcessLab):
             limits=life.limits,
         )
 
-    async def read_last_words(self, ended: ContainerFacts) -> LastWords | None:
+    async def read_last_words(self, ended: InstanceFacts) -> LastWords | None:
         """The start in the facts may be a second early, in which time the process before may have crashed."""
         return await self.log_files.read_last_words(ended, (ended.started_s or math.inf) + discovery.read_start_error())
 
     async def observe(self, outlet: SourceOutlet) -> None:
-        publisher = ListPublisher(PLATFORM, outlet, outlet.pace.get_period(RepeatedQuestion.CONTAINERS))
+        publisher = ListPublisher(PLATFORM, outlet, outlet.pace.get_period(RepeatedQuestion.INSTANCES))
         await self._census.drop_departed(self._planned, doubts_all=True)
         with contextlib.closing(ProcessWatch()) as watch:
             async with run_meanwhile("departures", self._follow_departures(outlet)):
@@ -173,7 +173,7 @@ class LocalLab(lab.ProcessLab):
             await outlet.clock.sleep(membership.DEPARTURE_PERIOD_S)
             await self._census.drop_departed(self._planned)
 
-    def _forget_changed(self, publisher: ListPublisher, listed: Sequence[ContainerFacts]) -> None:
+    def _forget_changed(self, publisher: ListPublisher, listed: Sequence[InstanceFacts]) -> None:
         """Make the session forget a server that has left, and one whose status port another has taken."""
         now = {c.id: c for c in listed}
         for before in publisher.last:
@@ -215,7 +215,7 @@ class LocalLab(lab.ProcessLab):
             if any(life.log.has_news() for life in list(self._lives.values())):
                 return
 
-    async def _read_usage(self, running: Sequence[ContainerFacts], outlet: SourceOutlet) -> None:
+    async def _read_usage(self, running: Sequence[InstanceFacts], outlet: SourceOutlet) -> None:
         script = f"for pid in {' '.join(str(c.pid) for c in running)}; do {lab.SHOW_LIMITS}echo '#'; done"
         blocks = lab.parse_blocks(await self.shells[""].run(script)) if sys.platform == "linux" else []
         lives = {process.pid: life for process, life in list(self._lives.items()) if life.is_oom_killed is None}
@@ -239,7 +239,7 @@ class LocalLab(lab.ProcessLab):
 
     # -- acting -----------------------------------------------------------------------------------------------------
 
-    async def plan_signal(self, target: ContainerFacts, order: Order, *, ends_process: bool) -> SignalPlan:
+    async def plan_signal(self, target: InstanceFacts, order: Order, *, ends_process: bool) -> SignalPlan:
         server = await asyncio.to_thread(discovery.examine_server, self._census.get_server(target.id))
         if not server.owner.is_reachable or not server.folder:
             raise PlatformError(f"{target.service} belongs to another user; run the console as that user")
@@ -350,7 +350,7 @@ class LocalLab(lab.ProcessLab):
         return True
 
     async def start(self, container: str) -> None:
-        await self.list_containers()  # somebody else may have started it
+        await self.list_instances()  # somebody else may have started it
         ended = self._census.get_server(container)
         planned = self._planned.get(container, ended)
         try:
@@ -378,4 +378,4 @@ class LocalLab(lab.ProcessLab):
             if time.monotonic() > deadline:
                 raise PlatformError(f"its supervisor has started no process within {DEADLINE_S:g} s")
             await asyncio.sleep(BEAT_S)
-            await self.list_containers()
+            await self.list_instances()

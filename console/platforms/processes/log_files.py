@@ -19,10 +19,10 @@ from console.model.crash import LastWords
 from console.model.finite_number import parse_whole
 from console.model.platform import PlatformError
 from console.model.text import clean_line
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.tikv.last_words import find_closing_words, find_last_words
 
-from .discovery import Instance
+from .discovery import ServerSpec
 from .shell import Shell
 from .users import User, open_as
 
@@ -42,7 +42,7 @@ size=$(($(wc -c <{file}))); offset={offset:d}; [ $size -ge $offset ] || offset=0
 [ $((size - offset)) -le {most:d} ] || offset=$((size - {most:d}))
 echo $size; date -r {file} +%s.%N; [ {most:d} = 0 ] || tail -c +$((offset + 1)) {file} | head -c {most:d}"""
 
-FileReader = Callable[[Instance, str, int, int], Awaitable[FileEnd | None]]
+FileReader = Callable[[ServerSpec, str, int, int], Awaitable[FileEnd | None]]
 
 
 async def read_remote_end(shell: Shell, path: str, offset: int, most: int) -> FileEnd | None:
@@ -83,12 +83,12 @@ class _Mark:
 class LogFiles:
     """The files of a cluster's servers."""
 
-    def __init__(self, read_end: FileReader, get_instance: Callable[[str], Instance]) -> None:
+    def __init__(self, read_end: FileReader, get_instance: Callable[[str], ServerSpec]) -> None:
         self._read_end = read_end
         self._get_instance = get_instance
         self._marks: dict[str, list[_Mark]] = {}  # by server: of its present process, and of the one before
 
-    async def mark_processes(self, listed: Iterable[ContainerFacts]) -> None:
+    async def mark_processes(self, listed: Iterable[InstanceFacts]) -> None:
         """Note where the output of each new process begins."""
         new = []
         for facts in listed:
@@ -101,7 +101,7 @@ class LogFiles:
         if new:
             await asyncio.gather(*map(self._mark_process, new))
 
-    async def _mark_process(self, facts: ContainerFacts) -> None:
+    async def _mark_process(self, facts: InstanceFacts) -> None:
         instance = self._get_instance(facts.id)
         sizes = []
         with contextlib.suppress(PlatformError):  # without sizes, only the very end of the files counts
@@ -109,10 +109,10 @@ class LogFiles:
             sizes = [end.size if end else 0 for end in ends]
         self._marks[facts.id] = [_Mark(facts.started_at, sizes), *self._marks.get(facts.id, ())[:1]]
 
-    def _find_mark(self, facts: ContainerFacts) -> _Mark | None:
+    def _find_mark(self, facts: InstanceFacts) -> _Mark | None:
         return next((mark for mark in self._marks.get(facts.id, ()) if mark.started_at == facts.started_at), None)
 
-    async def read_last_words(self, ended: ContainerFacts, started_s: float) -> LastWords | None:
+    async def read_last_words(self, ended: InstanceFacts, started_s: float) -> LastWords | None:
         """Return the last words of a process that began at this time of its host.
 
         Raises PlatformError if there are none and a file cannot be read.
@@ -133,7 +133,9 @@ class LogFiles:
             raise failure
         return None
 
-    async def _read_file(self, instance: Instance, file: str, offset: int | None, started_s: float) -> LastWords | None:
+    async def _read_file(
+        self, instance: ServerSpec, file: str, offset: int | None, started_s: float
+    ) -> LastWords | None:
         end = await self._read_end(instance, file, offset or 0, caps.LAST_OUTPUT.most_bytes)
         if end is None:
             return None

@@ -18,7 +18,7 @@ from console.tikv.pd_answers import AnswerError, build_sql_servers_query, reduce
 from console.tikv.pd_client import PdAnswer, PdClient, read_cluster_id
 from console.tikv.tls import SPEAKS_TLS
 
-from .discovery import Instance, complete_address
+from .discovery import ServerSpec, complete_address
 
 ID_PATIENCE_S = 10.0  # a playground says "started" some seconds before PD has a leader
 ID_RETRY_S = 0.5
@@ -41,13 +41,13 @@ class Standing(NamedTuple):
     departed: frozenset[str] = frozenset()  # they were taken out of it
 
 
-async def _ask(pd: PdClient, member: Instance, path: str, post: Any = None) -> PdAnswer:
+async def _ask(pd: PdClient, member: ServerSpec, path: str, post: Any = None) -> PdAnswer:
     url = f"{pd.tls.scheme}://{member.status}"
     pd.tls.add_names(url, member.addresses)
     return await pd.ask_member(member.name, url, "GET" if post is None else "POST", path, post)
 
 
-async def ask_cluster_id(pd: PdClient, member: Instance) -> ClusterIdAnswer:
+async def ask_cluster_id(pd: PdClient, member: ServerSpec) -> ClusterIdAnswer:
     """Ask one member for the id of its cluster."""
     answer = await _ask(pd, member, f"{PD_API}/members")
     cluster_id = read_cluster_id(answer.body)
@@ -72,7 +72,7 @@ def _explain_failure(answer: PdAnswer) -> tuple[str, bool]:
     return f"cannot be reached ({answer.message or answer.error}); it may be starting, or listen elsewhere", True
 
 
-async def wait_for_cluster_ids(pd: PdClient, members: Sequence[Instance]) -> list[ClusterIdAnswer]:
+async def wait_for_cluster_ids(pd: PdClient, members: Sequence[ServerSpec]) -> list[ClusterIdAnswer]:
     """Return the answer of each member. While none tells an id for a cause that may pass, all are asked again."""
     deadline = time.monotonic() + ID_PATIENCE_S
     while True:
@@ -83,7 +83,7 @@ async def wait_for_cluster_ids(pd: PdClient, members: Sequence[Instance]) -> lis
         await asyncio.sleep(ID_RETRY_S)
 
 
-async def _ask_first(pd: PdClient, members: Iterable[Instance], path: str, post: Any = None) -> Any:
+async def _ask_first(pd: PdClient, members: Iterable[ServerSpec], path: str, post: Any = None) -> Any:
     """Return the first good answer of the members; None if there is none. A frozen member delays no other."""
     asking = [asyncio.create_task(_ask(pd, member, path, post)) for member in members]
     try:
@@ -96,12 +96,12 @@ async def _ask_first(pd: PdClient, members: Iterable[Instance], path: str, post:
             task.cancel()
 
 
-async def list_store_addresses(pd: PdClient, members: Iterable[Instance]) -> set[str]:
+async def list_store_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> set[str]:
     """Return the addresses of PD's stores, without its tombstones; none if no member answers."""
     return set(await map_status_addresses(pd, members))
 
 
-async def map_status_addresses(pd: PdClient, members: Iterable[Instance]) -> dict[str, str]:
+async def map_status_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> dict[str, str]:
     """Return the status address of each of PD's stores by its own address, without the tombstones."""
     stores = _read_stores(await _ask_first(pd, members, f"{PD_API}/stores"))
     return {
@@ -111,7 +111,7 @@ async def map_status_addresses(pd: PdClient, members: Iterable[Instance]) -> dic
     }
 
 
-async def _list_tombstone_addresses(pd: PdClient, members: Iterable[Instance]) -> set[str]:
+async def _list_tombstone_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> set[str]:
     stores = _read_stores(await _ask_first(pd, members, f"{PD_API}/stores?state=2"))
     return {_read_store_address(store) for store in stores if store.get("state_name") == TOMBSTONE_STATE}
 
@@ -124,7 +124,7 @@ def _read_store_address(store: Mapping[str, Any]) -> str:
     return complete_address(str(store.get("address")), "", 0)
 
 
-async def map_member_addresses(pd: PdClient, members: Iterable[Instance]) -> dict[str, str]:
+async def map_member_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> dict[str, str]:
     """Return PD's name of a member by each address that it advertises; none if no member answers."""
     body = await _ask_first(pd, members, f"{PD_API}/members")
     rows = map(read_mapping, read_list(read_mapping(body).get("members")))
@@ -135,7 +135,7 @@ async def map_member_addresses(pd: PdClient, members: Iterable[Instance]) -> dic
     }
 
 
-async def list_sql_addresses(pd: PdClient, members: Iterable[Instance]) -> set[str]:
+async def list_sql_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> set[str]:
     """Return the addresses of the TiDBs that hold a lease in PD."""
     body = await _ask_first(pd, members, "/v3/kv/range", build_sql_servers_query())
     try:
@@ -145,7 +145,7 @@ async def list_sql_addresses(pd: PdClient, members: Iterable[Instance]) -> set[s
 
 
 async def ask_standing(
-    pd: PdClient, members: Sequence[Instance], doubted: Sequence[Instance], leaving: Collection[str] = ()
+    pd: PdClient, members: Sequence[ServerSpec], doubted: Sequence[ServerSpec], leaving: Collection[str] = ()
 ) -> Standing:
     """Ask PD whether some servers are still its own.
 
@@ -162,7 +162,7 @@ async def ask_standing(
 
 
 async def _ask_stores_standing(
-    pd: PdClient, members: Sequence[Instance], stores: Sequence[Instance], leaving: Collection[str]
+    pd: PdClient, members: Sequence[ServerSpec], stores: Sequence[ServerSpec], leaving: Collection[str]
 ) -> Standing:
     if not stores:
         return Standing()
@@ -173,7 +173,7 @@ async def _ask_stores_standing(
     return _divide_by_list(suspects, present) if present else Standing()
 
 
-async def _ask_members_standing(pd: PdClient, running: Sequence[Instance], doubted: Sequence[Instance]) -> Standing:
+async def _ask_members_standing(pd: PdClient, running: Sequence[ServerSpec], doubted: Sequence[ServerSpec]) -> Standing:
     if not doubted or not running:
         return Standing()
     present = set(await map_member_addresses(pd, running))
@@ -182,12 +182,12 @@ async def _ask_members_standing(pd: PdClient, running: Sequence[Instance], doubt
     return _divide_by_list(doubted, present) if is_comparable else Standing()
 
 
-def _divide_by_list(servers: Sequence[Instance], addresses: set[str]) -> Standing:
+def _divide_by_list(servers: Sequence[ServerSpec], addresses: set[str]) -> Standing:
     listed = frozenset(server.id for server in servers if _is_among(server, addresses))
     return Standing(listed, frozenset(server.id for server in servers) - listed)
 
 
-def _is_among(server: Instance, addresses: set[str]) -> bool:
+def _is_among(server: ServerSpec, addresses: set[str]) -> bool:
     return any(complete_address(address, "", 0) in addresses for address in server.addresses)
 
 

@@ -18,7 +18,7 @@ from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import Order, list_cut_off
 from console.model.platform import PLATFORM_PACKAGE, PlatformError
 from console.model.vocabulary import FaultWord
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.tikv.address import split_address
 
 from .control_groups import MOUNT, NAME_PREFIX, check_group
@@ -119,7 +119,7 @@ class NetworkFault(HostFault[NetworkUndo]):
         super().__init__(FAULTS[word].done_by(mechanism, about=about))
         self.needs = ("root", "nftables", "queue") if word is FaultWord.LATENCY else ("root", "nftables")
 
-    async def plan(self, lab: ProcessLab, target: ContainerFacts, order: Order) -> NetworkUndo:
+    async def plan(self, lab: ProcessLab, target: InstanceFacts, order: Order) -> NetworkUndo:
         word = self.spec.kind
         is_cut = word in _CUT_FAULTS
         others = list_cut_off(word, target, order) if is_cut else order.others
@@ -128,7 +128,7 @@ class NetworkFault(HostFault[NetworkUndo]):
         # Only its maker's side of a connection tells whose it is, so each one is matched on the host that dials.
         is_one_way = word == FaultWord.ONE_WAY
         is_inbound = is_one_way and order.params.get("direction") == Direction.INBOUND
-        pairs: list[tuple[ContainerFacts, Sequence[ContainerFacts]]] = []  # a sender, and the servers that it dials
+        pairs: list[tuple[InstanceFacts, Sequence[InstanceFacts]]] = []  # a sender, and the servers that it dials
         if not is_inbound:
             pairs.append((target, others))
         if is_inbound or (is_cut and not is_one_way):
@@ -231,7 +231,7 @@ async def find_match_obstacle(shell: Shell) -> str | None:
     return (await shell.run(_TRY_MATCH, as_root=True)).strip() or None
 
 
-async def _check_groups(lab: ProcessLab, sender: ContainerFacts, others: Sequence[ContainerFacts]) -> bool:
+async def _check_groups(lab: ProcessLab, sender: InstanceFacts, others: Sequence[InstanceFacts]) -> bool:
     """Return whether a server's sockets are matched by its control group. Otherwise only its user tells them."""
     shell = lab.get_shell(sender.host)
     obstacle = await find_match_obstacle(shell)

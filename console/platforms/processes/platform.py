@@ -19,7 +19,7 @@ from console.model.exit_codes import ExitCode
 from console.model.fault import Availability
 from console.model.platform import LOCAL_SCHEME, TIUP_SCHEME, OpenError, PlatformError
 from console.model.vocabulary import FaultWord
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.settings import Settings
 
 from .held_fault import HOST_NEEDS, check_need, require_same_process
@@ -42,7 +42,7 @@ class _ProcessHooks(process.SignalHooks):
         lab = _as_process_lab(lab)
         return await check_need(lab.get_shell(lab.here), "root") if lab.needs_root else Availability(True)
 
-    async def plan(self, lab: Lab, target: ContainerFacts, order: Order, *, ends_process: bool) -> SignalPlan:
+    async def plan(self, lab: Lab, target: InstanceFacts, order: Order, *, ends_process: bool) -> SignalPlan:
         return await _as_process_lab(lab).plan_signal(target, order, ends_process=ends_process)
 
     async def prepare_signal(self, lab: Lab, undo: SignalUndo) -> None:
@@ -63,7 +63,7 @@ class _ProcessHooks(process.SignalHooks):
 
 async def _finish_stop(lab: ProcessLab, undo: SignalUndo) -> None:
     """End a process that is still shutting down: it would end after the revert, and nobody would start it."""
-    facts = await lab.inspect_container(undo["container"])
+    facts = await lab.inspect_instance(undo["container"])
     if facts is not None and facts.stopping and facts.started_at == undo["started_at"]:
         await lab.stop(facts.id, LAST_GRACE_S)
 

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from console.tikv.address import is_ip_address, join_address, split_address
 
-from .discovery import ANY_HOSTS, Instance, LocalServer, ProcessId, complete_address
+from .discovery import ANY_HOSTS, LocalServer, ProcessId, ServerSpec, complete_address
 
 CONNECT_DEADLINE_S = 1.0
 
@@ -30,7 +30,7 @@ class OwnPorts:
         self._holders: set[ProcessId] = set()  # the processes that hold their status port
         self._portless: set[ProcessId] = set()  # those that serve clients without it
 
-    def get_instance(self, server: LocalServer) -> Instance:
+    def get_instance(self, server: LocalServer) -> ServerSpec:
         """Return a server with the addresses at which it was found to listen."""
         instance = server.instance
         status = self._status.get(instance.id, instance.status)
@@ -75,7 +75,7 @@ class OwnPorts:
             self._portless.add(server.process)
 
 
-def locate_instance(server: LocalServer) -> Instance:
+def locate_instance(server: LocalServer) -> ServerSpec:
     """Return a server with the status port that its process holds, or else the one that it was given. It blocks."""
     instance = server.instance
     status = _find_bound(instance.status, _list_listening(server.process) or ())

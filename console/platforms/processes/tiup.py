@@ -17,14 +17,14 @@ from console.faults.process import SignalPlan, SignalUndo
 from console.model.component import Role, natural_sort_key
 from console.model.observation import PLATFORM
 from console.model.platform import TIUP_SCHEME, PlatformError
-from console.observe.container_facts import ContainerFacts
-from console.observe.container_source import ListPublisher, SourceOutlet
+from console.observe.instance_facts import InstanceFacts
+from console.observe.instance_source import ListPublisher, SourceOutlet
 from console.observe.supervised_source import HealthReporter, Tasks, supervise
 from console.settings import Settings
 from console.tikv.tls import TlsAccess, load_tls
 
 from . import lab, membership, units
-from .discovery import Instance
+from .discovery import ServerSpec
 from .inventory import Inventory
 from .ssh import SshShell
 from .supervisors import UNIT_SCRIPTS
@@ -40,7 +40,7 @@ _RESUME_UNIT = "$systemctl kill -s CONT $unit"
 class ShownUnit(NamedTuple):
     """A server as its host has shown it."""
 
-    facts: ContainerFacts
+    facts: InstanceFacts
     shown: Mapping[str, str]  # all that was printed of its unit and of the host
 
 
@@ -64,7 +64,7 @@ class TiupLab(lab.ProcessLab):
         folder = self.inventory.folder / "tls"
         return load_tls(f"{folder}/ca.crt", f"{folder}/client.crt", f"{folder}/client.pem", None)
 
-    def get_instance(self, container: str) -> Instance:
+    def get_instance(self, container: str) -> ServerSpec:
         return self.inventory.get_instance(container)
 
     @property
@@ -74,26 +74,26 @@ class TiupLab(lab.ProcessLab):
     def list_notes(self) -> list[str]:
         return self.inventory.list_notes()
 
-    def find_local_user(self, instance: Instance) -> User | None:
+    def find_local_user(self, instance: ServerSpec) -> User | None:
         if isinstance(self.shells[instance.host], SshShell):
             return None
         return find_account(self.inventory.deployment.user) or get_own_user()
 
     # -- looking ----------------------------------------------------------------------------------------------------
 
-    async def list_containers(self) -> list[ContainerFacts]:
+    async def list_instances(self) -> list[InstanceFacts]:
         return await self._list_hosts(needs_all=True)
 
-    async def list_reachable(self) -> list[ContainerFacts]:
+    async def list_reachable(self) -> list[InstanceFacts]:
         return await self._list_hosts(needs_all=False)
 
-    async def _list_hosts(self, *, needs_all: bool) -> list[ContainerFacts]:
+    async def _list_hosts(self, *, needs_all: bool) -> list[InstanceFacts]:
         await self.inventory.reload_if_changed()
         hosts = self.hosts
         answers = await asyncio.gather(
             *(self.ask_host(host, PATIENT_DEADLINE_S) for host in hosts), return_exceptions=True
         )
-        listed: list[ContainerFacts] = []
+        listed: list[InstanceFacts] = []
         failures: dict[str, PlatformError] = {}
         for host, answer in zip(hosts, answers, strict=True):
             if isinstance(answer, PlatformError):
@@ -109,20 +109,20 @@ class TiupLab(lab.ProcessLab):
             raise errors[0]
         return await self.complete_list(listed)
 
-    async def complete_list(self, listed: Sequence[ContainerFacts]) -> list[ContainerFacts]:
+    async def complete_list(self, listed: Sequence[InstanceFacts]) -> list[InstanceFacts]:
         """Return those of the servers that are part of the cluster, in order, each with the operator's consent."""
         await self._confirm_cluster_id(facts for facts in listed if self.inventory.is_present(facts.id))
         labels = self.build_labels()
         present = [replace(facts, labels=labels) for facts in listed if self.inventory.is_present(facts.id)]
         return sorted(present, key=lambda facts: natural_sort_key(facts.service))
 
-    async def inspect_container(self, container: str) -> ContainerFacts | None:
+    async def inspect_instance(self, container: str) -> InstanceFacts | None:
         if container not in self.inventory.deployment.servers:
             return None
         answers = await self.ask_host(self.get_instance(container).host, PATIENT_DEADLINE_S)
         return next((unit.facts for unit in answers if unit.facts.id == container), None)
 
-    async def _confirm_cluster_id(self, listed: Iterable[ContainerFacts]) -> None:
+    async def _confirm_cluster_id(self, listed: Iterable[InstanceFacts]) -> None:
         """Once all processes of PD are new ones, it may be another cluster under the same name."""
         running = [c for c in listed if c.role is Role.PD and c.state == "running"]
         processes = {(c.id, c.started_at) for c in running}
@@ -168,7 +168,7 @@ class TiupLab(lab.ProcessLab):
         return self._clock_leads.get(host, 0.0)
 
     async def list_machines(self) -> list[Machine]:
-        await self.list_containers()
+        await self.list_instances()
         return [Machine(host, time.time() + lead_s) for host, lead_s in self._clock_leads.items() if host in self.hosts]
 
     async def observe(self, outlet: SourceOutlet) -> None:
@@ -176,7 +176,7 @@ class TiupLab(lab.ProcessLab):
 
     # -- acting -----------------------------------------------------------------------------------------------------
 
-    async def plan_signal(self, target: ContainerFacts, order: Order, *, ends_process: bool) -> SignalPlan:
+    async def plan_signal(self, target: InstanceFacts, order: Order, *, ends_process: bool) -> SignalPlan:
         return {"id": order.id, "seconds": int(order.duration_s) + TIMER_MARGIN_S, "ends_process": ends_process}
 
     async def begin_signal(self, undo: SignalUndo) -> None:
@@ -186,7 +186,7 @@ class TiupLab(lab.ProcessLab):
     async def end_signal(self, undo: SignalUndo) -> None:
         """The timer stays until the unit runs."""
         if undo["ends_process"]:
-            facts = await self.inspect_container(undo["container"])
+            facts = await self.inspect_instance(undo["container"])
             if facts is not None and (not facts.running or facts.stopping):
                 return
         await self.get_shell(undo["host"]).cancel_timer(undo["id"], as_root=self.needs_root)
@@ -222,7 +222,7 @@ class _HostWatch:
         self._lab = tiup
         self._outlet = outlet
         self._publisher = ListPublisher(PLATFORM, outlet, ANSWER_DEADLINE_S)
-        self._known: dict[str, ContainerFacts] = {}  # by id, as last shown
+        self._known: dict[str, InstanceFacts] = {}  # by id, as last shown
         self._awaited = set(tiup.hosts)  # the first list has the first answer, or the silence, of every host
         self._polled: set[str] = set()
         self._tasks = Tasks()
@@ -266,12 +266,12 @@ class _HostWatch:
                     lab.emit_usage(self._outlet, facts.name, cpu_s, units.read_memory_bytes(shown), shown)
             await self._outlet.clock.sleep(POLL_S)
 
-    def _list_unobservable(self, host: str) -> list[ContainerFacts]:
+    def _list_unobservable(self, host: str) -> list[InstanceFacts]:
         servers = [server for server in self._lab.inventory.list_present() if server.host == host]
         last_seen = [self._known.get(server.id) or self._lab.build_facts(server) for server in servers]
         return [replace(facts, state="unobservable") for facts in last_seen]
 
-    async def _publish(self, host: str, of_host: Iterable[ContainerFacts]) -> None:
+    async def _publish(self, host: str, of_host: Iterable[InstanceFacts]) -> None:
         self._known.update((facts.id, facts) for facts in of_host)
         self._awaited.discard(host)
         if self._awaited:

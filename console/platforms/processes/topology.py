@@ -26,7 +26,7 @@ from console.model.platform import PlatformError
 from console.model.text import clean_line
 from console.tikv.address import join_address, split_address
 
-from .discovery import ANY_HOSTS, PD_PEER_PORT, Instance, complete_address
+from .discovery import ANY_HOSTS, PD_PEER_PORT, ServerSpec, complete_address
 from .lab import get_cluster_folder, write_whole
 from .membership import convert_member_name, find_free_name
 
@@ -73,7 +73,7 @@ _LOCAL_HOST_PATTERN = re.compile(r"127\..*|localhost|::1?|0\.0\.0\.0")  # from e
 class DeployedServer:
     """One row of `meta.yaml`."""
 
-    instance: Instance
+    instance: ServerSpec
     unit: str
     ssh_port: int
     status_choices: tuple[str, ...]  # the addresses at which this machine may reach its HTTP port, the likeliest first
@@ -162,7 +162,7 @@ def _parse_server(
     own = [join_address(host, number) for number in (port, *more_ports)]
     status = join_address(host, status_port)
     as_numbers = [complete_address(address, "", 0) for address in own]  # PD may list `localhost` by its number
-    instance = Instance(
+    instance = ServerSpec(
         name=str(row.get("name") or ""),
         role=role,
         dialled=tuple(dict.fromkeys((*own, *advertised, *advertised_peers))),
@@ -211,7 +211,7 @@ def _list_unwatched(topology: Mapping[str, Any]) -> Iterator[str]:
             yield clean_line(f"{kind} on {', '.join(dict.fromkeys(hosts))}", 200)
 
 
-def _choose_names(folder: Path, instances: Sequence[Instance]) -> dict[str, str]:
+def _choose_names(folder: Path, instances: Sequence[ServerSpec]) -> dict[str, str]:
     """Return the names by id.
 
     A member that PD numbers has that number. Any other server keeps its name when rows before its own are removed, for

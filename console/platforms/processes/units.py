@@ -7,7 +7,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 from console.model.finite_number import parse_whole
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 
 from .lab import SHOW_LIMITS, read_limits
 
@@ -35,7 +35,7 @@ def read_pid(shown: Mapping[str, str]) -> int:
     return parse_whole(shown.get("MainPID")) or 0
 
 
-def add_unit_state(server: ContainerFacts, unit: str, shown: Mapping[str, str]) -> ContainerFacts:
+def add_unit_state(server: InstanceFacts, unit: str, shown: Mapping[str, str]) -> InstanceFacts:
     """Return the facts of a server with the state of its unit."""
     facts = replace(server, started_at=_read_start(shown), pid=read_pid(shown))
     if facts.pid:

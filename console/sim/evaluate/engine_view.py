@@ -9,8 +9,8 @@ from typing import Any
 from console.model.component import Role
 from console.model.crash import LAST_WORDS_KIND
 from console.model.observation import DOCKER
-from console.observe.container_facts import ContainerFacts
-from console.observe.container_source import build_row
+from console.observe.instance_facts import InstanceFacts
+from console.observe.instance_source import build_row
 from console.observe.last_words import build_last_words
 from console.observe.pace import PERIODS, Pace, RepeatedQuestion
 from console.observe.ycsb import LogThinner
@@ -83,7 +83,7 @@ class EngineView:
         self._began = world.now
         self._noise = world.kernel.chance("observer")
         self._thinner = LogThinner()
-        self._rows: tuple[int, list[ContainerFacts]] = (-1, [])
+        self._rows: tuple[int, list[InstanceFacts]] = (-1, [])
         self._pace = Pace(lambda: len(self._rows[1]))
         self._probes = probes
 
@@ -135,9 +135,9 @@ class EngineView:
     def _list_repeatedly(self) -> None:
         if self._full or not self._rows[1]:
             self._emit_containers()
-            self.world.kernel.call_later(self._probes.get_period(RepeatedQuestion.CONTAINERS), self._list_repeatedly)
+            self.world.kernel.call_later(self._probes.get_period(RepeatedQuestion.INSTANCES), self._list_repeatedly)
 
-    def _read_facts(self) -> list[ContainerFacts]:
+    def _read_facts(self) -> list[InstanceFacts]:
         """Return the facts of all containers, which are read again only after a change of the world."""
         version = self.world.kernel.version
         if self._rows[0] != version:
@@ -184,7 +184,7 @@ def _list_project_containers(world: World) -> list[SimContainer]:
     return [c for c in world.engine.containers.values() if c.labels.get("com.docker.compose.project") == project]
 
 
-def read_container_facts(world: World) -> list[ContainerFacts]:
+def read_container_facts(world: World) -> list[InstanceFacts]:
     """Return the facts of the project's containers as they are now."""
     return [parse_container(build_inspection(world, c), _SIMULATED_ENDPOINT) for c in _list_project_containers(world)]
 

@@ -43,8 +43,8 @@ def can_inject(view: View, fault: Fault, target: str) -> bool:
 def list_targets(view: View, fault: Fault | None = None) -> list[str]:
     """Return the services and roles on which a kind can be injected, or all of them."""
     services = {*view.cluster.stores, *view.cluster.members}
-    services |= {n for n, c in view.cluster.containers.items() if c.role is not Role.OTHER}
-    absent = set(PLAIN_ROLES) - {c.role for c in view.cluster.containers.values()}
+    services |= {n for n, c in view.cluster.instances.items() if c.role is not Role.OTHER}
+    absent = set(PLAIN_ROLES) - {c.role for c in view.cluster.instances.values()}
     selectors = (name for name, roles in ROLES_BY_SELECTOR.items() if not absent.issuperset(roles))
     names = [*sorted(services, key=natural_sort_key), *selectors]
     changes_pd = fault is not None and fault.targets == (Role.PD,)

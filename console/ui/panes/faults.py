@@ -100,11 +100,11 @@ class Faults(Pane):
         view = self.view
         rows = [r for i in view.active for r in self._build_injection(i, columns)]
         if not rows:
-            injection_impossible = view.read_only or view.playback is not None or not view.cluster.containers
+            injection_impossible = view.read_only or view.playback is not None or not view.cluster.instances
             hint = (
                 EMPTY_LINE if injection_impossible else line(("f", "key"), (" injects on the selected target", "dim"))
             )
-            nothing = "nothing is injected" if view.cluster.containers else "this console has injected nothing"
+            nothing = "nothing is injected" if view.cluster.instances else "this console has injected nothing"
             rows = [Row(join_parts([line((f"○ {nothing}", "dim")), hint], columns))]
         if self.size.height <= count_fault_rows(view):
             return rows

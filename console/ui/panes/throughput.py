@@ -144,7 +144,7 @@ class Throughput(Pane):
     def _can_start_load(self) -> bool:
         """Where the project has no load generator, `y` starts the console's own."""
         view = self.view
-        return view.load_on is False or (view.load_on is None and not view.read_only and bool(view.cluster.containers))
+        return view.load_on is False or (view.load_on is None and not view.read_only and bool(view.cluster.instances))
 
     def _build_no_data(self, columns: int) -> list[Line]:
         state = find_load_state(self.view)

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache, partial
 
 from console.model.changed_copy import replace
-from console.model.cluster import Cluster, Container, Member, Probe, Store, name_vantage
+from console.model.cluster import Cluster, Instance, Member, Probe, Store, name_vantage
 from console.model.component import PLAIN_ROLES, Role, natural_sort_key
 from console.model.component_health import list_components
 from console.model.observation import Reach
@@ -31,8 +31,8 @@ from console.ui.table import Cell, Column, Grid, fit_column, fit_grid
 from console.ui.vantage_words import (
     choose_glyph,
     count_healthy_votes,
-    describe_container,
     describe_heartbeat,
+    describe_instance,
     describe_pd_state,
     describe_probe,
     find_member_probe,
@@ -87,8 +87,8 @@ def _sort_names(names: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def _list_names(cluster: Cluster, role: Role, seen: Mapping[str, object]) -> tuple[str, ...]:
-    containers = (s for s, c in cluster.containers.items() if c.role is role)
-    return _sort_names(tuple(dict.fromkeys((*seen, *containers))))
+    instances = (s for s, c in cluster.instances.items() if c.role is role)
+    return _sort_names(tuple(dict.fromkeys((*seen, *instances))))
 
 
 @lru_cache(maxsize=8)
@@ -122,8 +122,8 @@ def _build_name(glyph: Span, name: str, marks: Mapping[str, str]) -> Line:
     return line(glyph, (f" {name}", "strong"), (" ◆" if name in marks else "", "act"))
 
 
-def _build_host(container: Container | None) -> dict[str, Cell]:
-    return {"host": (container.host, "t")} if container is not None and container.host else {}
+def _build_host(instance: Instance | None) -> dict[str, Cell]:
+    return {"host": (instance.host, "t")} if instance is not None and instance.host else {}
 
 
 class Topology(Pane):
@@ -159,7 +159,7 @@ class Topology(Pane):
     def build_rows(self, columns: int) -> list[Row]:
         cluster = self.view.cluster
         self._most_leaders = max((s.pd.leaders or 0 for s in cluster.stores.values() if s.pd is not None), default=0)
-        # A component has a row if any source knows it: a container without a store in PD, and the reverse.
+        # A component has a row if any source knows it: an instance without a store in PD, and the reverse.
         all_members = _list_names(cluster, Role.PD, cluster.members)
         all_stores = _list_names(cluster, Role.STORE, cluster.stores)
         members = list(filter(self._is_shown, all_members))
@@ -173,7 +173,7 @@ class Topology(Pane):
                 columns, "PD members and stores appear here with the first answers.", _describe_wait(self.view)
             )
         first = _build_name_column((*all_stores, *all_members, *all_plain))
-        hosts = sorted({c.host for c in cluster.containers.values() if c.host}, key=natural_sort_key)
+        hosts = sorted({c.host for c in cluster.instances.values() if c.host}, key=natural_sort_key)
         place = (fit_column(_HOST_COLUMN, [clean_text(h) for h in hosts], MAX_HOST_WIDTH),) if hosts else ()
         rows: list[Row] = []
         if members:
@@ -198,7 +198,7 @@ class Topology(Pane):
         rows += [Row(EMPTY_LINE), Row(self._build_region_line(columns))]
         if hosts:
             rows.append(Row(self._build_host_line(hosts, columns)))
-        if any(c.zone for c in cluster.containers.values()):
+        if any(c.zone for c in cluster.instances.values()):
             rows.append(Row(self._build_zone_line(columns)))
         troubles = find_troubles(cluster)
         rows += [Row(line(("▲ ", "warn"), (clean_text(t.text), "t"))) for t in troubles[:MAX_TROUBLES]]
@@ -209,7 +209,7 @@ class Topology(Pane):
 
     @property
     def _engine(self) -> str:
-        """The source of the containers."""
+        """The source of the instances."""
         return self.view.cluster.traits.source
 
     def _name_columns(self, columns: Iterable[Column]) -> Iterator[Column]:
@@ -229,7 +229,7 @@ class Topology(Pane):
         cluster = self.view.cluster
         store = cluster.stores.get(name)
         member = cluster.members.get(name)
-        words = [name, describe_container(cluster.containers.get(name))[0]]
+        words = [name, describe_instance(cluster.instances.get(name))[0]]
         if store is not None:
             words += [describe_pd_state(store.pd)[0], cluster.get_port_probe(name).reach.value]
         if member is not None:
@@ -243,20 +243,20 @@ class Topology(Pane):
 
     def _build_member_row(self, table: Grid, member: Member) -> Line:
         view = self.view
-        container = view.cluster.containers.get(member.name)
+        instance = view.cluster.instances.get(member.name)
         others = count_healthy_votes(member.name, view.cluster.members)
         leader = view.cluster.leader
         follows_other = member.leader is not None and leader is not None and member.leader != leader
         values: dict[str, Cell] = {
             "name": _build_name(self._build_glyph(member.name), member.name, list_injected_kinds(view)),
             "role": self._build_role(member),
-            **_build_host(container),
-            "docker": self._build_docker_state(container),
+            **_build_host(instance),
+            "docker": self._build_docker_state(instance),
             "probe": self._build_probe(member.name, find_member_probe(view.cluster, member.name)),
             "others": others,
             "names": (member.leader or "—", "warn" if follows_other else "dim"),
             "term": (format_optional(member.term), "dim" if member.term is None else "t"),
-            **self._build_usage(container),
+            **self._build_usage(instance),
         }
         return table.build_row(values)
 
@@ -272,7 +272,7 @@ class Topology(Pane):
     def _build_store_row(self, table: Grid, name: str) -> Line:
         view = self.view
         store = view.cluster.stores.get(name) or Store(name)
-        container = view.cluster.containers.get(store.name)
+        instance = view.cluster.instances.get(store.name)
         pd = store.pd
         slow = pd.slow_score if pd is not None else None
         values: dict[str, Cell] = {
@@ -280,30 +280,30 @@ class Topology(Pane):
             "id": (format_optional(pd.id if pd else None), "dim"),
             "pd": self._fade_if_stale(describe_pd_state(pd), "pd"),
             "beat": self._fade_if_stale(describe_heartbeat(pd, view.now), "pd"),
-            **_build_host(container),
-            "docker": self._build_docker_state(container),
+            **_build_host(instance),
+            "docker": self._build_docker_state(instance),
             "probe": self._fade_if_stale(self._build_probe(name, view.cluster.get_port_probe(name)), "probes"),
             "lead": _build_count(pd.leaders if pd else None, zero="dim" if pd is not None and pd.engine else "warn"),
             "balance": (draw_share_bar(pd.leaders or 0, self._most_leaders) if pd else "", "area"),
             "regions": _build_count(pd.regions if pd else None),
             "slow": _build_slow_score(slow),
             "address": (pd.address if pd else "—", "dim"),
-            **self._build_usage(container),
+            **self._build_usage(instance),
         }
         return table.build_row(values)
 
     def _build_plain_row(self, table: Grid, name: str) -> Line:
         """Return the row of a load client or of a plain server, which has its title in place of PD's state."""
         view = self.view
-        container = view.cluster.containers.get(name)
+        instance = view.cluster.instances.get(name)
         role = find_role(view.cluster, name)
         values: dict[str, Cell] = {
             "pd": (role.traits.title, "dim"),
-            **_build_host(container),
-            "docker": self._build_docker_state(container),
-            **self._build_usage(container),
+            **_build_host(instance),
+            "docker": self._build_docker_state(instance),
+            **self._build_usage(instance),
         }
-        glyph = ("●", "info") if container and container.state == "running" else ("○", "dim")
+        glyph = ("●", "info") if instance and instance.state == "running" else ("○", "dim")
         if role is not Role.LOAD:
             glyph = self._build_glyph(name)
             values["probe"] = self._fade_if_stale(self._build_probe(name, view.cluster.get_port_probe(name)), "probes")
@@ -315,19 +315,19 @@ class Topology(Pane):
             probe = replace(probe, rtt_ms=self._steady((name, "round trip"), probe.rtt_ms, probe.at, ROUND_TRIP_NOISE))
         return describe_probe(probe, self.view.now)
 
-    def _build_usage(self, container: Container | None) -> dict[str, Span]:
-        stats = container.stats if container is not None else None
-        if container is None or stats is None:
+    def _build_usage(self, instance: Instance | None) -> dict[str, Span]:
+        stats = instance.stats if instance is not None else None
+        if instance is None or stats is None:
             return {"cpu": ("—", "dim"), "mem": ("—", "dim")}
         flows = [
-            None if rate is None else self._steady((container.service, way), rate, stats.at, FLOW_NOISE)
+            None if rate is None else self._steady((instance.service, way), rate, stats.at, FLOW_NOISE)
             for way, rate in (("in", stats.rx_rate), ("out", stats.tx_rate))
         ]
         flow = "  ".join(("—" if rate is None else format_bytes(rate)).rjust(4) for rate in flows)
         cpu = "—"
-        memory = self._steady((container.service, "memory"), stats.mem, stats.at, MEMORY_NOISE)
+        memory = self._steady((instance.service, "memory"), stats.mem, stats.at, MEMORY_NOISE)
         if stats.cpu_pct is not None:
-            cpu = f"{self._steady((container.service, 'cpu'), stats.cpu_pct, stats.at, CPU_NOISE):.0f}%"
+            cpu = f"{self._steady((instance.service, 'cpu'), stats.cpu_pct, stats.at, CPU_NOISE):.0f}%"
         throttled = bool(stats.throttled_pct and stats.throttled_pct > 10)
         near = bool(
             stats.mem_limit and stats.mem > NEAR_LIMIT_SHARE * stats.mem_limit
@@ -343,9 +343,9 @@ class Topology(Pane):
         blind = all(is_source_stale(self.view, source) for source in (self._engine, "pd", "probes"))
         return ("○", "dim") if blind else choose_glyph(self.view.cluster, name, self.view.now)
 
-    def _build_docker_state(self, container: Container | None) -> Span:
+    def _build_docker_state(self, instance: Instance | None) -> Span:
         return self._fade_if_stale(
-            describe_container(container, engine_asked=bool(self.view.cluster.containers)), self._engine
+            describe_instance(instance, engine_asked=bool(self.view.cluster.instances)), self._engine
         )
 
     def _fade_if_stale(self, word: Span, source: str) -> Span:
@@ -354,10 +354,10 @@ class Topology(Pane):
 
     def _build_host_line(self, hosts: list[str], columns: int) -> Line:
         """Return each host with the number of its components that run, or since when its engine is silent."""
-        containers = self.view.cluster.containers.values()
+        instances = self.view.cluster.instances.values()
         parts = list[Line]()
         for host in hosts:
-            here = [c for c in containers if c.host == host]
+            here = [c for c in instances if c.host == host]
             source = self.view.cluster.sources.get(f"docker@{host}")
             if source is not None and not source.ok:
                 state: Span = (f"no engine {format_age(self.view.now - source.since)}", "warn")
@@ -370,9 +370,9 @@ class Topology(Pane):
     def _build_zone_line(self, columns: int) -> Line:
         """Return each zone with the number of its components that run."""
         running_by_zone: dict[str, list[bool]] = {}
-        for container in self.view.cluster.containers.values():
-            if container.zone:
-                running_by_zone.setdefault(container.zone, []).append(container.state == "running")
+        for instance in self.view.cluster.instances.values():
+            if instance.zone:
+                running_by_zone.setdefault(instance.zone, []).append(instance.state == "running")
         parts = [
             line((f"{zone} ", "dim"), (f"{sum(states)}/{len(states)}", "t" if all(states) else "bad"))
             for zone, states in sorted(running_by_zone.items(), key=lambda item: natural_sort_key(item[0]))

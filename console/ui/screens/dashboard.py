@@ -33,7 +33,7 @@ ONCE_MORE_S = 3.0
 def _summarize_for_layout(view: View) -> tuple[int, ...]:
     """Return everything in a view that the layout depends on."""
     cluster = view.cluster
-    components = len(cluster.stores), len(cluster.members), len(cluster.containers), len(cluster.sql_servers)
+    components = len(cluster.stores), len(cluster.members), len(cluster.instances), len(cluster.sql_servers)
     return *components, count_fault_rows(view), view.diagnosis is None
 
 

@@ -8,7 +8,7 @@ from textual import on
 from textual.app import ComposeResult
 from textual.reactive import reactive
 
-from console.model.cluster import Container, Probe, name_vantage
+from console.model.cluster import Instance, Probe, name_vantage
 from console.model.component_health import list_plain_servers
 from console.model.view import ComponentDetails, UsageSeries, View
 from console.ui.formatting import format_age, format_bytes, format_milliseconds, format_optional
@@ -20,8 +20,8 @@ from console.ui.table import Column, fit_grid
 from console.ui.themes import find_style_sheets
 from console.ui.vantage_words import (
     count_healthy_votes,
-    describe_container,
     describe_heartbeat,
+    describe_instance,
     describe_pd_state,
     describe_probe,
     list_injected_kinds,
@@ -57,14 +57,14 @@ def list_vantage_reports(view: View, component: str) -> list[VantageReport]:
     cluster = view.cluster
     now = view.now
     out: list[VantageReport] = []
-    container = cluster.containers.get(component)
-    if container is not None:
+    instance = cluster.instances.get(component)
+    if instance is not None:
         out.append(
             VantageReport(
                 name_vantage("docker", cluster),
-                describe_container(container),
-                now - container.since,
-                _describe_container(container),
+                describe_instance(instance),
+                now - instance.since,
+                _describe_instance(instance),
             )
         )
     store = cluster.stores.get(component)
@@ -133,16 +133,16 @@ def _report_probe(vantage: str, probe: Probe, now: float) -> VantageReport:
     return VantageReport(vantage, describe_probe(probe, now), now - probe.since, probe.detail or usual)
 
 
-def _describe_container(container: Container) -> str:
-    stats = container.stats
-    parts = [container.name]
+def _describe_instance(instance: Instance) -> str:
+    stats = instance.stats
+    parts = [instance.name]
     if stats is not None:
         cpu = "—" if stats.cpu_pct is None else f"{stats.cpu_pct:.0f}%"
         limit = f" of {format_bytes(stats.mem_limit)}" if stats.mem_limit else ""
         parts += [f"cpu {cpu}", f"mem {format_bytes(stats.mem)}{limit}"]
-    if container.networks is not None:
-        parts.append("networks " + (", ".join(container.networks) or "none"))
-    parts.append(f"started {container.started}×, died {container.died}×")
+    if instance.networks is not None:
+        parts.append("networks " + (", ".join(instance.networks) or "none"))
+    parts.append(f"started {instance.started}×, died {instance.died}×")
     return " · ".join(parts)
 
 

@@ -65,7 +65,7 @@ async def test_the_copy_emits_what_the_real_sources_emit(tmp_path: Path, fault: 
                     await asyncio.sleep(0.5)
 
         def has_heard_all(cluster: Cluster) -> bool:
-            has_figures = all(s.metrics and cluster.containers[n].stats for n, s in cluster.stores.items())
+            has_figures = all(s.metrics and cluster.instances[n].stats for n, s in cluster.stores.items())
             return cluster.t > MIN_HEARD_S and has_figures and "rules" in cluster.config
 
         try:

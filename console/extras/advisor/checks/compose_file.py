@@ -14,7 +14,7 @@ from typing import Any
 from console.boundary.shapes import read_list, read_mapping
 from console.model.redaction import redact_shapes
 from console.model.secret_names import is_secret_name
-from console.observe.container_facts import ALLOW_LABEL
+from console.observe.instance_facts import ALLOW_LABEL
 
 from . import CRITICAL, NOTE, UNREAD, WARNING, Weakness
 

@@ -1,6 +1,6 @@
 """The Docker engine: an async facade over the docker SDK, and the meaning of the engine's answers."""
 
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 
 from .client import Engine
 from .endpoint import EngineEndpoint, find_endpoint, find_endpoints
@@ -8,10 +8,10 @@ from .errors import EngineError
 from .facts import parse_container
 
 __all__ = [
-    "ContainerFacts",
     "Engine",
     "EngineEndpoint",
     "EngineError",
+    "InstanceFacts",
     "find_endpoint",
     "find_endpoints",
     "parse_container",

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 from console.boundary.shapes import read_list, read_mapping
 from console.model.component import SERVER_ROLES, Role
 from console.model.finite_number import parse_whole
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.tikv.address import join_address
 from console.tikv.command_line import (
     find_bound_port,
@@ -43,7 +43,7 @@ _LIMIT_NAMES = (
 )
 
 
-def parse_container(inspected: Mapping[str, Any], where: EngineEndpoint) -> ContainerFacts:
+def parse_container(inspected: Mapping[str, Any], where: EngineEndpoint) -> InstanceFacts:
     """Read one inspect answer. Fields that the engine leaves out get their empty value."""
     state = read_mapping(inspected.get("State"))
     config = read_mapping(inspected.get("Config"))
@@ -55,7 +55,7 @@ def parse_container(inspected: Mapping[str, Any], where: EngineEndpoint) -> Cont
     image = str(config.get("Image", ""))
     command = _read_command(inspected, config)
     networks = {str(k): dict(read_mapping(v)) for k, v in read_mapping(settings.get("Networks")).items()}
-    return ContainerFacts(
+    return InstanceFacts(
         id=str(inspected.get("Id", "")),
         name=name,
         service=service,

@@ -17,7 +17,7 @@ from typing import Any
 from console.boundary.shapes import read_list, read_mapping
 from console.model.component import VOTING_ROLES, Role, natural_sort_key
 from console.model.platform import MEMBERS_MARK
-from console.observe.container_facts import ALLOW_LABEL, HELPER_LABEL, ContainerFacts
+from console.observe.instance_facts import ALLOW_LABEL, HELPER_LABEL, InstanceFacts
 from console.tikv.command_line import find_program_role, read_flags, split_command
 from console.tikv.names import extract_service_name, guess_role
 
@@ -63,7 +63,7 @@ class ComposeProject:
         self._members = members.split(",") if members else []
         self.hidden: frozenset[str] = frozenset()  # further components that belong to the other clusters
         self.engines = {e.where.host: e for e in engines}
-        self._containers: dict[str, list[ContainerFacts]] = {}  # of each host, as listed last
+        self._containers: dict[str, list[InstanceFacts]] = {}  # of each host, as listed last
         self._names: dict[str, tuple[str, str]] = {}  # host and component by container id
 
     @property
@@ -71,7 +71,7 @@ class ComposeProject:
         """Return the addresses of the engines, as `find_endpoints` reads them."""
         return format_addresses(e.where for e in self.engines.values())
 
-    def adopt(self, host: str, containers: Iterable[ContainerFacts]) -> list[ContainerFacts]:
+    def adopt(self, host: str, containers: Iterable[InstanceFacts]) -> list[InstanceFacts]:
         """Remember what a host's engine shows now.
 
         Returns the containers of all hosts with their component names: an engine that does not answer changes no name.
@@ -91,7 +91,7 @@ class ComposeProject:
         peers = {read_flags(split_command([r.get("Command") or ""])).get("--initial-cluster", "") for r in rows}
         return len(rows) > 1 and (len(peers) > 1 or peers.pop().count("=") < len(rows))
 
-    async def list_containers(self, *, reachable: bool = False) -> list[ContainerFacts]:
+    async def list_containers(self, *, reachable: bool = False) -> list[InstanceFacts]:
         """Return every container, sorted by component.
 
         Raises EngineError if an engine does not answer; with `reachable` its containers are left out instead.
@@ -110,13 +110,13 @@ class ComposeProject:
             raise away[0][1]
         return [c for c in named if c.host not in dict(away)]
 
-    async def _list_host(self, host: str) -> list[ContainerFacts]:
+    async def _list_host(self, host: str) -> list[InstanceFacts]:
         engine = self.engines[host]
         rows = await list_project_containers(engine, self.name, self.mapping)
         found = await asyncio.gather(*(inspect_container(engine, str(r["Id"])) for r in rows))
         return [c for c in found if c is not None]  # one that vanished meanwhile is left out
 
-    async def inspect_container(self, container: str, engine: Engine | None = None) -> ContainerFacts | None:
+    async def inspect_container(self, container: str, engine: Engine | None = None) -> InstanceFacts | None:
         """Return the present state of one container with its component name, or None if it does not exist."""
         found = await inspect_container(engine or self.find_engine(container), container)
         return None if found is None else replace(found, service=self._names.get(found.id, ("", found.service))[1])
@@ -142,7 +142,7 @@ class ComposeProject:
         await asyncio.gather(*(e.close() for e in self.engines.values()))
 
 
-async def inspect_container(engine: Engine, container: str) -> ContainerFacts | None:
+async def inspect_container(engine: Engine, container: str) -> InstanceFacts | None:
     """Return the present state of one container, or None if it does not exist. Raises EngineError."""
     try:
         return parse_container(await engine.inspect(container, urgent=True), engine.where)
@@ -184,7 +184,7 @@ async def find_projects(engine: Engine, mapping: ComponentMap = NO_MAP) -> dict[
     return allowed
 
 
-def name_components(containers: Iterable[ContainerFacts], mapping: ComponentMap = NO_MAP) -> list[ContainerFacts]:
+def name_components(containers: Iterable[InstanceFacts], mapping: ComponentMap = NO_MAP) -> list[InstanceFacts]:
     """Return the containers sorted, each with a unique component name and the roles and addresses of the settings."""
     current = _drop_replaced(containers)
     services = Counter(b.service for b in current)
@@ -192,13 +192,13 @@ def name_components(containers: Iterable[ContainerFacts], mapping: ComponentMap 
     return sorted((_apply_map(b, mapping) for b in named), key=lambda b: natural_sort_key(b.service))
 
 
-def _drop_replaced(containers: Iterable[ContainerFacts]) -> list[ContainerFacts]:
+def _drop_replaced(containers: Iterable[InstanceFacts]) -> list[InstanceFacts]:
     """Return one container per name.
 
     While Compose recreates a container there are two, one with a prefix; the running one counts, else the one that ran
     last.
     """
-    newest: dict[tuple[str, str], ContainerFacts] = {}
+    newest: dict[tuple[str, str], InstanceFacts] = {}
     for container in containers:
         name = container.host, _RECREATED_PREFIX.sub("", container.name)
         other = newest.get(name)
@@ -207,7 +207,7 @@ def _drop_replaced(containers: Iterable[ContainerFacts]) -> list[ContainerFacts]
     return list(newest.values())
 
 
-def _choose_name(container: ContainerFacts, containers: Sequence[ContainerFacts]) -> str:
+def _choose_name(container: InstanceFacts, containers: Sequence[InstanceFacts]) -> str:
     """Return a unique name among containers of one service: by Compose's number, else by the container's name."""
     siblings = [b for b in containers if b.service == container.service]
     if len({b.host for b in siblings}) > 1:
@@ -220,12 +220,12 @@ def _choose_name(container: ContainerFacts, containers: Sequence[ContainerFacts]
     return container.name
 
 
-def _build_numbered_name(container: ContainerFacts) -> str:
+def _build_numbered_name(container: InstanceFacts) -> str:
     number = container.labels.get(NUMBER_LABEL, "")
     return f"{container.service}-{number}" if number else ""
 
 
-def _apply_map(container: ContainerFacts, mapping: ComponentMap) -> ContainerFacts:
+def _apply_map(container: InstanceFacts, mapping: ComponentMap) -> InstanceFacts:
     role = mapping.find_role(container.service, container.name) or container.role
     addresses = [
         address for address, component in mapping.addresses.items() if component in (container.service, container.name)

@@ -14,7 +14,7 @@ from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import Check, FaultKind, MarkedUndo, NoEffectError, Order, build_undo
 from console.faults.pd import admin as pd_admin
 from console.model.vocabulary import FaultWord
-from console.observe.container_facts import HELPER_LABEL, ContainerFacts
+from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
 from console.tikv.canary import Canary, CanaryError
 
@@ -40,12 +40,12 @@ class TwinUndo(second_container.SecondContainerUndo):
 class DuplicateStore(FaultKind[DockerLab, TwinUndo]):
     """A second store that announces the address of the first one; PD must refuse it."""
 
-    outlives_container: ClassVar[bool] = True
+    outlives_instance: ClassVar[bool] = True
     spec = FAULTS[FaultWord.DUPLICATE_STORE].done_by(
         "a second container of the store's image and command, with an empty folder, at the same address"
     )
 
-    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> TwinUndo:
+    async def plan(self, lab: DockerLab, target: InstanceFacts, order: Order) -> TwinUndo:
         row = await lab.pd_queries.find_store(target.service)
         if row is None or row["state"] != "Up":
             raise EngineError(f"PD does not report {target.service} as Up: it might accept a second store in its place")
@@ -101,12 +101,12 @@ class DuplicateStore(FaultKind[DockerLab, TwinUndo]):
 class CorruptRecord(FaultKind[DockerLab, MarkedUndo]):
     """A fault that damages one of eight canary records."""
 
-    outlives_container: ClassVar[bool] = True
+    outlives_instance: ClassVar[bool] = True
     spec = FAULTS[FaultWord.CORRUPT_RECORD].done_by(
         "eight canary records through `go-ycsb shell`, one of them overwritten without updating its checksum"
     )
 
-    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> MarkedUndo:
+    async def plan(self, lab: DockerLab, target: InstanceFacts, order: Order) -> MarkedUndo:
         if await LabCanaryAccess(lab).find_load_client() is None:
             raise EngineError("no load generator runs, and records can only be written through its client")
         return {**build_undo(target), "id": order.id}

@@ -19,7 +19,7 @@ from console.faults.pd import admin as pd_admin
 from console.faults.pd.control import SCHEDULE_LIMITS, list_evicted_stores, list_schedulers
 from console.model.platform import PlatformError
 from console.model.vocabulary import SHUFFLE_SCHEDULERS
-from console.observe.container_facts import CONFIG_FILES_LABEL, ContainerFacts
+from console.observe.instance_facts import CONFIG_FILES_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
 
 from ..lab import DockerLab
@@ -28,7 +28,7 @@ _VARIABLE_PATTERN = re.compile(r"\$\{(\w+):?-([^}]*)\}")
 _NANO_CPUS_PER_CORE = 1_000_000_000
 
 
-def read_declared_limits(containers: Iterable[ContainerFacts]) -> dict[str, dict[str, int]]:
+def read_declared_limits(containers: Iterable[InstanceFacts]) -> dict[str, dict[str, int]]:
     """Return the limits by service, in the engine's own names and units, from the files that the containers were made
     from. Empty if the files are not on this machine or cannot be read."""
     limits: dict[str, dict[str, int]] = {}
@@ -73,7 +73,7 @@ NO_RATES_STATUS = 400  # of a PD whose store limits are of version 2: those are 
 
 async def find_drift(lab: DockerLab) -> list[str]:
     """Return one message per deviation. Raises EngineError where the engine does not answer."""
-    containers = await lab.list_containers()
+    containers = await lab.list_instances()
     declared = await asyncio.to_thread(read_declared_limits, containers)
     found = [
         f"{container.service} is {container.state_text}"
@@ -89,7 +89,7 @@ async def find_drift(lab: DockerLab) -> list[str]:
         return [*found, f"PD's settings could not be read: {error}"]
 
 
-def _compare_limits(container: ContainerFacts, expected: Mapping[str, int]) -> list[str]:
+def _compare_limits(container: InstanceFacts, expected: Mapping[str, int]) -> list[str]:
     wrong = [
         (name, _normalize_limit(container.limits.get(name)), _normalize_limit(value))
         for name, value in expected.items()
@@ -97,7 +97,7 @@ def _compare_limits(container: ContainerFacts, expected: Mapping[str, int]) -> l
     return [f"{container.service}: {name} is {now}, not {usual}" for name, now, usual in wrong if now != usual]
 
 
-def _find_peer_limits(container: ContainerFacts, containers: Sequence[ContainerFacts]) -> dict[str, int]:
+def _find_peer_limits(container: InstanceFacts, containers: Sequence[InstanceFacts]) -> dict[str, int]:
     """Return the most common limits among containers of the same role, for when no Compose file can be read."""
     peers = [c.limits for c in containers if c.role is container.role]
     return {name: _find_most_common(_normalize_limit(p.get(name)) for p in peers) for name in container.limits}

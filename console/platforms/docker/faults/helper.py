@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from typing import Any, NotRequired
 
 from console.faults import helper_owner
-from console.faults.kind import ContainerUndo, MarkedUndo, finish_despite_cancel
+from console.faults.kind import InstanceUndo, MarkedUndo, finish_despite_cancel
 from console.model.fault import Availability
-from console.observe.container_facts import HELPER_LABEL, ContainerFacts
+from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
 
 from ..lab import DockerLab
@@ -156,14 +156,14 @@ async def _remove_container(lab: DockerLab, name: str, creating: asyncio.Task[st
         await asyncio.sleep(0.2)
 
 
-async def is_process_alive(lab: DockerLab, undo: ContainerUndo) -> bool:
+async def is_process_alive(lab: DockerLab, undo: InstanceUndo) -> bool:
     """Return whether the target's process still runs: its namespace and control group end with it, and with them all
     rules and limits."""
-    facts = await lab.inspect_container(str(undo["container"]))
+    facts = await lab.inspect_instance(str(undo["container"]))
     return facts is not None and facts.running and facts.started_at == undo["started_at"]
 
 
-async def find_data_volume(lab: DockerLab, target: ContainerFacts) -> str | None:
+async def find_data_volume(lab: DockerLab, target: InstanceFacts) -> str | None:
     """Return the named volume with the target's data; None if the data is in the container's own layer."""
     mounts = (await lab.engine.inspect(target.id)).get("Mounts") or []
     named = [m for m in mounts if m.get("Type") == "volume" and m.get("RW")]

@@ -9,17 +9,17 @@ from typing import Any, TypedDict
 from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import (
     Check,
-    ContainerUndo,
     FaultKind,
+    InstanceUndo,
     NoEffectError,
     Order,
     build_undo,
     check_running,
     find_lost_effect,
-    require_container,
+    require_instance,
 )
 from console.model.vocabulary import FaultWord
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine import EngineError
 
 from ..lab import DockerLab
@@ -35,7 +35,7 @@ class Endpoint(TypedDict):
     driver_opt: dict[str, str] | None
 
 
-class PartitionUndo(ContainerUndo):
+class PartitionUndo(InstanceUndo):
     """The plan of a partition."""
 
     networks: dict[str, Endpoint]  # by the name of the network
@@ -46,7 +46,7 @@ class Partition(FaultKind[DockerLab, PartitionUndo]):
 
     spec = FAULTS[FaultWord.PARTITION].done_by("docker network disconnect, from every network it is on")
 
-    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> PartitionUndo:
+    async def plan(self, lab: DockerLab, target: InstanceFacts, order: Order) -> PartitionUndo:
         # Podman does not say which addresses were fixed, and gives a new one to who comes back without.
         keeps_address = await lab.engine.is_podman()
         return {
@@ -59,7 +59,7 @@ class Partition(FaultKind[DockerLab, PartitionUndo]):
             await lab.engine.disconnect(network, undo["container"])
 
     async def check_effect(self, lab: DockerLab, undo: PartitionUndo) -> str:
-        facts = await require_container(lab, undo)
+        facts = await require_instance(lab, undo)
         still = sorted(set(facts.networks) & set(undo["networks"]))
         if still:
             raise NoEffectError(f"{facts.service} is still on {', '.join(still)}")
@@ -69,7 +69,7 @@ class Partition(FaultKind[DockerLab, PartitionUndo]):
         return await find_lost_effect(self, lab, undo)
 
     async def revert(self, lab: DockerLab, undo: PartitionUndo) -> None:
-        facts = await require_container(lab, undo)
+        facts = await require_instance(lab, undo)
         failed: EngineError | None = None
         for name, endpoint in undo["networks"].items():
             present = facts.networks.get(name)
@@ -86,7 +86,7 @@ class Partition(FaultKind[DockerLab, PartitionUndo]):
             raise failed
 
     async def verify(self, lab: DockerLab, undo: PartitionUndo) -> list[Check]:
-        facts = await require_container(lab, undo)
+        facts = await require_instance(lab, undo)
         checks = []
         for name, endpoint in undo["networks"].items():
             present = facts.networks.get(name)
@@ -107,7 +107,7 @@ class Partition(FaultKind[DockerLab, PartitionUndo]):
         return "; ".join(lines)
 
 
-def _read_endpoint(target: ContainerFacts, endpoint: Mapping[str, Any], keeps_address: bool) -> Endpoint:
+def _read_endpoint(target: InstanceFacts, endpoint: Mapping[str, Any], keeps_address: bool) -> Endpoint:
     """Return what identifies the container on a network, without the short id that the engine adds to the aliases.
 
     Args:

@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 
 from console.faults import helper_owner
 from console.faults.platform import Orphan, Sweep
-from console.observe.container_facts import HELPER_LABEL, ContainerFacts
+from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
 
 from ..lab import DockerLab
@@ -58,14 +58,14 @@ async def list_orphans(lab: DockerLab, live: Collection[str], containers: Collec
     live = {*live, *injections}
     containers = {*containers, *joined_containers}
 
-    async def find_unknown_marks(container: ContainerFacts) -> list[Orphan]:
+    async def find_unknown_marks(container: InstanceFacts) -> list[Orphan]:
         return [o for o in await _find_marks(lab, container) if o.injection not in live]
 
     return await list_orphaned_helpers(lab, live) + await _scan_containers(lab, containers, find_unknown_marks)
 
 
 async def _scan_containers(
-    lab: DockerLab, left_alone: Collection[str], ask: Callable[[ContainerFacts], Awaitable[list[T]]]
+    lab: DockerLab, left_alone: Collection[str], ask: Callable[[InstanceFacts], Awaitable[list[T]]]
 ) -> list[T]:
     """Return the answers for every running container that is not to be left alone."""
     if await lab.engine.find_image(helper.HELPER_IMAGE) is None:
@@ -76,7 +76,7 @@ async def _scan_containers(
         MAX_PARALLEL_SCANS if len(to_scan) <= LARGE_LAB_CONTAINERS else MAX_PARALLEL_SCANS_LARGE_LAB
     )
 
-    async def scan_with_limit(container: ContainerFacts) -> list[T]:
+    async def scan_with_limit(container: InstanceFacts) -> list[T]:
         async with gate:
             return await ask(container)
 
@@ -127,7 +127,7 @@ async def _find_owned_elsewhere(lab: DockerLab) -> tuple[set[str], set[str]]:
     return {str(r["Labels"][HELPER_LABEL]) for r in theirs}, joined
 
 
-async def _sweep_container(lab: DockerLab, container: ContainerFacts, live: Collection[str]) -> Sweep:
+async def _sweep_container(lab: DockerLab, container: InstanceFacts, live: Collection[str]) -> Sweep:
     marks = [o for o in await _find_marks(lab, container) if o.injection not in live]
     orphans = [o for o in marks if not o.unchecked_reason]
     if not orphans:
@@ -143,20 +143,20 @@ async def _sweep_container(lab: DockerLab, container: ContainerFacts, live: Coll
     return done
 
 
-async def _find_marks(lab: DockerLab, container: ContainerFacts) -> list[Orphan]:
+async def _find_marks(lab: DockerLab, container: InstanceFacts) -> list[Orphan]:
     """Return everything with this console's mark in a container's namespaces and on its volume."""
     try:
         output = await helper.run_once(lab, SCAN_MARK, ("marks",), await _build_scan_spec(lab, container))
     except EngineError as error:
         with contextlib.suppress(EngineError):
-            now = await lab.inspect_container(container.id)
+            now = await lab.inspect_instance(container.id)
             if now is None or not now.running or now.started_at != container.started_at:
                 return []  # the container ended meanwhile, and its namespace with it
         return [Orphan("unseen", container.id, container.service, unchecked_reason=str(error))]
     return _parse_marks(output, container)
 
 
-def _parse_marks(output: str, container: ContainerFacts) -> list[Orphan]:
+def _parse_marks(output: str, container: InstanceFacts) -> list[Orphan]:
     """Parse the output of `chx marks`: an injection's id, `qdisc`, or `file ID`, a line each."""
     orphans = []
     for words in (line.split() for line in output.splitlines() if line.strip()):
@@ -166,7 +166,7 @@ def _parse_marks(output: str, container: ContainerFacts) -> list[Orphan]:
     return orphans
 
 
-async def _build_scan_spec(lab: DockerLab, container: ContainerFacts) -> helper.HelperSpec:
+async def _build_scan_spec(lab: DockerLab, container: InstanceFacts) -> helper.HelperSpec:
     """Return a helper that sees the container's network namespace and its data volume, if it has one."""
     volume = await helper.find_data_volume(lab, container)
     return helper.HelperSpec(join=container.id, command=(), binds=(f"{volume}:/fill",) if volume else ())

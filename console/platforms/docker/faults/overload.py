@@ -9,7 +9,7 @@ from typing import ClassVar
 from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import Check, FaultKind, NoEffectError, Order, find_lost_effect
 from console.model.vocabulary import FaultWord
-from console.observe.container_facts import HELPER_LABEL, ContainerFacts
+from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
 
 from ..lab import DockerLab
@@ -29,7 +29,7 @@ class _SecondClient(FaultKind[DockerLab, SecondContainerUndo]):
         """Return the go-ycsb properties that differ; the last one given wins."""
         raise NotImplementedError
 
-    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> SecondContainerUndo:
+    async def plan(self, lab: DockerLab, target: InstanceFacts, order: Order) -> SecondContainerUndo:
         undo = await second_container.plan_container(lab, target, order)
         command = add_properties(undo["entrypoint"], undo["command"], self.build_properties(order))
         return {**undo, "command": command}

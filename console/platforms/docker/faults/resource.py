@@ -8,8 +8,8 @@ from typing import Any, ClassVar, NotRequired, TypeVar
 from console.faults.fault_catalogue import FAULTS, MIN_FREE_MB
 from console.faults.kind import (
     Check,
-    ContainerUndo,
     FaultKind,
+    InstanceUndo,
     NoEffectError,
     Order,
     TargetGoneError,
@@ -18,11 +18,11 @@ from console.faults.kind import (
     check_running,
     find_lost_effect,
     find_restart,
-    require_container,
+    require_instance,
 )
 from console.model.fault import Availability
 from console.model.vocabulary import FaultWord
-from console.observe.container_facts import HELPER_LABEL, ContainerFacts
+from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
 
 from ..lab import DockerLab
@@ -38,7 +38,7 @@ BYTES_PER_MIB = 1 << 20
 HelperUndoT = TypeVar("HelperUndoT", bound=HelperUndo)
 
 
-class LimitUndo(ContainerUndo):
+class LimitUndo(InstanceUndo):
     """The plan of a change of a container's limits."""
 
     before: dict[str, int]  # by the engine's name of the limit
@@ -97,7 +97,7 @@ class CpuQuota(_LimitFault[CpuUndo]):
     slows_store: ClassVar[bool] = True
     spec = FAULTS[FaultWord.CPU].done_by("docker update: CPU quota of the container")
 
-    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> CpuUndo:
+    async def plan(self, lab: DockerLab, target: InstanceFacts, order: Order) -> CpuUndo:
         share = order.params["percent"] / 100
         if target.limits.get("NanoCpus"):  # the engine accepts only one of the two limits, the one that was set first
             wanted = {"NanoCpus": int(share * NANO_CPUS_PER_CORE)}
@@ -112,7 +112,7 @@ class CpuQuota(_LimitFault[CpuUndo]):
         await lab.engine.update(undo["container"], undo["wanted"])
 
     async def check_effect(self, lab: DockerLab, undo: CpuUndo) -> str:
-        facts = await require_container(lab, undo)
+        facts = await require_instance(lab, undo)
         for name, value in undo["wanted"].items():
             if facts.limits.get(name) != value:
                 raise NoEffectError(f"{name} is {facts.limits.get(name)}")
@@ -123,12 +123,12 @@ class CpuQuota(_LimitFault[CpuUndo]):
 
     async def revert(self, lab: DockerLab, undo: CpuUndo) -> None:
         if _find_changed_limit(
-            await require_container(lab, undo), undo
+            await require_instance(lab, undo), undo
         ):  # an update writes -1 where the engine had no value
             await lab.engine.update(undo["container"], undo["before"])
 
     async def verify(self, lab: DockerLab, undo: CpuUndo) -> list[Check]:
-        facts = await require_container(lab, undo)
+        facts = await require_instance(lab, undo)
         if wrong := _find_changed_limit(facts, undo):
             return [Check(False, f"{facts.service}: {wrong}", final=False)]
         checks = [
@@ -141,7 +141,7 @@ class CpuQuota(_LimitFault[CpuUndo]):
         return f"docker update back to {'no CPU quota' if quota is not None and quota <= 0 else undo['before']}"
 
 
-def _find_changed_limit(target: ContainerFacts, undo: LimitUndo) -> str:
+def _find_changed_limit(target: InstanceFacts, undo: LimitUndo) -> str:
     """Return the first limit that differs from its former value, or an empty string.
 
     CPU quotas of 0 and -1 both mean no limit.
@@ -153,7 +153,7 @@ def _find_changed_limit(target: ContainerFacts, undo: LimitUndo) -> str:
     return ""
 
 
-def _format_cpu_limit(limits: dict[str, int], target: ContainerFacts) -> str:
+def _format_cpu_limit(limits: dict[str, int], target: InstanceFacts) -> str:
     if "NanoCpus" in limits:
         return f"{limits['NanoCpus'] / NANO_CPUS_PER_CORE:g} of a core"
     quota = limits["CpuQuota"]
@@ -165,7 +165,7 @@ class MemoryLimit(_LimitFault[MemoryUndo]):
 
     spec = FAULTS[FaultWord.MEMORY].done_by("docker update: memory limit of the container")
 
-    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> MemoryUndo:
+    async def plan(self, lab: DockerLab, target: InstanceFacts, order: Order) -> MemoryUndo:
         before = target.limits.get("Memory", 0)
         if before <= 0:
             raise EngineError(f"{target.service} has no memory limit, and an engine cannot remove a limit that was set")
@@ -179,7 +179,7 @@ class MemoryLimit(_LimitFault[MemoryUndo]):
         await lab.engine.update(undo["container"], {"Memory": undo["wanted"], "MemorySwap": undo["wanted"]})
 
     async def check_effect(self, lab: DockerLab, undo: MemoryUndo) -> str:
-        facts = await require_container(lab, undo)
+        facts = await require_instance(lab, undo)
         if facts.limits.get("Memory") != undo["wanted"]:
             raise NoEffectError(f"the memory limit is {facts.limits.get('Memory', 0) // BYTES_PER_MIB} MB")
         return f"{facts.service} is limited to {undo['wanted'] // BYTES_PER_MIB} MB"
@@ -188,7 +188,7 @@ class MemoryLimit(_LimitFault[MemoryUndo]):
         return await find_lost_effect(self, lab, undo)
 
     async def revert(self, lab: DockerLab, undo: MemoryUndo) -> None:
-        facts = await require_container(lab, undo)
+        facts = await require_instance(lab, undo)
         if _find_changed_limit(facts, undo):
             # The engine refuses a memory limit above the memory-and-swap limit, so both are raised in one call.
             await lab.engine.update(undo["container"], undo["before"])
@@ -196,7 +196,7 @@ class MemoryLimit(_LimitFault[MemoryUndo]):
             await lab.engine.start(facts.id)
 
     async def verify(self, lab: DockerLab, undo: MemoryUndo) -> list[Check]:
-        facts = await require_container(lab, undo)
+        facts = await require_instance(lab, undo)
         if wrong := _find_changed_limit(facts, undo):
             return [Check(False, f"{facts.service}: {wrong}", final=False)]
         sentence = f"{facts.service} has its memory limit as before: {undo['before']['Memory'] // BYTES_PER_MIB} MB"
@@ -231,11 +231,11 @@ class _HelperPlan(HelperUndo, closed=True):
     """The part of a plan that all faults of a helper have."""
 
 
-def _plan_helper(target: ContainerFacts, order: Order) -> _HelperPlan:
+def _plan_helper(target: InstanceFacts, order: Order) -> _HelperPlan:
     return {**build_undo(target), "id": order.id, "seconds": int(order.duration_s + helper.EXTRA_LIFETIME_S)}
 
 
-async def _find_control_group(lab: DockerLab, target: ContainerFacts) -> str:
+async def _find_control_group(lab: DockerLab, target: InstanceFacts) -> str:
     """Return the path of a container's control group, as the engine's driver names it."""
     parent = str(((await lab.engine.inspect(target.id)).get("HostConfig") or {}).get("CgroupParent") or "").strip("/")
     if await lab.engine.is_podman():
@@ -275,7 +275,7 @@ class CpuStress(_HelperFault[StressUndo]):
     async def check_availability(self, lab: DockerLab) -> Availability:
         return await _check_control_groups(lab)
 
-    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> StressUndo:
+    async def plan(self, lab: DockerLab, target: InstanceFacts, order: Order) -> StressUndo:
         info = await lab.engine.read_info()
         group = await _find_control_group(lab, target)
         undo = _plan_helper(target, order)
@@ -325,7 +325,7 @@ class DiskFill(_HelperFault[FillUndo]):
         "one file on the target's data volume, written by a helper that mounts it"
     )
 
-    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> FillUndo:
+    async def plan(self, lab: DockerLab, target: InstanceFacts, order: Order) -> FillUndo:
         volume = await _require_data_volume(lab, target)
         size = int(order.params["megabytes"])
         undo: FillUndo = {**_plan_helper(target, order), "volume": volume, "megabytes": size}
@@ -363,7 +363,7 @@ def _list_files(output: str) -> list[str]:
     return [line for line in output.splitlines() if line.startswith("file")]
 
 
-async def _require_data_volume(lab: DockerLab, target: ContainerFacts) -> str:
+async def _require_data_volume(lab: DockerLab, target: InstanceFacts) -> str:
     """Return the volume with the target's data. Raises EngineError if the data is in the container's own layer."""
     volume = await helper.find_data_volume(lab, target)
     if volume is None:
@@ -399,7 +399,7 @@ class DiskThrottle(_HelperFault[ThrottleUndo]):
             return Availability(False, f"the engine's kernel has no block I/O throttle: {output.strip()[:100]}")
         return availability
 
-    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> ThrottleUndo:
+    async def plan(self, lab: DockerLab, target: InstanceFacts, order: Order) -> ThrottleUndo:
         volume = await _require_data_volume(lab, target)
         spec = helper.HelperSpec(
             join="", command=(), capabilities=(), binds=(f"{volume}:/fill:ro", *_CGROUP_HELPER.binds)

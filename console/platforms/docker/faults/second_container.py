@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any
 
 from console.faults.kind import MarkedUndo, Order, build_undo
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine import EngineError
 
 from ..lab import DockerLab
@@ -29,7 +29,7 @@ class SecondContainerUndo(MarkedUndo):
     seconds: float  # for which the container is needed
 
 
-async def plan_container(lab: DockerLab, target: ContainerFacts, order: Order) -> SecondContainerUndo:
+async def plan_container(lab: DockerLab, target: InstanceFacts, order: Order) -> SecondContainerUndo:
     """Return what the container is made of. Raises EngineError."""
     if not target.networks:
         raise EngineError(f"{target.service} has no network of its own, so a second container could not use its ports")

@@ -14,12 +14,12 @@ from console.faults.kind import (
     build_undo,
     find_restart,
     list_cut_off,
-    require_container,
+    require_instance,
 )
 from console.model.cluster import Cluster
 from console.model.fault import Availability
 from console.model.vocabulary import FaultWord
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine import EngineError
 from console.tikv.address import get_host, is_ip_address
 from console.tikv.command_line import list_advertised_addresses
@@ -47,11 +47,11 @@ class NamespaceFault(FaultKind[DockerLab, ShapingUndo]):
     async def check_availability(self, lab: DockerLab) -> Availability:
         return await helper.check_kernel_support(lab, *self.needs)
 
-    async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
+    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, order: Order) -> list[str]:
         """Return the fault and its arguments for `chx hold`."""
         raise NotImplementedError
 
-    async def plan(self, lab: DockerLab, target: ContainerFacts, order: Order) -> ShapingUndo:
+    async def plan(self, lab: DockerLab, target: InstanceFacts, order: Order) -> ShapingUndo:
         words = await self.build_arguments(lab, target, order)
         seconds = int(order.duration_s + helper.EXTRA_LIFETIME_S)
         return {**build_undo(target), "id": order.id, "words": words, "seconds": seconds}
@@ -75,7 +75,7 @@ class NamespaceFault(FaultKind[DockerLab, ShapingUndo]):
             await lab.engine.remove(helper.build_helper_name(undo["id"]))
 
     async def verify(self, lab: DockerLab, undo: ShapingUndo) -> list[Check]:
-        facts = await require_container(lab, undo)
+        facts = await require_instance(lab, undo)
         if facts.started_at != undo["started_at"] or not facts.running:
             raise TargetGoneError(
                 f"the namespace of {undo['name']} ended with its process: {facts.state_text}, not by this console"
@@ -96,7 +96,7 @@ def _get_direction(order: Order) -> str:
     return _DIRECTION_WORDS[int(order.params["direction"])]
 
 
-def list_addresses(target: ContainerFacts, others: Iterable[ContainerFacts], order: Order) -> str:
+def list_addresses(target: InstanceFacts, others: Iterable[InstanceFacts], order: Order) -> str:
     """Return the others' addresses as the target reaches them, comma separated.
 
     Raises PlatformError if there is none, if one on another host is unknown, or if they cannot be told apart from those
@@ -123,7 +123,7 @@ def list_addresses(target: ContainerFacts, others: Iterable[ContainerFacts], ord
     return ",".join(sorted(found))
 
 
-def _list_reached(target: ContainerFacts, other: ContainerFacts) -> set[str]:
+def _list_reached(target: InstanceFacts, other: InstanceFacts) -> set[str]:
     """Return the IP addresses at which the target reaches another container: on a network that both are on, or across
     hosts the addresses that it advertises or that the target's hosts file has for it."""
     shared = {
@@ -143,7 +143,7 @@ def _list_reached(target: ContainerFacts, other: ContainerFacts) -> set[str]:
 class Cut(NamespaceFault):
     """A cut between the target and one group of containers, by their addresses."""
 
-    async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
+    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, order: Order) -> list[str]:
         direction = _get_direction(order) if self.spec.kind == FaultWord.ONE_WAY else "both"
         return ["drop", direction, list_addresses(target, list_cut_off(self.spec.kind, target, order), order)]
 
@@ -154,7 +154,7 @@ class PacketLoss(NamespaceFault):
     needs: ClassVar[tuple[tuple[str, ...], ...]] = (("iptables",), ("statistic",))
     spec = FAULTS[FaultWord.LOSS].done_by("iptables statistic match, DROP of a random share")
 
-    async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
+    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, order: Order) -> list[str]:
         return ["loss", _get_direction(order), f"{order.params['percent']:g}"]
 
 
@@ -166,7 +166,7 @@ class Latency(NamespaceFault):
         "netem where the kernel has it, else NFQUEUE and a delayer (about 2,000 packets/s at most)"
     )
 
-    async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
+    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, order: Order) -> list[str]:
         delay = order.params["delay"]
         jitter = order.params["jitter"]
         if await _has_netem(lab):
@@ -182,7 +182,7 @@ class Reorder(NamespaceFault):
         "netem reorder where the kernel has it, else the NFQUEUE delayer letting some packets pass"
     )
 
-    async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
+    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, order: Order) -> list[str]:
         percent = order.params["percent"]
         delay = order.params["delay"]
         if await _has_netem(lab):
@@ -195,7 +195,7 @@ class NetemOnly(NamespaceFault):
 
     needs: ClassVar[tuple[tuple[str, ...], ...]] = (("netem",),)
 
-    async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
+    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, order: Order) -> list[str]:
         return ["netem", str(self.spec.kind), f"{order.params['percent']:g}%"]
 
 
@@ -205,12 +205,12 @@ class Bandwidth(NamespaceFault):
     needs: ClassVar[tuple[tuple[str, ...], ...]] = (("tbf",),)
     spec = FAULTS[FaultWord.BANDWIDTH].done_by("tc tbf at the target's interface, on the way out")
 
-    async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
+    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, order: Order) -> list[str]:
         return ["rate", f"{int(order.params['rate'])}"]
 
     def predict_signs(self, cluster: Cluster, targets: Sequence[str], params: Mapping[str, float]) -> str:
         """A cap above the present traffic shows nothing."""
-        stats = [container.stats for t in targets if (container := cluster.containers.get(t)) is not None]
+        stats = [container.stats for t in targets if (container := cluster.instances.get(t)) is not None]
         sent = max((s.tx_rate or 0.0 for s in stats if s is not None), default=0.0) * 8 / 1000  # kbit/s, as the cap
         if 0 < sent < params["rate"]:
             return f"none at present: {' and '.join(targets)} sent {sent:,.0f} kbit/s, less than the cap"
@@ -222,7 +222,7 @@ class DnsFailure(NamespaceFault):
 
     spec = FAULTS[FaultWord.DNS].done_by("iptables DROP to the engine's resolver and to port 53")
 
-    async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
+    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, order: Order) -> list[str]:
         return ["dns"]
 
 
@@ -231,7 +231,7 @@ class Flapping(NamespaceFault):
 
     spec = FAULTS[FaultWord.FLAPPING].done_by("iptables DROP of everything, on and off in turn, by the helper")
 
-    async def build_arguments(self, lab: DockerLab, target: ContainerFacts, order: Order) -> list[str]:
+    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, order: Order) -> list[str]:
         return ["flap", f"{int(order.params['on'])}", f"{int(order.params['off'])}"]
 
 

@@ -24,7 +24,7 @@ from console.model.component import Role
 from console.model.fault import Availability
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.platforms.kubernetes.pods import get_container_name
 
 from ..lab import KubeLab
@@ -54,7 +54,7 @@ class ChaosUndo(MarkedUndo):
 class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
     """The base of these kinds. Subclasses return the part of the object's `spec` that makes the fault."""
 
-    outlives_container: ClassVar[bool] = True  # the object stays when its pod is replaced
+    outlives_instance: ClassVar[bool] = True  # the object stays when its pod is replaced
     ends_by_itself: ClassVar[bool] = True
     object_kind: ClassVar[str] = "NetworkChaos"
     ends_with_process: ClassVar[bool] = False  # the pod's next container does not have the fault, nor gets it anew
@@ -70,19 +70,19 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
         path = chaos_objects.get_path(lab.pods, self.object_kind)
         return await lab.pods.api.ask("GET", path, parameters={"limit": "1"})
 
-    def choose_duration(self, targets: Sequence[ContainerFacts]) -> float:
+    def choose_duration(self, targets: Sequence[InstanceFacts]) -> float:
         most = MAX_PD_S if any(self._is_limited(t) for t in targets) else math.inf
         return min(self.spec.default_duration_s, most)
 
-    def _is_limited(self, target: ContainerFacts) -> bool:
+    def _is_limited(self, target: InstanceFacts) -> bool:
         """Return whether the operator would replace the target if the fault lasted too long."""
         return target.role is Role.PD and self.spec.takes_away and not self.spec.momentary
 
-    def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
+    def build_spec(self, lab: KubeLab, target: InstanceFacts, order: Order) -> dict[str, Any]:
         """Return the action with its parameters. Raises PlatformError if it is not possible here."""
         raise NotImplementedError
 
-    async def plan(self, lab: KubeLab, target: ContainerFacts, order: Order) -> ChaosUndo:
+    async def plan(self, lab: KubeLab, target: InstanceFacts, order: Order) -> ChaosUndo:
         """The server and Chaos Mesh judge the very object before anything is injected."""
         if self._is_limited(target) and order.duration_s > MAX_PD_S:
             raise PlatformError(
@@ -143,7 +143,7 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
         return f"pausing its {resource} object until it has recovered, then deleting it"
 
 
-def select_pods(lab: KubeLab, pods: Iterable[ContainerFacts]) -> dict[str, Any]:
+def select_pods(lab: KubeLab, pods: Iterable[InstanceFacts]) -> dict[str, Any]:
     """Return the selector that names exactly these pods. Raises PlatformError for none: it would mean all."""
     names = sorted(p.name for p in pods)
     if not names:
@@ -165,7 +165,7 @@ class PodFailure(_PodFault):
         about="The kubelet ends the process by SIGTERM; the pod gets its own image back on revert.",
     )
 
-    def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
+    def build_spec(self, lab: KubeLab, target: InstanceFacts, order: Order) -> dict[str, Any]:
         if target.labels.get(OPERATOR_2_LABEL):
             raise PlatformError("TiDB Operator v2 puts the pod right within seconds; use restart, stop or partition")
         return {"action": "pod-failure"}
@@ -179,7 +179,7 @@ class ContainerKill(_PodFault):
         about="The process is killed once and the kubelet starts it again; there is nothing to revert.",
     )
 
-    def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
+    def build_spec(self, lab: KubeLab, target: InstanceFacts, order: Order) -> dict[str, Any]:
         return {"action": "container-kill", "containerNames": [get_container_name(lab.pods.get_pod(target.id))]}
 
     async def apply(self, lab: KubeLab, undo: ChaosUndo) -> None:
@@ -195,7 +195,7 @@ class ContainerKill(_PodFault):
 class PodCut(ChaosFault):
     """A cut between the target and everybody, or one group of pods."""
 
-    def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
+    def build_spec(self, lab: KubeLab, target: InstanceFacts, order: Order) -> dict[str, Any]:
         direction = ("from", "to")[int(order.params["direction"])] if self.spec.kind == FaultWord.ONE_WAY else "both"
         cut = {"action": "partition", "direction": direction}
         if self.spec.kind == FaultWord.PARTITION:
@@ -207,7 +207,7 @@ class PodCut(ChaosFault):
 class PodNetem(ChaosFault):
     """A fault of the kernel's network emulator on the node, for packets that leave the pod."""
 
-    def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
+    def build_spec(self, lab: KubeLab, target: InstanceFacts, order: Order) -> dict[str, Any]:
         """Chaos Mesh accepts an action without its block, and never ends it."""
         word = str(self.spec.kind)
         given = {name: f"{value:g}" for name, value in order.params.items()}
@@ -228,7 +228,7 @@ class PodBandwidth(ChaosFault):
         "Chaos Mesh bandwidth: a token bucket on the way out", about="The pod sends no faster than the rate."
     )
 
-    def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
+    def build_spec(self, lab: KubeLab, target: InstanceFacts, order: Order) -> dict[str, Any]:
         # Chaos Mesh before 2.7 knows no unit of bits; `bps` is bytes. A queue of minutes would make the cap a cut.
         rate = int(order.params["rate"] * 1000 / 8)
         burst = max(MIN_BURST_BYTES, int(rate * BURST_S))
@@ -246,7 +246,7 @@ class PodCpuStress(ChaosFault):
         "Chaos Mesh stress: busy loops in the container", about="Another process uses the container's CPU time."
     )
 
-    def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
+    def build_spec(self, lab: KubeLab, target: InstanceFacts, order: Order) -> dict[str, Any]:
         stressors = {"cpu": {"workers": int(order.params["workers"]), "load": 100}}
         return {"containerNames": [get_container_name(lab.pods.get_pod(target.id))], "stressors": stressors}
 
@@ -257,7 +257,7 @@ class _DiskFault(ChaosFault):
     object_kind: ClassVar[str] = "IOChaos"
     ends_with_process: ClassVar[bool] = True
 
-    async def plan(self, lab: KubeLab, target: ContainerFacts, order: Order) -> ChaosUndo:
+    async def plan(self, lab: KubeLab, target: InstanceFacts, order: Order) -> ChaosUndo:
         processor = (await lab.pods.read_node_labels(target.host)).get(PROCESSOR_LABEL, "amd64")
         if processor != "amd64":
             raise PlatformError(f"Chaos Mesh has faults of disks for amd64 only, and {target.host} is {processor}")
@@ -267,7 +267,7 @@ class _DiskFault(ChaosFault):
         """Return what happens to a call."""
         raise NotImplementedError
 
-    def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
+    def build_spec(self, lab: KubeLab, target: InstanceFacts, order: Order) -> dict[str, Any]:
         pod = lab.pods.get_pod(target.id)
         name = get_container_name(pod)
         where = {"containerNames": [name], "volumePath": _find_data_path(pod, name), "percent": 100}
@@ -321,7 +321,7 @@ class PodDnsFailure(ChaosFault):
     object_kind: ClassVar[str] = "DNSChaos"
     spec = FAULTS[FaultWord.DNS].done_by("Chaos Mesh DNS: every name fails")
 
-    def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
+    def build_spec(self, lab: KubeLab, target: InstanceFacts, order: Order) -> dict[str, Any]:
         return {"action": "error", "containerNames": [get_container_name(lab.pods.get_pod(target.id))]}
 
 

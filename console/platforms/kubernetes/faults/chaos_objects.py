@@ -18,7 +18,7 @@ from console.faults.helper_owner import build_owner_labels, is_owned_elsewhere
 from console.faults.kind import NotConfirmedError
 from console.faults.lab import Lab
 from console.model.platform import PlatformError
-from console.observe.container_facts import HELPER_LABEL
+from console.observe.instance_facts import HELPER_LABEL
 from console.platforms.kubernetes.namespace import KubePods
 
 GROUP_PATH = "/apis/chaos-mesh.org/v1alpha1"

@@ -18,7 +18,7 @@ from console.model.component import Role
 from console.model.observation import PROXY_AWAY
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 from console.platforms.kubernetes.pods import get_container_name
 from console.tikv.http_connections import HttpConnections, HttpError
 from console.tikv.tls import NO_TLS
@@ -39,14 +39,14 @@ class PodClockSkew(ChaosFault):
     ends_with_process: ClassVar[bool] = True
     spec = FAULTS[FaultWord.CLOCK_SKEW].done_by("Chaos Mesh TimeChaos: another real-time clock")
 
-    def build_spec(self, lab: KubeLab, target: ContainerFacts, order: Order) -> dict[str, Any]:
+    def build_spec(self, lab: KubeLab, target: InstanceFacts, order: Order) -> dict[str, Any]:
         offset_s = int(order.params["offset"])
         if abs(offset_s) < MIN_OFFSET_S:
             raise PlatformError(f"an offset under {MIN_OFFSET_S:g} s cannot be told from the clock's own inaccuracy")
         container = get_container_name(lab.pods.get_pod(target.id))
         return {"containerNames": [container], "timeOffset": f"{offset_s}s"}
 
-    async def plan(self, lab: KubeLab, target: ContainerFacts, order: Order) -> ChaosUndo:
+    async def plan(self, lab: KubeLab, target: InstanceFacts, order: Order) -> ChaosUndo:
         undo = await super().plan(lab, target, order)
         lead = await _read_lead(lab, undo)
         if lead is None:

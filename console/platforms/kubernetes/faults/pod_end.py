@@ -11,8 +11,8 @@ from typing import ClassVar
 from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import (
     Check,
-    ContainerUndo,
     FaultKind,
+    InstanceUndo,
     NoEffectError,
     Order,
     TargetGoneError,
@@ -21,7 +21,7 @@ from console.faults.kind import (
     finish_despite_cancel,
 )
 from console.model.vocabulary import FaultWord
-from console.observe.container_facts import ContainerFacts
+from console.observe.instance_facts import InstanceFacts
 
 from ..lab import KubeLab
 
@@ -29,13 +29,13 @@ KUBELET_DELAY_S = 15.0  # a kubelet reports the end of a process seconds later
 POLL_S = 0.3
 
 
-class PodEndUndo(ContainerUndo):
+class PodEndUndo(InstanceUndo):
     """The plan of the deletion of a pod."""
 
     grace: int  # seconds
 
 
-async def check_ended(lab: KubeLab, undo: ContainerUndo) -> str:
+async def check_ended(lab: KubeLab, undo: InstanceUndo) -> str:
     """Return a sentence if the process that was the target has ended. Raises NoEffectError."""
     pod = await lab.pods.find_pod(undo["name"])
     if pod is not None and pod.running and (pod.id, pod.started_at) == (undo["container"], undo["started_at"]):
@@ -43,7 +43,7 @@ async def check_ended(lab: KubeLab, undo: ContainerUndo) -> str:
     return f"the process of {undo['name']} has ended"
 
 
-async def wait_until_ended(lab: KubeLab, undo: ContainerUndo, grace_s: float = 0.0) -> None:
+async def wait_until_ended(lab: KubeLab, undo: InstanceUndo, grace_s: float = 0.0) -> None:
     """Wait until the pod's status shows the end of the process, or should have. Raises PlatformError."""
     deadline = time.monotonic() + grace_s + KUBELET_DELAY_S
     while time.monotonic() < deadline:
@@ -57,7 +57,7 @@ class PodEnd(FaultKind[KubeLab, PodEndUndo]):
     """A pod that is deleted."""
 
     interruptible: ClassVar[bool] = True
-    outlives_container: ClassVar[bool] = True  # what follows is seen on the next pod
+    outlives_instance: ClassVar[bool] = True  # what follows is seen on the next pod
     spec = replace(
         FAULTS[FaultWord.STOP].done_by(
             "the pod is deleted in order, and its controller makes another one",
@@ -66,7 +66,7 @@ class PodEnd(FaultKind[KubeLab, PodEndUndo]):
         momentary=True,
     )
 
-    async def plan(self, lab: KubeLab, target: ContainerFacts, order: Order) -> PodEndUndo:
+    async def plan(self, lab: KubeLab, target: InstanceFacts, order: Order) -> PodEndUndo:
         return {**build_undo(target), "grace": int(order.params["grace"])}
 
     async def apply(self, lab: KubeLab, undo: PodEndUndo) -> None:

@@ -28,7 +28,7 @@ def test_a_death_is_written_to_its_route_and_shown_to_prometheus(tmp_path: Path)
         with reserve_port() as port, run_console(env, "watch", *where, "--port", str(port)):
             page = f"http://127.0.0.1:{port}"
             _wait_until(lambda: _fetch_status(f"{page}/ready") == 200)
-            name = next(n for n in _list_containers(at["DOCKER_HOST"]) if "tikv1" in n)
+            name = next(n for n in _list_instances(at["DOCKER_HOST"]) if "tikv1" in n)
             _call_engine(at["DOCKER_HOST"], f"/containers/{name}/kill")
             _wait_until(lambda: told.exists() and told.stat().st_size > 0)
             families = {f.name: f for f in text_string_to_metric_families(_fetch_text(f"{page}/metrics"))}
@@ -68,5 +68,5 @@ def _call_engine(host: str, path: str) -> bytes:
     return subprocess.run([*command, *method, f"http://x{path}"], capture_output=True, check=True).stdout
 
 
-def _list_containers(host: str) -> list[str]:
+def _list_instances(host: str) -> list[str]:
     return [c["Names"][0].lstrip("/") for c in json.loads(_call_engine(host, "/containers/json"))]

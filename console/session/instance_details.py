@@ -1,4 +1,4 @@
-"""A container for the details screen: the engine's description, important rows first, and its recent usage."""
+"""A instance for the details screen: the engine's description, important rows first, and its recent usage."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ import msgspec
 
 from console.boundary.shapes import read_list
 from console.diagnose.pipeline import DiagnosisPipeline
-from console.model.cluster import Cluster, ContainerStats
+from console.model.cluster import Cluster, InstanceStats
 from console.model.platform import PlatformError
 from console.model.text import clean_block, clean_line, clean_lines, clean_structure
 from console.model.view import ComponentDetails, UsageSeries
-from console.observe.container_facts import ContainerFacts
-from console.observe.container_source import ContainerReader
+from console.observe.instance_facts import InstanceFacts
+from console.observe.instance_source import InstanceReader
 
-MAX_SAMPLES = 60  # samples per container: two minutes
-USAGE_MEASURES: tuple[tuple[str, str, Callable[[ContainerStats], float | None]], ...] = (
+MAX_SAMPLES = 60  # samples per instance: two minutes
+USAGE_MEASURES: tuple[tuple[str, str, Callable[[InstanceStats], float | None]], ...] = (
     ("cpu", "%", lambda s: s.cpu_pct),
     ("memory", "bytes", lambda s: float(s.mem)),
     ("written", "bytes/s", lambda s: s.written_rate),
@@ -32,20 +32,20 @@ MAX_LOGS = 24  # components whose logs are read at once
 
 
 class UsageHistory:
-    """Collects samples; the history of a container begins again when it is restarted."""
+    """Collects samples; the history of an instance begins again when it is restarted."""
 
     def __init__(self) -> None:
-        self._samples: dict[str, deque[ContainerStats]] = {}
+        self._samples: dict[str, deque[InstanceStats]] = {}
 
     def add_sample(self, cluster: Cluster, name: str) -> None:
-        """Add the newest sample of the container with this name, if there is one."""
-        container = next((c for c in cluster.containers.values() if c.name == name), None)
-        if container is None or container.stats is None:
+        """Add the newest sample of the instance with this name, if there is one."""
+        instance = next((c for c in cluster.instances.values() if c.name == name), None)
+        if instance is None or instance.stats is None:
             self._samples.pop(name, None)
             return
         samples = self._samples.setdefault(name, deque(maxlen=MAX_SAMPLES))
-        if not samples or samples[-1].at < container.stats.at:
-            samples.append(container.stats)
+        if not samples or samples[-1].at < instance.stats.at:
+            samples.append(instance.stats)
 
     def list_series(self, name: str) -> tuple[UsageSeries, ...]:
         """Return each measure that has values, oldest sample first."""
@@ -56,26 +56,26 @@ class UsageHistory:
         )
 
 
-def build_rows(container: ContainerFacts) -> tuple[tuple[str, str], ...]:
+def build_rows(instance: InstanceFacts) -> tuple[tuple[str, str], ...]:
     """Return labels and values, in reading order."""
-    limits = ", ".join(f"{k} {v}" for k, v in container.limits.items() if v) or "none"
+    limits = ", ".join(f"{k} {v}" for k, v in instance.limits.items() if v) or "none"
     networks = "; ".join(
         f"{name} {n.get('IPAddress') or '-'} ({', '.join(map(str, read_list(n.get('Aliases')))) or 'no alias'})"
-        for name, n in container.networks.items()
+        for name, n in instance.networks.items()
     )
     shown = (
-        ("container", container.name),
-        ("id", container.id[:12]),
-        ("image", container.image),
-        ("state", container.state_text),
-        ("started", container.started_at[:19]),
-        ("restarts", f"{container.restart_count} (policy {container.restart_policy or 'no'})"),
+        ("container", instance.name),
+        ("id", instance.id[:12]),
+        ("image", instance.image),
+        ("state", instance.state_text),
+        ("started", instance.started_at[:19]),
+        ("restarts", f"{instance.restart_count} (policy {instance.restart_policy or 'no'})"),
         ("networks", networks or "none"),
-        ("ports", ", ".join(f"{p} at {h}:{n}" for p, (h, n) in container.published.items()) or "none published"),
+        ("ports", ", ".join(f"{p} at {h}:{n}" for p, (h, n) in instance.published.items()) or "none published"),
         ("limits", limits),
         (
             "labels",
-            ", ".join(f"{k}={v}" for k, v in container.labels.items() if k.startswith("chaos-console") and v) or "none",
+            ", ".join(f"{k}={v}" for k, v in instance.labels.items() if k.startswith("chaos-console") and v) or "none",
         ),
     )
     return tuple((k, clean_line(v, 400)) for k, v in shown)
@@ -100,17 +100,17 @@ class ComponentInspector:
         usage: The samples of its recent usage.
     """
 
-    def __init__(self, containers: ContainerReader | None, pipeline: DiagnosisPipeline, usage: UsageHistory) -> None:
-        self._containers = containers
+    def __init__(self, instances: InstanceReader | None, pipeline: DiagnosisPipeline, usage: UsageHistory) -> None:
+        self._instances = instances
         self._pipeline = pipeline
         self._usage = usage
 
     async def read_logs(self) -> dict[str, tuple[str, ...]]:
         """Return the end of each component's log, cleaned and redacted. One that cannot be read is left out."""
-        if self._containers is None:
+        if self._instances is None:
             return {}
-        reader = self._containers
-        ids = {name: c.id for name, c in self._pipeline.cluster.containers.items() if c.id}
+        reader = self._instances
+        ids = {name: c.id for name, c in self._pipeline.cluster.instances.items() if c.id}
         listed = list(ids)[:MAX_LOGS]
         logs = await asyncio.gather(
             *(reader.read_log_tail(ids[name], LOG_LINES) for name in listed), return_exceptions=True
@@ -123,13 +123,13 @@ class ComponentInspector:
 
     async def inspect_component(self, component: str) -> ComponentDetails:
         """Return the engine's description and the end of the log of one component, cleaned and redacted."""
-        container = self._pipeline.cluster.containers.get(component)
-        if self._containers is None or container is None or not container.id:
+        instance = self._pipeline.cluster.instances.get(component)
+        if self._instances is None or instance is None or not instance.id:
             return ComponentDetails(component, "", (), error="no container of that name is known here")
         try:
             (facts, inspected), log = await asyncio.gather(
-                self._containers.describe_container(container.id),
-                self._containers.read_log_tail(container.id, LOG_LINES),
+                self._instances.describe_instance(instance.id),
+                self._instances.read_log_tail(instance.id, LOG_LINES),
             )
         except PlatformError as error:
             return ComponentDetails(component, "", (), error=clean_line(error))
@@ -138,5 +138,5 @@ class ComponentInspector:
             clean_block(format_inspection(inspected), 60_000),
             clean_lines(log.splitlines()[-LOG_LINES:], 500),
             inspected=build_rows(facts),
-            usage=self._usage.list_series(container.name),
+            usage=self._usage.list_series(instance.name),
         )

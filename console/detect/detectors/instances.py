@@ -1,4 +1,4 @@
-"""Detectors of what the platform states about containers: ends, pauses, lost networks, lowered limits, throttling."""
+"""Detectors of what the platform states about instances: ends, pauses, lost networks, lowered limits, throttling."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from console.detect.baseline import NEW_NORMAL_S
 from console.detect.ledger import WITHDRAWN, Detector, Ledger, Samples
 from console.detect.symptoms import EXIT_CODE_OF_KILL, EXIT_CODES_OF_STOP, MOMENT_S, format_figure
-from console.model.cluster import Cluster, Container, ContainerStats, EngineEvent
+from console.model.cluster import Cluster, EngineEvent, Instance, InstanceStats
 from console.model.component import SERVER_ROLES, Role
 from console.model.component_health import MAX_EVENT_DELAY_S, is_leftover, is_stranger
 from console.model.crash import Crash
@@ -24,8 +24,8 @@ _WATCHED_ROLES = (*SERVER_ROLES, Role.LOAD)
 _EXIT_CODES_OF_ENDED_LOAD = (None, *EXIT_CODES_OF_STOP, 2, 130)  # it was removed, or go-ycsb got SIGINT
 
 
-class ContainerDetector(Detector):
-    """Detector over the states of containers, and the commands that changed them."""
+class InstanceDetector(Detector):
+    """Detector over the states of instances, and the commands that changed them."""
 
     raises = (Symptom.EXITED, Symptom.STOPPING, Symptom.RESTARTING, Symptom.OOM, Symptom.PAUSED, Symptom.NO_NETWORK)
     reads = (Symptom.MEMORY_LIMITED,)
@@ -33,27 +33,27 @@ class ContainerDetector(Detector):
     def __init__(self) -> None:
         self._ran: set[str] = set()
         self._deaths: dict[str, int] = {}  # by the engine's events
-        self._well: dict[str, Container] = {}  # as they were when they last had no finding
+        self._well: dict[str, Instance] = {}  # as they were when they last had no finding
         self._last_event: EngineEvent | None = None
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Judge every watched container, unless it was well and has not changed."""
+        """Judge every watched instance, unless it was well and has not changed."""
         if cluster.events and cluster.events[-1] is not self._last_event:
             self._last_event = cluster.events[-1]
             self._well = {}
-        for name, c in cluster.containers.items():
+        for name, c in cluster.instances.items():
             if c.role is Role.PD and is_stranger(cluster, name):
                 for symptom in self.raises:
                     ledger.clear(symptom, name, WITHDRAWN)
             elif c.role in _WATCHED_ROLES and self._well.get(name) is not c:
-                self._judge_container(c, cluster, ledger)
+                self._judge_instance(c, cluster, ledger)
                 if c.state == "running" and not any(ledger.find(symptom, name) for symptom in self.raises):
                     self._well[name] = c
 
-    def _judge_container(self, c: Container, cluster: Cluster, ledger: Ledger) -> None:
+    def _judge_instance(self, c: Instance, cluster: Cluster, ledger: Ledger) -> None:
         name = c.service
         events = [e for e in cluster.events if e.service == c.service]
-        # Between two runs of a crash loop the container is restarting: it has not returned yet.
+        # Between two runs of a crash loop the instance is restarting: it has not returned yet.
         is_down = c.state in _DOWN_STATES or (c.state == "restarting" and (c.died > 0 or bool(c.reason)))
         if not is_down:
             self._ran.add(name)
@@ -74,7 +74,7 @@ class ContainerDetector(Detector):
                 ledger.clear(symptom, name, t)
 
     @staticmethod
-    def _judge_stop_request(c: Container, events: list[EngineEvent], is_down: bool, t: float, ledger: Ledger) -> None:
+    def _judge_stop_request(c: Instance, events: list[EngineEvent], is_down: bool, t: float, ledger: Ledger) -> None:
         asked_at = _find_stop_request(events)
         is_obeyed = c.died_at is not None and c.died_at >= asked_at
         if c.role is not Role.LOAD and not is_down and not is_obeyed and t - asked_at < MAX_STOPPING_S:
@@ -83,7 +83,7 @@ class ContainerDetector(Detector):
             ledger.clear(Symptom.STOPPING, c.service, t)
 
     def _judge_exit(
-        self, c: Container, events: list[EngineEvent], is_down: bool, cluster: Cluster, ledger: Ledger
+        self, c: Instance, events: list[EngineEvent], is_down: bool, cluster: Cluster, ledger: Ledger
     ) -> None:
         name = c.service
         known = ledger.find(Symptom.EXITED, c.service)
@@ -114,12 +114,12 @@ class ContainerDetector(Detector):
         how = "was removed" if code is None and c.state == "removed" else "exited"
         other = reason or how if code is None else f"{how} with code {code:.0f}"
         ledger.report(Symptom.EXITED, name, died_at, value=code, other=other, fault=fault)
-        # That it was a restart, or that the container is a new one, is told only after the start.
+        # That it was a restart, or that the instance is a new one, is told only after the start.
         if back_at is not None and cluster.t - back_at >= MAX_EVENT_DELAY_S:
             ledger.clear(Symptom.EXITED, name, back_at)
 
-    def _is_end_harmless(self, c: Container, cluster: Cluster) -> bool:
-        """Return whether a container that does not run is a load that is off, or an old one that PD does not know."""
+    def _is_end_harmless(self, c: Instance, cluster: Cluster) -> bool:
+        """Return whether an instance that does not run is a load that is off, or an old one that PD does not know."""
         if c.role is Role.LOAD:
             return c.service not in self._ran or c.exit_code in _EXIT_CODES_OF_ENDED_LOAD
         is_unheard = cluster.t < PD_FIRST_ANSWER_S and not any(s.pd is not None for s in cluster.stores.values())
@@ -138,7 +138,7 @@ def _find_stop_request(events: list[EngineEvent]) -> float:
 
 
 def _name_exit(
-    c: Container, events: list[EngineEvent], code: float | None, died_at: float, back_at: float | None, ledger: Ledger
+    c: Instance, events: list[EngineEvent], code: float | None, died_at: float, back_at: float | None, ledger: Ledger
 ) -> FaultWord:
     """Return the name of a death, by the commands around it and its exit code."""
     started_at = _find_latest([e for e in events if e.t < died_at], "start")
@@ -196,8 +196,8 @@ def _find_return(crash: Crash, cluster: Cluster) -> float | None:
     for event in cluster.events:
         if event.service == crash.component and event.action == "start" and event.t >= crash.t:
             return event.t
-    container = cluster.containers[crash.component]
-    return container.since if container.state in ("running", "paused") else None
+    instance = cluster.instances[crash.component]
+    return instance.since if instance.state in ("running", "paused") else None
 
 
 THROTTLING_WINDOW = 4  # samples: throttling comes in bursts
@@ -205,23 +205,23 @@ MIN_THROTTLED_SAMPLES = 2
 MIN_THROTTLED_SHARE = 0.3  # of the time in which the process ran or wanted to
 MIN_THROTTLED_PERCENT = 2.0  # of the time; an idle process is throttled for longer than it runs, and does not suffer
 DEFAULT_CPU_PERIOD_US = 100_000
-MAX_UPDATE_AGE_S = 10.0  # a container is listed and sampled at least so often
+MAX_UPDATE_AGE_S = 10.0  # an instance is listed and sampled at least so often
 
 
 class LimitDetector(Detector):
-    """Detector over the limits of containers, and over the engine's count of the time that a CPU limit takes away."""
+    """Detector over the limits of instances, and over the engine's count of the time that a CPU limit takes away."""
 
     raises = (Symptom.CPU_LIMITED, Symptom.MEMORY_LIMITED, Symptom.THROTTLED)
 
     def __init__(self) -> None:
         self._samples = Samples()
-        self._usual: dict[tuple[str, str, Symptom], float] = {}  # by component and container id
+        self._usual: dict[tuple[str, str, Symptom], float] = {}  # by component and instance id
         self._judged: dict[str, Mapping[str, int]] = {}
-        self._stats: dict[str, deque[ContainerStats]] = defaultdict(lambda: deque(maxlen=THROTTLING_WINDOW))
+        self._stats: dict[str, deque[InstanceStats]] = defaultdict(lambda: deque(maxlen=THROTTLING_WINDOW))
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Judge the limits and the samples that are new."""
-        for name, c in cluster.containers.items():
+        for name, c in cluster.instances.items():
             if c.role not in _WATCHED_ROLES:
                 continue
             if c.limits and c.limits is not self._judged.get(name):
@@ -233,7 +233,7 @@ class LimitDetector(Detector):
                 self._stats[name].append(c.stats)
                 self._judge_throttling(name, cluster, ledger)
 
-    def _judge_limits(self, c: Container, cluster: Cluster, ledger: Ledger) -> None:
+    def _judge_limits(self, c: Instance, cluster: Cluster, ledger: Ledger) -> None:
         """Report a limit that is lower than before. One that harms nobody becomes the usual one in time."""
         limits = c.limits
         t = _find_update(c.service, cluster, cluster.t)
@@ -273,6 +273,6 @@ class LimitDetector(Detector):
 
 
 def _find_update(name: str, cluster: Cluster, t: float) -> float:
-    """Return the time of the command that changed a container's limits shortly before `t`; `t` if there was none."""
+    """Return the time of the command that changed an instance's limits shortly before `t`; `t` if there was none."""
     updates = (e.t for e in reversed(cluster.events) if e.service == name and e.action == "update")
     return next((at for at in updates if 0 <= t - at < MAX_UPDATE_AGE_S), t)

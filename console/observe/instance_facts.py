@@ -1,4 +1,4 @@
-"""The facts about a container, whatever platform runs it, with the addresses at which its ports can be reached."""
+"""The facts about an instance, whatever platform runs it, with the addresses at which its ports can be reached."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ CONFIG_FILES_LABEL = "com.docker.compose.project.config_files"  # paths on the m
 
 
 @dataclass(frozen=True, slots=True)
-class ContainerFacts:
+class InstanceFacts:
     """The state of one server or client at one moment, as its platform tells it."""
 
     id: str
@@ -42,7 +42,7 @@ class ContainerFacts:
     networks: Mapping[str, Mapping[str, Any]] = field(default_factory=lambda: {"host": {}})  # none: it is cut off
     limits: Mapping[str, int] = field(default_factory=dict)
     published: Mapping[str, tuple[str, int]] = field(default_factory=dict)  # "20180/tcp" -> reachable host and port
-    own_addresses: tuple[str, ...] = ()  # the container's own addresses, if this machine can reach them
+    own_addresses: tuple[str, ...] = ()  # the instance's own addresses, if this machine can reach them
     command: tuple[str, ...] = ()
     host: str = ""  # the machine it runs on, where the lab has several
     zone: str = ""  # the zone of that machine, if it says one
@@ -54,7 +54,7 @@ class ContainerFacts:
     extra_hosts: Mapping[str, str] = field(default_factory=dict)  # name -> IP address, added to its hosts file
 
     def build_url(self, port: str, scheme: str = "http") -> str | None:
-        """Return the base URL of a container port: the published one, else its own address; None if neither is
+        """Return the base URL of an instance port: the published one, else its own address; None if neither is
         known."""
         if port in self.published:
             host, number = self.published[port]

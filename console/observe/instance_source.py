@@ -1,4 +1,4 @@
-"""The containers of any platform as a source: their rows, and the events between two lists."""
+"""The instances of any platform as a source: their rows, and the events between two lists."""
 
 from __future__ import annotations
 
@@ -7,15 +7,15 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from console.model.crash import LastWords
-from console.model.observation import FORGOTTEN_KIND, NOTES_KIND, PLATFORM, Observation, build_container_event
+from console.model.observation import FORGOTTEN_KIND, NOTES_KIND, PLATFORM, Observation, build_instance_event
 
 from .addresses import ComponentAddresses
 from .clock import Clock
-from .container_facts import ContainerFacts
+from .instance_facts import InstanceFacts
 from .pace import PERIODS, Pace, RepeatedQuestion
 from .supervised_source import Emit, HealthReporter, supervise
 
-MAX_ADDRESSES = 40  # of one container in a record
+MAX_ADDRESSES = 40  # of one instance in a record
 _SHOWN_LABELS = ("com.docker.compose.service", "chaos-console.allow", "chaos-console.environment")
 
 
@@ -29,8 +29,8 @@ class SourceOutlet:
     pace: Pace  # of the cluster's own ports, which tells whether all is calm
 
 
-class ContainerReader(Protocol):
-    """The containers of the cluster, as a session reads them."""
+class InstanceReader(Protocol):
+    """The instances of the cluster, as a session reads them."""
 
     @property
     def platform(self) -> str:
@@ -42,29 +42,29 @@ class ContainerReader(Protocol):
         """Return the address by which another process finds them."""
         ...
 
-    async def describe_container(self, container: str) -> tuple[ContainerFacts, Mapping[str, Any]]:
-        """Return a container's facts, and the platform's whole description. Raises PlatformError, as all these do."""
+    async def describe_instance(self, instance: str) -> tuple[InstanceFacts, Mapping[str, Any]]:
+        """Return an instance's facts, and the platform's whole description. Raises PlatformError, as all these do."""
         ...
 
-    async def read_log_tail(self, container: str, lines: int) -> str:
-        """Return the last lines of a container's output."""
+    async def read_log_tail(self, instance: str, lines: int) -> str:
+        """Return the last lines of an instance's output."""
         ...
 
-    async def read_last_words(self, ended: ContainerFacts) -> LastWords | None:
+    async def read_last_words(self, ended: InstanceFacts) -> LastWords | None:
         """Return the reason that a process gave for its end; None if it gave none."""
         ...
 
-    def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:
-        """Yield the lines of a container's output as they are written."""
+    def follow_log(self, instance: str, tail: int) -> AsyncIterator[str]:
+        """Yield the lines of an instance's output as they are written."""
         ...
 
     async def observe(self, outlet: SourceOutlet) -> None:
-        """Emit the states, events and statistics of the containers and write down their addresses, until cancelled."""
+        """Emit the states, events and statistics of the instances and write down their addresses, until cancelled."""
         ...
 
 
-def build_row(f: ContainerFacts) -> dict[str, Any]:
-    """Return one container as a flight record holds it."""
+def build_row(f: InstanceFacts) -> dict[str, Any]:
+    """Return one instance as a flight record holds it."""
     row: dict[str, Any] = {
         "name": f.name,
         "state": f.state,
@@ -88,24 +88,24 @@ def build_row(f: ContainerFacts) -> dict[str, Any]:
 
 
 class ListPublisher:
-    """Emits lists of containers, with the events that lie between each and the one before."""
+    """Emits lists of instances, with the events that lie between each and the one before."""
 
     def __init__(self, source: str, outlet: SourceOutlet, period_s: float) -> None:
         self.health = HealthReporter(source, outlet.emit, outlet.clock, period_s)
-        self.last: Sequence[ContainerFacts] = ()
+        self.last: Sequence[InstanceFacts] = ()
         self._source = source
         self._outlet = outlet
         self._notes: list[str] = []
 
-    def publish(self, containers: Sequence[ContainerFacts]) -> None:
-        """Pass on the present containers."""
-        self._outlet.directory.update(containers)
+    def publish(self, instances: Sequence[InstanceFacts]) -> None:
+        """Pass on the present instances."""
+        self._outlet.directory.update(instances)
         self.health.report_ok()  # before the observation: whoever acts on that checks first whether monitoring works
-        for event in list_events(self.last, containers) if self.last else ():
+        for event in list_events(self.last, instances) if self.last else ():
             self._emit("event", event)
             self._outlet.pace.resume_full_pace()
-        self.last = containers
-        self._emit("containers", [build_row(c) for c in containers])
+        self.last = instances
+        self._emit("containers", [build_row(c) for c in instances])
 
     def forget(self, name: str) -> None:
         """Make the session forget all that it knows of a server or of a source."""
@@ -127,32 +127,30 @@ class ListPublisher:
         self._outlet.emit(Observation(self._outlet.clock.now(), self._source, kind, data))
 
 
-def list_events(before: Sequence[ContainerFacts], now: Sequence[ContainerFacts]) -> list[dict[str, Any]]:
+def list_events(before: Sequence[InstanceFacts], now: Sequence[InstanceFacts]) -> list[dict[str, Any]]:
     """Return the events that lead from one list to the next. Its id and its start time tell a process from another."""
     was = {(c.id, c.started_at): c for c in before if c.running}
     runs = {(c.id, c.started_at): c for c in now if c.running}
     exit_codes = {c.id: c.exit_code for c in now if not c.reason}
-    events = [build_container_event("die", c.id, c.name, exit_codes.get(c.id)) for p, c in was.items() if p not in runs]
-    for process, container in runs.items():
+    events = [build_instance_event("die", c.id, c.name, exit_codes.get(c.id)) for p, c in was.items() if p not in runs]
+    for process, instance in runs.items():
         if process not in was:
-            events.append(build_container_event("start", container.id, container.name))
-        elif container.stopping and not was[process].stopping:
-            events.append(build_container_event("shutdown", container.id, container.name))
-        elif container.paused != was[process].paused:
-            events.append(
-                build_container_event("pause" if container.paused else "unpause", container.id, container.name)
-            )
+            events.append(build_instance_event("start", instance.id, instance.name))
+        elif instance.stopping and not was[process].stopping:
+            events.append(build_instance_event("shutdown", instance.id, instance.name))
+        elif instance.paused != was[process].paused:
+            events.append(build_instance_event("pause" if instance.paused else "unpause", instance.id, instance.name))
     return events
 
 
-async def poll_containers(list_containers: Callable[[], Awaitable[list[ContainerFacts]]], outlet: SourceOutlet) -> None:
+async def poll_instances(list_instances: Callable[[], Awaitable[list[InstanceFacts]]], outlet: SourceOutlet) -> None:
     """Observe a platform that tells of no change by itself, until cancelled."""
-    period_s = PERIODS[RepeatedQuestion.CONTAINERS].full
+    period_s = PERIODS[RepeatedQuestion.INSTANCES].full
     publisher = ListPublisher(PLATFORM, outlet, period_s)
 
     async def poll() -> None:
         while True:
-            publisher.publish(await list_containers())
+            publisher.publish(await list_instances())
             await outlet.clock.sleep(period_s)
 
     await supervise(PLATFORM, publisher.health, poll)
