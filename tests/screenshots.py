@@ -48,7 +48,7 @@ DEMO_PICTURES: dict[str, tuple[tuple[int, int], Wanted]] = {
 @cache
 def play_store_kill() -> Sequence[View]:
     """Return the views of the demo in which a store is killed."""
-    return play_demo(load_scripts()["store-kill"], SEED).pictures
+    return play_demo(load_scripts()["store-kill"], SEED).frames
 
 
 def draw_demo() -> Iterator[tuple[str, str]]:

@@ -38,7 +38,7 @@ def test_it_is_played_to_its_end(name: str) -> None:
     assert [c.number for _, c, line in played.lines if not line] == list(
         range(1, len(load_scripts()[name].chapter) + 1)
     )
-    assert not played.pictures[-1].active
+    assert not played.frames[-1].active
 
 
 def test_every_script_is_played() -> None:
@@ -47,7 +47,7 @@ def test_every_script_is_played() -> None:
 
 @pytest.mark.thorough
 def test_the_detection_is_a_moment_of_its_own() -> None:
-    captions = {v.chapter.caption for v in play_demo(load_scripts()["store-pause"], seed=2).pictures if v.chapter}
+    captions = {v.chapter.caption for v in play_demo(load_scripts()["store-pause"], seed=2).frames if v.chapter}
     assert any(c.startswith("DETECTED after ") and c.endswith("PD has not noticed yet.") for c in captions)
     assert any("PD reported the cluster as healthy for" in c and "kind ✓ component ✓" in c for c in captions)
 
@@ -62,7 +62,7 @@ def test_what_the_game_master_did_can_be_found_out_and_is_timed(seed: int) -> No
     assert "the cluster has recovered" in lines
     assert any(line.startswith("the diagnosis compared with the truth: kind ✓ component ✓") for line in lines), lines
     secret = next(
-        v.timer for v in played.pictures if v.timer and v.timer.title.startswith("hidden") and v.timer.diagnosed
+        v.timer for v in played.frames if v.timer and v.timer.title.startswith("hidden") and v.timer.diagnosed
     )
     assert any(at for _, at in secret.lanes)
 

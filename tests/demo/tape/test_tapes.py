@@ -46,7 +46,7 @@ def render_last_screen(path: Path, size: tuple[int, int]) -> str:
 def test_a_demo_as_a_tape(tmp_path: Path) -> None:
     script, path = load_scripts()["store-pause"], tmp_path / "x.cast"
     played = play_demo(script, seed=3)
-    some = replace(played, pictures=[p for n, p in enumerate(played.pictures) if n % 16 == 0])
+    some = replace(played, frames=[p for n, p in enumerate(played.frames) if n % 16 == 0])
     record_demo(path, script, some, TapeFormat((80, 24)))
     head, shown = read_events(path)
     assert (head["version"], head["width"], head["height"]) == (2, 80, 24)
