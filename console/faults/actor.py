@@ -49,6 +49,7 @@ class Actor(LabControl):
     ) -> None:
         super().__init__(lab, db, policy)
         self._before_first = before_first
+        self.renew_lease: Callable[[], Awaitable[None]] | None = None  # set by a console that holds the lab's lease
         self._planner = InjectionPlanner(self)
         self._applier = Applier(lab, self.registry, clock)
         self._scheduler = RevertScheduler(lab, self.registry, self._record_revert, pace, policy.owner)
@@ -114,6 +115,9 @@ class Actor(LabControl):
         """Write the injections to the journal and start the watchdog, so that a revert is certain whatever happens."""
         try:
             await remember_lab(self.db, self.lab.id, self.lab.address, self.lab.project)  # `revert` looks there
+            if self.renew_lease is not None:
+                # A starved console may have missed its renewals, and the watchdog would take the fault for an orphan.
+                await self.renew_lease()
             for injection in planned:
                 await self.registry.begin(injection)
             if self._preparing is not None:

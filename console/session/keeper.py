@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import time
 from typing import TYPE_CHECKING
 
 from console.faults.actor import Actor
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
 
 BEAT_S = 0.5
 LEASE_S = 30.0  # for a console that hangs; a dead one is recognised by its process, a starved one keeps its lab
-RENEW_EVERY_BEATS = 10  # beats
+RENEW_EVERY_S = 5.0  # by the clock, because the beats of a starved console are long
 REFRESH_EVERY_BEATS = 2
 REFRESH_ANYWAY_BEATS = 10  # even if no other process has written
 SWEEP_EVERY_S = 30.0  # for helpers that appeared late, or whose process died while it used them
@@ -67,7 +68,14 @@ class LabSupervisor:
             other = await find_holder(self._db, lab, CONSOLE_LEASE)
             other = other if other is not None and other.running else None
         self._has_lease = other is None
+        self._actor.renew_lease = self._renew_before_injection if self._has_lease else None
         return "" if other is None else _describe_holder(other)
+
+    async def _renew_before_injection(self) -> None:
+        """Renew the lease. Raises StorageError, also if another console has taken it over."""
+        other = await acquire_lease(self._db, self._actor.lab.id, CONSOLE_LEASE, self._actor.policy.owner, LEASE_S)
+        if other is not None:
+            raise StorageError(_describe_holder(other))
 
     async def revert_leftovers(self, session: Session) -> None:
         """Revert the injections that the journal still has from consoles that no longer run."""
@@ -130,12 +138,14 @@ class LabSupervisor:
     async def run(self, session: Session) -> None:
         """Renew the lease and start due reverts until cancelled. A journal that fails does not delay a revert."""
         beat = 0
+        renewed_at = time.monotonic()
         numbers = itertools.count()
         while True:
             await asyncio.sleep(calculate_beat_delay(BEAT_S))
             beat += 1
             try:
-                if self._has_lease and beat % RENEW_EVERY_BEATS == 0:
+                if self._has_lease and time.monotonic() - renewed_at >= RENEW_EVERY_S:
+                    renewed_at = time.monotonic()
                     await self._renew_lease(session)
                 if beat % REFRESH_EVERY_BEATS == 0:
                     await self._refresh_journal(anyway=beat % REFRESH_ANYWAY_BEATS == 0)

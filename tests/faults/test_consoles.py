@@ -11,6 +11,7 @@ import pytest
 
 from console.model.fault import Injection, InjectionRequest, Refusal
 from console.session.live import Session
+from console.storage.leases import CONSOLE_LEASE, find_holder
 from tests.marks import parametrize_first_quick
 
 from .bed import DEADLINE_S, Bed
@@ -182,3 +183,13 @@ async def test_the_kill_switch_is_obeyed_by_the_other_console(bed: Bed, sessions
 
 async def _is_same(one: bool, other: bool) -> bool:
     return one == other
+
+
+async def test_a_console_that_missed_its_renewals_still_owns_its_new_fault(sessions: Sessions) -> None:
+    """On a starved machine the watchdog took such a fault for that of a dead console, while it was being applied."""
+    session = await sessions()
+    await wait_until_observed(session)
+    actor = session.components.actor
+    await actor.db.execute("UPDATE leases SET expires = 0 WHERE name = ?", (CONSOLE_LEASE,))
+    await inject_or_fail(session, "pause", "tikv1")
+    assert (await find_holder(actor.db, actor.lab.id, CONSOLE_LEASE)).alive

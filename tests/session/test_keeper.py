@@ -106,6 +106,7 @@ async def run_beats(
 ) -> None:
     """Let the keeper beat until `done` returns true, without waiting for a clock."""
     count = 0
+    monkeypatch.setattr("console.session.keeper.RENEW_EVERY_S", 0.0)
 
     async def count_beat(_: float) -> None:
         nonlocal count
