@@ -2,19 +2,29 @@
 
 from __future__ import annotations
 
+import random
 import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+# Below the ports that the kernel and a Docker engine hand out, each without asking the other, and above TiKV's own.
+PORTS = range(23_000, 32_000)
+
 
 @contextmanager
 def reserve_port() -> Iterator[int]:
-    """Bind a port and yield its number. Until the block ends, the system gives it to nobody else.
+    """Bind a port and yield its number. Until the block ends, no other test gets it.
 
     The socket never listens, so the port refuses connections until a server binds it too. That server needs
     SO_REUSEADDR, which Python's servers, Go's and sshd set by themselves.
     """
     with socket.socket() as holder:
-        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        holder.bind(("", 0))
-        yield holder.getsockname()[1]
+        for port in random.SystemRandom().sample(PORTS, len(PORTS)):
+            try:
+                holder.bind(("", port))  # without SO_REUSEADDR, so that it fails where another holder is
+            except OSError:
+                continue
+            holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            yield port
+            return
+    raise OSError("no port is free")

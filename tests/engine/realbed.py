@@ -35,6 +35,8 @@ HELPER_KINDS = (*_NETWORK_KINDS, "cpu-stress", "disk-full", "disk-slow")
 class RealBed(Bed):
     """Three PD members, three stores and a load generator, as containers of a project of its own."""
 
+    host_ports = ""  # the range from which the engine publishes ports; empty for its own
+
     kind = "real"
     pace = replace(Bed.pace, undo_s=30, verify_s=60)
     lasting_s = 20.0  # a busy engine takes seconds to report the fault
@@ -120,7 +122,7 @@ class RealBed(Bed):
         words = ["run", "-d", "--name", self.name(service), "--memory", MEMORY_LIMIT, "--network", self.network]
         words += ["--network-alias", service, "--dns-opt", "timeout:1", "--dns-opt", "attempts:1"]
         words += [w for mark in marks for w in ("--label", mark)] + [w for e in env for w in ("--env", e)]
-        words += [w for port in publish for w in ("--publish", f"127.0.0.1::{port}")]
+        words += [w for port in publish for w in ("--publish", f"127.0.0.1:{self.host_ports}:{port}")]
         words += ["--volume", f"{self.name_volume(service)}:/data"] if service in (*MEMBERS, *STORES) else []
         self.run_docker_now(*words, self.image, *command)
 

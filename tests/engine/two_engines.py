@@ -23,6 +23,7 @@ START_S = 60
 BRIDGE_ADDRESS = "198.18.255.1/24"  # of the second engine's default bridge, which nothing here uses
 SECOND_HOST = ("pd1", "tikv1")  # what runs on the second engine
 FORWARDING = (("filter", "DOCKER-USER"), ("nat", "POSTROUTING"))  # the first engine's rules would drop or rewrite it
+SECOND_HOST_PORTS = "61000-61999"  # both engines would count up from the same port, on the same loopback
 
 
 def explain_no_second_engine() -> str:
@@ -136,6 +137,7 @@ class TwoEngineBed:
             _HostBed(url, token, subnet, addresses)
             for url, subnet in zip((first_url, self.second.url), self._subnets, strict=True)
         )
+        self.beds[1].host_ports = SECOND_HOST_PORTS
         self.project = self.beds[0].project
         self.address = f"a={first_url} b={self.second.url}"
 
