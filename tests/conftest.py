@@ -6,6 +6,7 @@ import gc
 import os
 import signal
 import subprocess
+import time
 from collections.abc import Generator, Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -14,6 +15,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from console.model import text
+from tests.run import DEADLINE_VARIABLE, OUT_OF_TIME
 
 # A busy machine is no defect of the code, so no property test fails for being slow. Every run tries the same examples,
 # so that a change is judged by itself; `make fuzz` looks for new ones.
@@ -41,6 +43,13 @@ def pytest_collection_finish() -> None:
     """Leave what was created so far out of every later collection of garbage."""
     gc.freeze()
     gc.enable()
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup() -> None:
+    """Begin no test once the time of CI is over. `tests/run.py` counts those tests, and CI names them as unchecked."""
+    if time.time() > float(os.environ.get(DEADLINE_VARIABLE) or "inf"):
+        pytest.skip(OUT_OF_TIME)
 
 
 @pytest.hookimpl(wrapper=True)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Container, Iterable, Sequence
 from typing import Any
 
 import pytest
@@ -11,13 +11,15 @@ import pytest
 AsyncTest = Callable[..., Awaitable[None]]
 
 
-def parametrize_first_quick(names: str | Sequence[str], cases: Iterable[Any], **options: Any) -> pytest.MarkDecorator:
-    """Parametrize a test as pytest does, and mark all of its cases but the first as `thorough`."""
+def parametrize_first_quick(
+    names: str | Sequence[str], cases: Iterable[Any], *, longest: Container[Any] = (), **options: Any
+) -> pytest.MarkDecorator:
+    """Parametrize a test as pytest does, and mark all cases but the first as `thorough`, or these as `longest`."""
     first, *others = cases
-    if isinstance(names, str):
-        marked = [pytest.param(case, marks=pytest.mark.thorough) for case in others]
-    else:
-        marked = [pytest.param(*case, marks=pytest.mark.thorough) for case in others]
+    marked = []
+    for case in others:
+        values = [case] if isinstance(names, str) else case
+        marked.append(pytest.param(*values, marks=pytest.mark.longest if case in longest else pytest.mark.thorough))
     return pytest.mark.parametrize(names, [first, *marked], **options)
 
 

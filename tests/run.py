@@ -17,6 +17,9 @@ from collections import Counter
 from pathlib import Path
 
 PYTEST = [sys.executable, "-m", "pytest", "-q", "--no-header"]
+DEADLINE_VARIABLE = "CHAOS_TESTS_UNTIL"  # Unix seconds, after which no test begins
+OUT_OF_TIME = "the time of CI was over"
+NOT_CHECKED = 77  # the exit code if no test failed, and some were left out for that reason
 YIELDING = ["nice", "-n", "10"]
 CORES = min(4, os.cpu_count() or 1)
 UNIT_OPTIONS = ["-n", str(2 * CORES), "--dist", "worksteal"]  # some tests wait for a process
@@ -48,10 +51,10 @@ def main() -> int:
         # What starts clusters of its own is in one group, so that one worker has them, one after the other.
         runs.append([*ENGINE_OPTIONS, "-n", str(clusters), "--dist", "loadgroup", "-m", f"engine and {chosen}"])
     # The thorough ones keep both cores busy by themselves; side by side they would starve each other's processes.
-    codes = [code for run in runs for code in run_together([run])] if arguments else run_together(runs)
+    codes = [code for run in reversed(runs) for code in run_together([run])] if arguments else run_together(runs)
     if not arguments:
         print("tests marked `thorough`: left out; `make test ARGS=--rest` runs them, as CI does")
-    return max(codes)
+    return next((code for code in codes if code not in (0, NOT_CHECKED)), max(codes))
 
 
 def run_together(runs: list[list[str]]) -> list[int]:
@@ -77,8 +80,11 @@ def run_together(runs: list[list[str]]) -> list[int]:
                 output.seek(0)
                 print(output.read(), flush=True)
                 output.close()
-            for reason, count in count_skipped(report).most_common():
+            skipped = count_skipped(report)
+            for reason, count in skipped.most_common():
                 print(f"{count} left out: {reason}", flush=True)
+            if skipped[OUT_OF_TIME] and not codes[-1]:
+                codes[-1] = NOT_CHECKED
     return codes
 
 

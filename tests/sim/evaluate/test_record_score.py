@@ -122,13 +122,18 @@ LOST_POINTS = {
     "live_session_grey": (0, 2),
     "overload": (0, 1),
     "stand_ins_back_to_back": (0.6, 4),
+    "tikv_bare_processes": (0, 1.8),
     "tikv_session_busy_host": (0, 1.6),
     "tikv_session_process_and_network": (0, 0.6),
     "tikv_session_starved_host": (0, 0.6),
 }
 
 
-@parametrize_first_quick("name", sorted(p.name.removesuffix(".jsonl.gz") for p in RECORDS.glob("*.jsonl.gz")))
+RECORD_NAMES = sorted(p.name.removesuffix(".jsonl.gz") for p in RECORDS.glob("*.jsonl.gz"))
+LONG_RECORDS = [name for name in RECORD_NAMES if name.startswith("live_session") or name.endswith(("_host", "back"))]
+
+
+@parametrize_first_quick("name", RECORD_NAMES, longest=LONG_RECORDS)
 def test_a_record_is_read_right(name: str, capsys: pytest.CaptureFixture[str]) -> None:
     """No fault that clients or witnesses felt is missed, none is made up, and none is left out without a reason."""
     run(["eval", "--records", str(RECORDS / f"{name}.jsonl.gz"), "--json"])

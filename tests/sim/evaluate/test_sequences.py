@@ -13,7 +13,7 @@ from tests.marks import parametrize_first_quick
 STORES, MEMBERS = ("tikv0", "tikv1", "tikv2"), ("pd0", "pd1", "pd2")
 
 
-@parametrize_first_quick("seed", range(200, 212))
+@parametrize_first_quick("seed", range(200, 212), longest=range(204, 212))
 def test_each_stated_fault_has_one_incident_and_no_incident_lacks_a_cause(seed: int) -> None:
     result = run_sequence(seed)
     counts = result.counts
