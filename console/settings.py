@@ -88,6 +88,7 @@ class ScreenSettings(msgspec.Struct, forbid_unknown_fields=True):
 
     theme: str = ""  # empty: the terminal decides
     mouse: bool = True
+    ascii: bool = False  # draw with ASCII alone; a terminal without UTF-8 gets that by itself
     keys: dict[str, str] = {}  # binding id to key(s), comma separated
     columns: list[str] = []  # columns of the stores in the topology, in this order, all that fit if empty
     notify: Literal["off", "bell", "desktop"] = "off"  # signal for a new incident: off, bell or desktop (OSC 9)

@@ -38,7 +38,7 @@ def _tells_of_clients(view: View) -> bool:
 DEMO_PICTURES: dict[str, tuple[tuple[int, int], Wanted]] = {
     "overview": (WIDE_SIZE, lambda v: len(v.cluster.workload.intervals) >= 11),
     "compact-80x24": (COMPACT_SIZE, lambda v: len(v.cluster.workload.intervals) >= 11),
-    "fault-live": (WIDE_SIZE, lambda v: bool(v.active)),
+    "fault-live": (WIDE_SIZE, lambda v: bool(v.active and v.verdicts)),
     "diagnosing": (WIDE_SIZE, _tells_of_clients),
     "detected": (WIDE_SIZE, lambda v: v.timer is not None and all(at is not None for _, at in v.timer.lanes)),
     "reverted": (WIDE_SIZE, lambda v: v.timer is not None and v.timer.recovered is not None and v.level is Level.GREEN),

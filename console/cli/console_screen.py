@@ -35,7 +35,7 @@ def find_mistake(screen: ScreenSettings) -> str:
 
 def _iterate_mistakes(screen: ScreenSettings) -> Iterator[str]:
     from console.ui.keys import KILL_KEY, list_rebindable_actions
-    from console.ui.panes.topology import COLUMN_NAMES
+    from console.ui.panes.topology_table import COLUMN_NAMES
 
     if screen.theme and screen.theme not in THEME_NAMES:
         yield f"screen.theme: {describe_not_found('theme', screen.theme, THEME_NAMES)}"
@@ -56,20 +56,10 @@ def require_terminal() -> None:
     if os.environ.get("TERM") == "dumb":
         reason = "this terminal (TERM=dumb) cannot place the cursor"
         raise CommandError(f"{reason}; `status`, `inject` and `demo --auto --plain` print plain lines", ExitCode.USAGE)
-    require_characters(getattr(sys.__stderr__, "encoding", None))
     if not (sys.stdin.isatty() and sys.stderr.isatty()):
         raise CommandError(
             "the console needs a terminal; `status`, `inject`, `revert` and `replay --json` do not", ExitCode.USAGE
         )
-
-
-def require_characters(encoding: str | None) -> None:
-    """Raise CommandError if the terminal's encoding lacks the lines and blocks that the screen is drawn with."""
-    try:
-        "│●▲✖█".encode(encoding or "ascii")
-    except (UnicodeEncodeError, LookupError) as error:
-        reason = f"the console draws with characters that {encoding or 'this encoding'} does not have"
-        raise CommandError(f"{reason}; set LANG=C.UTF-8 (and no PYTHONIOENCODING)", ExitCode.USAGE) from error
 
 
 def show_console(
@@ -92,6 +82,7 @@ def show_console(
         from console.settings import get_state_dir
         from console.ui.app import ConsoleApp
         from console.ui.app_runner import run_app
+        from console.ui.terminal.plain_characters import can_draw
 
     check_screen_settings(settings.screen)
     app = ConsoleApp(
@@ -106,6 +97,7 @@ def show_console(
         fps=fps,
         columns=settings.screen.columns,
         notify=settings.screen.notify,
+        is_ascii=settings.screen.ascii or not can_draw(getattr(sys.__stderr__, "encoding", None)),
         read_drills=read_drills,
     )
     with show_prompts_by(partial(_show_prompt, app)):

@@ -23,6 +23,7 @@ from console.model.exit_codes import ExitCode
 from console.model.listed_rows import ServiceState
 from console.model.observation import name_engine_source
 from console.model.standing_trouble import list_notes
+from console.model.story import build_story
 from console.model.view import Level, View
 from console.session.service_checks import ServiceChecks
 
@@ -117,6 +118,7 @@ def to_data(view: View) -> dict[str, Any]:
         "mode": view.mode.value,
         "why_simulated": view.why_simulated or None,
         "level": view.level.value,
+        "state": build_story(view).state.words,
         "pd": {
             "leader": cluster.leader,
             "members": {n: _describe_member(view, n) for n in sorted(cluster.members, key=natural_sort_key)},

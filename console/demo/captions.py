@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from console.faults.fault_catalogue import FAULTS
+from console.model.fault_outcome import FaultOutcome
 from console.model.incident import Vantage
 from console.model.text import clean_line, find_nearest
 from console.model.view import Timer
@@ -65,12 +66,12 @@ def describe_detection(timer: Timer, addition: str = "") -> Caption:
     """Describe which vantage point detected the fault first, and how much later PD did."""
     seen = {lane: at - timer.zero for lane, at in timer.lanes if at is not None}
     lane = min(seen, key=lambda name: seen[name])
-    if lane == Vantage.PD:
-        comparison = ""
-    elif Vantage.PD in seen:
-        comparison = f" PD's own figures showed it {seen[Vantage.PD] - seen[lane]:.1f} s later."
-    else:
+    if timer.pd_noticed is None:
         comparison = " PD has not noticed yet." if timer.pd_sees else " PD does not see this kind."
+    elif lane == Vantage.PD and timer.pd_noticed == timer.detected:
+        comparison = ""
+    else:
+        comparison = f" PD noticed it after {timer.pd_noticed - timer.zero:.1f} s."
     return Caption(
         f"DETECTED after {seen[lane]:.1f} s by {WITNESS_BY_LANE.get(lane, lane)}.{comparison} {addition}".strip(),
         f"{seen[lane]:.1f}",
@@ -84,22 +85,15 @@ def describe_explanations(explanations: list[str]) -> str:
     return f"The first explanation was {explanations[0]}. With more evidence it became {explanations[-1]}."
 
 
-def build_summary(timer: Timer, verdict: str, refused: str) -> Caption:
-    """Build the last caption: the detection times, PD's own view, the refusal and the diagnosis."""
-    seen = {lane: at - timer.zero for lane, at in timer.lanes if at is not None}
-    times = [f"{who} {f'{seen[lane]:.1f} s' if lane in seen else 'never'}" for lane, who in WITNESS_BY_LANE.items()]
-    parts = [f"{timer.title}: {', '.join(times)}.", _describe_pd_view(timer)]
+def build_summary(outcome: FaultOutcome, verdict: str, refused: str) -> Caption:
+    """Build the last caption: how soon the fault was seen, what clients felt, the refusal and the diagnosis."""
+    noticed = "never" if outcome.pd_noticed_s is None else f"after {outcome.pd_noticed_s:.1f} s"
+    parts = [f"{outcome.title}: {outcome.detection}, PD noticed {noticed}, {outcome.clients}."]
     if refused:
         parts.append(f"The guard refused {refused}.")
     if verdict:
         parts.append(f"Diagnosis: {verdict}.")
-    return Caption(" ".join(parts), f"{min(seen.values()):.1f}" if seen else "")
-
-
-def _describe_pd_view(timer: Timer) -> str:
-    """Describe how long PD reported the cluster as healthy, whatever its figures showed."""
-    period = "until the end" if timer.pd_noticed is None else f"for {timer.pd_noticed - timer.zero:.0f} s"
-    return f"PD reported the cluster as healthy {period}."
+    return Caption(" ".join(parts), "" if outcome.detected_s is None else f"{outcome.detected_s:.1f}")
 
 
 def list_milestones(timer: Timer) -> list[tuple[str, float | None]]:
@@ -107,5 +101,5 @@ def list_milestones(timer: Timer) -> list[tuple[str, float | None]]:
     marks: list[tuple[str, float | None]] = [*timer.lanes]
     if timer.first_token is not None:
         marks.append(("first token", timer.first_token))
-    marks += [("diagnosed", timer.diagnosed)]
+    marks += [("PD noticed", timer.pd_noticed), ("diagnosed", timer.diagnosed)]
     return [*marks, ("reverted", timer.reverted), ("recovered", timer.recovered)]

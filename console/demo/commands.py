@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from console.demo.stage import PlayOptions
     from console.demo.tape.recording import ProgressListener, TapeFormat
     from console.model.session_api import SessionApi
-    from console.model.view import Chapter
+    from console.model.view import Chapter, View
     from console.observe.record import FlightRecord
 
     from .tape.virtual_session import PlayedDemo
@@ -227,6 +227,7 @@ def _play_simulated(script: Script, target: str, timeout: float, **given: Any) -
     lines = _LinePrinter()
     for _, chapter, line in played.lines:
         lines.print_line(chapter, line)
+    _print_card(played.session.view())
     try:
         run_async(store_simulated_demo(played, script, get_state_dir()))
     except (StorageError, OSError) as error:
@@ -240,7 +241,16 @@ async def _play_in_lines(options: Any, script: Script, way: Any) -> int:
     async with run_session(options, "the demo has ended") as session:
         click.echo(f"{session.components.mode.value} cluster {clean_line(session.components.project, 100)}")
         code, _ = await play_and_store(session, options.home, script, way(_LinePrinter().print_line), _report_unsaved)
+        _print_card(session.view())
         return code
+
+
+def _print_card(view: View) -> None:
+    from console.ui.closing_card import ClosingCard
+
+    card = ClosingCard(view)
+    if card.has_content:
+        click.echo(f"\n{card.format_text()}")
 
 
 def _report_unsaved(error: Exception) -> None:
@@ -271,7 +281,7 @@ def _play_on_screen(options: Any, script: Script, way: Any) -> int:
         async def play_demo() -> None:
             try:
                 code[0], _ = await play_and_store(session, options.home, script, way(show_line), _report_unsaved)
-                session.report_act("the demo has ended; the console stays open, q quits")
+                session.report_act("the demo has ended; S saves its card, and q quits and prints it")
             finally:
                 notes.write_end()
 

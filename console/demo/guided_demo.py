@@ -12,9 +12,10 @@ from console.model.cluster import name_vantage
 from console.model.cluster_level import count_well
 from console.model.component import SERVER_ROLES, Role
 from console.model.component_health import judge_components
-from console.model.diagnosis import DiagnosisRun
+from console.model.diagnosis import DiagnosisRun, format_confidence
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest, Outcome, Refusal, Revert
+from console.model.fault_outcome import build_outcome
 from console.model.incident import Vantage
 from console.model.platform import PlatformError
 from console.model.view import Level
@@ -97,6 +98,7 @@ class GuidedDemo:
         self._has_load = True
         self._explanations: list[str] = []  # the diagnosed faults, in their order
         self._refused = ""
+        self._is_recovered = False  # the latest revert has led to a healthy cluster
         self.reverts: list[Revert] = []
         self.deviations: list[str] = []  # each of them makes the demo a failure
         self.skipped: list[str] = []  # what was not waited for
@@ -131,9 +133,12 @@ class GuidedDemo:
         return code
 
     def summarize_end(self, code: int) -> DemoEnd:
-        """Return how the demo ended, to be stored with its run. To quit at the final report is no failure."""
-        is_at_report = [c.does for c in self._script.chapter[self._stage.number :]] == [ChapterAct.REPORT]
-        if code == ExitCode.INTERRUPTED and is_at_report and all(r.outcome is Outcome.COMPLETE for r in self.reverts):
+        """Return how the demo ended, to be stored with its run. To quit once all has recovered is no failure."""
+        left = [chapter.does for chapter in self._script.chapter[self._stage.number :]]
+        is_shown = left == [ChapterAct.REPORT] or (
+            left == [ChapterAct.REVERT, ChapterAct.REPORT] and self._is_recovered
+        )
+        if code == ExitCode.INTERRUPTED and is_shown and all(r.outcome is Outcome.COMPLETE for r in self.reverts):
             code = ExitCode.OK
         return DemoEnd(code, self.deviations, self.reverts, self.skipped, self._options.detect_s, self.fault_s)
 
@@ -288,6 +293,7 @@ class GuidedDemo:
             self._note_deviation(f"refused ({result.code}): {result.reason}")
             return ExitCode.REFUSED
         self._injected.append(self._stage.number)
+        self._is_recovered = False
         if part.refused:
             self._note_deviation(f"the guard should have refused this ({part.refused})")
         first = result[0]
@@ -330,9 +336,14 @@ class GuidedDemo:
 
     async def _wait_for_pd(self, part: ScriptChapter) -> None:
         """Update the caption if PD reports the fault while the presenter still talks."""
-        if not self._list_detected_lanes() or Vantage.PD in self._list_detected_lanes():
+
+        def has_pd_noticed() -> bool:
+            timer = self._session.view().timer
+            return timer is not None and timer.pd_noticed is not None
+
+        if not self._list_detected_lanes() or has_pd_noticed():
             return
-        if await self._session.wait_until(lambda: Vantage.PD in self._list_detected_lanes(), PD_TIMEOUT_S):
+        if await self._session.wait_until(has_pd_noticed, PD_TIMEOUT_S):
             self._stage.show_caption(self._build_detection_caption(part))
 
     def _list_detected_lanes(self) -> set[str]:
@@ -372,9 +383,8 @@ class GuidedDemo:
                 self._stage.print_line(f"{run.author}: {run.error or 'no answer yet'}")
             self._follow_explanation()
             self._stage.show_caption(Caption(captions.describe_explanations(self._explanations) or part.shown_caption))
-            self._stage.print_line(
-                f"{run.author if run.diagnosis else 'rules'}: {best.fault} of {best.component}, {best.confidence:.0%}"
-            )
+            author = run.author if run.diagnosis else "rules"
+            self._stage.print_line(f"{author}: {best.fault} of {best.component}, {format_confidence(best.confidence)}")
             self._stage.print_line(best.narrative)
             if not best.is_over:
                 self._stage.print_line(f"do: {best.action}")
@@ -400,10 +410,10 @@ class GuidedDemo:
                 self._stage.print_line(truth)
         await self._check.end_check()
         await self._stage.wait_until(self._has_recovered, RECOVERY_TIMEOUT_S)
-        recovered = self._session.view().level is Level.GREEN
+        self._is_recovered = self._session.view().level is Level.GREEN
         self._stage.print_line(
             "the cluster has recovered"
-            if recovered
+            if self._is_recovered
             else f"the cluster is not healthy yet: {self._describe_unhealthy()}"
         )
         await self._stage.wait_for_presenter(part)
@@ -429,9 +439,8 @@ class GuidedDemo:
         timer = self._session.view().timer
         run = self._session.diagnoser.run
         if timer is not None:
-            self._stage.show_caption(
-                captions.build_summary(timer, run.verdict if run is not None else "", self._refused)
-            )
+            outcome = build_outcome(timer, self._session.view())
+            self._stage.show_caption(captions.build_summary(outcome, run.verdict if run else "", self._refused))
             for milestone, at in captions.list_milestones(timer):
                 name = name_vantage(milestone, self._session.view().cluster)
                 self._stage.print_line(f"{name:>12}  {'-' if at is None else f'{at - timer.zero:.1f} s'}")

@@ -7,7 +7,6 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from console.model.incident import Vantage
 from console.model.view import Chapter, Sight, View
 
 if TYPE_CHECKING:
@@ -34,15 +33,15 @@ class TutorialStep:
         others = sorted(_list_injected_kinds(view) - {self.kind}) if self.kind else []
         if not others:
             return ""
-        return f"{others[0]} is injected, but {self.kind} is asked for: press 3, then x to revert it, and try again. "
+        return f"{others[0]} is injected, but {self.kind} is asked for: x reverts it, then try again. "
 
 
 def _list_injected_kinds(view: View) -> set[str]:
     return {i.kind for i in view.active}
 
 
-def _has_detected(view: View, lane: str) -> bool:
-    return view.timer is not None and dict(view.timer.lanes).get(lane) is not None
+def _has_pd_noticed(view: View) -> bool:
+    return view.timer is not None and view.timer.pd_noticed is not None
 
 
 TUTORIAL_STEPS = (
@@ -55,21 +54,21 @@ TUTORIAL_STEPS = (
     ),
     TutorialStep(
         "Watch",
-        "Look at the four lanes of the detection timer (pane 4). PD is the last to notice: wait for it.",
+        "The map shows the dead store, the chart what clients lose. PD is the last to notice (pane 4): wait for it.",
         "Between the first lane and the last one the cluster itself was wrong about its own state.",
-        lambda _, now: _has_detected(now, Vantage.PD),
+        lambda _, now: _has_pd_noticed(now),
         Sight.TIMER,
     ),
     TutorialStep(
         "Ask",
-        "Pane 5 has the diagnosis: j and k scroll, z zooms in and out. When you have read it, d asks anew.",
+        "Pane 5 has the diagnosis. E shows its evidence, and E again goes back. When you have read it, d asks anew.",
         "The rules that wrote it were never told what you did.",
         lambda then, now: now.diagnosis is not None and now.diagnosis.started >= then.now,
         Sight.DIAGNOSIS,
     ),
     TutorialStep(
         "Revert",
-        "Pane 3 lists the active faults: x reverts the selected one.",
+        "Pane 3 lists the live faults, and x reverts the one that is there.",
         "COMPLETE means that the result was checked: the store runs, answers, and PD reports it as Up.",
         lambda _, now: not now.active,
         Sight.FAULTS,
@@ -91,7 +90,7 @@ TUTORIAL_STEPS = (
     TutorialStep(
         "Arm",
         "A arms the console again. Type a reason: it goes to the audit log.",
-        "That was all. ? shows every key where you are; q reverts everything, then quits.",
+        "That was all. ? shows every key where you are; q reverts everything, quits, and prints a card.",
         lambda then, now: bool(then.disarmed) and not now.disarmed,
     ),
 )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from console.detect.symptoms import format_figure
 from console.model.client_account import (
+    MIN_NORMAL_SHARE,
     MIN_STALL_S,
     RECENT_INTERVALS,
     ClientAccount,
@@ -12,10 +13,8 @@ from console.model.client_account import (
     Stall,
     Waits,
 )
-from console.model.text import pluralize
+from console.model.text import format_duration, pluralize
 
-MIN_NORMAL_SHARE = 0.75  # of the usual throughput; below it clients feel something
-MIN_SLOWDOWN = 2.0  # times the usual latency; above it clients feel something
 NOT_MEASURED = "What clients felt was not measured."
 OTHERS_NOT_MEASURED = "Other clients were not measured."
 _OWN_READS = "The console's own reads"
@@ -44,13 +43,6 @@ def describe_account(account: ClientAccount, *, is_open: bool) -> str:
     return " ".join(filter(None, sentences))
 
 
-def format_duration(seconds: float) -> str:
-    """Return a duration as one reads it aloud: whole seconds, from two minutes on whole minutes or hours."""
-    if seconds < 120:
-        return f"{max(1, round(seconds))} s"
-    return f"{seconds / 60:.0f} min" if seconds < 7200 else f"{seconds / 3600:.0f} h"
-
-
 def _describe_counted_stall(load: LoadAccount, stall_s: float) -> str:
     counter = "TiDB's" if load.witness == "tidb" else "the stores'"
     return f"By {counter} counters, other clients stalled for about {format_duration(stall_s)}."
@@ -68,9 +60,9 @@ def _describe_read_stall(reads: ReadAccount, *, is_open: bool) -> str:
 
 def _describe_served_reads(waits: Waits, *, is_open: bool) -> str:
     usual = f"(normally {format_figure(waits.usual_ms)} ms)"
-    if is_open and _is_slow(waits.latest_ms, waits):
+    if is_open and waits.is_slow(waits.latest_ms):
         return f"{_OWN_READS} take {format_figure(waits.latest_ms)} ms {usual}."
-    if _is_slow(waits.worst_ms, waits):
+    if waits.is_slow(waits.worst_ms):
         return f"{_OWN_READS} took up to {format_figure(waits.worst_ms)} ms {usual}."
     return f"{_OWN_READS} are served." if is_open else f"{_OWN_READS} did not stall."
 
@@ -100,10 +92,10 @@ def _describe_client(load: LoadAccount, *, is_open: bool) -> str:
     if load.stall.has_happened or load.lowest < MIN_NORMAL_SHARE * load.usual:
         return f"{who} {_describe_loss(load, load.usual, is_open=is_open)}."
     waits = load.waits
-    if is_open and _is_slow(waits.latest_ms, waits):
+    if is_open and waits.is_slow(waits.latest_ms):
         delay = f"{format_figure(waits.latest_ms)} ms (normally {format_figure(waits.usual_ms)} ms)"
         return f"{who} get {latest} ops/s, but an operation takes {delay}."
-    if _is_slow(waits.worst_ms, waits):
+    if waits.is_slow(waits.worst_ms):
         return f"{who} kept their throughput, but an operation took up to {format_figure(waits.worst_ms)} ms."
     if load.intervals < RECENT_INTERVALS:
         return ""
@@ -125,10 +117,6 @@ def _describe_loss(load: LoadAccount, usual: float, *, is_open: bool) -> str:
     if not stalled and load.lowest >= MIN_NORMAL_SHARE * load.latest:
         return f"get {latest} {of_usual}"
     return f"{worst} and now get {latest} {of_usual}"
-
-
-def _is_slow(ms: float, waits: Waits) -> bool:
-    return ms > MIN_SLOWDOWN * waits.usual_ms
 
 
 def _format_stall(stall: Stall) -> str:

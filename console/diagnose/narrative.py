@@ -12,19 +12,20 @@ from console.model.client_account import ClientAccount, build_account
 from console.model.cluster import Cluster
 from console.model.cluster_level import CLIENT_SYMPTOMS, STALL_SYMPTOMS, find_lost_majority, is_host_busy
 from console.model.component import SERVER_ROLES, Role, natural_sort_key
-from console.model.diagnosis import Contest, Diagnosis, Hypothesis
+from console.model.diagnosis import LASTED_BLANK, Contest, Diagnosis, Hypothesis
 from console.model.incident import Finding, Incident
-from console.model.text import join_words, pluralize
+from console.model.text import format_duration, join_words, pluralize
 from console.model.vocabulary import LOAD_FAULTS, FaultWord, Symptom
 from console.tikv.names import find_role
 
-from .client_words import describe_account, format_duration
+from .client_words import describe_account
 from .commands import fill_commands, find_component
 from .evidence import UNKNOWN_COMPONENT, list_findings, read_findings
 from .rules import is_stop_unsettled
 from .signatures import load_signatures
 
 UNKNOWN_FAULT = FaultWord.UNKNOWN
+FELT_ELSEWHERE = "What clients felt meanwhile is told with another incident."
 MIN_RIVAL_CONFIDENCE = 0.1  # a less likely rival does not count
 MIN_CERTAIN_CONFIDENCE = 0.6  # below this the first sentence says that the name is uncertain
 MAX_NAMED = 3  # components in a sentence
@@ -81,12 +82,18 @@ def _build_contest(a: Hypothesis, b: Hypothesis, prefixes: tuple[str, str]) -> C
 
 
 def diagnose(
-    incident: Incident, cluster: Cluster, hypotheses: tuple[Hypothesis, ...], *, known_start: float | None = None
+    incident: Incident,
+    cluster: Cluster,
+    hypotheses: tuple[Hypothesis, ...],
+    *,
+    known_start: float | None = None,
+    is_felt_elsewhere: bool = False,
 ) -> Diagnosis:
     """Return the diagnosis of an incident at `cluster.t`, from its ranked explanations.
 
     Args:
         known_start: The beginning of an incident from before the session.
+        is_felt_elsewhere: Clients have suffered meanwhile, and detection gave that to another incident alone.
     """
     best, *rivals = hypotheses
     names = sorted(incident.components, key=natural_sort_key) or [best.component]
@@ -99,11 +106,12 @@ def diagnose(
     if best.confidence < MIN_CERTAIN_CONFIDENCE and fault != FaultWord.UNKNOWN:
         headline = "Most likely " + (headline if signature.during.startswith(("{", "PD")) else _lower_first(headline))
     account = build_account(cluster, incident.began, incident.ended)
+    clients = FELT_ELSEWHERE if is_felt_elsewhere else _tell_clients(incident, account, cluster.t)
     sentences = (
         headline,
         *_tell_reasons(best, names, incident, cluster.traits.noun, signature.during),
         # The speed of clients says nothing about wrong data.
-        "" if fault == FaultWord.INCONSISTENCY else _tell_clients(incident, account, cluster.t),
+        "" if fault == FaultWord.INCONSISTENCY else clients,
         *_tell_response(best, names, incident, cluster),
         _tell_rivals(best, rivals if fault == best.fault else hypotheses),
     )
@@ -120,14 +128,33 @@ def diagnose(
         commands=tuple(
             dict.fromkeys(c for name in names[:MAX_NAMED] for c in fill_commands(repair, find_component(name, cluster)))
         ),
-        severity="info" if _is_harmless(best, incident, cluster) else signature.severity,
+        severity=_judge_severity(best, incident, cluster, account, signature.severity),
         risks=signature.risks,
         affected=incident.components,
         onset=incident.began if known_start is None else known_start,
         contest=None if is_over else find_contest(hypotheses),
         is_over=is_over,
         stalled_s=None if account.stalled_s is None else round(account.stalled_s, 1),
+        past_headline=signature.after.format(**words | {"lasted": LASTED_BLANK}),
     )
+
+
+def _judge_severity(best: Hypothesis, incident: Incident, cluster: Cluster, account: ClientAccount, usual: str) -> str:
+    """Return the severity by what clients and data suffer.
+
+    Args:
+        usual: The severity of its kind of fault, which stands in where clients were not measured.
+    """
+    if _is_harmless(best, incident, cluster):
+        return "info"
+    is_stalled = bool(account.stalled_s) and any(f.symptom in STALL_SYMPTOMS for f in incident.findings)
+    if is_stalled or best.fault in (FaultWord.INCONSISTENCY, FaultWord.QUORUM_LOSS):
+        return "critical"
+    if any(f.alone and f.symptom in CLIENT_SYMPTOMS for f in incident.findings):
+        return "warning"
+    may_yet_be_measured = cluster.t - incident.began < MOMENT_S and not incident.began_before_session
+    is_unmeasured = account.stalled_s is None and not may_yet_be_measured
+    return "warning" if usual == "critical" and not is_unmeasured else usual
 
 
 def _is_harmless(best: Hypothesis, incident: Incident, cluster: Cluster) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
 
 from console.detect import Detection
@@ -44,7 +45,7 @@ class DiagnosisPipeline:
         self._open_incidents = 0  # of the judged ones
         self._judged_at = self._all_judged_at = -1.0
         self._known_starts: dict[str, float] = {}
-        self._last_summary: float | None = None
+        self._last_counts: tuple[object, ...] = ()
 
     @property
     def cluster(self) -> Cluster:
@@ -73,14 +74,13 @@ class DiagnosisPipeline:
 
     def _judge_incidents(self, changed: bool) -> bool:
         open_ones = self._open_incidents
-        summary = self.cluster.workload.last_summary
-        # The figures of an open incident are those of the client's newest interval, as in the header.
-        if not changed and not (
-            open_ones and (self.cluster.t - self._judged_at >= 1.0 or summary != self._last_summary)
-        ):
+        # The figures of an open incident are those of the newest interval and the newest reads, as in the header.
+        counts = (self.cluster.workload.last_summary, *self.cluster.reads.rounds[-1:])
+        is_due = self.cluster.t - self._judged_at >= 1.0 or counts != self._last_counts
+        if not changed and not (open_ones and is_due):
             return False
         self._judged_at = self.cluster.t
-        self._last_summary = summary
+        self._last_counts = counts
         present = {i.id for i in self.detection.incidents}
         merged = [i for i in self._judged if i not in present]  # incidents that became part of another one
         for gone in merged:
@@ -89,13 +89,16 @@ class DiagnosisPipeline:
         # With many open incidents, unchanged ones are diagnosed less often, since only time may add evidence to them.
         everyone = self.cluster.t - self._all_judged_at >= open_ones / CROWD_SIZE or open_ones <= CROWD_SIZE
         self._all_judged_at = self.cluster.t if everyone else self._all_judged_at
+        felt = [incident for incident in self.detection.incidents if _is_felt(incident)]
         for incident in self.detection.incidents:
             previous = self._judged.get(incident.id)
             if previous and previous.incident is incident and (incident.ended is not None or not everyone):
                 continue
             hypotheses = self._rank_hypotheses(incident, previous)
             start = self._known_starts.get(incident.id)
-            judged = JudgedIncident(incident, diagnose(incident, self.cluster, hypotheses, known_start=start))
+            is_elsewhere = not _is_felt(incident) and any(_is_felt_during(other, incident) for other in felt)
+            diagnosis = diagnose(incident, self.cluster, hypotheses, known_start=start, is_felt_elsewhere=is_elsewhere)
+            judged = JudgedIncident(incident, diagnosis)
             touched = touched or judged != previous
             self._judged[incident.id] = judged
         self._open_incidents = sum(j.incident.ended is None for j in self._judged.values())
@@ -119,6 +122,17 @@ class DiagnosisPipeline:
             0
         ].confidence < SURE_CONFIDENCE
         return before.hypotheses if before.confidence >= SURE_CONFIDENCE and is_weaker else ranked
+
+
+def _is_felt(incident: Incident) -> bool:
+    return any(finding.symptom in CLIENT_SYMPTOMS and not finding.is_left_over for finding in incident.findings)
+
+
+def _is_felt_during(other: Incident, incident: Incident) -> bool:
+    """Return whether clients suffered from another incident while this one was open."""
+    ended = math.inf if incident.ended is None else incident.ended
+    symptoms = (f for f in other.findings if f.alone and f.symptom in CLIENT_SYMPTOMS)
+    return any(f.onset < ended and (f.cleared is None or f.cleared > incident.began) for f in symptoms)
 
 
 def _list_evidence(incident: Incident) -> tuple[bool, set[object]]:

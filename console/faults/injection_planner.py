@@ -9,7 +9,7 @@ from typing import Any
 
 from console.model.cluster import Cluster
 from console.model.component import Role
-from console.model.fault import Effect, Injection, InjectionRequest, Preview, Refusal, Target
+from console.model.fault import FAR_SIDE, Effect, Injection, InjectionRequest, Preview, Refusal, Target
 from console.model.measures import describe_load
 from console.model.own_load import LOAD_COMPONENT
 from console.model.platform import PlatformError
@@ -96,6 +96,14 @@ class InjectionPlanner:
         stores = sum(c.role is Role.STORE for c in situation.instances)
         if situation.fault.kind == FaultWord.SHUFFLE_REGION and stores <= situation.placement.fewest_voters:
             return Effect(f"No effect is to be expected: each of the {stores} stores holds every region.", False)
+        if (
+            len(situation.targets) == len(situation.far_side) == 1
+            and stores > 2
+            and situation.targets[0].role is Role.STORE
+        ):
+            return Effect(
+                "Usually nothing shows: both sides reach the other stores, so every region has a majority.", False
+            )
         effects = []
         for target in situation.targets:
             is_stress = situation.fault.kind == FaultWord.CPU_STRESS
@@ -219,6 +227,8 @@ class InjectionPlanner:
         undo = await kind.plan(self._lab.at_host(target.host), target, order) | settings
         if kind.slows_store and target.role is not Role.PD:
             undo = {**undo, **await plan_release(self._lab)}
+        if situation.far_side:
+            undo = {**undo, FAR_SIDE: [other.service for other in situation.far_side]}
         wall = self._lab.read_wall()
         lifetime_s = _choose_lifetime_s(situation)
         return Injection(

@@ -16,9 +16,14 @@ from statistics import fmean, median
 
 from .cluster import Cluster, Interval, Workload
 from .reads import ReadRound
+from .text import format_duration
 
 MAX_STALLED_SHARE = 0.02  # of the usual throughput
 MIN_RESUMED_SHARE = 0.3  # of the usual throughput
+MIN_NORMAL_SHARE = 0.75  # of the usual throughput; below it clients feel something
+# Clients feel a request that takes so many times as long as usual, and also so much longer.
+MIN_SLOWDOWN = 2.5
+MIN_DELAY_MS = 2.0
 EDGE_INTERVALS = 2  # the stores are scraped in turn, so a sudden change shows over so many intervals
 MIN_STEADY_RATE = 10.0  # requests a second; fewer may leave an interval empty by chance
 MIN_STALL_S = 1.5  # a single empty interval is no stall
@@ -48,6 +53,10 @@ class Waits:
     usual_ms: float  # infinite if it is not known
     worst_ms: float
     latest_ms: float
+
+    def is_slow(self, ms: float) -> bool:
+        """Return whether clients feel a request that takes so long."""
+        return ms > max(MIN_SLOWDOWN * self.usual_ms, self.usual_ms + MIN_DELAY_MS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +107,29 @@ class ClientAccount:
             return self.reads.stall.longest_s
         return None
 
+    @property
+    def is_slowed(self) -> bool:
+        """Whether the latest requests of the best source took much longer than usual."""
+        source = self.load if self.load is not None and self.load.is_by_client else self.reads
+        return source is not None and source.waits.is_slow(source.waits.latest_ms)
+
+    def summarize(self) -> str:
+        """Return the worst that was measured in a few words, which say whose requests those were."""
+        load = self.load
+        reads = self.reads
+        if load is not None and load.is_by_client and load.stall.has_happened:
+            return f"clients stalled {format_duration(load.stall.longest_s)}"
+        if self.longer_stall_s is not None:
+            return f"clients stalled about {format_duration(self.longer_stall_s)}"
+        if reads is not None and reads.stall.has_happened:
+            return f"own reads stalled {format_duration(reads.stall.longest_s)}"
+        if load is not None and load.is_by_client and load.usual and load.intervals >= RECENT_INTERVALS:
+            is_felt = load.lowest < MIN_NORMAL_SHARE * load.usual or load.waits.is_slow(load.waits.worst_ms)
+            return "clients slowed" if is_felt else "clients felt nothing"
+        if reads is not None and reads.is_whole:
+            return "own reads slowed" if reads.waits.is_slow(reads.waits.worst_ms) else "own reads did not stall"
+        return "clients not measured"
+
 
 def build_account(cluster: Cluster, began: float, ended: float | None) -> ClientAccount:
     """Return the account from `began` to `ended`, or up to the present if that is None."""
@@ -139,7 +171,7 @@ def _build_load_account(load: Workload, began: float, ended: float | None, now: 
         usual=usual,
         lowest=min(lowest, since[-1].ops),
         latest=since[-1].ops,
-        stall=_measure_load_stall(since, usual or 0.0),
+        stall=measure_load_stall(since, usual or 0.0),
         waits=_measure_waits([i.mean_us / 1000 for i in before if i.mean_us], [(i.mean_us or 0) / 1000 for i in since]),
         intervals=len(since),
     )
@@ -148,9 +180,9 @@ def _build_load_account(load: Workload, began: float, ended: float | None, now: 
 def _estimate_counted_stall(cluster: Cluster, began: float, end: float) -> float:
     """Return the longest stall that the servers' counters show between two times; 0 if they show none.
 
-    A stall needs an empty interval, which a mere slowdown does not give. A client that has ended leaves empty intervals
-    too, so the requests must have come back, or the console's own reads must have stalled meanwhile. The intervals at
-    both edges count for the time that their missing requests would have taken.
+    A stall needs an interval in which every store counted nothing, which a mere slowdown does not give. A client that
+    has ended leaves empty intervals too, so the requests must have come back, or the console's own reads must have
+    stalled meanwhile. The intervals at both edges count for the time that their missing requests would have taken.
     """
     intervals = cluster.workload.intervals
     usual = median([interval.ops for interval in intervals if interval.t <= began][-USUAL_INTERVALS:] or [0.0])
@@ -167,9 +199,10 @@ def _estimate_counted_stall(cluster: Cluster, began: float, end: float) -> float
             continue
         before = intervals[max(0, places[0] - EDGE_INTERVALS) : places[0]]
         after = intervals[places[-1] + 1 : places[-1] + 1 + EDGE_INTERVALS]
-        first_empty = empty[0]
-        if first_empty.scraped_at is None or any(interval.scraped_at is None for interval in low):
-            continue  # the requests of a store that is not scraped are missing without any stall
+        # The requests of a store that was not scraped are missing without any stall.
+        first_empty = next((interval for interval in empty if interval.scraped_at is not None), None)
+        if first_empty is None or first_empty.scraped_at is None:
+            continue
         onset = first_empty.scraped_at - _sum_missing_s((i for i in (*before, *low) if i.t <= first_empty.t), usual)
         rounds = [result for result in cluster.reads.rounds if onset < result.t <= (*low, *after)[-1].t]
         stalled_until = [result.t - result.seconds / 2 for result in rounds if result.is_stall]  # their last attempts
@@ -185,7 +218,8 @@ def _sum_missing_s(intervals: Iterable[Interval], usual: float) -> float:
     return sum(interval.seconds * max(0.0, 1 - interval.ops / usual) for interval in intervals)
 
 
-def _measure_load_stall(intervals: Iterable[Interval], usual: float) -> Stall:
+def measure_load_stall(intervals: Iterable[Interval], usual: float) -> Stall:
+    """Return the time in which a client with this usual rate got next to nothing done."""
     stretches = [0.0]
     for interval in intervals:
         if interval.ops <= MAX_STALLED_SHARE * usual:

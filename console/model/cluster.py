@@ -374,7 +374,7 @@ class Cluster(Struct, frozen=True):
     # died. A PD member has stores, members, health, leader and etcd too.
     probes: Mapping[str, Mapping[str, Probe]] = EMPTY_MAPPING
     regions: Regions = Regions()
-    region_list: RegionList = RegionList()  # asked for only while somebody looks at it
+    region_list: RegionList = RegionList()  # asked for around incidents, and while somebody looks at it
     workload: Workload = Workload()
     reads: OwnReads = OwnReads()
     events: tuple[EngineEvent, ...] = ()

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from enum import StrEnum
 
 RULES_AUTHOR = "rules"
+LASTED_BLANK = "{lasted}"
+_DELAY_PATTERN = re.compile(r" [+-]\d+\.\d s:")
 
 
 class DiagnosisStatus(StrEnum):
@@ -107,6 +110,12 @@ class Diagnosis:
     suggested: tuple[str, ...] = ()  # commands that a model suggests; nothing has checked them
     is_over: bool = False  # its cause has ended, so its action is not offered any more
     stalled_s: float | None = None  # the clients' longest stall by the best source; None if that was not measured
+    past_headline: str = ""  # the first sentence as it reads once the cause has ended, with `LASTED_BLANK` in it
+
+    @property
+    def headline(self) -> str:
+        """The first sentence of the narrative, without its full stop."""
+        return self.narrative.partition(". ")[0].removesuffix(".")
 
     @property
     def summary(self) -> str:
@@ -117,6 +126,11 @@ class Diagnosis:
 def format_confidence(confidence: float) -> str:
     """Return a confidence as one reads it aloud."""
     return f"{100 * confidence:.0f} % sure"
+
+
+def remove_delay(evidence: str) -> str:
+    """Return a line of evidence without its seconds, which count from the estimated beginning of the incident."""
+    return _DELAY_PATTERN.sub(":", evidence, count=1)
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,9 +11,10 @@ from .cluster import EMPTY_MAPPING
 from .component import PLAIN_ROLES, Role
 from .vocabulary import SAME_AS, FaultWord
 
-# Every word that a diagnosis may use for a fault (docs/flight-record.md).
 # This key of `undo` may hold a secret, so the journal drops it after the revert.
 UNTIL_REVERTED: Final = "until_reverted"
+FAR_SIDE: Final = "far_side"  # a key of `undo`
+# Every word that a diagnosis may use for a fault (docs/flight-record.md).
 DIAGNOSIS_WORDS: tuple[FaultWord, ...] = tuple(w for w in FaultWord if w not in SAME_AS)
 
 
@@ -32,7 +33,7 @@ class Param:
         """Return None if the value is allowed, else one sentence that says why not."""
         if self.low <= value <= self.high:
             return None
-        return f"{self.name} = {value:g} {self.unit} is outside {self.low:g} to {self.high:g} {self.unit}"
+        return f"{self.name} = {value:.10g} {self.unit} is outside {self.low:.10g} to {self.high:.10g} {self.unit}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -215,6 +216,16 @@ class Injection:
     def component(self) -> str:
         """The target services, sorted and joined by commas."""
         return ",".join(sorted(t.service for t in self.targets))
+
+    @property
+    def far_side(self) -> tuple[str, ...]:
+        """The components at the other end of a cut between two."""
+        return tuple(self.undo.get(FAR_SIDE, ()))
+
+    @property
+    def place(self) -> str:
+        """Its targets as the operator names them: `tikv1`, or `tikv0~tikv1` for a cut between two."""
+        return f"{self.component}~{','.join(self.far_side)}" if self.far_side else self.component
 
     @property
     def host(self) -> str:

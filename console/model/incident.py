@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from .vocabulary import FaultWord, Symptom
@@ -18,6 +18,14 @@ class Vantage(StrEnum):
     WORKLOAD = "workload"
 
 
+# The console concludes these from PD's figures, while PD itself still calls the store Up.
+_SIGNS_IN_PD_DATA = (
+    Symptom.HEARTBEAT_LATE,
+    Symptom.SLOW_SCORE,
+    Symptom.NETWORK_SCORE,
+    Symptom.LEADERS_LEFT,
+    Symptom.PEERS_PENDING,
+)
 PRESENT_AT_START_S = 3.0  # session clock; an incident that began before this time was there before the session
 
 
@@ -100,6 +108,15 @@ class Incident:
             if seen and not (f.is_aftermath or f.is_left_over):
                 first[f.vantage.value] = min(first.get(f.vantage.value, math.inf), *seen)
         return first
+
+    def find_pd_notice(self, since: float = -math.inf, until: float = math.inf) -> float | None:
+        """Return when PD noticed: when it first said itself that something is wrong. None if it has not."""
+        return self.keep_pd_statements().find_detection_times(since, until).get(Vantage.PD)
+
+    def keep_pd_statements(self) -> Incident:
+        """Return the incident with only those findings that PD itself has stated."""
+        stated = (f for f in self.findings if f.vantage is Vantage.PD and f.symptom not in _SIGNS_IN_PD_DATA)
+        return replace(self, findings=tuple(stated))
 
     @property
     def component(self) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
@@ -10,6 +11,8 @@ from .cluster import Cluster, PdRegion
 from .component import natural_sort_key
 from .component_health import is_unable_to_lead
 
+FRESH_CHANGE_S = 8.0  # a change of a region counts as new for so long
+STALE_LIST_S = 12.0  # more than two of the longest periods between two lists
 MAX_MOVE_BREAK_S = 10.0  # the period of a store's heartbeat: PD may learn of the next change this much later
 
 
@@ -97,6 +100,16 @@ def name_store(cluster: Cluster, store_id: int) -> str:
 
 def _map_store_names(cluster: Cluster) -> dict[int, str]:
     return {store.pd.id: name for name, store in cluster.stores.items() if store.pd is not None}
+
+
+def is_list_current(cluster: Cluster) -> bool:
+    """Return whether the list of regions shows the present: it is recent, or PD still counts the same leaders."""
+    listed = cluster.region_list
+    if listed.at is None or cluster.t - listed.at <= STALE_LIST_S:
+        return listed.at is not None
+    leaders = Counter(region.leader for region in listed.regions)
+    counts = (store.pd for store in cluster.stores.values() if store.pd is not None)
+    return listed.total == cluster.regions.total and all(leaders[pd.id] == (pd.leaders or 0) for pd in counts)
 
 
 def judge_regions(cluster: Cluster) -> list[RegionHealth]:

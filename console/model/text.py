@@ -303,6 +303,13 @@ def _redact_named_value(name: str, text: str) -> str:
     return redact_named_value(name, text)
 
 
+def format_duration(seconds: float) -> str:
+    """Return a duration as one reads it aloud: whole seconds, from two minutes on whole minutes or hours."""
+    if seconds < 120:
+        return f"{max(1, round(seconds))} s"
+    return f"{seconds / 60:.0f} min" if seconds < 7200 else f"{seconds / 3600:.0f} h"
+
+
 def format_utc(wall: float) -> str:
     """Return a wall time (Unix seconds) as `2026-01-31 12:00:00 UTC`."""
     return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(wall))

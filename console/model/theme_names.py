@@ -2,4 +2,6 @@
 
 from __future__ import annotations
 
-THEME_NAMES = ("chaos", "projector", "colour-blind", "ansi", "mono")
+THEMES = ("chaos", "projector", "colour-blind", "ansi", "mono")
+THEME_BY_ALIAS = {"dark": "chaos", "light": "projector"}
+THEME_NAMES = (*THEMES, *THEME_BY_ALIAS)

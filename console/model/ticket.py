@@ -103,7 +103,9 @@ class Ticket:
         """The diagnosed fault with its confidence; empty without a diagnosis."""
         fault = self.diagnosis.get("fault")
         confidence = self.diagnosis.get("confidence")
-        return f"{fault} {confidence:.2f}" if fault and isinstance(confidence, (int, float)) else str(fault or "")
+        return (
+            f"{fault} {100 * confidence:.0f} %" if fault and isinstance(confidence, (int, float)) else str(fault or "")
+        )
 
 
 def format_end(lasted_s: float, lost: float | None, stalled_s: float = 0.0) -> str:

@@ -6,11 +6,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from .client_account import ClientAccount
 from .cluster import EMPTY_MAPPING, Cluster
 from .diagnosis import Diagnosis, DiagnosisRun
 from .fault import Availability, Fault, Injection, Revert
 from .incident import Incident
 
+SIMULATED_SOURCE = "simulated"  # of the timeline's events about a simulated cluster
 ANSWER_FIELDS = ("kind", "component", "since", "evidence", "action")  # of an answer; the first two earn the most points
 
 
@@ -101,6 +103,14 @@ class Timer:
     recovered: float | None = None
     running: bool = True
     before: bool = False  # the incident began before the session, so no vantage point was first
+    injection: str = ""  # its id; empty for an incident that no injection explains
+    incident: str = ""  # its id, once there is one
+    clients: ClientAccount | None = None  # what they felt; None while the timer runs
+
+    @property
+    def detected(self) -> float | None:
+        """The time of the first detection by any vantage point."""
+        return min((t for _, t in self.lanes if t is not None), default=None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -248,7 +258,7 @@ class View:
     )  # the rules' present diagnosis by incident
     causes: Mapping[str, Injection] = field(default_factory=lambda: EMPTY_MAPPING)  # the live injection by incident
     looks: Mapping[str, str] = field(default_factory=lambda: EMPTY_MAPPING)  # the result of a deciding test by incident
-    timer: Timer | None = None
+    timers: tuple[Timer, ...] = ()  # one for each fault and each other cause of this session, oldest first
     diagnosis: DiagnosisRun | None = None
     earlier: tuple[DiagnosisRun, ...] = ()
     timeline: tuple[TimelineEvent, ...] = ()
@@ -262,6 +272,14 @@ class View:
     experiment: ExperimentRun | None = None
     drill: DrillSheet | None = None
     why_simulated: str = ""  # why a simulated cluster replaces a real one; empty if it was requested
+    is_opinion_hidden: bool = False  # incidents and diagnoses are left out, because somebody is to find the fault
+    is_presented: bool = False  # an audience watches, so no user, host, process or path is shown
+    was_simulated: bool = False  # it is the replay of a simulated cluster
+
+    @property
+    def timer(self) -> Timer | None:
+        """The newest timer."""
+        return self.timers[-1] if self.timers else None
 
     @property
     def sight(self) -> Sight | None:

@@ -7,10 +7,12 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 
+from console.model.cluster import Cluster
 from console.model.component import PLAIN_ROLES, SERVER_ROLES, Role
 from console.model.observation import CONSOLE, Observation, is_urgent
 from console.model.own_process import calculate_beat_delay
 from console.model.platform import load_traits
+from console.model.region_health import hash_placement
 from console.tikv.pd_client import PdClient
 from console.tikv.tls import NO_TLS, TlsAccess
 
@@ -22,7 +24,7 @@ from .instance_source import InstanceReader, SourceOutlet
 from .last_words import LastWordsSource
 from .pace import PERIODS, Pace, RepeatedQuestion, Tempo
 from .pd import SQL_QUESTION, PdMemberProbe, StoreListTurn, reduce_answer
-from .regions import RegionSource, choose_period_s
+from .regions import SHORT_LIST_REGIONS, RegionSource, choose_period_s
 from .store_round import MAX_SINGLY_PROBED, STORES_PER_BEAT, StoreRound
 from .supervised_source import Emit, HealthReporter, Tasks
 from .tikv import ServerProbe
@@ -124,6 +126,8 @@ class Sources:
         self._is_proxied = plan.instances is not None and load_traits(plan.instances.platform).is_proxied
         self.regions = RegionSource(lambda path, count: self.pd.ask_any("GET", path, count_only=count), clock, emit)
         self._region_watchers = 0
+        self._is_eventful = False
+        self._listed_placement: int | None = None  # as it was when the regions were last asked for
         self._probed: set[str] = set()  # the names of the probes' tasks
         self._last_words: LastWordsSource | None = None
 
@@ -163,12 +167,32 @@ class Sources:
     def watch_regions(self, is_watching: bool) -> None:
         """Count one watcher of the regions more, or one less; PD is asked for them while there is any."""
         self._region_watchers += 1 if is_watching else -1
-        if self._region_watchers and "regions" not in self._tasks:
-            self._tasks.start("regions", self._list_regions())
+        if self._region_watchers:
+            self._start_listing()
+
+    def follow_regions(self, cluster: Cluster, *, is_eventful: bool) -> None:
+        """Ask for the regions while something happens, and in a small cluster whenever they have moved.
+
+        So the map and the record have them before, during and after an incident, and a calm cluster is not asked.
+        """
+        self._is_eventful = is_eventful
+        is_small = 0 < (cluster.regions.total or 0) <= SHORT_LIST_REGIONS
+        placement = hash_placement(cluster) if is_small else None
+        if (is_eventful or placement not in (None, self._listed_placement)) and self._start_listing():
+            self._listed_placement = placement
+
+    def _start_listing(self) -> bool:
+        """Begin to list the regions, and return whether that was not under way yet."""
+        if "regions" in self._tasks:
+            return False
+        self._tasks.start("regions", self._list_regions())
+        return True
 
     async def _list_regions(self) -> None:
-        while self._region_watchers:
+        while True:
             await self._clock.sleep(choose_period_s(await self.regions.emit_list()))
+            if not (self._region_watchers or self._is_eventful):
+                return
 
     async def close(self) -> None:
         """Stop all sources, and wait until they have ended."""

@@ -1,4 +1,4 @@
-"""The regions as a source: PD is asked for them only while somebody looks at them."""
+"""The regions as a source: one list of them with each request, of which PD gets few while nothing happens."""
 
 from __future__ import annotations
 

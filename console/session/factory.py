@@ -30,7 +30,7 @@ from console.model.platform import (
     load_traits,
 )
 from console.model.session_events import Noted
-from console.model.view import Mode
+from console.model.view import SIMULATED_SOURCE, Mode
 from console.observe.clock import Clock
 from console.observe.plan import Plan
 from console.settings import remove_cluster_settings
@@ -247,7 +247,7 @@ async def _open_simulated(platform: Platform[Any], options: Options, why: str) -
     session = await open_on_lab(replace(options, settings=settings), lab, Clock(options.speed), stop_server)
     if why:
         session.why_simulated = why
-        session.tell(Noted(0.0, "simulated", f"using a simulated cluster: {why}", "warn"))
+        session.tell(Noted(0.0, SIMULATED_SOURCE, f"using a simulated cluster: {why}", "warn"))
     for line in addresses.format_client_lines():
-        session.tell(Noted(0.0, "simulated", line))
+        session.tell(Noted(0.0, SIMULATED_SOURCE, line))
     return session

@@ -20,6 +20,7 @@ from console.model.fault import Injection, Revert
 from console.model.incident import Incident
 from console.model.observation import Observation
 from console.model.platform import PlatformError
+from console.model.private_text import hide_private
 from console.model.session_api import AdvisorApi, Demo, SessionApi
 from console.model.session_events import Noted, SessionEvent
 from console.model.text import clean_line, clean_structure
@@ -49,6 +50,7 @@ from .watch_diary import WatchDiary
 from .watch_feeds import RepositoryFeed, UnsentAlertFeed
 
 MAX_NAME_LENGTH = 300  # characters of an observation's source and kind
+YOUNG_INCIDENT_S = 120.0  # an older one may stand for days, and its regions are not asked for all the time
 MAX_START_S = 10.0  # after this time without any data, the session reports that there is no cluster
 CLEANUP_TIMEOUT_S = 8.0  # for this console's helper containers to be removed
 
@@ -89,6 +91,7 @@ class Session:
     _view: View | None = None
     _chapter: Chapter | None = None
     _demo: Demo | None = None
+    _is_presented: bool = False  # a demo plays, or has played
     _opinion_hidden: bool = False  # True while an audience guesses
     _closing: asyncio.Task[tuple[Revert, ...]] | None = None
 
@@ -210,9 +213,15 @@ class Session:
             self.operations.marks.append((judged.incident.opened, "detected"))
         self.deciding_tests.start_due_test(self.now())
         self._update_timer()
+        if not self.components.is_short:
+            running = (timer for timer in self.timing.timers if timer.running)
+            is_eventful = any(timer.injection or self.now() - timer.zero < YOUNG_INCIDENT_S for timer in running)
+            self.sources.follow_regions(self.components.pipeline.cluster, is_eventful=is_eventful)
 
     def _update_timer(self) -> None:
-        self.timing.update(self._list_shown_injections(), self.judged, self.diagnoser.run)
+        self.timing.update(
+            self._list_shown_injections(), self.judged, self.diagnoser.run, self.components.pipeline.cluster
+        )
 
     def _list_shown_injections(self) -> tuple[Injection, ...]:
         actor = self.components.actor
@@ -288,7 +297,8 @@ class Session:
             blind=self.components.pipeline.detection.blind,
             read_only=actor is None or bool(actor.policy.read_only),
             read_only_reason=components.no_actor_reason if actor is None else actor.policy.read_only,
-            disarmed=actor.disarmed if actor else "",
+            disarmed=self._describe_disarming(),
+            is_presented=self._is_presented,
             journal=components.keeper.journal_error if components.keeper else "",
             unsent_alert=self.unsent_alerts.message,
             injections=injections,
@@ -298,7 +308,7 @@ class Session:
             verdicts={j.incident.id: j.diagnosis for j in self.judged},
             causes=self.timing.find_causes(injections, self.judged),
             looks=self.deciding_tests.results,
-            timer=self.timing.timer,
+            timers=self.timing.timers,
             diagnosis=self.diagnoser.run,
             earlier=self.diagnoser.earlier,
             timeline=self.timeline.events,
@@ -310,6 +320,12 @@ class Session:
             record_path=str(components.recording.path) if components.recording else "",
             experiment=components.experiments.run if components.experiments else None,
         )
+
+    def _describe_disarming(self) -> str:
+        """Return why the console is disarmed, and who did it unless that was this console."""
+        actor = self.components.actor
+        reason = "" if actor is None else actor.disarmed.removesuffix(f" (by {actor.policy.who})")
+        return hide_private(reason) if self._is_presented else reason
 
     def _has_begun(self, cluster: Cluster) -> bool:
         """Return whether there is anything to judge: before that, the state of the cluster is unknown."""
@@ -420,8 +436,12 @@ class Session:
         return self._demo
 
     def set_demo(self, demo: Demo | None) -> None:
-        """Direct the presenter's keys to this demo, or to none."""
+        """Direct the presenter's keys to this demo, or to none. From the first one on, nothing private is shown."""
         self._demo = demo
+        if demo is not None and not self._is_presented:
+            self._is_presented = True
+            self.timeline.present()
+            self.changes.note_change()
 
     def hide_opinion(self, hidden: bool) -> None:
         """Hide incidents and diagnoses while an audience guesses, or show them again."""

@@ -88,7 +88,9 @@ class AuditReader:
         with_it = [
             f"{r.seq}  {format_utc_second(r.at_wall)}Z  {r.action}: {format_brief(r)}" for r in find_related(row, rows)
         ]
-        return clean_lines([*lines, *(["", "rows of the same request:", *with_it] if with_it else [])], 600)
+        if with_it:
+            lines = [*lines, "", "rows of the same request:", *with_it]
+        return clean_lines(lines, 600)
 
     async def verify_chain(self) -> tuple[str, bool]:
         """Return one line on whether the log is intact, and whether it is."""

@@ -303,7 +303,7 @@ class Operations:
         timer = self._timing.timer
         if run is None or run.diagnosis is None or timer is None:
             return
-        incident = self._timing.incident
+        incident = timer.incident
         zero = timer.zero
         # Of several faults, the timer and the pane may each follow another one.
         if injection is not None and injection.called is not None:

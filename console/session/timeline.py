@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from collections import deque
+from dataclasses import replace
 
 from console.boundary.shapes import read_mapping
 from console.model.cluster import Cluster, name_vantage
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.crash import LAST_WORDS_KIND
+from console.model.failure_words import describe_failure
 from console.model.fault import Outcome
-from console.model.incident import Incident
+from console.model.incident import Incident, Vantage
 from console.model.observation import CONSOLE, PLATFORM_SOURCES, Observation
+from console.model.private_text import hide_private
 from console.model.session_events import (
     FaultRemoved,
     IncidentChanged,
@@ -23,7 +26,7 @@ from console.model.session_events import (
     SessionEvent,
 )
 from console.model.text import clean_line, pluralize
-from console.model.view import TimelineEvent
+from console.model.view import SIMULATED_SOURCE, TimelineEvent
 
 MAX_EVENTS = 1000
 MAX_LINE_LENGTH = 1000  # characters; the result of a revert may end with a command to copy
@@ -50,11 +53,13 @@ class Timeline:
     def __init__(self) -> None:
         self._events: deque[TimelineEvent] = deque()
         self._frozen: tuple[TimelineEvent, ...] | None = ()
+        self._is_presented = False
         self._cluster = Cluster()  # as observed last
         self._leader: str | None = None
         self._sources: dict[str, bool] = {}
         self._seen: set[tuple[str, str]] = set()
         self._ended: set[str] = set()
+        self._faulty: dict[str, set[str]] = {}  # the targets of each fault that is in force, unless it is secret
 
     @property
     def events(self) -> tuple[TimelineEvent, ...]:
@@ -65,13 +70,21 @@ class Timeline:
 
     def add_event(self, t: float, source: str, text: str, tone: str = "info") -> None:
         """Add one line; untrusted text is cleaned here."""
-        event = TimelineEvent(t, source, clean_line(text, MAX_LINE_LENGTH), tone)
+        text = clean_line(text, MAX_LINE_LENGTH)
+        event = TimelineEvent(t, source, hide_private(text) if self._is_presented else text, tone)
         position = 0  # an event that is reported late is inserted at its own time
         while position < min(50, len(self._events)) and self._events[-1 - position].t > t:
             position += 1
         if len(self._events) == MAX_EVENTS:
             self._events.popleft()
         self._events.insert(max(0, len(self._events) - position), event)
+        self._frozen = None
+
+    def present(self) -> None:
+        """Remove what an audience should not read from all events, now and later."""
+        self._is_presented = True
+        kept = (event for event in self._events if (event.source, event.tone) != (SIMULATED_SOURCE, "info"))
+        self._events = deque(replace(event, text=hide_private(event.text)) for event in kept)
         self._frozen = None
 
     def observe(self, obs: Observation, cluster: Cluster) -> None:
@@ -113,7 +126,7 @@ class Timeline:
                 continue
             self._sources[source.name] = source.ok
             if not source.ok:
-                self.add_event(t, "console", f"source {source.name} is lost: {source.error}", "warn")
+                self.add_event(t, "console", f"source {source.name} is lost: {describe_failure(source.error)}", "warn")
             elif before is not None:
                 self.add_event(t, "console", f"source {source.name} is back", "good")
 
@@ -130,9 +143,12 @@ class Timeline:
             case RevertBegun() if event.source and event.injections:
                 text = f"reverting {pluralize(len(event.injections), 'injection')}: {event.reason}"
                 self.add_event(event.t, event.source, text, "act")
-            case FaultRemoved() if event.revealed:
-                text = f"it was {event.injection.kind} on {event.injection.component}"
-                self.add_event(event.t, "reveal", text, "act")
+            case FaultRemoved():
+                self._faulty.pop(event.injection.id, None)
+                if event.revealed:
+                    self.add_event(
+                        event.t, "reveal", f"it was {event.injection.kind} on {event.injection.place}", "act"
+                    )
             case Reverted(t, result):
                 text = f"{result.kind} on {result.component}: {result.outcome.value}, {result.detail}"
                 self.add_event(t, "revert", text, _TONE_BY_OUTCOME[result.outcome])
@@ -144,23 +160,40 @@ class Timeline:
                 return
 
     def _add_injection(self, event: Injected) -> None:
+        self._faulty[event.injection.id] = {target.service for target in event.shown.targets}
         seconds = event.injection.expires_wall - event.injection.began_wall
         where = f" (host {event.shown.host})" if event.shown.host else ""
-        text = f"{event.shown.kind} on {event.shown.component}{where} for at most {seconds:.0f} s"
+        text = f"{event.shown.kind} on {event.shown.place}{where} for at most {seconds:.0f} s"
         self.add_event(event.began, "operator", f"{text}, by another process" if event.elsewhere else text, "act")
 
     def _add_incident(self, t: float, incident: Incident) -> None:
-        """Add the first detection by each vantage point, and the end of the incident."""
-        for vantage, seen in sorted(incident.find_detection_times().items(), key=lambda x: x[1]):
-            if (incident.id, vantage) in self._seen:
-                continue
-            self._seen.add((incident.id, vantage))
-            first = next(f for f in incident.findings if f.vantage.value == vantage and seen in (f.seen, f.again))
-            self.add_event(seen, "detected", f"by {name_vantage(vantage, self._cluster)}: {first.text}", "bad")
-        if incident.ended is not None and incident.id not in self._ended:
-            self._ended.add(incident.id)
-            verb = "have" if "," in incident.component else "has"
-            if incident.component != CHECKED_COMPONENT:  # a violation ends with its check, and nothing has recovered
-                self.add_event(t, "console", f"{incident.component} {verb} recovered", "good")
-        elif incident.ended is None:
+        """Add the first detection by each vantage point, PD's own notice, and the end of the incident."""
+        noticed = incident.find_pd_notice()
+        for vantage, seen in incident.find_detection_times().items():
+            if vantage != Vantage.PD:
+                name = "clients" if vantage == Vantage.WORKLOAD else name_vantage(vantage, self._cluster)
+                self._add_detection(incident, vantage, seen, f"by {name}")
+            elif seen != noticed:
+                self._add_detection(incident, vantage, seen, "in PD's data")
+        if noticed is not None:
+            self._add_detection(incident.keep_pd_statements(), Vantage.PD, noticed, "PD noticed")
+        if incident.ended is None:
             self._ended.discard(incident.id)
+        elif incident.id not in self._ended:
+            self._ended.add(incident.id)
+            self._add_end(t, incident)
+
+    def _add_detection(self, incident: Incident, vantage: str, seen: float, words: str) -> None:
+        if (incident.id, words) not in self._seen:
+            self._seen.add((incident.id, words))
+            first = next(f for f in incident.findings if f.vantage == vantage and seen in (f.seen, f.again))
+            self.add_event(max(seen, incident.opened), "detected", f"{words}: {first.text}", "bad")
+
+    def _add_end(self, t: float, incident: Incident) -> None:
+        if incident.component == CHECKED_COMPONENT:
+            return  # a violation ends with its check, and nothing has recovered
+        if any(targets.intersection(incident.components) for targets in self._faulty.values()):
+            self.add_event(t, "console", f"no sign at {incident.component} for now, though its fault lasts")
+        else:
+            verb = "have" if "," in incident.component else "has"
+            self.add_event(t, "console", f"{incident.component} {verb} recovered", "good")

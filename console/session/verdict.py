@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 from console.diagnose.pipeline import JudgedIncident
-from console.model.diagnosis import Diagnosis
+from console.model.diagnosis import Diagnosis, format_confidence
 from console.model.fault import Injection, Revert
 from console.model.incident import Finding, Incident
 from console.model.ticket import identify_cause
@@ -127,9 +127,10 @@ def score_injection(injection: Injection, revert: Revert, judged: Sequence[Judge
             return f"dns of {revert.component} was not detected: it shows only when a name has to be resolved", "info"
         return f"missed: {revert.kind} of {revert.component} was not detected by any vantage point", "warn"
     diagnosis = judged_incident.diagnosis
-    first = max(0.0, min(t for f in judged_incident.incident.findings for t in list_effect_times(zero, f)) - zero)
+    incident = judged_incident.incident
+    first = max(zero, incident.opened, min(t for f in incident.findings for t in list_effect_times(zero, f))) - zero
     correct = is_correct_diagnosis(diagnosis.fault, revert.kind) and _is_component_correct(diagnosis, revert)
-    what = f"{diagnosis.fault} of {diagnosis.component}, {diagnosis.confidence:.0%}"
+    what = f"{diagnosis.fault} of {diagnosis.component}, {format_confidence(diagnosis.confidence)}"
     return (
         f"detected after {first:.1f} s, diagnosed as {what}: {describe_verdict(diagnosis, revert, zero)}",
         "good" if correct else "warn",

@@ -307,7 +307,11 @@ class RawClient:
     async def _open_channel(self, end: StoreEndpoint, name: str) -> Channel:
         config = Configuration(ssl_target_name_override=name if self._tls.context else None)
         channel = Channel(end.host, end.port, ssl=self._tls.context, config=config)
-        await channel.__connect__()
+        try:
+            await channel.__connect__()
+        except BaseException:
+            channel.close()
+            raise
         return channel
 
 

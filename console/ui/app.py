@@ -103,6 +103,7 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
         fps: float = 1 / CHECK_PERIOD_S,
         columns: Sequence[str] = (),
         notify: str = "off",
+        is_ascii: bool = False,
         read_drills: Callable[[], tuple[DrillEntry, ...]] = tuple,
     ) -> None:
         self.view: View = placeholder or build_blank_view("the cluster")
@@ -121,6 +122,7 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
         self._fps = fps
         self.columns = tuple(columns)
         self._notify = notify
+        self.is_ascii = is_ascii  # the driver then writes no other characters
         self._kill_path: KillPath | None = None
         self.screenshot_dir = screenshot_dir or Path.cwd()
         self.copied_file = copied_file
@@ -178,10 +180,6 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
     def is_key_enabled(self, key: Key) -> bool:
         """Return whether a key works: in read-only mode those that change the system do not."""
         return not (key.fault and self.read_only)
-
-    def get_session_time(self) -> float:
-        """Return the time of the session clock, which runs on between two views."""
-        return self.session.now() if self.session is not None else 0.0
 
     # start
 
@@ -391,11 +389,11 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
 
     def preview_theme(self, name: str) -> None:
         """Show a theme without saving the choice."""
-        self.theme = name
+        self.theme = themes.choose_theme(name)
 
     def set_theme(self, name: str) -> None:
         """Switch to a theme and save the choice."""
-        self.theme = name
+        self.theme = themes.choose_theme(name)
         if self._on_theme is not None:
             self._on_theme(name)
         self.show_notice(f"theme {name}", "info")

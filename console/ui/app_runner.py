@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, TextIO, cast
 from console.model.own_process import calculate_beat_delay
 
 from .shutdown import CRASH_EXIT_CODE, is_terminal_gone, list_terminals
+from .terminal.plain_characters import make_plain
 
 if TYPE_CHECKING:
     from .app import ConsoleApp
@@ -83,9 +84,10 @@ def run_app(app: ConsoleApp, *, mouse: bool = True) -> int:
         code = app.shutdown.code or HANGUP_EXIT_CODE
     if is_terminal_gone(ttys):
         _redirect_to_null(ttys)
-    for line in (*app.shutdown.list_last_messages(), app.crash):
+    card = "" if app.crash or app.chosen_drill else app.shutdown.format_card()
+    for line in (card, *app.shutdown.list_last_messages(), app.crash):
         if line:
-            sys.stderr.write(f"{line}\n")
+            sys.stderr.write(f"{make_plain(line) if app.is_ascii else line}\n")
     return code
 
 

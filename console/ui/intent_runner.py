@@ -136,7 +136,7 @@ class IntentRunner:
         if not name:
             self.pull_kill_switch()
             return
-        injections = [i for i in self._app.view.active if name in (i.id, i.component, *(t.service for t in i.targets))]
+        injections = [i for i in self._app.view.active if name in _list_names(i)]
         if not injections:
             self._app.show_notice(f"nothing is injected on {name}", "warn")
         for injection in injections:
@@ -334,11 +334,18 @@ async def _revert_all(live: Live | None) -> tuple[Revert, ...]:
     return await live.revert_all("kill switch") if live is not None else ()
 
 
+def _list_names(injection: Injection) -> tuple[str, ...]:
+    """Return all words by which an operator may mean an injection. A cut between two is named from either side."""
+    reverse = f"{','.join(injection.far_side)}~{injection.component}"
+    targets = (target.service for target in injection.targets)
+    return (injection.id, injection.component, injection.place, reverse, *targets, *injection.far_side)
+
+
 def _describe_injection(injection: Injection) -> tuple[str, str]:
     duration = ""
     if injection.called is not None and injection.returned is not None:
         duration = f", the call returned after {format_seconds(injection.returned - injection.called)}"
-    return (f"{injection.kind} injected into {injection.component} ({injection.state.value}{duration})", "good")
+    return (f"{injection.kind} injected into {injection.place} ({injection.state.value}{duration})", "good")
 
 
 def _describe_reverts(results: tuple[Revert, ...]) -> tuple[str, str]:

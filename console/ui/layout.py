@@ -1,4 +1,4 @@
-"""The positions of the five panes: two columns, an accordion with one open pane, or one pane over the whole screen."""
+"""The places of the five panes and the timeline. They depend only on the size of the terminal, never on a fault."""
 
 from __future__ import annotations
 
@@ -9,107 +9,109 @@ from textual.geometry import NULL_OFFSET, NULL_SPACING, Region, Size
 from textual.layout import ArrangeResult, Layout, WidgetPlacement
 from textual.widget import Widget
 
-# The size of the whole screen from which the wide layout is used.
-WIDE_COLUMNS = 100
-WIDE_ROWS = 30
+# The size of the whole screen from which every pane has a frame, and that from which the map, the chart and the
+# diagnosis have one. In a smaller screen only the pane with the focus is open.
+WIDE_SCREEN = (100, 30)
+COMPACT_SCREEN = (72, 20)
 MIN_OPEN_ROWS = 5  # of an open pane: with fewer, a pane shows less than its one-line summary
-FAULTS_PANE = 2
-DIAGNOSIS_PANE = 4
-MIN_PLOT_ROWS = 7
+MIN_MAP_COLUMNS = 48  # for three boxes
+# The rows of the timer with all its lanes, and with the six first ones, each with the rows that it needs with the
+# diagnosis.
+TIMER_ROWS = ((10, 23), (8, 15))
+LOW_TIMER_ROWS = 5
+MIN_TIMELINE_ROWS = 19  # of a compact layout
+
+
+class Places(NamedTuple):
+    """The regions of the panes in the order of their numbers, and that of the timeline."""
+
+    topology: Region
+    throughput: Region
+    faults: Region
+    timer: Region
+    diagnosis: Region
+    timeline: Region
 
 
 class LayoutInput(NamedTuple):
-    """The input of the layout besides the size: the open pane, the zoom, and the rows that Topology would fill."""
+    """What the operator has chosen."""
 
     open_pane: int = 0
     zoomed: bool = False
-    topology_rows: int = 14
-    fault_rows: int = 0  # those that the live faults fill while something happens, else 0
-    has_diagnosis: bool = False
 
 
-def is_wide(screen: tuple[int, int]) -> bool:
-    """Return whether a screen of (columns, rows) has room for two columns of panes."""
-    return screen[0] >= WIDE_COLUMNS and screen[1] >= WIDE_ROWS
+def has_size(screen: tuple[int, int], least: tuple[int, int]) -> bool:
+    """Return whether a screen of (columns, rows) is at least of a size."""
+    return screen[0] >= least[0] and screen[1] >= least[1]
 
 
-def choose_strip_height(rows: int) -> int:
-    """Return the height of the event strip for a screen of so many rows."""
-    if rows < 30:
-        return 2
-    if rows < 40:
-        return 4
-    if rows < 48:
-        return 5
-    return 6 if rows < 60 else 8
+def arrange_zoomed(columns: int, rows: int, open_pane: int) -> Places:
+    """Return the places for one pane over the whole area; the others get no rows."""
+    return Places(*(Region(0, 0, columns, rows if n == open_pane else 0) for n in range(len(Places._fields))))
 
 
-def can_open_pane(rows: int) -> bool:
-    """Return whether an accordion of so many rows has room for an open pane."""
-    return rows - 4 >= MIN_OPEN_ROWS
+def arrange_accordion(columns: int, rows: int, open_pane: int) -> Places:
+    """Return the places for one open pane and one line for each other; without room, each gets one line."""
+    heights = [1] * len(Places._fields)
+    spare = rows - sum(heights)
+    if spare < 0:
+        heights[-1] = 0
+    elif spare + 1 >= MIN_OPEN_ROWS:
+        heights[open_pane] += spare
+    else:
+        heights[-1] += min(1, spare)
+    return Places(*(Region(0, sum(heights[:n]), columns, height) for n, height in enumerate(heights)))
 
 
-def arrange_zoomed(columns: int, rows: int, open_pane: int) -> list[Region]:
-    """Return the regions for one pane over the whole area; the others get no rows."""
-    return [Region(0, 0, columns, rows if n == open_pane else 0) for n in range(5)]
+def arrange_compact(columns: int, rows: int) -> Places:
+    """Return the map beside the diagnosis, the chart under them, and one line each for faults, timer and timeline."""
+    timeline = 1 if rows >= MIN_TIMELINE_ROWS else 0  # the caption of a demo takes its line
+    framed = rows - 2 - timeline
+    chart = max(MIN_OPEN_ROWS, round(framed * 0.37))
+    top = framed - chart
+    left = max(MIN_MAP_COLUMNS, round(columns * 0.55))
+    return Places(
+        topology=Region(0, 0, left, top),
+        diagnosis=Region(left, 0, columns - left, top),
+        throughput=Region(0, top, columns, chart),
+        faults=Region(0, framed, columns, 1),
+        timer=Region(0, framed + 1, columns, 1),
+        timeline=Region(0, framed + 2, columns, timeline),
+    )
 
 
-def arrange_accordion(columns: int, rows: int, open_pane: int, has_diagnosis: bool = False) -> list[Region]:
-    """Return the regions for one open pane and one line for each other; without room, each gets one line.
-
-    A diagnosis gets a second line for its first sentence.
-    """
-    heights = [1] * 5
-    if has_diagnosis and can_open_pane(rows - 1):
-        heights[DIAGNOSIS_PANE] = 2
-    if can_open_pane(rows):
-        heights[open_pane] += rows - sum(heights)
-    return [Region(0, sum(heights[:n]), columns, height) for n, height in enumerate(heights)]
-
-
-def arrange_columns(columns: int, rows: int, topology: int) -> list[Region]:
-    """Return the regions with Topology over Faults at the left, and Throughput, Detection timer, Diagnosis at the
-    right."""
-    left, right = _split_columns(columns)
-    top = max(8, min(topology, round(rows * 0.6), rows - 8))
-    timer = 8 if rows < 36 else 11
-    plot = max(7, min(18, round(rows * 0.31)))
-    if rows - plot - timer < 7:
-        plot = max(5, rows - timer - 7)
-    return [
-        Region(0, 0, left, top),
-        Region(left, 0, right, plot),
-        Region(0, top, left, rows - top),
-        Region(left, plot, right, timer),
-        Region(left, plot + timer, right, rows - plot - timer),
-    ]
+def arrange_wide(columns: int, rows: int) -> Places:
+    """Return the map beside timer and diagnosis, the chart under them, and the faults beside the timeline."""
+    bottom = max(4, round(rows * 0.2))
+    chart = max(6, round(rows * 0.27))
+    top = rows - chart - bottom
+    timer = next((height for height, least_top in TIMER_ROWS if top >= least_top), LOW_TIMER_ROWS)
+    left = round(columns * 0.52)
+    right = columns - left
+    return Places(
+        topology=Region(0, 0, left, top),
+        timer=Region(left, 0, right, timer),
+        diagnosis=Region(left, timer, right, top - timer),
+        throughput=Region(0, top, columns, chart),
+        faults=Region(0, top + chart, left, bottom),
+        timeline=Region(left, top + chart, right, bottom),
+    )
 
 
-def arrange_for_fault(columns: int, rows: int, layout_input: LayoutInput) -> list[Region]:
-    """Return the regions while something happens: Throughput takes the place of the catalogue, and Diagnosis gains its
-    rows. Faults has its catalogue again while it has the focus."""
-    left, right = _split_columns(columns)
-    faults = min(layout_input.fault_rows, rows // 4)
-    top = max(5, min(layout_input.topology_rows, rows - faults - max(MIN_PLOT_ROWS, rows // 3)))
-    if layout_input.open_pane == FAULTS_PANE:
-        faults = max(faults, rows - top - MIN_PLOT_ROWS)
-    timer = 8 if rows < 30 else 11
-    return [
-        Region(0, 0, left, top),
-        Region(0, top, left, rows - top - faults),
-        Region(0, rows - faults, left, faults),
-        Region(left, 0, right, timer),
-        Region(left, timer, right, rows - timer),
-    ]
-
-
-def _split_columns(columns: int) -> tuple[int, int]:
-    left = round(columns * (0.54 if columns < 180 else 0.52))
-    return left, columns - left
+def choose_places(screen: tuple[int, int], rows: int, layout_input: LayoutInput) -> Places:
+    """Return the places in a screen of (columns, rows) that has so many rows for them."""
+    columns = screen[0]
+    if layout_input.zoomed:
+        return arrange_zoomed(columns, rows, layout_input.open_pane)
+    if has_size(screen, WIDE_SCREEN):
+        return arrange_wide(columns, rows)
+    if has_size(screen, COMPACT_SCREEN):
+        return arrange_compact(columns, rows)
+    return arrange_accordion(columns, rows, layout_input.open_pane)
 
 
 class PaneLayout(Layout):
-    """The Textual layout for the five panes; it calls `read_input` at every layout."""
+    """The Textual layout for the panes and the timeline; it calls `read_input` at every layout."""
 
     name = "panes"
 
@@ -123,17 +125,9 @@ class PaneLayout(Layout):
         size: Size,
         greedy: bool = True,  # noqa: ARG002  (Textual's signature)
     ) -> ArrangeResult:
-        """Return the placements of the five panes, in their order."""
-        layout_input = self._read_input()
-        if layout_input.zoomed:
-            regions = arrange_zoomed(size.width, size.height, layout_input.open_pane)
-        elif not is_wide(parent.screen.size):
-            regions = arrange_accordion(size.width, size.height, layout_input.open_pane, layout_input.has_diagnosis)
-        elif layout_input.fault_rows:
-            regions = arrange_for_fault(size.width, size.height, layout_input)
-        else:
-            regions = arrange_columns(size.width, size.height, layout_input.topology_rows)
+        """Return the placements of the children, which are in the order of `Places`."""
+        places = choose_places((size.width, parent.screen.size.height), size.height, self._read_input())
         return [
             WidgetPlacement(region, NULL_OFFSET, NULL_SPACING, widget)
-            for region, widget in zip(regions, children, strict=False)
+            for region, widget in zip(places, children, strict=False)
         ]

@@ -11,6 +11,7 @@ from textual.app import App
 
 from console.model.data_folder import make_private_folder, refuse_link
 from console.model.text import redact_secrets
+from console.model.view import View
 
 
 def copy_text(app: App[Any], text: str, file: Path | None) -> str:
@@ -38,3 +39,15 @@ def save_screenshot(app: App[Any], directory: Path) -> tuple[str, str]:
     except OSError as error:
         return (f"no screenshot: {error.strerror or error} ({directory})", "bad")
     return (f"saved {path}", "good")
+
+
+def save_card(view: View, directory: Path) -> tuple[str, str]:
+    """Write the closing card, and return a message with its tone."""
+    from .closing_card import ClosingCard
+
+    try:
+        page = ClosingCard(view).save(directory)
+    except OSError as error:
+        return (f"no card: {error.strerror or error} ({directory})", "bad")
+    where = f"{page.name} in the folder of screenshots" if view.is_presented else str(page)
+    return (f"saved {where}, and the picture beside it", "good")

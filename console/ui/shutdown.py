@@ -77,6 +77,13 @@ class Shutdown:
         out = [f"{r.outcome.value} {r.kind} on {r.component}: {r.detail}" for r in self.results]
         return [clean_line(text, 300) for text in (*out, self.last_message, self.error) if text]
 
+    def format_card(self) -> str:
+        """Return the closing card for the terminal; empty if nothing has happened in the session."""
+        from .closing_card import ClosingCard
+
+        card = None if self.session is None else ClosingCard(self.session.view())
+        return card.format_text() if card is not None and card.has_content else ""
+
     def force_exit(self) -> None:
         """Exit even if a thread hangs: the session is closed at this point, so only the terminal can be stuck."""
         timer = threading.Timer(FORCED_EXIT_S, os._exit, [self.code or CRASH_EXIT_CODE])

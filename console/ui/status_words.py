@@ -1,4 +1,4 @@
-"""The states of console and workload in one word each, and the styles of levels and tones."""
+"""The states of console and workload in one word each, and the styles of harms and tones."""
 
 from __future__ import annotations
 
@@ -6,15 +6,17 @@ from enum import StrEnum
 
 from console.model.cluster import MAX_UNREAD_LINES, Interval, SourceHealth
 from console.model.fault import Injection, InjectionState
-from console.model.view import Level, Mode, View
+from console.model.story import Harm
+from console.model.view import Mode, View
 
-# level: style of its badge
-LEVEL_STYLES = {
-    Level.GREEN: "chip-quiet",
-    Level.YELLOW: "chip-warn",
-    Level.ORANGE: "chip-warn",
-    Level.RED: "chip-bad",
-    Level.BLIND: "chip-info",
+HARM_TONES = {
+    Harm.NONE: "ok",
+    Harm.RECOVERING: "info",
+    Harm.UNKNOWN: "info",
+    Harm.DEGRADED: "warn",
+    Harm.SLOWED: "warn",
+    Harm.STALLED: "bad",
+    Harm.VIOLATED: "bad",
 }
 TONE_GLYPHS = {
     "good": ("●", "ok"),
@@ -83,26 +85,23 @@ def is_reverting(view: View) -> bool:
     return any(i.state is InjectionState.REVERTING for i in view.injections)
 
 
-def choose_state_word(view: View, failed: bool = False) -> tuple[str, str]:
-    """Return the state word and its style: the first rule that applies, the most urgent first."""
+def choose_console_word(view: View, failed: bool = False) -> tuple[str, str]:
+    """Return what the console itself is doing, the most urgent first, and its style; no word while it only watches."""
     stuck = any(i.state.stuck for i in view.active)
     rules = (
         (failed, "NO SESSION", "chip-bad"),
         (is_reverting(view), "REVERTING", "chip-warn"),
         (stuck, "NOT REVERTED", "chip-bad"),
-        (any(not i.state.undone for i in view.active), "FAULT LIVE", "chip-bad"),
+        (any(not i.state.undone for i in view.active), "FAULT LIVE", "chip-act"),
         (bool(view.active), "STILL WATCHED", "chip-warn"),
         (bool(view.starting), "STARTING", "chip-info"),
-        (view.level is Level.BLIND, "BLIND", "chip-info"),
         (bool(view.journal), "NO JOURNAL", "chip-bad"),
         (bool(view.disarmed), "DISARMED", "chip-warn"),
         (view.playback is not None and view.playback.playing, "PLAYING", "chip-info"),
         (view.playback is not None, "PAUSED", "badge"),
-        (any(i.ended is None and i.sure for i in view.incidents), "INCIDENT", "chip-warn"),
         (view.drill is not None and view.drill.points is None, "DRILL", "badge"),  # its fault is a secret
-        (view.level is not Level.GREEN, "NO FAULT", "badge"),  # nothing here is `safe` beside an orange level
     )
-    return next(((text, style) for applies, text, style in rules if applies), ("SAFE", "chip-ok"))
+    return next(((text, style) for applies, text, style in rules if applies), ("", "badge"))
 
 
 def has_active_faults(view: View) -> bool:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from functools import lru_cache
+from itertools import groupby
 
 from rich.cells import cell_len, set_cell_size
 
@@ -18,11 +20,12 @@ STYLE_NAMES = (
     "t", "strong", "dim", "faint", "accent", "head", "ok", "warn", "bad", "act", "info",
     "title", "title-focus", "frame", "frame-focus", "cursor", "cursor-blur", "field", "key", "key-off",
     "badge", "badge-quiet", "chip-ok", "chip-warn", "chip-bad", "chip-act", "chip-info", "chip-quiet",
-    "kill", "kill-idle", "area", "area-zero",
+    "kill", "kill-idle", "selected", "area", "area-zero",
     "notice-good", "notice-warn", "notice-bad", "notice-info", "alarm",
 )  # fmt: skip
 
 EMPTY_LINE: Line = ()
+_BREAK_PATTERN = re.compile(r"(?<!\d) | (?!(?:m?s|min|h|%|ops/s)(?!\w))")  # every blank but that in `24 s`
 
 
 @lru_cache(maxsize=4096)
@@ -173,7 +176,7 @@ def _wrap_paragraph(paragraph: str, size: int) -> tuple[str, ...]:
     paragraph = clean_text(paragraph)
     rows: list[str] = []
     row = ""
-    for word in paragraph.split(" "):
+    for word in _BREAK_PATTERN.split(paragraph):
         while count_cells(word) > size:  # only a word that is longer than the line is broken inside
             if row:
                 rows.append(row)
@@ -189,6 +192,11 @@ def _wrap_paragraph(paragraph: str, size: int) -> tuple[str, ...]:
             row = joined
     rows.append(row)
     return tuple(rows)
+
+
+def merge_spans(cells: Iterable[Span]) -> Line:
+    """Join neighbouring cells of the same style into spans."""
+    return tuple(("".join(text for text, _ in group), style) for style, group in groupby(cells, lambda cell: cell[1]))
 
 
 def draw_bar(part: float, size: int, style: str, rest: str = "faint") -> Line:

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from textual.theme import Theme
 
-from console.model.theme_names import THEME_NAMES
+from console.model.theme_names import THEME_BY_ALIAS, THEMES
 
 _PACKAGE = Path(__file__).resolve().parent.parent
 # Dark greys are nearly neutral: with 256 colours a bluish one would turn navy, and red stays clear of pink.
@@ -66,6 +66,18 @@ _MONO_STYLES = {
     "s-title-focus": "bold reverse", "s-field": "reverse", "s-alarm": "bold reverse", "s-cursor-blur": "bold",
     "s-badge": "bold", "s-badge-quiet": "none", "s-chip-quiet": "bold",
 }  # fmt: skip
+
+
+# The colours of the closing card, which is drawn without a screen, by the names of the text styles.
+CARD_BACKGROUND = (15, 17, 20)
+CARD_STYLES = {
+    **{name: _CHAOS_STYLES[f"c-{name}"] for name in ("dim", "faint", "warn", "act", "info", "area")},
+    "t": _CHAOS_STYLES["c-text"],
+    "strong": f"bold {_CHAOS_STYLES['c-strong']}",
+    "area-zero": _CHAOS_STYLES["c-zero"],
+    "chip-bad": f"bold {_CHAOS_STYLES['c-on-kill']} on {_CHAOS_STYLES['c-kill']}",
+    "alarm": f"bold {_CHAOS_STYLES['c-on-alarm']} on {_CHAOS_STYLES['c-alarm']}",
+}
 
 
 def find_style_root() -> Path:
@@ -146,9 +158,10 @@ def choose_default_theme(environ: Mapping[str, str] = os.environ) -> str:
 
 def choose_theme(name: str | None) -> str:
     """Return the requested theme, or the default if there is no such theme."""
-    return name if name in THEME_NAMES else choose_default_theme()
+    name = THEME_BY_ALIAS.get(name or "", name)
+    return name if name in THEMES else choose_default_theme()
 
 
 def find_next_theme(name: str) -> str:
     """Return the theme after this one."""
-    return THEME_NAMES[(THEME_NAMES.index(name) + 1) % len(THEME_NAMES)] if name in THEME_NAMES else THEME_NAMES[0]
+    return THEMES[(THEMES.index(name) + 1) % len(THEMES)] if name in THEMES else THEMES[0]

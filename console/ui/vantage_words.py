@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-
-from console.model.cluster import Cluster, Instance, Member, PdStore, Probe
+from console.model.ailments import FROZEN, Ailment, LinkState
+from console.model.cluster import Cluster, Instance, PdStore, Probe
+from console.model.component import Role
+from console.model.component_health import Condition, judge_components
 from console.model.observation import Reach
+from console.model.story import build_story
 from console.model.view import View
 
 from .formatting import format_age, format_milliseconds
@@ -87,9 +89,11 @@ def describe_heartbeat(pd: PdStore | None, now: float) -> Span:
     return (format_age(age_s), "warn" if age_s > LATE_HEARTBEAT_S else "dim")
 
 
-def count_healthy_votes(name: str, members: Mapping[str, Member]) -> Span:
-    """Return how many of the other members report this one as healthy: `2 of 2`."""
-    votes = [m.health[name] for other, m in members.items() if other != name and name in m.health]
+def count_healthy_votes(name: str, cluster: Cluster) -> Span:
+    """Return how many of the other members report this one as healthy: `2 of 2`. A lost one reports nothing."""
+    lost = {health.name for health in judge_components(cluster, Role.PD) if health.condition is Condition.LOST}
+    others = (member for other, member in cluster.members.items() if other != name and other not in lost)
+    votes = [member.health[name] for member in others if name in member.health]
     if not votes:
         return ("—", "dim")
     good = sum(votes)
@@ -106,13 +110,31 @@ def _find_worst_tone(*tones: str) -> str:
     return next((t for t in ("bad", "warn") if t in tones), "t")
 
 
-def choose_glyph(cluster: Cluster, name: str, now: float) -> Span:
-    """Return the glyph for a server: healthy, impaired, down, paused or unknown."""
+def choose_ailment_tone(ailment: Ailment) -> str:
+    """Return the style of an ailment."""
+    if ailment.is_over:
+        return "info"
+    is_cut = ailment.link_state in (LinkState.CUT, LinkState.UNUSED)
+    return "bad" if is_cut and ailment.is_sure else "warn"
+
+
+def choose_ailment_glyph(ailment: Ailment) -> Span:
+    """Return the glyph of an ailment, which tells it without colour too."""
+    tone = choose_ailment_tone(ailment)
+    glyph = {"bad": "✖", "warn": "▲", "info": "○"}[tone]
+    return ("‖" if ailment.word == FROZEN.word else glyph, tone)
+
+
+def choose_glyph(view: View, name: str) -> Span:
+    """Return the glyph for a server: that of its ailment, else the worst that a vantage point reports."""
+    if (ailment := build_story(view).ailments.get(name)) is not None:
+        return choose_ailment_glyph(ailment)
+    cluster = view.cluster
     instance = cluster.instances.get(name)
     store = cluster.stores.get(name)
     if name in cluster.members:
         probe = find_member_probe(cluster, name)
-        reported_tone = count_healthy_votes(name, cluster.members)[1]
+        reported_tone = count_healthy_votes(name, cluster)[1]
     else:
         probe = cluster.get_port_probe(name)
         reported_tone = describe_pd_state(store.pd if store else None)[1]
@@ -121,7 +143,7 @@ def choose_glyph(cluster: Cluster, name: str, now: float) -> Span:
     docker = describe_instance(instance)[1] if instance is not None else "t"
     if instance is None and (probe is None or probe.reach is Reach.UNKNOWN) and reported_tone == "dim":
         return ("○", "dim")
-    tone = _find_worst_tone(docker, describe_probe(probe, now)[1], reported_tone)
+    tone = _find_worst_tone(docker, describe_probe(probe, view.now)[1], reported_tone)
     return {"bad": ("✖", "bad"), "warn": ("▲", "warn")}.get(tone, ("●", "ok"))
 
 

@@ -193,9 +193,7 @@ def test_nothing_heavy_is_imported_for_a_light_command() -> None:
 
 
 def test_a_terminal_that_cannot_show_the_console_is_one_line() -> None:
-    """One terminal cannot place the cursor, the other lacks the characters that the console draws with."""
-    for environ, why in (({"TERM": "dumb"}, "TERM=dumb"), ({"PYTHONIOENCODING": "ascii"}, "does not have")):
-        done = run_console("run", "--sim", **environ)
-        assert done.returncode == 2
-        assert why in done.stderr
-        assert done.stderr.count("\n") == 1
+    done = run_console("run", "--sim", TERM="dumb")
+    assert done.returncode == 2
+    assert "TERM=dumb" in done.stderr
+    assert done.stderr.count("\n") == 1

@@ -84,7 +84,8 @@ class DemoSession:
         timer = Timer("kill on tikv1", 10.0, 10.1, self.lanes, reverted=30.0) if self.injected else None
         return View(
             seq=1, now=10.0, wall=0.0, mode=Mode.SIMULATED, project="lab", cluster=build_cluster(), level=self.level,
-            timer=timer, load_on=self.load_on, record_path="/records/x.jsonl", disarmed=self.disarmed,
+            timers=(timer,) if timer else (),
+            load_on=self.load_on, record_path="/records/x.jsonl", disarmed=self.disarmed,
         )  # fmt: skip
 
     async def wait_until(self, done: Callable[[], bool], seconds: float) -> bool:
@@ -170,7 +171,7 @@ async def test_the_story_is_told_to_its_end(auto: bool) -> None:
         "throughput is 100 ops/s",
         "kill on tikv1 for at most 300 s",
         "       pd  11.0 s",
-        "rules: kill of tikv1, 90%",
+        "rules: kill of tikv1, 90 % sure",
         "do: start it again",
         "kill on tikv1: COMPLETE in 2.0 s",
         "the cluster has recovered",
@@ -344,8 +345,8 @@ async def test_a_target_of_ones_own_is_not_told_as_the_script_has_it() -> None:
     assert "Next: kill on pd0." in stage.captions
 
 
-@pytest.mark.parametrize(("last", "code"), [(len(CHAPTERS) - 1, 130), (len(CHAPTERS), 0)])
-async def test_to_quit_at_the_report_is_stored_as_a_whole_demo(last: int, code: int) -> None:
+@pytest.mark.parametrize(("last", "code"), [(len(CHAPTERS) - 2, 130), (len(CHAPTERS) - 1, 0), (len(CHAPTERS), 0)])
+async def test_to_quit_after_the_recovery_is_stored_as_a_whole_demo(last: int, code: int) -> None:
     def quit_console(number: int) -> None:
         if number == last:
             raise asyncio.CancelledError

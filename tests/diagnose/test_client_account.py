@@ -11,9 +11,9 @@ from console.cluster import fold
 from console.diagnose.client_words import NOT_MEASURED, describe_account
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.model.client_account import build_account
-from console.model.cluster import Cluster
+from console.model.cluster import Cluster, Interval, Workload
 from console.model.observation import CHECK, YCSB, Observation
-from console.model.reads import READER
+from console.model.reads import READER, OwnReads, ReadRound
 from console.observe.record import read_record
 from console.reports.incident_course import judge_record
 from console.sim.evaluate.simulated_observer import SimObserver
@@ -164,12 +164,25 @@ def test_the_header_shows_a_stall_in_place_of_the_counters() -> None:
 
     def read_header_after(seconds: float) -> str:
         run.world.advance(run.world.now + seconds)
-        view = replace(BLANK_VIEW, cluster=run.pipeline.cluster, now=run.observer.t)
+        view = replace(BLANK_VIEW, cluster=run.pipeline.cluster, now=run.observer.t, starting="")
         return get_plain_text(compose_header(build_header_parts(view, True, False, 0, False), "kill", 160))
 
     assert "ops/s" in read_header_after(15)
     target = next(c for c in run.world.engine.containers.values() if c.service == "tikv1")
     ACT_BY_NAME["kill"](run.world, [target], 1.0)
     stalled = read_header_after(5)
-    assert "reads stalled" in stalled
+    assert "READS STALLED FOR" in stalled
     assert "ops/s" not in stalled
+
+
+def test_one_late_scrape_does_not_hide_a_stall_from_the_counters() -> None:
+    """The figures are those of a real TiKV under isolate-peers, whose client got nothing for 20 s."""
+    times = [*range(140, 206, 5), 211.4, 220.3, 225.5, 230.3, 236.1, 240.6, 246.1]
+    rates = [*[90.0] * 14, 85.7, 49.5, 0.2, 0.1, 13.2, 30.8, 103.7]
+    intervals = tuple(
+        Interval(t, t - before, int(ops * 5), ops, None, 0, None, scraped_at=None if t == 225.5 else t - 3)
+        for before, t, ops in zip([135, *times], times, rates, strict=False)
+    )
+    rounds = tuple(ReadRound(1.0, 16, t=float(t)) for t in range(200, 247))
+    cluster = Cluster(t=246.5, workload=Workload(intervals, by_stores=True), reads=OwnReads(rounds))
+    assert build_account(cluster, 212.0, 246.0).stalled_s == pytest.approx(22, abs=0.5)

@@ -69,6 +69,6 @@ async def test_it_runs_to_its_stated_result(
     assert all(g.passed for g in run.gates if g.mandatory), run.gates
     if run.experiment.canary:
         (data,) = (g for g in run.gates if g.name == "No Data Corruption")
-        assert "read back through the store protocol" in data.said
+        assert "read back through the store protocol" in data.message
     assert has_run_files(tmp_path / "experiments" / run.id, run.id)
     assert not await shipped.list_helpers()

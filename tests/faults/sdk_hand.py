@@ -68,7 +68,7 @@ def _build_command_for_each(
 
 
 def _inspect(api: Any, given: Any) -> str:
-    return json.dumps([api.inspect_instance(name) for name in given.names])
+    return json.dumps([api.inspect_container(name) for name in given.names])
 
 
 def _add_json_option(parser: _Parser) -> None:
@@ -87,7 +87,7 @@ def _add_ps_options(parser: _Parser) -> None:
     parser.add_argument("--format", choices=["{{.Names}}"])
 
 
-def _list_instances(api: Any, given: Any) -> str:
+def _list_containers(api: Any, given: Any) -> str:
     filters: dict[str, list[str]] = {}
     for text in given.filter:
         key, _, value = text.partition("=")
@@ -188,7 +188,7 @@ def _disconnect(api: Any, given: Any) -> str:
 _COMMANDS: dict[str, tuple[Callable[[_Parser], None], Callable[[Any, Any], Any]]] = {
     "inspect": (_add_names, _inspect),
     "info": (_add_json_option, _print_info),
-    "ps": (_add_ps_options, _list_instances),
+    "ps": (_add_ps_options, _list_containers),
     "events": (_add_events_options, _list_events),
     "exec": (_add_exec_options, _run_in_container),
     "run": (_add_run_options, _run_container),

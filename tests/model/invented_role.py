@@ -59,6 +59,7 @@ def _cache_in_the_simulator(monkeypatch: pytest.MonkeyPatch) -> None:
 
 async def read_row(view: View) -> str:
     async with open_app(view=view, size=(200, 50)) as driver:
+        await driver.press("v")
         return next(row for row in driver.read_text("Topology").splitlines() if NAME in row)
 
 

@@ -47,7 +47,7 @@ async def test_what_compose_run_left_is_no_component() -> None:
     """It has the labels of its service, and must not take its name."""
 
     class Listed:
-        async def list_instances(self, _: object = None) -> list[dict[str, Any]]:
+        async def list_containers(self, _: object = None) -> list[dict[str, Any]]:
             return [
                 {"Id": "1", "Labels": {PROJECT_LABEL: "lab", SERVICE_LABEL: "kv-a", ONE_OFF_LABEL: once}}
                 for once in ("False", "True")

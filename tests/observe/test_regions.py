@@ -101,8 +101,8 @@ def test_elections_are_seen_and_pd_is_left_alone_afterwards() -> None:
     async def watch_kill() -> None:
         async with open_virtual_session(1) as session:
             await asyncio.sleep(15)
-            assert session.view().cluster.region_list.at is None
-            session.watch_regions(True)
+            at_rest = session.view().cluster.region_list.at
+            assert at_rest < 10, "a calm cluster is asked once"
             await session.operations.inject(InjectionRequest("kill", "tikv1"))
             await asyncio.sleep(3)
             orphans = {h.region.id for h in judge_regions(session.view().cluster) if h.state is RegionState.NO_LEADER}
@@ -110,10 +110,13 @@ def test_elections_are_seen_and_pd_is_left_alone_afterwards() -> None:
             await asyncio.sleep(25)
             judged = judge_regions(session.view().cluster)
             assert all(h.leader and h.region.change for h in judged if h.region.id in orphans)
-            session.watch_regions(False)
-            await asyncio.sleep(2)
+            await session.operations.revert_all("enough", disarm=False)
+            await asyncio.sleep(90)
             last = session.view().cluster.region_list.at
             await asyncio.sleep(5)
             assert session.view().cluster.region_list.at == last
+            session.watch_regions(True)
+            await asyncio.sleep(2)
+            assert session.view().cluster.region_list.at > last
 
     run_in_virtual_time(watch_kill())

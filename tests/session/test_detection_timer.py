@@ -7,13 +7,20 @@ from dataclasses import replace
 import pytest
 
 from console.diagnose.pipeline import JudgedIncident
+from console.model.cluster import Cluster, SourceHealth
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, InjectionState, Target
 from console.model.incident import Finding, Incident, Vantage
+from console.model.observation import CONSOLE, Observation
+from console.model.session_events import IncidentChange, IncidentChanged, Injected
 from console.model.vocabulary import FaultWord, Symptom
 from console.session.detection_timer import DetectionTiming
 from console.session.game_master import HIDDEN_NAME
 from console.session.timeline import MAX_EVENTS, Timeline
+
+
+def update(timing: DetectionTiming, *facts) -> None:
+    timing.update(*facts, Cluster())
 
 
 def build_injection(t: float = 10.0, service: str = "tikv1", id_: str = "x1") -> Injection:
@@ -40,7 +47,7 @@ def build_foreign_injection() -> Injection:
 
 def test_lanes_measure_from_before_the_call() -> None:
     timing = DetectionTiming()
-    timing.update([build_injection()], [build_incident(10.1, docker=10.2, probe=10.5)], None)
+    update(timing, [build_injection()], [build_incident(10.1, docker=10.2, probe=10.5)], None)
     timer = timing.timer
     assert timer is not None
     assert (timer.zero, timer.returned, timer.running) == (10.0, 10.4, True)
@@ -49,7 +56,8 @@ def test_lanes_measure_from_before_the_call() -> None:
 
 def test_an_incident_of_another_place_or_time_is_not_this_one() -> None:
     timing = DetectionTiming()
-    timing.update(
+    update(
+        timing,
         [build_injection()],
         [build_incident(3.0, docker=3.0), build_incident(11.0, "tikv2", id_="i2", docker=11.0)],
         None,
@@ -60,10 +68,10 @@ def test_an_incident_of_another_place_or_time_is_not_this_one() -> None:
 
 def test_reverted_and_recovered_are_two_things() -> None:
     timing = DetectionTiming()
-    timing.update([build_injection()], [build_incident(10.1, docker=10.2)], None)
+    update(timing, [build_injection()], [build_incident(10.1, docker=10.2)], None)
     timing.record_removal("x1", 30.0)
     run = DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 11.0, first_text=11.2, finished=13.0)
-    timing.update([build_injection()], [build_incident(10.1, over=41.0, docker=10.2)], run)
+    update(timing, [build_injection()], [build_incident(10.1, over=41.0, docker=10.2)], run)
     timer = timing.timer
     assert timer is not None
     assert (timer.first_token, timer.diagnosed, timer.reverted, timer.recovered) == (11.2, 13.0, 30.0, 41.0)
@@ -72,12 +80,14 @@ def test_reverted_and_recovered_are_two_things() -> None:
 
 def test_who_asks_again_gets_no_later_diagnosis() -> None:
     timing, seen = DetectionTiming(), [build_incident(10.1, docker=10.2)]
-    timing.update(
+    update(
+        timing,
         [build_injection()],
         seen,
         DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 11.0, first_text=11.2, finished=13.0),
     )
-    timing.update(
+    update(
+        timing,
         [build_injection()],
         seen,
         DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 27.0, first_text=27.2, finished=28.0),
@@ -90,8 +100,8 @@ def test_a_diagnosis_from_before_the_injection_is_not_timed() -> None:
     """The first fault's incident goes on when the second fault begins, and so does its diagnosis."""
     timing, seen = DetectionTiming(), [build_incident(10.1, docker=10.2)]
     first = DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 11.0, first_text=11.2, finished=13.0)
-    timing.update([build_injection()], seen, first)
-    timing.update([build_injection(), build_injection(20.0, id_="x2")], [build_incident(10.1, docker=20.2)], first)
+    update(timing, [build_injection()], seen, first)
+    update(timing, [build_injection(), build_injection(20.0, id_="x2")], [build_incident(10.1, docker=20.2)], first)
     assert timing.timer is not None
     assert (timing.timer.zero, timing.timer.first_token, timing.timer.diagnosed) == (20.0, None, None)
 
@@ -103,25 +113,25 @@ def test_a_second_fault_where_the_first_has_just_been_is_timed_by_what_was_seen_
     probe = replace(probe, cleared=30.0, again=41.5, times=2)
     exited = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", 40.1, 40.2, "text")
     timing = DetectionTiming()
-    timing.update([build_injection()], [both], None)
+    update(timing, [build_injection()], [both], None)
     both = replace_findings(both, docker, probe, pd, exited)
-    timing.update([build_injection(), build_injection(40.0, id_="x2")], [both], None)
+    update(timing, [build_injection(), build_injection(40.0, id_="x2")], [both], None)
     assert timing.timer is not None
     assert dict(timing.timer.lanes) == {"docker": 40.2, "probe": 41.5, "pd": None, "workload": None}
 
 
 def test_what_is_seen_of_the_way_back_is_not_seen_of_the_fault() -> None:
     timing = DetectionTiming()
-    timing.update([build_injection()], [build_incident(10.1, probe=10.5)], None)
+    update(timing, [build_injection()], [build_incident(10.1, probe=10.5)], None)
     timing.record_removal("x1", 14.0)
-    timing.update([build_injection()], [build_incident(10.1, probe=10.5, docker=14.2, workload=15.0)], None)
+    update(timing, [build_injection()], [build_incident(10.1, probe=10.5, docker=14.2, workload=15.0)], None)
     assert timing.timer is not None
     assert {lane for lane, at in timing.timer.lanes if at is not None} == {"probe"}
 
 
 def test_what_nobody_here_did_is_timed_from_its_onset() -> None:
     timing = DetectionTiming()
-    timing.update([], [build_incident(7.5, docker=8.0)], None)
+    update(timing, [], [build_incident(7.5, docker=8.0)], None)
     assert timing.timer is not None
     assert timing.timer.zero == 7.5
     assert timing.timer.title.startswith("seen:")
@@ -129,8 +139,8 @@ def test_what_nobody_here_did_is_timed_from_its_onset() -> None:
 
 def test_a_newer_injection_takes_the_timer() -> None:
     timing = DetectionTiming()
-    timing.update([build_injection()], [], None)
-    timing.update([build_injection(), build_injection(50.0, "tikv2", "x2")], [], None)
+    update(timing, [build_injection()], [], None)
+    update(timing, [build_injection(), build_injection(50.0, "tikv2", "x2")], [], None)
     assert timing.timer is not None
     assert timing.timer.zero == 50.0
 
@@ -139,9 +149,9 @@ def test_a_newer_injection_takes_the_timer() -> None:
 def test_a_fault_of_another_process_is_timed_from_its_injection(is_seen_first: bool) -> None:
     """The cluster may show the fault before the journal is read."""
     timing, seen = DetectionTiming(), [build_incident(10.1, docker=10.2)]
-    timing.update([], seen if is_seen_first else [], None)
+    update(timing, [], seen if is_seen_first else [], None)
     timing.record_beginning("x1", 10.0)
-    timing.update([build_foreign_injection()], seen, None)
+    update(timing, [build_foreign_injection()], seen, None)
     timer = timing.timer
     assert timer is not None
     assert (timer.title, timer.zero, timer.before, dict(timer.lanes)["docker"]) == ("kill tikv1", 10.0, False, 10.2)
@@ -150,20 +160,20 @@ def test_a_fault_of_another_process_is_timed_from_its_injection(is_seen_first: b
 def test_a_fault_from_before_the_session_is_marked() -> None:
     timing = DetectionTiming()
     timing.record_beginning("x1", 0.0)
-    timing.update([build_foreign_injection()], [build_incident(0.0, docker=0.3)], None)
+    update(timing, [build_foreign_injection()], [build_incident(0.0, docker=0.3)], None)
     assert timing.timer is not None
-    assert (timing.timer.title, timing.timer.before, timing.incident) == ("kill tikv1", True, "i1")
+    assert (timing.timer.title, timing.timer.before, timing.timer.incident) == ("kill tikv1", True, "i1")
 
 
 @pytest.mark.parametrize("was_detected", [True, False])
 def test_an_unannounced_incident_after_the_revert_takes_the_timer(was_detected: bool) -> None:
     timing, first = DetectionTiming(), [build_incident(10.1, over=25.0, docker=10.2)] * was_detected
-    timing.update([build_injection()], first, None)
+    update(timing, [build_injection()], first, None)
     timing.record_removal("x1", 20.0)
     reverted = [replace(build_injection(), state=InjectionState.REVERTED)]
     seen = [*first, build_incident(60.0, id_="i2", docker=60.3)]
     for finished in (61.0, 70.0):
-        timing.update(reverted, seen, DiagnosisRun("i2", "rules", DiagnosisStatus.DONE, finished, finished=finished))
+        update(timing, reverted, seen, DiagnosisRun("i2", "rules", DiagnosisStatus.DONE, finished, finished=finished))
     timer = timing.timer
     assert timer is not None
     assert (timer.title, timer.zero, timer.running, timer.reverted) == ("seen: tikv1", 60.0, True, None)
@@ -173,18 +183,18 @@ def test_an_unannounced_incident_after_the_revert_takes_the_timer(was_detected: 
 def test_a_live_injection_keeps_the_timer() -> None:
     timing = DetectionTiming()
     seen = [build_incident(10.1, docker=10.2), build_incident(15.0, "tikv2", id_="i2", probe=15.5)]
-    timing.update([build_injection()], seen, None)
-    assert timing.incident == "i1"
+    update(timing, [build_injection()], seen, None)
+    assert timing.timer.incident == "i1"
 
 
-@pytest.mark.parametrize("id_", ["i1", "i2"], ids=["placed anew", "merged into another"])
-def test_the_timer_follows_an_unannounced_incident_that_a_fact_takes_over(id_: str) -> None:
+@pytest.mark.parametrize(("id_", "zero"), [("i1", 30.5), ("i2", 30.0)], ids=["keeps its zero", "merged into another"])
+def test_the_timer_follows_an_unannounced_incident_that_a_fact_takes_over(id_: str, zero: float) -> None:
     timing = DetectionTiming()
-    timing.update([], [build_incident(30.5, "tikv0", workload=31.0)], None)
-    timing.update([], [build_incident(30.0, id_=id_, workload=31.0, docker=32.0)], None)
+    update(timing, [], [build_incident(30.5, "tikv0", workload=31.0)], None)
+    update(timing, [], [build_incident(30.0, id_=id_, workload=31.0, docker=32.0)], None)
     timer = timing.timer
     assert timer is not None
-    assert (timer.title, timer.zero, timer.running, dict(timer.lanes)["docker"]) == ("seen: tikv1", 30.0, True, 32.0)
+    assert (timer.title, timer.zero, timer.running, dict(timer.lanes)["docker"]) == ("seen: tikv1", zero, True, 32.0)
 
 
 def test_a_late_heartbeat_fills_the_lane_before_pd_has_noticed() -> None:
@@ -192,7 +202,7 @@ def test_a_late_heartbeat_fills_the_lane_before_pd_has_noticed() -> None:
     late = Finding(Vantage.PD, Symptom.HEARTBEAT_LATE, "tikv1", 10.0, 15.0, "text")
     called = replace(late, symptom=Symptom.DISCONNECTED, seen=29.0)
     for findings, noticed in (((late,), None), ((late, called), 29.0)):
-        timing.update([build_injection()], [replace_findings(seen, *findings)], None)
+        update(timing, [build_injection()], [replace_findings(seen, *findings)], None)
         assert timing.timer is not None
         assert (dict(timing.timer.lanes)["pd"], timing.timer.pd_noticed) == (15.0, noticed)
 
@@ -200,7 +210,7 @@ def test_a_late_heartbeat_fills_the_lane_before_pd_has_noticed() -> None:
 @pytest.mark.parametrize(("kind", "pd_sees"), [("kill", True), ("isolate-clients", False)])
 def test_the_kind_says_whether_pd_can_notice(kind: str, pd_sees: bool) -> None:
     timing = DetectionTiming()
-    timing.update([replace(build_injection(), kind=kind)], [], None)
+    update(timing, [replace(build_injection(), kind=kind)], [], None)
     assert timing.timer is not None
     assert timing.timer.pd_sees is pd_sees
 
@@ -235,3 +245,58 @@ def test_the_timeline_is_bounded_and_clean() -> None:
     assert timeline.events[0].text == "[bold]text[/bold] "
     timeline.add_event(0.0, "x", "late")
     assert len(timeline.events) == MAX_EVENTS
+
+
+def test_two_causes_have_a_timer_each() -> None:
+    timing = DetectionTiming()
+    injections = [replace(build_injection(), kind="latency"), build_injection(20.0, "pd2", "x2")]
+    update(
+        timing, injections, [build_incident(10.1, probe=11.5), build_incident(20.0, "pd2", id_="i2", docker=20.1)], None
+    )
+    assert [(t.title, t.incident, t.detected) for t in timing.timers] == [
+        ("latency tikv1", "i1", 11.5),
+        ("kill pd2", "i2", 20.1),
+    ]
+
+
+def test_a_death_beside_an_injected_fault_has_its_own_timer() -> None:
+    timing = DetectionTiming()
+    exited = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv2", 15.0, 15.1, "text", fault=FaultWord.CRASH)
+    crashed = replace_findings(build_incident(15.0, "tikv2", id_="i2"), exited)
+    update(timing, [build_injection()], [build_incident(10.1, docker=10.2), crashed], None)
+    assert [timer.title for timer in timing.timers] == ["kill tikv1", "seen: tikv2"]
+
+
+def test_the_timeline_and_the_timer_mean_the_same_by_pd_noticed() -> None:
+    late = Finding(Vantage.PD, Symptom.HEARTBEAT_LATE, "tikv1", 10.0, 15.0, "no heartbeat")
+    called = replace(late, symptom=Symptom.DISCONNECTED, seen=29.0, text="Disconnected")
+    timeline = Timeline()
+    timeline.take(
+        IncidentChanged(29.0, IncidentChange.UPDATED, replace_findings(build_incident(10.1), late, called).incident)
+    )
+    assert [(e.t, e.text) for e in timeline.events] == [
+        (15, "in PD's data: no heartbeat"),
+        (29, "PD noticed: Disconnected"),
+    ]
+
+
+def test_nothing_has_recovered_while_its_fault_lasts() -> None:
+    timeline = Timeline()
+    timeline.take(Injected(10.0, 10.0, build_injection(), build_injection()))
+    timeline.take(IncidentChanged(20.0, IncidentChange.UPDATED, build_incident(10.1, over=20.0).incident))
+    assert timeline.events[-1].text == "no sign at tikv1 for now, though its fault lasts"
+
+
+@pytest.mark.parametrize(
+    ("failure", "words"),
+    [
+        ("pd1: ConnectError All connection attempts failed", "pd1: it refuses connections"),
+        ("pd0: 500 [PD:apiutil:ErrRedirect]redirect failed", "pd0: it cannot reach PD's leader"),
+        ("the certificate has expired", "the certificate has expired"),
+    ],
+)
+def test_the_timeline_says_a_failure_in_plain_words(failure: str, words: str) -> None:
+    timeline = Timeline()
+    cluster = Cluster(sources={"pd": SourceHealth("pd", False, error=failure)})
+    timeline.observe(Observation(1.0, CONSOLE, "source/pd", {}), cluster)
+    assert timeline.events[-1].text == f"source pd is lost: {words}"

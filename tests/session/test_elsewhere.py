@@ -14,6 +14,7 @@ import pytest
 from console.faults.actor import Actor
 from console.faults.lab_control import Policy
 from console.faults.revert_scheduler import OTHER_PROCESS_GRACE_S
+from console.model.client_account import ClientAccount
 from console.model.cluster import Cluster
 from console.model.fault import Injection, InjectionEvent, InjectionState, Target
 from console.model.observation import LAB, Observation
@@ -99,15 +100,15 @@ async def test_another_s_injection_starts_the_timer_and_its_revert_stops_it(here
     theirs = build_injection(began_ago=3600.0, state=InjectionState.VERIFIED)
     await here.theirs.begin(replace(theirs, expires_wall=time.time() + 300))
     await here.actor.refresh()
-    here.timing.update(here.actor.injections, (), None)
+    here.timing.update(here.actor.injections, (), None, Cluster())
     timer = here.timing.timer
     assert timer is not None
     assert (timer.title, timer.before, timer.running) == ("kill tikv1", True, True)
     await here.theirs.move(theirs, InjectionEvent.REVERT_BEGAN)
     await here.theirs.move(theirs, InjectionEvent.RECOVERED)
     await here.actor.refresh()
-    here.timing.update(here.actor.injections, (), None)
-    assert here.timing.timer == replace(timer, reverted=NOW, running=False)
+    here.timing.update(here.actor.injections, (), None, Cluster())
+    assert here.timing.timer == replace(timer, reverted=NOW, running=False, clients=ClientAccount())
 
 
 async def test_another_s_injection_and_its_revert_are_in_the_flight_record(here: LocalSession) -> None:

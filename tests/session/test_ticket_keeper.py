@@ -266,7 +266,7 @@ async def test_a_diagnosis_is_told_of_earlier_ones_and_never_what_was_injected(w
     again = TicketSession(world.db, now=2000.0)
     told = await again.keeper.describe_earlier_tickets(build_judged_incident("i9"))
     assert told == (
-        "tikv1 exited: seen 1 time, last 1970-01-01 02:48, lasted 5 s the last time; diagnosed as kill 0.90",
+        "tikv1 exited: seen 1 time, last 1970-01-01 02:48, lasted 5 s the last time; diagnosed as kill 90 %",
     )
     back = replace(
         build_judged_incident("i9"), incident=replace(build_judged_incident("i9").incident, began=1990.0, opened=1990.0)

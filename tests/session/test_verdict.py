@@ -61,7 +61,7 @@ def test_every_rollback_says_how_well_it_was_seen() -> None:
         build_revert("pause"),
         [build_judged_incident("kill", "tikv2"), build_judged_incident("pause")],
     )
-    assert line == "detected after 1.5 s, diagnosed as pause of tikv1, 90%: kind ✓ component ✓ onset 0.2 s off"
+    assert line == "detected after 1.5 s, diagnosed as pause of tikv1, 90 % sure: kind ✓ component ✓ onset 0.2 s off"
     assert tone == "good"
     assert score_injection(build_injection(), build_revert("pause"), [build_judged_incident("loss")])[1] == "warn"
 

@@ -31,12 +31,12 @@ QUORUM_REFUSAL = Refusal(
     "quorum", "tikv2 is down already: losing tikv0 as well would take the majority of every region"
 )
 KEY_CASES = [
-    ("faults", 80, 24, "detected", ("3",)),
-    ("timer", 80, 24, "diagnosed", ("4",)),
+    ("faults", 80, 24, "detected", ("3", "enter")),
+    ("timer", 80, 24, "explained", ("4", "enter")),
     ("diagnosis", 80, 24, "contradicting", ("5",)),
-    ("timer-noticed", 80, 24, "explained", ("4",)),
-    ("diagnosis-rules", 80, 24, "explained", ("5",)),
-    ("throughput", 80, 24, "detected", ("2",)),
+    ("evidence", 80, 24, "explained", ("E",)),
+    ("table", 120, 40, "explained", ("v",)),
+    ("throughput", 120, 40, "detected", ("2", "z")),
     ("zoomed", 120, 40, "contradicting", ("5", "z")),
     ("picker", 120, 40, "healthy", ("f",)),
     ("preview", 80, 24, "healthy", ("f", "enter")),

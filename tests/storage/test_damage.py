@@ -125,7 +125,7 @@ async def test_nothing_can_be_read_at_all(tmp_path: Path) -> None:
     (tmp_path / DATABASE_FILE).write_bytes(b"this is no database" * 100)
     db = await Database.open_in(tmp_path)
     (damage,) = await list_unacknowledged_damages(db)
-    assert "file is not a database; 0 injections could be read" in damage.said
+    assert "file is not a database; 0 injections could be read" in damage.message
     await Journal(db, "lab/1").begin(build_injection())
     await db.close()
 

@@ -321,16 +321,20 @@ def build_starting() -> View:
     )
 
 
+def build_kill_timer(*times, **more) -> Timer:
+    return Timer("kill tikv1", *times, injection=build_injection().id, incident=INCIDENT.id, **more)
+
+
 def build_injected() -> View:
     """Build a view a second after the kill, when only the operator knows."""
     now = FAULT_AT + 1.0
-    timer = Timer("kill tikv1", FAULT_AT, FAULT_AT + 0.4, (("docker", FAULT_AT + 0.3), ("probe", FAULT_AT + 0.6)))
+    timer = build_kill_timer(FAULT_AT, FAULT_AT + 0.4, (("docker", FAULT_AT + 0.3), ("probe", FAULT_AT + 0.6)))
     return build_view(
         now=now,
         wall=WALL - 11,
         cluster=build_killed_cluster(beat=3.0, at=now),
         injections=(build_injection(),),
-        timer=timer,
+        timers=(timer,),
         level=Level.YELLOW,
         incidents=(OLD_INCIDENT, INCIDENT),
         timeline=TIMELINE + FAULT_EVENTS[:3],
@@ -340,8 +344,7 @@ def build_injected() -> View:
 
 def build_detected() -> View:
     """Build a view in which three vantage points have detected the fault and PD has not."""
-    timer = Timer(
-        "kill tikv1",
+    timer = build_kill_timer(
         FAULT_AT,
         FAULT_AT + 0.4,
         (("docker", FAULT_AT + 0.3), ("probe", FAULT_AT + 0.6), ("workload", FAULT_AT + 2.1), ("pd", None)),
@@ -352,7 +355,7 @@ def build_detected() -> View:
         now=NOW,
         wall=WALL,
         cluster=build_killed_cluster(),
-        timer=timer,
+        timers=(timer,),
         timeline=TIMELINE + FAULT_EVENTS,
     )
 
@@ -361,13 +364,12 @@ def build_diagnosing() -> View:
     streaming = build_diagnosis_run(DiagnosisStatus.STREAMING, text=NARRATIVE[:230])
     timer = build_detected().timer
     assert timer is not None
-    return replace(build_detected(), seq=3, diagnosis=streaming, timer=replace(timer, first_token=FAULT_AT + 2.7))
+    return replace(build_detected(), seq=3, diagnosis=streaming, timers=(replace(timer, first_token=FAULT_AT + 2.7),))
 
 
 def build_diagnosed() -> View:
     """Build a view with the answers of both diagnosticians, after PD noticed."""
-    timer = Timer(
-        "kill tikv1",
+    timer = build_kill_timer(
         FAULT_AT,
         FAULT_AT + 0.4,
         (("docker", FAULT_AT + 0.3), ("probe", FAULT_AT + 0.6), ("workload", FAULT_AT + 2.1), ("pd", FAULT_AT + 17.2)),
@@ -381,7 +383,7 @@ def build_diagnosed() -> View:
         now=NOW + 10,
         wall=WALL + 10,
         cluster=build_killed_cluster("Disconnected", 24.0, NOW + 10),
-        timer=timer,
+        timers=(timer,),
         diagnosis=build_diagnosis_run(),
     )
 
@@ -394,7 +396,7 @@ def build_explained() -> View:
     run = replace(build_diagnosis_run(author="rules", answer=RULES_DIAGNOSIS), first_text=None)
     return replace(
         view,
-        timer=replace(view.timer, lanes=lanes, first_token=None, diagnosed=FAULT_AT + 0.9),
+        timers=(replace(view.timer, lanes=lanes, first_token=None, diagnosed=FAULT_AT + 0.9),),
         diagnosis=replace(run, text=RULES_DIAGNOSIS.narrative),
         verdicts={INCIDENT.id: RULES_DIAGNOSIS},
         causes={INCIDENT.id: build_injection()},
@@ -411,7 +413,7 @@ def build_ended() -> View:
     return build_view(
         seq=7,
         incidents=(replace(INCIDENT, cause_ended=FAULT_AT + 20, ended=FAULT_AT + 21),),
-        timer=replace(view.timer, reverted=FAULT_AT + 20, recovered=FAULT_AT + 21, running=False),
+        timers=(replace(view.timer, reverted=FAULT_AT + 20, recovered=FAULT_AT + 21, running=False),),
         diagnosis=replace(view.diagnosis, text=narrative, diagnosis=diagnosis),
         verdicts={INCIDENT.id: diagnosis},
     )

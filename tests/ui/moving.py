@@ -115,8 +115,10 @@ class MovingSession(FakeSession):
             at,
             at + 0.4,
             lanes,
-            run.first_text if run else None,
-            run.finished if run else None,
+            first_token=run.first_text if run else None,
+            diagnosed=run.finished if run else None,
+            injection=self.fault.id,
+            incident=happenings.INCIDENT.id if since > 0.6 else "",
         )
         seen = [m for m in ((at, "fault"), (at + 0.3, "detected")) if m[0] <= now]
         incident: tuple[Incident, ...] = (happenings.OLD_INCIDENT,)
@@ -128,7 +130,7 @@ class MovingSession(FakeSession):
         return replace(
             view,
             injections=(self.fault,),
-            timer=timer,
+            timers=(timer,),
             marks=tuple(seen),
             diagnosis=run,
             incidents=incident,

@@ -1,117 +1,112 @@
-"""Test the throughput plot: it begins at zero, shows gaps and short dips, and labels its marks."""
+"""Test the chart: its scale is the usual rate, its time fills it, and a loss is red with its length on it."""
 
 from __future__ import annotations
 
 from hypothesis import given
 from hypothesis import strategies as st
 
-from console.model.cluster import Interval
+from console.model.client_course import trace_clients
+from console.model.cluster import Cluster, Interval, Workload
+from console.model.incident import Incident
 from console.ui.styled_text import get_plain_text, measure_width
-from console.ui.widgets.chart import AXIS_WIDTH, choose_column_seconds, draw_plot, fill_columns, round_up_scale
+from console.ui.widgets.chart import AXIS_WIDTH, draw_chart, draw_latencies, fill_columns, fit_time_axis
+
+WIDTH = 100
 
 
 def build_intervals(values: list[float], start: int = 0) -> tuple[Interval, ...]:
     return tuple(Interval(start + n + 1.0, 1.0, int(v), v, 800.0, 0, 3000) for n, v in enumerate(values))
 
 
-def draw_rows(
-    values: list[float], now: float, columns: int = 40, high: int = 8, marks: tuple[tuple[float, str], ...] = ()
-) -> list[str]:
-    return [get_plain_text(r) for r in draw_plot(build_intervals(values), marks, now, columns, high)]
+def draw_lines(intervals, *, now=None, width=WIDTH, rows=8, marks=(), incidents=(), by_stores=False):
+    now = intervals[-1].t if now is None else now
+    course = trace_clients(Cluster(t=now, workload=Workload(intervals, by_stores=by_stores)), incidents)
+    return draw_chart(course, marks, fit_time_axis(intervals, now, width), rows)
 
 
-def test_a_steady_load_is_a_flat_block_from_zero() -> None:
-    shown = draw_rows([9_995.0, 10_005.0] * 60, 119.5)
-    body = [r[AXIS_WIDTH:] for r in shown[:-2]]
-    assert set(body[-1].strip()) == {"█"}  # the lowest row is full: the base is zero, not the minimum
-    assert shown[-2].startswith("   0 └")
+def draw_rows(values: list[float], **options) -> list[str]:
+    return [get_plain_text(row) for row in draw_lines(build_intervals(values), **options)]
 
 
-def test_no_line_a_zero_and_data_are_three_different_axes() -> None:
-    values = [10_000.0] * 60 + [0.0] * 20
-    shown = draw_rows(values, 99.5, columns=AXIS_WIDTH + 120)
-    axis = shown[-2][AXIS_WIDTH:]
-    assert "─" in axis
-    assert "━" in axis
-    assert axis.rstrip().endswith("╌")
-    assert axis.startswith("╌")  # before the first line there is nothing, not zero
+def test_a_steady_load_fills_the_chart_from_its_first_seconds() -> None:
+    _, *area, axis = draw_rows([2_950.0, 3_050.0] * 2)
+    assert area[0].startswith("  3k ┤")
+    assert {row[AXIS_WIDTH:] for row in area} == {"█" * WIDTH}
+    assert axis.startswith("   0 └00:00")
 
 
-def test_a_dip_of_a_second_shows_at_one_second_a_column() -> None:
-    values = [10_000.0] * 100
-    values[50] = 0.0
-    shown = draw_rows(values, 99.5, columns=AXIS_WIDTH + 100)
-    assert "━" in shown[-2]
+def test_a_stall_is_filled_and_has_its_length_on_it() -> None:
+    _, *area, _ = draw_rows([3_000.0] * 50 + [0.0] * 20 + [3_000.0] * 30)
+    assert area[0][AXIS_WIDTH:] == "█" * 50 + "░" * 20 + "█" * 30
+    assert sum("░ stalled 20 s ░" in row for row in area) == 1
+
+
+def test_a_catch_up_is_cut_off_at_the_top() -> None:
+    _, *area, _ = draw_rows([3_000.0] * 70 + [0.0] * 20 + [10_000.0] * 10)
+    assert area[0] == "  3k ┤" + "█" * 70 + "░" * 20 + "↑" * 10
+
+
+def test_a_long_fault_does_not_become_the_usual_rate() -> None:
+    incident = Incident("i1", 30.0, 31.0, ())
+    _, *area, _ = draw_rows([3_000.0] * 30 + [1_500.0] * 300, incidents=(incident,))
+    assert area[0].startswith("  3k ┤░░░")
+    assert any("slowed 5 min" in row for row in area)
+
+
+def test_a_rate_that_wavers_without_an_incident_is_no_loss() -> None:
+    assert "░" not in "".join(draw_rows([3_000.0] * 30 + [1_800.0] * 5 + [3_000.0] * 5))
+
+
+def test_a_new_load_has_its_own_usual_rate() -> None:
+    intervals = (*build_intervals([3_000.0] * 60), *build_intervals([200.0] * 10, start=80))
+    _, *area, axis = (get_plain_text(row) for row in draw_lines(intervals))
+    assert area[0].startswith(" 200 ┤")
+    assert "░" not in "".join(area)
+    assert "╌" in axis, "no data is not zero"
+
+
+def test_the_counters_of_the_stores_tell_no_loss() -> None:
+    assert "░" not in "".join(draw_rows([3_000.0] * 50 + [0.0] * 20, by_stores=True))
 
 
 def test_two_operations_in_a_second_are_not_drawn_as_nothing() -> None:
-    values = [10_000.0] * 50 + [2.0] * 50
-    lowest = draw_rows(values, 99.5, columns=AXIS_WIDTH + 100)[-3]
-    assert "▁" in lowest
+    assert draw_rows([10_000.0] * 70 + [2.0] * 30)[-2].endswith("▄")
 
 
-def test_marks_have_a_line_and_a_word_that_hides_no_data() -> None:
-    marks = ((60.0, "fault"), (62.0, "detected"), (90.0, "reverted"))
-    shown = draw_rows([10_000.0] * 100, 99.5, columns=AXIS_WIDTH + 100, marks=marks)
-    for word in ("fault", "detected", "reverted"):
-        assert word in shown[0]
-    assert not any(ch.isalpha() for row in shown[1:-2] for ch in row[AXIS_WIDTH:])
-    assert shown[-2].count("┴") == 3
+def test_marks_stand_above_the_area_and_cut_no_gap_into_it() -> None:
+    words, *area, _ = draw_rows([10_000.0] * 100, marks=((60.1, "fault"), (60.3, "detected"), (90.0, "reverted")))
+    assert "fault ◆▲ detected" in words
+    assert "reverted" in words
+    assert {row[AXIS_WIDTH:] for row in area} == {"█" * WIDTH}
 
 
-def test_a_fault_and_its_detection_in_the_same_second_are_two_marks() -> None:
-    shown = draw_rows([10_000.0] * 100, 99.5, columns=AXIS_WIDTH + 100, marks=((60.1, "fault"), (60.3, "detected")))
-    assert "fault ◆▲ detected" in shown[0]
+def test_in_a_low_chart_the_marks_stand_on_the_axis() -> None:
+    assert "◆▲" in draw_rows([10_000.0] * 100, rows=4, marks=((60.1, "fault"), (60.3, "detected")))[-1]
 
 
 def test_a_second_line_stands_at_its_own_height_while_its_points_hold() -> None:
-    points = [(50.0, 4_000.0), (55.0, 8_000.0)]
-    shown = [
-        get_plain_text(r)
-        for r in draw_plot(build_intervals([100.0] * 100), (), 99.5, AXIS_WIDTH + 100, 12, points=points)
-    ]
+    intervals = build_intervals([100.0] * 100)
+    lines = draw_latencies(intervals, [(50.0, 4.0), (55.0, 8.0)], fit_time_axis(intervals, 100, WIDTH), 12)
+    shown = [get_plain_text(row) for row in lines]
     low, high = (next(n for n, row in enumerate(shown) if row[AXIS_WIDTH + at] == "━") for at in (52, 60))
     assert high < low
-    assert not any(row[AXIS_WIDTH + 80] == "━" for row in shown[:-2])
-
-
-def test_far_back_a_column_stands_for_more_seconds() -> None:
-    assert (choose_column_seconds(100), choose_column_seconds(20), choose_column_seconds(100, 600.0)) == (1, 4, 6)
+    assert not any(row[AXIS_WIDTH + 80] == "━" for row in shown)
 
 
 @given(
-    st.lists(st.floats(0, 1e7), max_size=200),
+    st.lists(st.floats(0, 1e7), min_size=1, max_size=200),
     st.floats(0, 250),
-    st.integers(0, 160),
+    st.integers(14, 160),
     st.integers(0, 30),
     st.lists(st.tuples(st.floats(-10, 260), st.sampled_from(("fault", "detected", "other")))),
 )
-def test_every_line_has_the_width_asked_for(
-    values: list[float], now: float, columns: int, high: int, marks: list[tuple[float, str]]
-) -> None:
-    for row in draw_plot(build_intervals(values), marks, now, columns, high):
-        assert measure_width(row) == columns
+def test_every_line_has_the_width_asked_for(values, now, width, rows, marks) -> None:
+    for row in draw_lines(build_intervals(values), now=now, width=width, rows=rows, marks=marks):
+        assert measure_width(row) == AXIS_WIDTH + width
 
 
-@given(st.lists(st.floats(1, 1e6), min_size=1, max_size=100), st.integers(1, 80), st.integers(1, 4))
-def test_a_column_stays_within_what_it_covers(values: list[float], columns: int, step: int) -> None:
-    for value in fill_columns(build_intervals(values), len(values), columns, step):
-        assert value is None or min(values) * 0.999 <= value <= max(values) * 1.001
-
-
-def test_columns_begin_at_whole_steps_so_that_nothing_shimmers() -> None:
-    values = build_intervals([float(n % 7 * 100) for n in range(100)])
-    assert fill_columns(values, 90.1, 30, 2) == fill_columns(values, 90.9, 30, 2)
-
-
-def test_the_scale_is_round_and_seldom_changes() -> None:
-    assert [round_up_scale(v) for v in (0, 7, 9_800, 10_200, 10_900, 98_000)] == [
-        10,
-        10,
-        10_000,
-        12_000,
-        12_000,
-        100_000,
-    ]
-    assert choose_column_seconds(45) == 2
-    assert choose_column_seconds(120) == 1
+@given(st.lists(st.floats(1, 1e6), min_size=1, max_size=100), st.integers(1, 80))
+def test_a_column_stays_within_what_it_covers(values: list[float], columns: int) -> None:
+    intervals = build_intervals(values)
+    for value in fill_columns(intervals, fit_time_axis(intervals, len(values), columns)):
+        assert min(values) * 0.999 <= value <= max(values) * 1.001

@@ -86,7 +86,7 @@ def test_completion_of_verbs_kinds_targets_and_parameters() -> None:
     ]
     assert list_completions("inject latency tikv1 60 ") == ["delay=100", "jitter=10"]
     assert list_completions("inject latency tikv1 60 delay=5 ") == ["jitter=10"]
-    assert list_completions("theme ") == ["chaos", "projector", "colour-blind", "ansi", "mono"]
+    assert list_completions("theme ") == ["chaos", "projector", "colour-blind", "ansi", "mono", "dark", "light"]
     assert list_completions("details pd") == ["pd0", "pd1", "pd2"]
     assert list_completions("nonsense ") == []
 

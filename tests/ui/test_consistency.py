@@ -32,9 +32,10 @@ async def test_a_refused_check_says_why_and_cannot_be_started() -> None:
 
 async def test_the_bar_has_the_counts_and_the_keys_of_the_lanes_act() -> None:
     async with open_app(size=(80, 24), view=fakes.build_checking()) as d:
-        assert "4,812 operations checked, 7 unknown, no violation · max gap 12.0 s" in d.screen_text
+        assert "4,812 operations checked, 7 unknown, no violation" in d.read_text("#throughput")
         await d.press("C", "S", "x")
-        assert "kill on tikv1" in d.screen_text
+        assert "max gap 12.0 s" in d.screen_text
+        assert " kill on tik" in d.screen_text
         assert (d.session.list_calls("stale reads"), d.session.list_calls("stop check")) == ([(True,)], [()])
         await d.press("C")
         assert d.is_screen(Dashboard)

@@ -41,16 +41,15 @@ async def test_tab_and_digits_choose_the_pane(size: tuple[int, int]) -> None:
             assert d.app.focused.number == int(digit)
 
 
-async def test_compact_shows_five_panes_one_open_and_cuts_no_word() -> None:
+async def test_compact_shows_all_five_panes() -> None:
     async with open_app(size=(80, 24), view=fakes.build_detected()) as d:
         for n in range(1, 6):
             await d.press(str(n))
             heights = [p.size.height for p in d.app.current.panes]  # type: ignore[attr-defined]
-            assert heights.count(1) == 4
-            assert heights[n - 1] > 10
+            assert heights == [12, 7, 1, 1, 12]
             for title in ("Topology", "Throughput", "Faults", "Detection", "Diagnosis"):
                 assert title in d.screen_text
-            assert "KILL" in d.screen_text.splitlines()[0]
+            assert "ctrl+r" in d.screen_text.splitlines()[0]
 
 
 @pytest.mark.parametrize("size", [(40, 10), (80, 24), (160, 48)])
@@ -74,21 +73,21 @@ async def test_where_panes_are_a_line_each_they_open_over_the_whole_screen(key: 
     async with open_app(size=(40, 10), view=fakes.build_detected()) as d:
         for title in ("Topology", "Throughput", "Faults", "Detection", "Diagnosis"):
             assert title in d.screen_text
-        for number, inside in (("1", "tikv0"), ("4", "0.3 s"), ("5", "diagnosis of an incident")):
+        for number, inside in (("1", "tikv0"), ("4", "0.3 s"), ("5", "No incident")):
             await d.press(number)
             assert inside in d.screen_text
         await d.press("escape", "tab")
         assert "open" in d.read_text("Footer")
-        assert "PD STATE" not in d.screen_text
+        assert "tikv2" not in d.screen_text
         await d.press(key)
-        assert "PD STATE" in d.screen_text
-        assert "details" in d.read_text("Footer")
+        assert "tikv2" in d.screen_text
+        assert "open" not in d.read_text("Footer")
 
 
 async def test_h_and_l_go_sideways_where_there_are_two_columns() -> None:
     async with open_app() as d:
         await d.press("l")
-        assert get_opened_pane(d) == 1
+        assert get_opened_pane(d) == 4
         await d.press("h")
         assert get_opened_pane(d) == 0
         await d.press("3", "right")
@@ -175,11 +174,11 @@ async def test_filters_belong_to_their_pane() -> None:
 
 async def test_esc_in_the_filter_clears_it() -> None:
     async with open_app() as d:
-        await d.press("3", "slash")
-        await d.type_text("latency")
-        assert "partition" not in d.read_text("#faults")
+        await d.press("slash")
+        await d.type_text("tikv1")
+        assert "tikv2" not in d.read_text("#topology")
         await d.press("escape")
-        assert "partition" in d.read_text("#faults")
+        assert "tikv2" in d.read_text("#topology")
 
 
 async def test_esc_cancels_a_streaming_diagnosis_first_and_never_quits() -> None:
@@ -285,13 +284,13 @@ async def test_resizing_changes_the_arrangement_and_back() -> None:
     async with open_app(size=(120, 40)) as d:
         await d.pilot.resize_terminal(80, 24)
         await d.wait_until_idle()
-        assert [p.size.height for p in d.app.current.panes].count(1) == 4  # type: ignore[attr-defined]
+        assert [p.size.height for p in d.app.current.panes].count(1) == 2  # type: ignore[attr-defined]
         await d.pilot.resize_terminal(160, 48)
         await d.wait_until_idle()
         assert all(p.size.height > 5 for p in d.app.current.panes)  # type: ignore[attr-defined]
         await d.pilot.resize_terminal(30, 6)
         await d.wait_until_idle()
-        assert "KILL" in d.screen_text
+        assert "ctrl+r" in d.screen_text
 
 
 async def test_two_sizes_at_once_do_not_follow_each_other_for_ever() -> None:
@@ -360,3 +359,21 @@ async def test_a_critical_alert_that_reached_nobody_stands_under_the_header() ->
         assert "ALERT NOT SENT  nobody was told of kill of tikv1: oncall: error 404" in d.read_text("Bars")
         await d.show(fakes.build_view())
         assert not d.app.current.query_one("Bars").display
+
+
+@pytest.mark.parametrize("pane", "12345")
+async def test_x_reverts_the_fault_from_every_pane(pane: str) -> None:
+    async with open_app(view=fakes.build_detected()) as d:
+        await d.press(pane, "x")
+        assert d.session.list_calls("revert") == [("inj-7",)]
+
+
+@pytest.mark.parametrize("size", [(80, 24), (120, 40)])
+async def test_of_two_faults_x_first_shows_which_one_it_reverts(size) -> None:
+    view = fakes.build_detected()
+    second = replace(view.injections[0], id="inj-8")
+    async with open_app(view=replace(view, injections=(*view.injections, second)), size=size) as d:
+        await d.press("x")
+        assert d.session.list_calls("revert") == []
+        await d.press("j", "x")
+        assert d.session.list_calls("revert") == [("inj-8",)]

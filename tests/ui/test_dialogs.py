@@ -28,8 +28,7 @@ async def test_f_offers_the_kinds_that_fit_and_enter_twice_injects() -> None:
         assert d.is_overlay(KindPicker)
         text = d.read_text("KindPicker Sheet")
         assert "Inject on tikv1" in text
-        assert "leader-transfer" not in text  # fits PD only
-        assert "client-paused" not in text
+        assert text.index("for other targets") < min(text.index("leader-transfer"), text.index("client-paused"))
         await d.press("enter")
         assert d.is_overlay(PreviewForm)
         assert d.session.list_calls("preview") == [("kill", "tikv1", {}, None)]
@@ -148,21 +147,9 @@ async def test_duration_and_parameters_can_be_stepped_and_typed() -> None:
         assert d.session.list_calls("inject") == [("latency", "tikv2", {"delay": 250.0, "jitter": 10.0}, 120.0)]
 
 
-async def test_from_the_catalogue_the_kind_is_chosen_first() -> None:
-    async with open_app() as d:
-        await d.press("3", "j", "enter")
-        assert isinstance(d.overlay, PreviewForm)
-        assert (d.overlay.fault.kind, d.overlay.target) == ("stop", "tikv0")
-        await d.press("escape")
-        assert isinstance(d.overlay, TargetPicker)
-        assert "pd-leader" in d.read_text("TargetPicker Sheet")
-        await d.press("home", "enter")
-        assert d.overlay.target == "pd0"
-
-
 async def test_a_kind_that_does_not_fit_the_selected_target_asks_for_one() -> None:
     async with open_app() as d:
-        await d.press("3", "G", "enter")
+        await d.press("3", "enter", *"client", "enter")
         assert isinstance(d.overlay, TargetPicker)
         assert "tikv0" not in d.read_text("TargetPicker Sheet")
         assert "ycsb" in d.read_text("TargetPicker Sheet")
@@ -362,3 +349,16 @@ async def test_keys_that_come_before_the_next_frame_reach_a_new_dialog() -> None
             await d.press("f", *"part", "enter")
         assert isinstance(d.overlay, PreviewForm)
         assert d.overlay.fault.kind == "partition"
+
+
+async def test_enter_is_not_lost_while_the_preview_is_being_checked() -> None:
+    async with open_app() as d:
+        await d.press("j", "f", "enter")
+        form = d.overlay
+        preview = form.preview
+        form.preview = None
+        await d.press("enter")
+        assert not d.session.list_calls("inject")
+        form.show_preview(preview)
+        await d.wait_until_idle()
+        assert d.session.list_calls("inject") == [("kill", "tikv1", {}, None)]

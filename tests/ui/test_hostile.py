@@ -73,7 +73,7 @@ def test_the_header_is_exactly_as_wide_as_the_screen(project: str, columns: int,
     row = compose_header(build_header_parts(view, True, False, 0, True), "kill", columns)
     assert measure_width(row) == columns
     assert row[-1][1] == "kill"
-    assert "KILL" in row[-1][0]
+    assert "ctrl+r" in row[-1][0] or "^R" in row[-1][0]
 
 
 @given(
@@ -102,6 +102,7 @@ async def test_a_container_nobody_knows_is_no_reason_to_fail() -> None:
         base.cluster, instances={**base.cluster.instances, "weird": odd, "tikv0": replace(odd, service="tikv0")}
     )
     async with open_app(view=replace(base, cluster=broken)) as d:
+        await d.press("v")
         assert "removed" in d.read_text("#topology")
         assert Where.TOPOLOGY in d.app.current.list_places()
 

@@ -49,9 +49,9 @@ async def test_it_works_everywhere(keys: tuple[str, ...]) -> None:
 async def test_the_chip_is_red_only_while_something_is_injected() -> None:
     async with open_app() as d:
         header = d.app.current.query_one("Header")
-        assert header.rows_shown[0][-1] == (" ctrl+r KILL SWITCH ", "kill-idle")  # type: ignore[attr-defined]
+        assert header.rows_shown[0][-1] == (" ctrl+r revert all ", "kill-idle")  # type: ignore[attr-defined]
         await d.show(fakes.build_detected())
-        assert header.rows_shown[0][-1] == (" ctrl+r KILL SWITCH ", "kill")  # type: ignore[attr-defined]
+        assert header.rows_shown[0][-1] == (" ctrl+r revert all ", "kill")  # type: ignore[attr-defined]
 
 
 @parametrize_first_quick("size", [(80, 24), (60, 20), (100, 30), (200, 60)])
@@ -60,17 +60,17 @@ async def test_chip_state_and_mode_are_never_dropped(size: tuple[int, int]) -> N
         for state in ("stuck", "hostile", "demo", "blind", "starting"):
             await d.show(fakes.STATES[state])
             top = d.screen_text.splitlines()[0]
-            assert "ctrl+r KILL" in top
+            assert "ctrl+r" in top
             assert " SIM" in top or " LIVE " in top
-            assert any(w in top for w in ("NOT REVERTED", "FAULT LIVE", "BLIND", "STARTING"))
+            assert any(w in top for w in ("NOT REVERTED", "FAULT LIVE", "STATE UNKNOWN", "STARTING"))
 
 
 @pytest.mark.parametrize(
     ("columns", "words"),
     [
-        (80, ("tikvlab", "SIM", "YELLOW", "ops/s", "05:00")),
-        (60, ("SIM", "YELLOW", "ops/s")),
-        (50, ("SIM", "YELLOW")),
+        (80, ("tikvlab", "SIM", "CLIENTS SLOWED", "05:00")),
+        (60, ("SIM", "CLIENTS SLOWED")),
+        (50, ("SIM", "CLIENTS SLOWED")),
         (40, ("SIM",)),
     ],
 )
@@ -78,7 +78,7 @@ async def test_the_header_keeps_what_matters_most(columns: int, words: tuple[str
     async with open_app(size=(columns, 10)) as d:
         await d.show(fakes.STATES["detected"])
         top = d.screen_text.splitlines()[0]
-        assert all(word in top for word in (*words, "FAULT LIVE", "KILL")), top
+        assert all(word in top for word in (*words, "FAULT LIVE", "ctrl+r")), top
 
 
 async def test_progress_is_shown_and_cannot_be_stopped() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 
 import pytest
@@ -9,17 +10,18 @@ import pytest
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster
 from console.model.diagnosis import DiagnosisStatus
-from console.model.view import TimelineEvent, View
+from console.model.view import TimelineEvent, Timer, View
 from console.ui.panes.diagnosis import find_contradiction, find_deciding_test
 from console.ui.panes.strip import filter_events
-from console.ui.panes.timer import build_headline, list_lanes, measure_elapsed_s
-from console.ui.panes.topology import draw_share_bar
+from console.ui.panes.timer import compare_with_pd, format_figure, list_lanes
+from console.ui.panes.topology_table import draw_share_bar
 from console.ui.status_words import LoadState, find_load_state
 from console.ui.styled_text import get_plain_text
 
 from . import fakes, happenings
 from .driving import open_app
 from .parts import FAULT_AT, NOW
+from .playing import play
 
 
 async def read_pane(view: View, selector: str, size: tuple[int, int] = (120, 40)) -> str:
@@ -27,8 +29,14 @@ async def read_pane(view: View, selector: str, size: tuple[int, int] = (120, 40)
         return d.read_text(selector)
 
 
+async def read_table(view: View, size: tuple[int, int] = (120, 40)) -> str:
+    async with open_app(view=view, size=size) as d:
+        await d.press("v")
+        return d.read_text("#topology")
+
+
 async def test_topology_says_what_every_vantage_point_says() -> None:
-    text = await read_pane(fakes.build_diagnosed(), "#topology", (200, 60))
+    text = await read_table(fakes.build_diagnosed(), (200, 60))
     row = next(r for r in text.splitlines() if "tikv1 " in r)
     for word in ("✖", "◆", "disconnected", "exited 137", "refused 21s", "35s"):
         assert word in row
@@ -61,6 +69,7 @@ async def test_thirty_stores_scroll_and_keep_the_cursor() -> None:
 
 async def test_stale_sources_are_named_with_age_and_error_and_their_words_fade() -> None:
     async with open_app(view=fakes.build_blind()) as d:
+        await d.press("v")
         text = d.read_text("#topology")
         assert "docker stale 14s" in text
         assert "connection refused" in text
@@ -94,13 +103,12 @@ async def test_p99_says_that_it_is_since_the_start() -> None:
         assert "p99 since start 3.1 ms" in await read_pane(fakes.build_view(), "#throughput", size)
 
 
-async def test_faults_show_time_left_and_why_a_kind_cannot_work() -> None:
-    text = await read_pane(fakes.build_detected(), "#faults", (120, 60))
-    assert "◆ tikv1  kill  verified" in text
-    assert "04:48 left" in text
-    assert "12s ago" in text
-    assert "✖ no sch_netem in this kernel" in await read_pane(fakes.build_view(), "#faults", (120, 60))
-    assert "13 of 16 work here" in text
+async def test_faults_show_the_time_left_and_what_the_earlier_ones_did() -> None:
+    text = await read_pane(fakes.build_detected(), "#faults")
+    assert "◆ kill tikv1  verified" in text
+    assert "5 min left" in text
+    assert "one of 13 kinds" in text
+    assert "kill tikv1  seen in 0.3 s · clients" in await read_pane(fakes.build_ended(), "#faults")
 
 
 async def test_a_revert_that_failed_is_not_shown_as_running_out() -> None:
@@ -112,48 +120,50 @@ async def test_a_revert_that_failed_is_not_shown_as_running_out() -> None:
 
 async def test_the_timer_has_a_lane_for_everybody() -> None:
     text = await read_pane(fakes.build_detected(), "#timer")
-    for who, when in (("docker", "0.3 s"), ("probe", "0.6 s"), ("workload", "2.1 s"), ("pd", "waiting")):
+    for who, when in (("docker", "0.3 s"), ("probe", "0.6 s"), ("clients", "2.1 s"), ("PD noticed", "not yet")):
         assert any(who in r and when in r for r in text.splitlines()), who
-    assert "injected in 0.4 s" in text
-    assert "PD has not noticed yet" in text
-    assert "(12 s)" in text
+    assert "PD has not noticed" in text
 
 
-@pytest.mark.parametrize("size", [(120, 30), (120, 40)])
+@pytest.mark.parametrize("size", [(120, 40), (160, 48)])
 async def test_a_sign_in_the_data_of_pd_is_not_shown_as_its_notice(size: tuple[int, int]) -> None:
     view = fakes.build_detected()
     timer = replace(view.timer, lanes=(("docker", view.timer.zero), ("pd", view.timer.zero + 11)))
-    text = await read_pane(replace(view, timer=timer), "#timer", size)
-    assert any("pd data" in row and "11.0 s" in row for row in text.splitlines())
-    assert "PD has not noticed yet" in text
+    text = await read_pane(replace(view, timers=(timer,)), "#timer", size)
+    assert any("PD's data" in row and "11.0 s" in row for row in text.splitlines())
+    assert any("PD noticed" in row and "not yet" in row for row in text.splitlines())
 
 
 async def test_a_stopped_timer_says_who_never_saw_it() -> None:
     running = fakes.build_detected().timer
     assert running is not None
     timer = replace(running, running=False, recovered=FAULT_AT + 40)
-    text = await read_pane(replace(fakes.build_detected(), timer=timer), "#timer", (160, 48))
-    assert "not seen" in text
+    text = await read_pane(replace(fakes.build_detected(), timers=(timer,)), "#timer", (160, 48))
+    assert "never" in text
     assert "40.0 s" in text
-    assert measure_elapsed_s(timer, NOW + 1000) == pytest.approx(40)
-    assert get_plain_text(build_headline(timer, NOW)) == "PD did not notice it"
-    assert get_plain_text(build_headline(replace(timer, reverted=FAULT_AT + 5), NOW)) == "reverted before PD noticed"
+    assert compare_with_pd(timer)[0] == "PD did not notice it"
+    assert compare_with_pd(replace(timer, reverted=FAULT_AT + 5))[0] == "reverted before PD noticed"
+
+
+def test_the_large_figure_is_the_time_to_detect_and_stops_there() -> None:
+    timer = fakes.build_detected().timer
+    assert format_figure(replace(timer, lanes=()), FAULT_AT + 7.9) == "7"
+    assert format_figure(timer, NOW) == format_figure(timer, NOW + 1000) == "0.3"
 
 
 def test_lanes_are_times_since_zero() -> None:
-    timer = fakes.build_diagnosed().timer
-    assert timer is not None
-    assert dict(list_lanes(timer))["pd"] == pytest.approx(17.2)
-    assert get_plain_text(build_headline(timer, NOW)) == "detected 16.9 s before PD"
+    view = fakes.build_diagnosed()
+    assert dict(list_lanes(view.timer, view))["PD noticed"] == pytest.approx(17.2)
+    assert compare_with_pd(view.timer)[0] == "16.9 s before PD noticed"
 
 
 @pytest.mark.parametrize(
     ("pd_noticed", "pd_sees", "headline"),
     [
-        (None, True, "PD has not noticed yet (22 s)"),
+        (None, True, "PD has not noticed yet"),
         (None, False, "PD does not see this kind"),
-        (FAULT_AT + 20.3, True, "detected 20.0 s before PD"),
-        (FAULT_AT + 20.3, False, "detected 20.0 s before PD"),
+        (FAULT_AT + 20.3, True, "20.0 s before PD noticed"),
+        (FAULT_AT + 20.3, False, "20.0 s before PD noticed"),
     ],
 )
 def test_a_lead_is_claimed_only_once_pd_has_noticed(pd_noticed: float | None, pd_sees: bool, headline: str) -> None:
@@ -161,16 +171,14 @@ def test_a_lead_is_claimed_only_once_pd_has_noticed(pd_noticed: float | None, pd
     timer = fakes.build_explained().timer
     assert timer is not None
     timer = replace(timer, pd_noticed=pd_noticed, pd_sees=pd_sees)
-    assert get_plain_text(build_headline(timer, FAULT_AT + 22)) == headline
+    assert compare_with_pd(timer)[0] == headline
 
 
 @pytest.mark.parametrize("size", [(80, 24), (120, 40), (160, 48)])
 async def test_the_time_to_which_the_lead_is_measured_is_shown(size: tuple[int, int]) -> None:
     async with open_app(view=fakes.build_explained(), size=size) as d:
-        await d.press("4")
+        await d.press("4", "enter")
         assert re.search(r"PD noticed[ ━●]+17\.2 s", d.read_text("#timer"))
-        await d.show(replace(fakes.build_diagnosed(), seq=50))
-        assert "PD noticed" not in d.read_text("#timer"), "PD's lane has that time"
 
 
 async def test_diagnosis_streams_then_ranks() -> None:
@@ -181,7 +189,7 @@ async def test_diagnosis_streams_then_ranks() -> None:
         text = d.read_text("#diagnosis")
         for word in ("kill of tikv1 (93 % sure)", "action", "docker start tikvlab-tikv1-1", "never run by", "risks"):
             assert word in text, "what to do comes before why"
-        await d.press("5", "G")
+        await d.press("E", "G")
         text = d.read_text("#diagnosis")
         for word in ("− PD still says Up", "To confirm docker inspect"):
             assert word in text
@@ -245,13 +253,13 @@ async def read_whole_diagnosis(view: View) -> str:
 async def test_the_action_for_an_injected_fault_is_its_revert() -> None:
     view = fakes.build_explained()
     text = await read_whole_diagnosis(view)
-    assert "Revert this injected fault with :revert inj-7, or all with ctrl+r. It ends by itself in 278 s." in text
+    assert "x reverts the fault." in text
     assert "docker start" not in text
     watching = await read_whole_diagnosis(replace(view, read_only=fakes.build_read_only().read_only))
     assert "Revert this injected fault where it was injected." in watching
     unannounced = await read_whole_diagnosis(replace(view, causes={}))
     assert "docker start tikvlab-tikv1-1" in unannounced
-    assert "Revert" not in unannounced
+    assert "everts the" not in unannounced
 
 
 @pytest.mark.parametrize("author", ["rules", "a-model"])
@@ -274,7 +282,7 @@ async def test_another_incident_has_a_line_while_its_cause_lasts(is_over: bool) 
     view, other = fakes.build_explained(), replace(happenings.OLD_INCIDENT, ended=None)
     frozen = replace(happenings.RULES_DIAGNOSIS, narrative="pd0 has been frozen for 7 s. More.", is_over=is_over)
     view = replace(view, incidents=(other, happenings.INCIDENT), verdicts={**view.verdicts, other.id: frozen})
-    assert ("also pd0 has been frozen for 7 s. action" in await read_whole_diagnosis(view)) is not is_over
+    assert ("pd0 has been frozen for 7 s. tikv1 was killed" in await read_whole_diagnosis(view)) is not is_over
 
 
 async def test_a_contradiction_is_shown_with_the_test_that_decides() -> None:
@@ -293,28 +301,17 @@ async def test_a_contradiction_is_shown_with_the_test_that_decides() -> None:
 
 async def test_the_strip_shows_the_newest_events_last() -> None:
     text = await read_pane(fakes.build_detected(), "#strip")
-    assert text.splitlines()[-1].strip().endswith("ops/s fell from 9,800 to 6,100")
+    assert "ops/s fell from 9,800 to 6,100" in text.splitlines()[-2]
 
 
 async def test_every_summary_says_the_essential() -> None:
-    async with open_app(view=fakes.build_diagnosed(), size=(80, 24)) as d:
+    async with open_app(view=fakes.build_diagnosed(), size=(70, 24)) as d:
         await d.press("5")
         text = d.screen_text
-        assert "2/3 stores up · PD leader pd0" in text
-        assert "6,100 ops/s" in text
-        assert "◆ tikv1 kill 04:38 left" in text
-        assert "detected by 4 of 4" in text
-
-
-async def test_with_room_to_spare_the_kind_under_the_cursor_is_explained() -> None:
-    async with open_app(size=(160, 60)) as d:
-        await d.press("3")
-        assert "throughput falls, the probe hears it first" in d.read_text("#faults")
-        assert "store, pd" in d.read_text("#faults")
-        pane = d.app.current.query_one("#faults")
-        while pane.cursor != "kind:latency":  # type: ignore[attr-defined]
-            await d.press("j")
-        assert "1 to 2000 ms, 100 by default" in d.read_text("#faults")
+        assert "✖ tikv1 dead" in text
+        assert "6,100 of the usual 9,800 ops/s" in text
+        assert "◆ kill tikv1 5 min left" in text
+        assert "detected after 0.3 s" in text
 
 
 async def test_a_filter_looks_at_names_and_words_and_not_at_numbers() -> None:
@@ -333,7 +330,8 @@ async def test_nobody_looking_is_not_called_up() -> None:
     blind = fakes.build_blind()
     late = {n: replace(s, ok=False, last_ok=NOW - 30) for n, s in blind.cluster.sources.items()}
     view = replace(blind, cluster=replace(blind.cluster, sources=late))
-    text = await read_pane(view, "#topology")
+    assert (await read_pane(view, "#topology")).count("unknown") == 3
+    text = await read_table(view)
     assert "● tikv0" not in text
     assert "○ tikv0" in text
 
@@ -376,3 +374,36 @@ def test_events_are_found_by_source_and_by_component() -> None:
         "12:30": [],
     }
     assert {wanted: [int(e.t) for e in filter_events(events, wanted)] for wanted in found} == found
+
+
+async def test_a_new_fault_clears_the_old_diagnosis() -> None:
+    view = fakes.build_ended()
+    timers = (*view.timers, Timer("cpu-stress tikv0", NOW + 30, injection="inj-8"))
+    text = await read_whole_diagnosis(replace(view, timers=timers))
+    assert "Nothing seen yet of cpu-stress tikv0." in text
+    assert "tikv1" not in text
+
+
+async def test_a_revert_changes_the_tense_before_the_signs_are_gone() -> None:
+    views = await asyncio.to_thread(play, "crash-loop tikv2", 14, "revert", 20)
+    after = next(view for view in views if view.timer is not None and view.timer.reverted is not None)
+    assert not after.diagnosis.diagnosis.is_over
+    text = await read_whole_diagnosis(after)
+    assert "tikv2 was in a crash loop" in text
+    assert "Reverted; watching" in text
+
+
+async def test_nothing_is_said_to_recover_while_its_fault_lasts() -> None:
+    view = fakes.build_explained()
+    over = replace(view.diagnosis.diagnosis, narrative="tikv1 was killed. The cause is gone.", is_over=True)
+    async with open_app(view=replace(view, verdicts={happenings.INCIDENT.id: over})) as d:
+        assert "No sign for now, though the fault lasts." in d.screen_text
+        assert "recovering" not in d.screen_text.lower()
+        assert "cause is gone" not in d.screen_text
+
+
+def test_of_two_causes_only_the_one_that_slows_the_clients_tells_their_loss() -> None:
+    view = play("latency tikv2", 14, "kill pd-follower", 6)[-1]
+    slow, dead = (view.verdicts[timer.incident].narrative for timer in view.timers)
+    assert "of their usual" in slow
+    assert "is told with another incident" in dead

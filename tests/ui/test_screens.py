@@ -143,7 +143,7 @@ async def test_views_reach_the_screen_that_is_shown_and_the_dashboard_when_it_re
         assert "tikv1 exited with code 137" in d.read_text("#events")
         assert "FAULT LIVE" in d.read_text("Header")
         await d.press("escape")
-        assert "exited 137" in d.read_text("#topology")
+        assert "dead" in d.read_text("#topology")
 
 
 async def test_help_opens_and_closes_with_the_same_key() -> None:
@@ -186,7 +186,7 @@ async def test_connecting_can_be_tried_again() -> None:
         await d.press("r")
         await d.wait_until_idle()
         assert app.connected
-        assert "SAFE" in d.read_text("Header")
+        assert "HEALTHY" in d.read_text("Header")
         assert d.notice == ""
         await d.press("r")
         assert len(tries) == 2

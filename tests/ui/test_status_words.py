@@ -5,10 +5,12 @@ from __future__ import annotations
 import pytest
 
 from console.model.changed_copy import replace
+from console.model.consistency import CheckPhase, CheckState, Judgement, Verdict
 from console.model.fault import InjectionState
+from console.model.story import build_story
 from console.model.view import DrillSheet, Level, Mode
 from console.ui.status_words import (
-    choose_state_word,
+    choose_console_word,
     find_stalest_source,
     has_active_faults,
     is_source_stale,
@@ -22,39 +24,48 @@ from .happenings import build_injection
 @pytest.mark.parametrize(
     ("state", "says"),
     [
-        ("healthy", "SAFE"),
+        ("healthy", ""),
         ("starting", "STARTING"),
         ("injected", "FAULT LIVE"),
         ("reverting", "REVERTING"),
         ("disarmed", "DISARMED"),
         ("stuck", "NOT REVERTED"),
-        ("blind", "BLIND"),
+        ("blind", ""),
         ("replay", "PLAYING"),
         ("paused", "PAUSED"),
-        ("read_only", "SAFE"),
+        ("read_only", ""),
     ],
 )
 def test_the_word(state: str, says: str) -> None:
-    assert choose_state_word(fakes.STATES[state])[0] == says
+    assert choose_console_word(fakes.STATES[state])[0] == says
 
 
 def test_without_a_session_nothing_is_called_safe() -> None:
-    assert choose_state_word(fakes.build_view(), failed=True)[0] == "NO SESSION"
+    assert choose_console_word(fakes.build_view(), failed=True)[0] == "NO SESSION"
 
 
-def test_a_cluster_in_trouble_is_not_called_safe_because_nobody_here_did_it() -> None:
-    view = replace(fakes.build_diagnosed(), injections=(), revert=None, disarmed="")
-    assert any(i.ended is None for i in view.incidents)
-    assert choose_state_word(view)[0] == "INCIDENT"
+@pytest.mark.parametrize(
+    ("state", "words"),
+    [("healthy", "healthy"), ("injected", "a store lost"), ("explained", "clients slowed"), ("blind", "state unknown")],
+)
+def test_the_state(state: str, words: str) -> None:
+    assert build_story(fakes.STATES[state]).state.words == words
 
 
-def test_the_word_and_the_level_never_contradict_each_other() -> None:
-    """Nothing is called safe beside an orange level, nor an incident beside a green one."""
-    view = replace(fakes.build_diagnosed(), injections=(), revert=None, disarmed="")
-    unsure = tuple(replace(i, sure=False) for i in view.incidents)
-    assert choose_state_word(replace(view, incidents=unsure, level=Level.GREEN))[0] == "SAFE"
-    assert choose_state_word(replace(view, incidents=(), level=Level.ORANGE))[0] == "NO FAULT"
-    assert choose_state_word(replace(view, incidents=(), drill=DrillSheet("cut", "Cut", "easy", "")))[0] == "DRILL"
+def test_a_cluster_in_trouble_is_not_called_healthy_because_nobody_here_did_it() -> None:
+    view = replace(fakes.build_injected(), injections=(), timers=())
+    assert build_story(view).state.words == "a store lost"
+    assert build_story(replace(fakes.build_view(), level=Level.YELLOW)).state.words == "degraded"
+
+
+def test_a_violation_stands_after_its_check_has_ended() -> None:
+    view = fakes.build_view()
+    check = CheckState("run", CheckPhase.ENDED, judgement=Judgement(Verdict.VIOLATED))
+    assert build_story(replace(view, cluster=replace(view.cluster, consistency=check))).state.words == "data violated"
+
+
+def test_a_drill_is_named() -> None:
+    assert choose_console_word(replace(fakes.build_view(), drill=DrillSheet("cut", "Cut", "easy", "")))[0] == "DRILL"
 
 
 def test_the_kill_switch_is_red_while_anything_may_be_in_the_system() -> None:

@@ -21,6 +21,7 @@ from console.ui.styled_text import (
     pad,
     wrap,
 )
+from console.ui.terminal.plain_characters import make_plain
 
 TEXT_STRATEGY = st.text(max_size=60)
 
@@ -75,3 +76,11 @@ def test_bars_are_as_long_as_they_say() -> None:
     for part in (0.0, 0.26, 0.5, 1.0, 7.0):
         assert measure_width(draw_bar(part, 10, "act")) == 10
     assert get_plain_text(draw_bar(0.5, 10, "act")) == "━━━━━─────"
+
+
+def test_no_line_breaks_between_a_figure_and_its_unit() -> None:
+    assert wrap("frozen for 24 s and 98 % sure", 13) == ["frozen for", "24 s and 98 %", "sure"]
+
+
+def test_ascii_keeps_every_character_in_its_cells() -> None:
+    assert make_plain("╭─ ★ tikv0◆ ✖ 日 ░█") == "+- * tikv0@ X ?? :#"

@@ -7,7 +7,6 @@ import pytest
 from textual.drivers.headless_driver import HeadlessDriver
 
 from console.ui.app import ConsoleApp
-from console.ui.panes.timer import DetectionTimer
 
 from . import fakes
 from .driving import Driver
@@ -50,16 +49,14 @@ async def test_the_terminal_shows_the_composed_picture(terminal, key):
             assert terminal.display == [strip.text for strip in app.screen._compositor.render_strips()]
 
 
-@pytest.mark.parametrize("later_s", [0.1, 1.0, 61.3, 6000.0])
-async def test_clocks_that_move_alone_give_the_picture_of_a_rebuild(terminal, later_s):
+@pytest.mark.parametrize("later_s", [1.0, 61.3, 6000.0])
+async def test_a_clock_that_moves_alone_gives_the_picture_of_a_rebuild(terminal, later_s):
     session = FakeSession(fakes.build_injected())
     app = ConsoleApp(session)
     async with app.run_test(size=SIZE) as pilot:
-        driver, timer = Driver(app, pilot, session), app.screen.query_one(DetectionTimer)
+        driver = Driver(app, pilot, session)
         await wait_until_drawn(driver)
         before, now = terminal.display, session.now() + later_s
-        timer._get_session_time = lambda: now
-        timer._draw_tenths()
         app.screen.update_clock(now)
         await wait_until_drawn(driver)
         moved = terminal.display

@@ -10,7 +10,7 @@ from rich.color import Color, ColorSystem
 from rich.segment import Segment
 from textual.theme import Theme
 
-from console.model.theme_names import THEME_NAMES
+from console.model.theme_names import THEMES
 from console.settings import Settings
 from console.ui.themes import ALL_THEMES, BORDERS_BY_THEME, choose_default_theme, choose_theme, find_next_theme
 from tests.marks import parametrize_first_quick
@@ -42,21 +42,21 @@ def test_the_default_of_the_settings_leaves_the_choice_to_the_terminal(monkeypat
 
 
 def test_unknown_names_fall_back() -> None:
-    assert choose_theme("pink") in THEME_NAMES
-    assert choose_theme("projector") == "projector"
-    assert [find_next_theme(n) for n in THEME_NAMES] == [*THEME_NAMES[1:], THEME_NAMES[0]]
-    assert set(BORDERS_BY_THEME) == set(THEME_NAMES)
-    assert tuple(t.name for t in ALL_THEMES) == THEME_NAMES
+    assert choose_theme("pink") in THEMES
+    assert choose_theme("projector") == choose_theme("light") == "projector"
+    assert [find_next_theme(n) for n in THEMES] == [*THEMES[1:], THEMES[0]]
+    assert set(BORDERS_BY_THEME) == set(THEMES)
+    assert tuple(t.name for t in ALL_THEMES) == THEMES
 
 
-@parametrize_first_quick("theme", THEME_NAMES)
+@parametrize_first_quick("theme", THEMES)
 async def test_every_state_is_a_word_in_every_theme(theme: str) -> None:
-    words = {"detected": "FAULT LIVE", "disarmed": "DISARMED", "blind": "BLIND", "demo": "Detection"}
+    words = {"detected": "FAULT LIVE", "disarmed": "DISARMED", "blind": "STATE UNKNOWN", "demo": "Detection"}
     async with open_app(theme=theme) as d:
         for state, word in words.items():
             await d.show(fakes.STATES[state])
             assert word in d.screen_text
-            assert "KILL SWITCH" in d.screen_text
+            assert "ctrl+r revert all" in d.screen_text
 
 
 @pytest.mark.thorough
@@ -71,7 +71,7 @@ def test_no_color_is_obeyed_on_a_real_terminal(theme: str | None) -> None:
             c for c in re.findall(rb"\x1b\[([0-9;]*)m", terminal.output) if re.search(rb"(^|;)([34]8;|[349][0-7])", c)
         }
         assert not colours
-        assert b"KILL SWITCH" in terminal.output
+        assert b"ctrl+r revert all" in terminal.output
 
 
 def test_with_256_colours_dark_greys_stay_grey_and_apart() -> None:
@@ -106,7 +106,7 @@ async def test_switching_themes_redraws_frames_and_colours() -> None:
         d.app.set_theme("projector")
         await d.wait_until_idle()
         await d.wait_until_idle()
-        assert "╭" not in d.screen_text
+        assert "╭─ 2" not in d.screen_text
         assert "┏" in d.screen_text  # the focused pane
         first = d.app.current.query_one("#topology").render_line(0)
         assert any(s.style and s.style.color and s.style.color.triplet for s in first)

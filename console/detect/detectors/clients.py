@@ -9,7 +9,7 @@ from statistics import median
 from console.detect.baseline import Baseline, Tuning
 from console.detect.ledger import Detector, Ledger
 from console.detect.symptoms import Witness
-from console.model.client_account import MAX_STALLED_SHARE, MIN_RESUMED_SHARE
+from console.model.client_account import MAX_STALLED_SHARE, MIN_DELAY_MS, MIN_RESUMED_SHARE, MIN_SLOWDOWN
 from console.model.cluster import Cluster, Interval, Workload
 from console.model.component import SERVER_ROLES, Role
 from console.model.consistency import CHECKED_COMPONENT
@@ -20,7 +20,7 @@ from console.tikv.names import find_role
 THROUGHPUT_TUNING = Tuning(ratio=0.55, run=5, warm_up=8, window=120, adapts=True)
 MIN_OWN_AVERAGE = 0.9  # a client with a target works faster after an outage, and then at its average again
 # The fastest of a run counts, because a short stall of the host spares one interval.
-LATENCY_TUNING = Tuning(ratio=2.5, least=2.0, run=6, warm_up=20, window=120, adapts=True)
+LATENCY_TUNING = Tuning(ratio=MIN_SLOWDOWN, least=MIN_DELAY_MS, run=6, warm_up=20, window=120, adapts=True)
 MIN_OPS_PER_S = 10  # the mean latency of fewer says little
 
 

@@ -156,7 +156,8 @@ async def describe_exposure(request: AdviceRequest) -> list[Fact]:
     read = 0
     for name in sorted(request.view.cluster.instances)[:MAX_CONTAINERS]:
         rows = dict((await request.sources.read_details(name)).inspected)
-        read += bool(rows)
+        if rows:
+            read += 1
         ports = rows.get("ports", "")
         if "0.0.0.0:" in ports or "[::]:" in ports or ":::" in ports:
             lines.append(f"- **{name}** is open to every address of this machine: {ports}")

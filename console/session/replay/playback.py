@@ -6,13 +6,14 @@ import asyncio
 import bisect
 import datetime
 import time
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any, cast
 
+from console.boundary.shapes import read_mapping
 from console.detect.detection import MAX_DETECTOR_WAIT_S
-from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident
+from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident, rank_incident
 from console.extras import load_extra
 from console.model.cluster import Cluster
 from console.model.cluster_level import judge_level
@@ -24,7 +25,7 @@ from console.model.session_api import AdvisorApi
 from console.model.text import clean_line
 from console.model.view import ComponentDetails, Mode, Playback, TimelineEvent, Timer, View
 from console.observe.record import FlightRecord
-from console.session.detection_timer import fill_lanes
+from console.session.detection_timer import DetectionTiming
 from console.session.sinks import IncidentChanges
 from console.session.timeline import Timeline
 
@@ -35,6 +36,7 @@ FRAME_PERIOD_S = 0.25
 SLICE_S = 0.008  # of the event loop at a time, while the frames are built
 MAX_FRAMES = 6000  # 8 kB each; if a record needs more, every second frame is dropped, repeatedly if necessary
 MAX_STEP_S = 5.0  # longest step through a time without observations
+MAX_REVEALED_APART_S = 30.0  # between an injection and the beginning of its incident
 OFFERED_SPEEDS = (0.25, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0)
 READ_ONLY_REASON = "this is a flight record, so nothing can be changed"
 _LAB_MARKS = {"inject": "fault", "reverted": "reverted"}
@@ -77,6 +79,7 @@ class _Frame:
     cluster: Cluster
     judged: tuple[JudgedIncident, ...]
     events: int
+    timers: tuple[Timer, ...] = ()
 
 
 class ReplaySession(ShownSession):
@@ -91,6 +94,7 @@ class ReplaySession(ShownSession):
         self._reveal = reveal
         self._pipeline = DiagnosisPipeline(blind=blind, sparse=record.sparse)
         self._timeline = Timeline()
+        self._timing = DetectionTiming()
         self._incidents = IncidentChanges()
         self._events: tuple[TimelineEvent, ...] = ()
         self._frames: list[_Frame] = [_Frame(0.0, Cluster(sparse=record.sparse), (), 0)]
@@ -188,7 +192,11 @@ class ReplaySession(ShownSession):
             del self._frames[1::2], self._times[1::2]
             self._every *= 2
         self._events = self._timeline.events
-        self._frames.append(_Frame(t, self._pipeline.cluster, self._pipeline.judged, len(self._events)))
+        cluster = self._pipeline.cluster
+        judged = self._pipeline.judged
+        if not self._frames[-1].timers or judged != self._frames[-1].judged:
+            self._timing.update((), judged, _build_diagnosis_run(judged), cluster)
+        self._frames.append(_Frame(t, cluster, judged, len(self._events), self._timing.timers))
         self._times.append(t)
         self._version += 1
 
@@ -265,8 +273,8 @@ class ReplaySession(ShownSession):
             limit=0,
             incidents=incidents,
             verdicts={j.incident.id: j.diagnosis for j in frame.judged},
-            timer=self._build_timer(frame),
-            diagnosis=_build_diagnosis_run(frame),
+            timers=tuple(self._reveal_fault(timer) for timer in frame.timers),
+            diagnosis=_build_diagnosis_run(frame.judged),
             timeline=self._events[: frame.events],
             playback=Playback(
                 self._position, self._record.duration, self._speed, self._playing, self._list_marks(), self.ready
@@ -275,6 +283,7 @@ class ReplaySession(ShownSession):
             load_on=is_load_running(frame.cluster),
             starting="" if len(self._frames) > 1 else "the record",
             record_path=str(self._record.path),
+            was_simulated=read_mapping(self._record.header.get("cluster")).get("mode") == Mode.SIMULATED,
         )
 
     def _list_marks(self) -> tuple[tuple[float, str], ...]:
@@ -285,18 +294,11 @@ class ReplaySession(ShownSession):
             marks += [(o.t, _LAB_MARKS[o.kind]) for o in self._lab_observations if o.kind in _LAB_MARKS]
         return tuple(sorted(marks))
 
-    def _build_timer(self, frame: _Frame) -> Timer | None:
-        if not frame.judged:
-            return None
-        incident = frame.judged[-1].incident
-        title = f"seen: {incident.component}"
-        zero = incident.began
-        if self._reveal and self.truth and abs(self.truth["began_s"] - incident.began) < 30:
-            title = f"{self.truth['fault']} {self.truth['target']}"
-            zero = self.truth["began_s"]
-        running = incident.ended is None or incident.ended > self._position
-        timer = Timer(title, zero, recovered=None if running else incident.ended, running=running and self._playing)
-        return fill_lanes(timer, frame.judged[-1])
+    def _reveal_fault(self, timer: Timer) -> Timer:
+        """Return the timer with the name and the time of the injection, if that is to be revealed and is its cause."""
+        if not self._reveal or not self.truth or abs(self.truth["began_s"] - timer.zero) >= MAX_REVEALED_APART_S:
+            return timer
+        return replace(timer, title=f"{self.truth['fault']} {self.truth['target']}", zero=self.truth["began_s"])
 
     # -- Transport --------------------------------------------------------------------------------------------------
 
@@ -353,10 +355,12 @@ def _iterate_steps(start: float, end: float) -> Iterator[float]:
         yield start
 
 
-def _build_diagnosis_run(frame: _Frame) -> DiagnosisRun | None:
-    if not frame.judged:
+def _build_diagnosis_run(incidents: Sequence[JudgedIncident]) -> DiagnosisRun | None:
+    """Return the rules' answer to the worst open incident, else to the newest."""
+    if not incidents:
         return None
-    judged = frame.judged[-1]
+    still_open = (each for each in reversed(incidents) if each.incident.ended is None)
+    judged = max(still_open, key=rank_incident, default=incidents[-1])
     return DiagnosisRun(
         incident=judged.incident.id,
         author="rules",

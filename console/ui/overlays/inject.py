@@ -13,7 +13,7 @@ from console.model.component import (
     natural_sort_key,
 )
 from console.model.fault import Fault
-from console.model.view import View
+from console.model.view import FaultEntry, View
 from console.tikv.names import ROLES_BY_SELECTOR, WHOLE_PD, find_role
 from console.ui.messages import Notice
 from console.ui.panes.faults import build_entry_line
@@ -93,7 +93,10 @@ class Picker(Overlay):
 
 
 class KindPicker(Picker):
-    """The kinds that can be injected on one target. Kinds that cannot work here are dimmed and show the reason."""
+    """The catalogue: the kinds for one target, then those for others.
+
+    Kinds that cannot work here are dimmed and show the reason.
+    """
 
     columns = 86
 
@@ -105,17 +108,19 @@ class KindPicker(Picker):
         return f"Inject on {self.target}"
 
     def build_rows(self, columns: int) -> list[Row]:
-        fitting = [e for e in self.view.faults if can_inject(self.view, e.fault, self.target)]
-        if not fitting:
-            return [Row(line((f"no kind of fault works on {self.target}", "dim")))]
-        fitting = [e for e in fitting if self.typed in e.fault.kind]
-        if not fitting:
-            return [Row(line((f"no kind has {self.typed!r} in its name", "dim")))]
+        entries = [entry for entry in self.view.faults if self.typed in entry.fault.kind]
+        if not entries:
+            why = f"no kind has {self.typed!r} in its name" if self.typed else "the kinds of faults are not known yet"
+            return [Row(line((why, "dim")))]
+        entries.sort(key=lambda entry: not can_inject(self.view, entry.fault, self.target))
         rows: list[Row] = []
-        for family, entries in groupby(fitting, key=lambda e: e.fault.family):
-            rows.append(Row(line((family, "head"))))
-            rows += [Row(build_entry_line(e, columns), e.fault.kind) for e in entries]
+        for heading, group in groupby(entries, key=self._choose_heading):
+            rows.append(Row(line((heading, "head"))))
+            rows += [Row(build_entry_line(entry, columns), entry.fault.kind) for entry in group]
         return rows
+
+    def _choose_heading(self, entry: FaultEntry) -> str:
+        return entry.fault.family if can_inject(self.view, entry.fault, self.target) else "for other targets"
 
     async def accept(self) -> None:
         """Open the preview of the selected kind, or show why it cannot work."""
@@ -125,6 +130,9 @@ class KindPicker(Picker):
         if not entry.availability.ok:
             why = " — ".join(filter(None, (entry.availability.reason, entry.availability.remedy)))
             self.post_message(Notice(f"{entry.fault.kind} cannot work here: {why}", "warn"))
+            return
+        if not can_inject(self.view, entry.fault, self.target):
+            await self.host.open_overlay(TargetPicker(entry.fault))
             return
         from .preview import PreviewForm
 

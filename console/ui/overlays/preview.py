@@ -9,6 +9,7 @@ from textual.timer import Timer
 
 from console.model.fault import Fault, InjectionRequest, Param, Preview
 from console.model.finite_number import MAX_DIGITS
+from console.model.private_text import hide_private
 from console.ui.messages import InjectRequested, Notice, PreviewRequested
 from console.ui.styled_text import EMPTY_LINE, Line, join_parts, line, pad, wrap
 from console.ui.widgets.listing import Row
@@ -31,7 +32,7 @@ def choose_step(param: Param) -> float:
 
 def format_value(value: float) -> str:
     """Format a parameter value without needless zeros."""
-    return f"{value:g}"
+    return f"{value:.10g}"
 
 
 class PreviewForm(Overlay):
@@ -58,6 +59,7 @@ class PreviewForm(Overlay):
         self.preview: Preview | None = None
         self.injecting = False  # the injection was requested and has no result yet
         self.refusal = ""
+        self._is_accepted = False  # `enter` was pressed before the preview had come
         self._typed_digits = ""
         self._build_previous = build_previous
         self._preview_timer: Timer | None = None
@@ -83,6 +85,9 @@ class PreviewForm(Overlay):
         if not self._is_duration_chosen and preview.expires_s:
             self.values[DURATION_PARAM.name] = preview.expires_s
         self.refresh_content()
+        if self._is_accepted:
+            self._is_accepted = False
+            self.call_next(self.accept)
 
     def show_refusal(self, reason: str) -> None:
         """Show why the injection was refused."""
@@ -145,7 +150,8 @@ class PreviewForm(Overlay):
     def _build_text_rows(
         self, label: str, text: str, columns: int, style: str = "t", label_style: str = "head"
     ) -> list[Row]:
-        rows = wrap(text, columns - LABEL_WIDTH - 1) if text else []
+        shown = hide_private(text) if self.view.is_presented else text
+        rows = wrap(shown, columns - LABEL_WIDTH - 1) if text else []
         leads = [pad(line((label if n == 0 else "", label_style)), LABEL_WIDTH + 1) for n in range(len(rows))]
         return [Row(line(*lead, (r, style))) for lead, r in zip(leads, rows, strict=True)]
 
@@ -177,6 +183,7 @@ class PreviewForm(Overlay):
     def set_value(self, name: str, value: float) -> None:
         """Set a field, and request a new preview when typing pauses."""
         self.values[name] = value
+        self._is_accepted = False
         self._is_duration_chosen |= name == DURATION_PARAM.name
         self.refusal = ""
         self.refresh_content()
@@ -231,8 +238,11 @@ class PreviewForm(Overlay):
             return
         if self.problem:
             self.post_message(Notice(self.problem, "warn"))
+            self.refusal = ""
+            self.request_preview()  # its reason may have passed
         elif self.preview is None:
-            self.post_message(Notice("the injection is still being checked", "info"))
+            self._is_accepted = True
+            self.post_message(Notice("the fault is injected as soon as it has been checked; esc cancels", "info"))
         else:
             self.injecting = True
             self.refresh_content()
@@ -240,6 +250,7 @@ class PreviewForm(Overlay):
 
     async def cancel(self) -> None:
         """Return to the dialog that opened this one, or close it."""
+        self._is_accepted = False
         if self._build_previous is not None:
             await self.host.open_overlay(self._build_previous())
         else:

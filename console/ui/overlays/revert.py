@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from console.model.fault import Outcome, Revert
+from console.model.private_text import hide_private
 from console.model.text import pluralize
 from console.model.view import RevertProgress
 from console.ui.formatting import format_seconds
@@ -42,7 +43,7 @@ class ArmPrompt(Prompt):
             self.host.post_message(ArmRequested(reason))
 
 
-def build_result_rows(revert: Revert, columns: int) -> list[Row]:
+def build_result_rows(revert: Revert, columns: int, *, is_presented: bool = False) -> list[Row]:
     """Return the rows for one revert: its outcome and the checks that verified it."""
     glyph, style = OUTCOME_GLYPHS[revert.outcome]
     head = line(
@@ -55,7 +56,8 @@ def build_result_rows(revert: Revert, columns: int) -> list[Row]:
     tone = "dim" if revert.outcome is Outcome.COMPLETE else "warn"
     lines = [(t, "dim") for t in revert.verified] + ([(revert.detail, tone)] if revert.detail else [])
     for text, text_style in lines:
-        rows += [Row(line(("  ", "t"), (r, text_style))) for r in wrap(text, columns - 2)]
+        shown = hide_private(text) if is_presented else text
+        rows += [Row(line(("  ", "t"), (r, text_style))) for r in wrap(shown, columns - 2)]
     return rows
 
 
@@ -116,7 +118,7 @@ class RevertOverlay(Overlay):
         tone = "ok" if self.all_reverted else "warn"
         rows = [Row(line(*draw_bar(part, max(10, columns - len(label) - 2), tone), (label, "strong"))), Row(EMPTY_LINE)]
         for revert in progress.results:
-            rows += build_result_rows(revert, columns)
+            rows += build_result_rows(revert, columns, is_presented=self.view.is_presented)
         waiting = progress.total - len(progress.results)
         if waiting > 0 and not progress.finished:
             rows.append(Row(line((f"reverting {pluralize(waiting, 'injection')}…", "warn"))))

@@ -5,19 +5,23 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, cast
 
+from console.model.cluster_level import list_reasons
 from console.model.diagnosis import (
+    LASTED_BLANK,
     RULES_AUTHOR,
     Diagnosis,
     DiagnosisRun,
     DiagnosisStatus,
     Hypothesis,
     format_confidence,
+    remove_delay,
 )
 from console.model.fault import Injection
-from console.model.text import clean_block
+from console.model.story import Harm, build_story
+from console.model.text import clean_block, format_duration
 from console.model.view import View
 from console.ui.formatting import format_count, format_seconds
-from console.ui.keys import KILL_KEY, Where, build_bindings
+from console.ui.keys import Where, build_bindings
 from console.ui.messages import DecidingTestRequested, Notice
 from console.ui.styled_text import EMPTY_LINE, Line, Span, draw_bar, join_parts, line, measure_width, pad, wrap
 from console.ui.widgets.listing import Row
@@ -50,8 +54,57 @@ def find_rules_answer(view: View) -> DiagnosisRun | None:
     return DiagnosisRun(run.incident, RULES_AUTHOR, DiagnosisStatus.DONE, run.started, diagnosis=diagnosis)
 
 
+def find_shown_run(view: View) -> DiagnosisRun | None:
+    """Return the answer to show.
+
+    One about an earlier cause that is over gives way to a new fault, or a new incident.
+    """
+    run = view.diagnosis
+    if run is None or run.status is DiagnosisStatus.STREAMING:
+        return run
+    causes = build_story(view).causes
+    if any(cause.incident.id == run.incident and not cause.is_over for cause in causes):
+        return run
+    is_of_present_fault = any(timer.incident == run.incident for timer in view.timers if timer.running)
+    news = [cause.incident.opened for cause in causes if not cause.is_over]
+    news += [timer.zero for timer in view.timers if timer.incident != run.incident]
+    is_newest = view.timer is not None and view.timer.incident == run.incident and is_of_present_fault
+    return None if any(t > run.started for t in news) and not is_newest else run
+
+
+def list_unseen_faults(view: View) -> list[str]:
+    """Return a sentence for each present fault that nothing shows; if none is present, for the last one."""
+    present = [timer for timer in view.timers if timer.running] or view.timers[-1:]
+    return [
+        f"Nothing seen yet of {timer.title}." if timer.running else f"Nothing was seen of {timer.title}."
+        for timer in present
+        if not timer.incident
+    ]
+
+
 def find_standing_diagnosis(view: View) -> Diagnosis | None:
-    """Return the diagnosis to act on: that of the rules, until a model has given a valid one.
+    """Return the diagnosis to act on. After a revert it is in the past tense, even while the signs linger."""
+    run = find_shown_run(view)
+    if run is None:
+        return None
+    story = build_story(view)
+    cause = next((cause for cause in story.causes if cause.incident.id == run.incident), None)
+    if cause is not None and cause.is_in_force and cause.diagnosis.is_over:
+        return replace(
+            cause.diagnosis, narrative=f"{cause.diagnosis.headline}. No sign for now, though the fault lasts."
+        )
+    if cause is None or cause.reverted is None or cause.diagnosis.is_over:
+        return _choose_author(view)
+    clients = f" {story.client_state.words.capitalize()}." if story.client_state is not None else ""
+    headline = cause.diagnosis.past_headline.replace(
+        LASTED_BLANK, format_duration(cause.reverted - cause.incident.began)
+    )
+    narrative = f"{headline} Reverted; watching for the recovery.{clients}"
+    return replace(cause.diagnosis, narrative=narrative, is_over=True, contest=None)
+
+
+def _choose_author(view: View) -> Diagnosis | None:
+    """Return the diagnosis of the rules, until a model has given a valid one.
 
     No model overrules a fact, and only the rules' text tells that the cause has ended.
     """
@@ -112,6 +165,7 @@ class DiagnosisView(Pane):
 
     def __init__(self, *, id: str | None = None) -> None:  # noqa: A002
         super().__init__(id=id)
+        self.shows_evidence = False  # whether the hypotheses stand under the story
         # Author, start and status of the run on screen, and whether its text has begun.
         self._shown_run: tuple[str, float, DiagnosisStatus, bool] | None = None
 
@@ -160,21 +214,25 @@ class DiagnosisView(Pane):
             is_paused = self._is_writing and not self.follow
             return super().build_footer() if is_paused else line(("esc", "key"), (" cancels", "dim"))
         below = len(self._all_rows) - self.first_row - self.body_height
-        return line((f"{below} more below", "dim")) if below > 0 else EMPTY_LINE
+        more = line((f"{below} more below", "dim")) if below > 0 else EMPTY_LINE
+        has_evidence = find_shown_run(self.view) is not None and not self.shows_evidence
+        return join_parts([line(("E", "key"), (" evidence", "dim")) if has_evidence else (), more], self.body_width - 2)
 
     def build_rows(self, columns: int) -> list[Row]:
-        run = self.view.diagnosis
+        run = find_shown_run(self.view)
+        unseen = [row for text in list_unseen_faults(self.view) for row in _wrap_paragraph(text, columns, "strong")]
         if run is None:
-            return [Row(r) for r in self._build_no_diagnosis(columns)]
+            return [Row(r) for r in unseen or self._build_no_diagnosis(columns)]
         diagnosis = find_standing_diagnosis(self.view)
         is_model = run.author != RULES_AUTHOR
         is_of_rules = not is_model or run.diagnosis is None or diagnosis is not run.diagnosis
         rows = [*self._build_status_lines(run, columns), EMPTY_LINE] if is_model else []
         if any(i.flicker for i in self.view.incidents if i.id == run.incident):
             rows.append(line(("withdrawn: a false alarm, no action is needed", "warn")))
+        others = [*unseen, *build_other_incidents(self.view, run, columns)]
+        rows += others  # above the story, whose length would push them out of sight
         if diagnosis is not None:
-            rows += build_story(diagnosis, columns, is_of_rules=is_of_rules, is_beside_model=is_model)
-        rows += build_other_incidents(self.view, run, columns)
+            rows += build_narrative(diagnosis, columns, is_of_rules=is_of_rules, is_beside_model=is_model)
         rows += self._build_contradiction(run, columns)
         action = (
             [] if diagnosis is None else build_action(diagnosis, self.view.causes.get(run.incident), self.view, columns)
@@ -185,11 +243,11 @@ class DiagnosisView(Pane):
             rows += [EMPTY_LINE, *_wrap_paragraph(run.text.rstrip(), columns, "dim", line(("model", "head")), 7)]
             action = [] if self.streaming else action
         rows += action + self._build_contest(run, columns)
-        if diagnosis is not None and not self.streaming:
+        if diagnosis is not None and not self.streaming and self.shows_evidence:
             rows += build_hypotheses(diagnosis, columns)
         if run.note and not is_model:
             rows += [EMPTY_LINE, *_wrap_paragraph(run.note, columns, "dim")]
-        if diagnosis is not None and diagnosis.is_over:
+        if diagnosis is not None and diagnosis.is_over and not others and not build_story(self.view).causes:
             rows = [line(*((text, "dim") for text, _ in row)) for row in rows]
         if run.verdict:
             label = line(("revealed", "head"))
@@ -197,8 +255,14 @@ class DiagnosisView(Pane):
         return [Row(r) for r in rows]
 
     def _build_no_diagnosis(self, columns: int) -> list[Line]:
-        text = "The diagnosis of an incident appears here. It starts by itself when an incident is detected."
-        return [EMPTY_LINE, *_wrap_paragraph(text, columns, "dim"), line(("d", "key"), (" diagnoses now", "dim"))]
+        if self.view.is_opinion_hidden:
+            text = "The diagnosis comes after your own answer."
+        elif build_story(self.view).state.harm is Harm.NONE:
+            text = "No incident. One is diagnosed here as soon as it is detected."
+        else:
+            reasons = list_reasons(self.view.cluster, self.view.incidents)[:MAX_OTHER_INCIDENTS]
+            text = "\n".join(["No incident has been diagnosed yet.", *reasons])
+        return _wrap_paragraph(text, columns, "dim")
 
     def _build_status_lines(self, run: DiagnosisRun, columns: int) -> list[Line]:
         word, style = _describe_status(run)
@@ -253,49 +317,36 @@ class DiagnosisView(Pane):
         return rows
 
     def build_status(self) -> Line:
-        run = self.view.diagnosis
+        run = find_shown_run(self.view)
         diagnosis = find_standing_diagnosis(self.view)
         if run is None:
             return EMPTY_LINE
         if diagnosis is not None and diagnosis.is_over and not self.streaming:
-            return line(("ended", "dim"))
+            if run.incident in self.view.causes:
+                return line(("watching", "dim"))
+            is_open = any(cause.incident.id == run.incident for cause in build_story(self.view).causes)
+            return line(("recovering" if is_open else "ended", "dim"))
         if run.author == RULES_AUTHOR and diagnosis is not None:
-            return line(("by rules ", "dim"), _build_severity(diagnosis))
+            return line(("by rules " if self.body_width > NAME_WIDTH * 2 else "", "dim"), _build_severity(diagnosis))
         word, style = _describe_status(run)
         return line((run.author, "dim"), (f" {word}", style))
 
-    def build_collapsed_lines(self) -> list[Line]:
-        """Return the first sentence of the diagnosis, in two lines where the pane has them."""
-        diagnosis = find_standing_diagnosis(self.view)
-        if diagnosis is None or self.size.height < 2:
-            return super().build_collapsed_lines()
-        style = "dim" if diagnosis.is_over else "strong"
-        width = self.summary_width
-        first, *rest = wrap(f"{diagnosis.narrative.partition('. ')[0].removesuffix('.') or diagnosis.summary}.", width)
-        clash = line(("▲ CONTRADICTION", "warn")) if find_contradiction(self.view) is not None else EMPTY_LINE
-        confidence = line((format_confidence(diagnosis.confidence), "dim"))
-        parts = [clash, line((" ".join(rest), style)), confidence, self.build_status()]
-        return [
-            line(*self.build_collapsed_name(), (first, style)),
-            line(" " * NAME_WIDTH, *join_parts(parts, width)),
-        ]
-
     def build_summary(self) -> list[Line]:
-        run = self.view.diagnosis
+        run = find_shown_run(self.view)
         diagnosis = find_standing_diagnosis(self.view)
         if run is None:
-            return [line(("no incident to diagnose", "dim"))]
+            return [line((next(iter(list_unseen_faults(self.view)), "no incident to diagnose"), "dim"))]
         if diagnosis is None:
             return [self.build_status(), line((run.error, "bad"))] if run.error else [self.build_status()]
         clash = line(("▲ CONTRADICTION", "warn")) if find_contradiction(self.view) is not None else EMPTY_LINE
-        return [clash, line((diagnosis.summary, "dim" if diagnosis.is_over else "strong")), self.build_status()]
+        return [clash, line((diagnosis.headline, "dim" if diagnosis.is_over else "strong")), self.build_status()]
 
 
 def _build_severity(diagnosis: Diagnosis) -> Span:
     return f" {diagnosis.severity} ", _SEVERITY_STYLES.get(diagnosis.severity, "badge")
 
 
-def build_story(diagnosis: Diagnosis, columns: int, *, is_of_rules: bool, is_beside_model: bool) -> list[Line]:
+def build_narrative(diagnosis: Diagnosis, columns: int, *, is_of_rules: bool, is_beside_model: bool) -> list[Line]:
     """Return the headline with its confidence, and the rest of the narrative.
 
     A model's first sentence may be anything, so its headline is made of its fault and component.
@@ -303,8 +354,8 @@ def build_story(diagnosis: Diagnosis, columns: int, *, is_of_rules: bool, is_bes
     if not is_of_rules:
         head = join_parts([line((diagnosis.summary, "strong")), line(_build_severity(diagnosis))], columns, ("  ", "t"))
         return [head, *_wrap_paragraph(diagnosis.narrative, columns)]
-    first, _, rest = diagnosis.narrative.partition(". ")
-    headline = f"{first.removesuffix('.')} ({format_confidence(diagnosis.confidence)})."
+    rest = diagnosis.narrative.partition(". ")[2]
+    headline = f"{diagnosis.headline} ({format_confidence(diagnosis.confidence)})."
     label, indent = (line(("rules", "head")), 7) if is_beside_model else (EMPTY_LINE, 0)
     rows = _wrap_paragraph(headline, columns, "strong", label, indent)
     return rows + (_wrap_paragraph(rest, columns, indent=indent) if rest else [])
@@ -312,13 +363,11 @@ def build_story(diagnosis: Diagnosis, columns: int, *, is_of_rules: bool, is_bes
 
 def build_other_incidents(view: View, run: DiagnosisRun, columns: int) -> list[Line]:
     """Return the headline of each other incident whose cause lasts; the worst one fills the pane."""
-    others = (view.verdicts.get(i.id) for i in view.incidents if i.ended is None and i.sure and i.id != run.incident)
-    headlines = [d.narrative.partition(". ")[0].removesuffix(".") for d in others if d is not None and not d.is_over]
-    label = line(("also", "warn"))
-    rows = [
-        r for h in headlines[-MAX_OTHER_INCIDENTS:] for r in _wrap_paragraph(f"{h}.", columns, "t", label, LABEL_WIDTH)
+    others = [
+        c for c in build_story(view).causes if c.incident.sure and not c.is_over and c.incident.id != run.incident
     ]
-    return [EMPTY_LINE, *rows] if rows else []
+    headlines = (f"{cause.diagnosis.headline}." for cause in others[-MAX_OTHER_INCIDENTS:])
+    return [row for headline in headlines for row in _wrap_paragraph(headline, columns, "strong")]
 
 
 def build_action(diagnosis: Diagnosis, cause: Injection | None, view: View, columns: int) -> list[Line]:
@@ -327,20 +376,19 @@ def build_action(diagnosis: Diagnosis, cause: Injection | None, view: View, colu
         return []
     label = line(("action", "head"))
     if cause is not None:
-        left_s = cause.expires_wall - view.wall
-        expiry = f" It ends by itself in {left_s:.0f} s." if left_s >= 1 else ""
-        how = "where it was injected" if view.read_only else f"with :revert {cause.id}, or all with {KILL_KEY}"
-        rows = _wrap_paragraph(f"Revert this injected fault {how}.{expiry}", columns, "strong", label, LABEL_WIDTH)
-    else:
-        rows = _wrap_paragraph(diagnosis.action, columns, "strong", label, LABEL_WIDTH)
-        for n, command in enumerate(diagnosis.commands):
-            rows += _wrap_paragraph(command, columns, "info", line(("" if n else "commands", "head")), LABEL_WIDTH)
-        if diagnosis.commands:
-            hint = ("never run by the console; ", "dim"), ("c", "key"), (" copies", "dim")
-            rows.append(line((" " * LABEL_WIDTH, "t"), *hint))
-        for n, suggested in enumerate(diagnosis.suggested):
-            label = line(("" if n else "model", "head"))
-            rows += _wrap_paragraph(f"suggests, unchecked: {suggested}", columns, "dim", label, LABEL_WIDTH)
+        if view.read_only:
+            return [EMPTY_LINE, *_wrap_paragraph("Revert this injected fault where it was injected.", columns)]
+        how = ("x", "key") if len(view.active) == 1 else (f":revert {cause.place}", "key")
+        return [EMPTY_LINE, line(how, (" reverts the fault.", "t"))]
+    rows = _wrap_paragraph(diagnosis.action, columns, "strong", label, LABEL_WIDTH)
+    for n, command in enumerate(diagnosis.commands):
+        rows += _wrap_paragraph(command, columns, "info", line(("" if n else "commands", "head")), LABEL_WIDTH)
+    if diagnosis.commands:
+        hint = ("never run by the console; ", "dim"), ("c", "key"), (" copies", "dim")
+        rows.append(line((" " * LABEL_WIDTH, "t"), *hint))
+    for n, suggested in enumerate(diagnosis.suggested):
+        label = line(("" if n else "model", "head"))
+        rows += _wrap_paragraph(f"suggests, unchecked: {suggested}", columns, "dim", label, LABEL_WIDTH)
     for n, risk in enumerate(diagnosis.risks):
         rows += _wrap_paragraph(risk, columns, "warn", line(("" if n else "risks", "head")), LABEL_WIDTH)
     return [EMPTY_LINE, *rows]
@@ -361,9 +409,9 @@ def _build_hypothesis(rank: int, h: Hypothesis, columns: int) -> list[Line]:
     room = columns - measure_width(right) - 1
     rows = [line(*pad(name, room), " ", *right)]
     for text in h.supporting:
-        rows += _wrap_paragraph(text, columns - 2, "t", line("  ", ("+ ", "ok")), 4)
+        rows += _wrap_paragraph(remove_delay(text), columns - 2, "t", line("  ", ("+ ", "ok")), 4)
     for text in h.against:
-        rows += _wrap_paragraph(text, columns - 2, "t", line("  ", ("− ", "bad")), 4)
+        rows += _wrap_paragraph(remove_delay(text), columns - 2, "t", line("  ", ("− ", "bad")), 4)
     if h.test:
         rows += _wrap_paragraph(h.test, columns - 2, "info", line("  ", ("To confirm ", "head")), 13)
     return rows

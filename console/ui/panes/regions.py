@@ -10,10 +10,13 @@ from console.model.cluster import Cluster, PdRegion
 from console.model.component import natural_sort_key
 from console.model.component_health import is_unable_to_lead
 from console.model.region_health import (
+    FRESH_CHANGE_S,
+    STALE_LIST_S,
     PeerState,
     RegionHealth,
     RegionState,
     describe_other_peers,
+    is_list_current,
     judge_regions,
     name_store,
 )
@@ -29,8 +32,6 @@ from console.ui.table import Cell, Column, fit_column, fit_grid
 from console.ui.vantage_words import choose_glyph, describe_pd_state
 from console.ui.widgets.listing import Listing, Row, is_match
 
-FRESH_CHANGE_S = 8.0  # a change is highlighted for so long
-STALE_LIST_S = 12.0  # more than two of the longest periods
 MAX_STORE_ROWS = 8
 BAR_WIDTH = 20
 LABEL_WIDTH = 10
@@ -152,14 +153,13 @@ class RegionTable(Listing):
 
 
 def _has_list(view: View) -> bool:
-    """Return whether there is a list to show. In a replay an old one does not count: nobody asked at that time."""
-    at = view.cluster.region_list.at
-    return at is not None and (view.playback is None or view.now - at <= STALE_LIST_S)
+    """Return whether there is a list to show. In a replay an outdated one does not count."""
+    return view.cluster.region_list.at is not None and (view.playback is None or is_list_current(view.cluster))
 
 
 def _explain_missing_list(view: View) -> str:
     if view.playback is not None:
-        return "This record has no list of regions at this time: PD is asked for one only while this screen is open."
+        return "This record has no list of regions at this time. Records of older consoles seldom have one."
     return "PD has not listed its regions." if view.cluster.region_list.error else "Asking PD for its regions…"
 
 
@@ -180,7 +180,7 @@ def _list_stores(cluster: Cluster) -> list[str]:
 
 
 def _build_store_name(view: View, name: str) -> Line:
-    glyph = choose_glyph(view.cluster, name, view.now) if name in view.cluster.stores else ("○", "dim")
+    glyph = choose_glyph(view, name) if name in view.cluster.stores else ("○", "dim")
     return line(glyph, " ", (name, "strong"))
 
 

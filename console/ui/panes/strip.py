@@ -1,4 +1,4 @@
-"""The strip under the panes with the newest events of the timeline; the newest is at the bottom."""
+"""The strip with the newest events of the timeline; the newest is at the bottom."""
 
 from __future__ import annotations
 
@@ -6,23 +6,22 @@ import re
 
 from textual.reactive import reactive
 
-from console.model.text import pluralize
-from console.model.view import TimelineEvent, View
+from console.model.view import SIMULATED_SOURCE, TimelineEvent, View
 from console.ui.formatting import format_clock
 from console.ui.host import BLANK_VIEW
 from console.ui.status_words import TONE_GLYPHS
-from console.ui.styled_text import Line, Span, clean_text, clip, line, measure_width, pad
-from console.ui.widgets.board import Board
-from console.ui.widgets.listing import is_match
+from console.ui.styled_text import Line, clean_text, clip, line, pad
+from console.ui.widgets.listing import Listing, Row, is_match
 
 SOURCE_WIDTH = 10
+MIN_SOURCE_COLUMNS = 72  # a narrower strip gives the room of the sources to the texts
 
 
-def build_event_line(event: TimelineEvent) -> Line:
+def build_event_line(event: TimelineEvent, *, with_source: bool = True) -> Line:
     """Return an event as a line: time, tone, source and text."""
     glyph, tone = TONE_GLYPHS.get(event.tone, TONE_GLYPHS["info"])
     text = {"info": "t", "good": "t"}.get(event.tone, tone)
-    source = pad(line((clip(clean_text(event.source), SOURCE_WIDTH - 1), "dim")), SOURCE_WIDTH)
+    source = pad(line((clip(clean_text(event.source), SOURCE_WIDTH - 1), "dim")), SOURCE_WIDTH) if with_source else ()
     return line((f"{format_clock(event.t)} ", "dim"), (f"{glyph} ", tone), *source, (event.text, text))
 
 
@@ -43,36 +42,35 @@ def filter_events(events: tuple[TimelineEvent, ...], filter_text: str) -> list[T
     return [e for e in events if not text or is_match(text, f"{e.source} {e.tone} {e.text}")]
 
 
-class Strip(Board):
-    """A strip of events under a ruled title; `t` opens the whole timeline."""
+class Strip(Listing, can_focus=False):
+    """The newest events, in a frame or as single lines; `t` opens the whole timeline."""
 
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
 
-    def __init__(self, *, id: str | None = None) -> None:  # noqa: A002
-        super().__init__(id=id)
-        self.filter_text = ""
-
-    def watch_view(self) -> None:
-        self.rebuild()
-
-    def set_filter(self, filter_text: str) -> None:
-        """Show only events that contain this text."""
-        self.filter_text = filter_text
-        self.rebuild()
+    def watch_view(self, old: View, new: View) -> None:
+        if old.timeline is not new.timeline:
+            self.rebuild()
 
     def rebuild(self) -> None:
-        if not self.is_mounted or self.size.height < 1:
-            return
-        columns, height = self.size
+        if self.drawable:
+            super().rebuild()
+        elif self.is_mounted and self.size.height:
+            self.paint([line(" ", *row) for row in self._list_lines(self.size.height)])
+
+    def _list_lines(self, count: int) -> list[Line]:
         events = filter_events(self.view.timeline, self.filter_text)
-        mark = line((f"/{self.filter_text} ", "accent")) if self.filter_text else ()
-        title = line(("── ", "frame"), ("Timeline ", "title"), *mark)
-        count = line((f" {pluralize(len(events), 'event')} · ", "dim"), ("t", "key"), (" all ", "dim"), ("──", "frame"))
-        rule: Span = ("─" * max(0, columns - measure_width(title) - measure_width(count)), "frame")
-        rows: list[Line] = [(*title, rule, *count)]
-        room = height - 1
-        if room > 0:
-            shown = [line(" ", *build_event_line(e)) for e in events[-room:]]
-            nothing = "no event matches the filter" if self.filter_text else "events appear here as they happen"
-            rows += shown or [line(" ", (nothing, "dim"))]
-        self.paint(rows)
+        if not self.filter_text:  # the addresses of a simulated cluster are for those who look them up
+            events = [event for event in events if (event.source, event.tone) != (SIMULATED_SOURCE, "info")]
+        nothing = "no event matches the filter" if self.filter_text else "events appear here as they happen"
+        return [
+            build_event_line(event, with_source=self.size.width >= MIN_SOURCE_COLUMNS) for event in events[-count:]
+        ] or [line((nothing, "dim"))]
+
+    def build_rows(self, columns: int) -> list[Row]:  # noqa: ARG002
+        return [Row(each) for each in self._list_lines(self.body_height)]
+
+    def build_heading(self) -> Line:
+        return line(("Timeline", "title"), (f" /{self.filter_text}" if self.filter_text else "", "accent"))
+
+    def build_status(self) -> Line:
+        return line(("t", "key"), (" all", "dim"))

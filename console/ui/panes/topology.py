@@ -1,437 +1,139 @@
-"""The Topology pane: the servers and the health of regions, as each vantage point reports them."""
+"""The Topology pane: a map of the cluster, or the table of what each vantage point reports."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
-from functools import lru_cache, partial
+from textual import events
 
-from console.model.changed_copy import replace
-from console.model.cluster import Cluster, Instance, Member, Probe, Store, name_vantage
-from console.model.component import PLAIN_ROLES, Role, natural_sort_key
+from console.model.ailments import Links
+from console.model.component import PLAIN_ROLES, Role
 from console.model.component_health import list_components
-from console.model.observation import Reach
 from console.model.standing_trouble import find_troubles
-from console.model.view import View
-from console.tikv.names import find_role
-from console.ui.formatting import (
-    CPU_NOISE,
-    FLOW_NOISE,
-    MEMORY_NOISE,
-    ROUND_TRIP_NOISE,
-    SteadyFigures,
-    format_age,
-    format_bytes,
-    format_count,
-    format_optional,
+from console.model.story import build_story
+from console.model.text import pluralize
+from console.ui.cluster_map.boxes import draw_boxes, plan_boxes
+from console.ui.cluster_map.canvas import INJECTED_MARK, LINK_MARKS, Canvas
+from console.ui.cluster_map.nodes import (
+    FOLLOWER_CELL,
+    LEADER_CELL,
+    LOST_LEADER_CELL,
+    MapContent,
+    MapReader,
 )
-from console.ui.keys import Where, build_bindings
-from console.ui.status_words import find_stalest_source, is_source_stale
-from console.ui.styled_text import EMPTY_LINE, Line, Span, clean_text, join_parts, line, measure_width
-from console.ui.table import Cell, Column, Grid, fit_column, fit_grid
-from console.ui.vantage_words import (
-    choose_glyph,
-    count_healthy_votes,
-    describe_heartbeat,
-    describe_instance,
-    describe_pd_state,
-    describe_probe,
-    find_member_probe,
-    list_injected_kinds,
-)
-from console.ui.widgets.listing import Row, is_match
+from console.ui.cluster_map.stack import LABEL_ROWS, draw_stack
+from console.ui.styled_text import EMPTY_LINE, Line, join_parts, line
+from console.ui.vantage_words import choose_ailment_glyph
+from console.ui.widgets.listing import Row
 
-from .base import Pane, build_empty_state
+from .topology_table import TopologyTable
 
-BAR_WIDTH = 8  # cells
-_NAME_COLUMN = Column("name", "STORE", 5, 100)
-_HOST_COLUMN = Column("host", "HOST", 4, 86)
-MAX_HOST_WIDTH = 12
-MAX_TROUBLES = 2  # lines
-_STORE_COLUMNS = (
-    Column("id", "ID", 3, 40, right=True),
-    Column("pd", "PD STATE", 12, 90),
-    Column("beat", "BEAT", 4, 85, right=True),
-    Column("docker", "DOCKER", 10, 88),
-    Column("probe", "PROBE", 15, 87),
-    Column("lead", "LEAD", 4, 70, right=True),
-    Column("balance", "BALANCE", BAR_WIDTH, 42),
-    Column("regions", "REGIONS", 7, 60, right=True),
-    Column("slow", "SLOW", 4, 30, right=True),
-    Column("cpu", "CPU", 5, 50, right=True),
-    Column("mem", "MEM", 5, 45, right=True),
-    Column("flow", "IN   OUT/s", 11, 35),
-    Column("address", "ADDRESS", 14, 10),
-)
-_MEMBER_COLUMNS = (
-    Column("role", "ROLE", 8, 90),
-    Column("docker", "DOCKER", 10, 88),
-    Column("probe", "PROBE", 15, 87),
-    Column("others", "PEERS OK", 8, 80),
-    Column("names", "LEADER", 7, 40),
-    Column("term", "TERM", 5, 50, right=True),
-    Column("cpu", "CPU", 5, 30, right=True),
-    Column("mem", "MEM", 5, 25, right=True),
-)
-NEAR_LIMIT_SHARE = 0.9  # share of the memory limit from which on the value is a warning
-COLUMN_NAMES = tuple(c.key for c in _STORE_COLUMNS)
-REGION_KINDS = ("miss-peer", "down-peer", "pending-peer", "extra-peer", "offline-peer")
-_REGION_WORDS = ("miss", "down", "pending", "extra", "offline")
-_REGION_BRIEF = ("miss", "down", "pend", "extra", "off")
-MAX_NAME_WIDTH = 22
+_TARGET_ROLES = (Role.PD, Role.STORE, *PLAIN_ROLES, Role.LOAD)  # in the order of the table's rows
+BODY_OFFSET = (2, 1)  # of the first cell of the body from the corner of the frame
 
 
-@lru_cache(maxsize=8)
-def _sort_names(names: tuple[str, ...]) -> tuple[str, ...]:
-    """Return the names in natural order: tikv2 before tikv10."""
-    return tuple(sorted(names, key=natural_sort_key))
-
-
-def _list_names(cluster: Cluster, role: Role, seen: Mapping[str, object]) -> tuple[str, ...]:
-    instances = (s for s, c in cluster.instances.items() if c.role is role)
-    return _sort_names(tuple(dict.fromkeys((*seen, *instances))))
-
-
-@lru_cache(maxsize=8)
-def _build_name_column(names: tuple[str, ...]) -> Column:
-    """Return a name column with room for every name, its glyph and the mark of an injection."""
-    return fit_column(_NAME_COLUMN, [f"● {clean_text(n)} ◆" for n in names], MAX_NAME_WIDTH)
-
-
-def _build_count(value: int | None, *, zero: str = "t") -> Span:
-    if value is None:
-        return (format_optional(value), "dim")
-    return (format_optional(value), zero if value == 0 else "t")
-
-
-def _build_slow_score(score: int | None) -> Span:
-    if score is None:
-        return (format_optional(score), "dim")
-    if score >= 80:
-        return (format_optional(score), "bad")
-    return (format_optional(score), "warn" if score > 1 else "t")
-
-
-def draw_share_bar(value: int, maximum: int, size: int = BAR_WIDTH) -> str:
-    """Draw a value as its share of the maximum, in halves of a cell; a value above zero always shows."""
-    halves = max(1, round(2 * size * value / maximum)) if value and maximum else 0
-    return "━" * (halves // 2) + "╸" * (halves % 2)
-
-
-def _build_name(glyph: Span, name: str, marks: Mapping[str, str]) -> Line:
-    """Return a glyph with the component's name, and a diamond if this console has injected a fault into it."""
-    return line(glyph, (f" {name}", "strong"), (" ◆" if name in marks else "", "act"))
-
-
-def _build_host(instance: Instance | None) -> dict[str, Cell]:
-    return {"host": (instance.host, "t")} if instance is not None and instance.host else {}
-
-
-class Topology(Pane):
-    """The cluster as rows; the selected one is the target of `inject` and `details`."""
-
-    number = 1
-    title = "Topology"
-    BINDINGS = build_bindings(Where.TOPOLOGY)
-
-    _unfiltered_rows = 6  # rows of the pane without a filter
-    _initial_cursor = ""  # the row that was selected before any store was known
-    _cursor_placed = False  # whether a store has been selected since
+class Topology(TopologyTable):
+    """The map, unless the operator asks for the table or filters its rows."""
 
     def __init__(self, *, id: str | None = None) -> None:  # noqa: A002  (Textual's name)
         super().__init__(id=id)
-        self._steady = SteadyFigures()
-        self._most_leaders = 0  # of any store
-        self._store_rows: tuple[object, list[Row]] = None, []  # after the table and the names that they were made for
+        self.wants_table = False
+        self._content: MapContent | None = None  # of the map that is shown
+        self._canvas = Canvas(0, 0)
+        self._drawn_map: tuple[MapContent, int, int, list[Row]] | None = None  # content, size, and the rows for them
 
-    def rebuild(self) -> None:
-        """Select a store first: it is the usual target, and a PD leader should not be hit by accident."""
-        stores = _list_names(self.view.cluster, Role.STORE, self.view.cluster.stores)
-        if stores and not self._cursor_placed:
-            if self.cursor == self._initial_cursor:  # the operator has not moved the cursor
-                self.cursor = min(stores, key=natural_sort_key)
-            self._cursor_placed = True
-        super().rebuild()
-        if not self._cursor_placed:
-            self._initial_cursor = self.cursor
+    @property
+    def shows_table(self) -> bool:
+        """Whether the table stands in place of the map."""
+        return self.wants_table or bool(self.filter_text)
 
-    # rows
+    def switch_form(self) -> None:
+        """Show the table in place of the map, or the map again."""
+        self.wants_table = not self.shows_table
+        self.set_filter("")
+        self.move_cursor(0)
+
+    def list_keys(self) -> list[str]:
+        if self._content is None:
+            return super().list_keys()
+        cluster = self.view.cluster
+        return [name for role in _TARGET_ROLES for name in list_components(cluster, role, voters=False)]
 
     def build_rows(self, columns: int) -> list[Row]:
         cluster = self.view.cluster
-        self._most_leaders = max((s.pd.leaders or 0 for s in cluster.stores.values() if s.pd is not None), default=0)
-        # A component has a row if any source knows it: an instance without a store in PD, and the reverse.
-        all_members = _list_names(cluster, Role.PD, cluster.members)
-        all_stores = _list_names(cluster, Role.STORE, cluster.stores)
-        members = list(filter(self._is_shown, all_members))
-        stores = list(filter(self._is_shown, all_stores))
-        all_plain = [
-            n for r in (*PLAIN_ROLES, Role.LOAD) for n in list_components(cluster, r) if n not in cluster.stores
-        ]
-        plain = list(filter(self._is_shown, all_plain))
-        if not all_stores and not all_members:
-            return build_empty_state(
-                columns, "PD members and stores appear here with the first answers.", _describe_wait(self.view)
-            )
-        first = _build_name_column((*all_stores, *all_members, *all_plain))
-        hosts = sorted({c.host for c in cluster.instances.values() if c.host}, key=natural_sort_key)
-        place = (fit_column(_HOST_COLUMN, [clean_text(h) for h in hosts], MAX_HOST_WIDTH),) if hosts else ()
-        rows: list[Row] = []
-        if members:
-            table = fit_grid((replace(first, title="PD"), *place, *self._name_columns(_MEMBER_COLUMNS)), columns)
-            rows.append(Row(table.build_header()))
-            rows += [
-                Row(key=n, draw=partial(self._build_member_row, table, cluster.members.get(n) or Member(n)))
-                for n in members
-            ]
-        if stores or plain:
-            table = fit_grid((first, *place, *self._name_columns(self._choose_columns())), columns)
-            rows += ([Row(EMPTY_LINE)] if rows else []) + [Row(table.build_header())]
-            if self._store_rows[0] != (table, stores):
-                self._store_rows = (
-                    (table, stores),
-                    [Row(key=n, draw=partial(self._build_store_row, table, n)) for n in stores],
-                )
-            rows += self._store_rows[1]
-            rows += [Row(key=n, draw=partial(self._build_plain_row, table, n)) for n in plain]
-        if not rows:
-            rows.append(Row(line(("no row matches the filter", "dim"))))
-        rows += [Row(EMPTY_LINE), Row(self._build_region_line(columns))]
-        if hosts:
-            rows.append(Row(self._build_host_line(hosts, columns)))
-        if any(c.zone for c in cluster.instances.values()):
-            rows.append(Row(self._build_zone_line(columns)))
-        troubles = find_troubles(cluster)
-        rows += [Row(line(("▲ ", "warn"), (clean_text(t.text), "t"))) for t in troubles[:MAX_TROUBLES]]
-        if len(troubles) > MAX_TROUBLES:
-            rows.append(Row(line((f"  and {len(troubles) - MAX_TROUBLES} more like these", "dim"))))
-        self._unfiltered_rows = max(self._unfiltered_rows, len(rows)) if self.filter_text else len(rows)
-        return rows
+        if self.shows_table or not (cluster.stores or cluster.members):
+            self._content = None
+            return super().build_rows(columns)
+        rows = self.body_height
+        self._content = MapReader(self.view, self.cursor).read_content(max(1, rows - LABEL_ROWS))
+        if self._drawn_map is None or self._drawn_map[:3] != (self._content, columns, rows):
+            self._drawn_map = (self._content, columns, rows, self._draw_map(self._content, columns, rows))
+        return self._drawn_map[3]
 
-    @property
-    def _engine(self) -> str:
-        """The source of the instances."""
-        return self.view.cluster.traits.source
+    def _draw_map(self, content: MapContent, columns: int, rows: int) -> list[Row]:
+        self._canvas = Canvas(columns, rows)
+        plan = plan_boxes(content, columns, rows)
+        if plan is None:
+            draw_stack(self._canvas, content, rows)
+        else:
+            draw_boxes(self._canvas, content, plan)
+        return [Row(row) for row in self._canvas.to_lines()]
 
-    def _name_columns(self, columns: Iterable[Column]) -> Iterator[Column]:
-        title = name_vantage("docker", self.view.cluster).upper()
-        return (replace(c, title=title) if c.key == "docker" else c for c in columns)
+    def move_cursor(self, rows: int) -> None:
+        names = self.list_keys()
+        if self._content is None or self.cursor not in names:
+            super().move_cursor(rows)
+        else:
+            self.select_row(names[max(0, min(len(names) - 1, names.index(self.cursor) + rows))])
 
-    def _choose_columns(self) -> tuple[Column, ...]:
-        """Return the columns from the settings, in their order, or all."""
-        by_key = {c.key: c for c in _STORE_COLUMNS}
-        chosen = tuple(by_key[key] for key in getattr(self.app, "columns", ()) if key in by_key)
-        return chosen or _STORE_COLUMNS
+    def action_top(self) -> None:
+        self.move_cursor(-len(self.list_keys()))
 
-    def _is_shown(self, name: str) -> bool:
-        """Return whether a component matches the filter, by its name and state words but not by its numbers."""
-        if not self.filter_text:
-            return True
-        cluster = self.view.cluster
-        store = cluster.stores.get(name)
-        member = cluster.members.get(name)
-        words = [name, describe_instance(cluster.instances.get(name))[0]]
-        if store is not None:
-            words += [describe_pd_state(store.pd)[0], cluster.get_port_probe(name).reach.value]
-        if member is not None:
-            probe = find_member_probe(cluster, name)
-            words += ["leader" if name == cluster.leader else "follower", probe.reach.value if probe else ""]
-        return is_match(self.filter_text, " ".join(words))
+    def action_bottom(self) -> None:
+        self.move_cursor(len(self.list_keys()))
 
-    def count_wanted_rows(self) -> int:
-        """Return the height that shows all rows without a filter."""
-        return self._unfiltered_rows + 2
+    def select_row(self, key: str) -> bool:
+        if self._content is None:
+            return super().select_row(key)
+        if key not in self.list_keys():
+            return False
+        self.cursor = key
+        self._cursor_placed = True
+        self.rebuild()
+        return True
 
-    def _build_member_row(self, table: Grid, member: Member) -> Line:
-        view = self.view
-        instance = view.cluster.instances.get(member.name)
-        others = count_healthy_votes(member.name, view.cluster.members)
-        leader = view.cluster.leader
-        follows_other = member.leader is not None and leader is not None and member.leader != leader
-        values: dict[str, Cell] = {
-            "name": _build_name(self._build_glyph(member.name), member.name, list_injected_kinds(view)),
-            "role": self._build_role(member),
-            **_build_host(instance),
-            "docker": self._build_docker_state(instance),
-            "probe": self._build_probe(member.name, find_member_probe(view.cluster, member.name)),
-            "others": others,
-            "names": (member.leader or "—", "warn" if follows_other else "dim"),
-            "term": (format_optional(member.term), "dim" if member.term is None else "t"),
-            **self._build_usage(instance),
-        }
-        return table.build_row(values)
-
-    def _build_role(self, member: Member) -> Span:
-        """Return the member's role, or a dash if the member has never answered and no leader is known."""
-        if member.name == self.view.cluster.leader:
-            return ("leader", "accent")
-        heard = any(
-            p.reach.answered or p.last_ok is not None for p in self.view.cluster.get_probes(member.name).values()
-        )
-        return ("follower" if heard or self.view.cluster.leader else "—", "dim")
-
-    def _build_store_row(self, table: Grid, name: str) -> Line:
-        view = self.view
-        store = view.cluster.stores.get(name) or Store(name)
-        instance = view.cluster.instances.get(store.name)
-        pd = store.pd
-        slow = pd.slow_score if pd is not None else None
-        values: dict[str, Cell] = {
-            "name": _build_name(self._build_glyph(name), store.name, list_injected_kinds(view)),
-            "id": (format_optional(pd.id if pd else None), "dim"),
-            "pd": self._fade_if_stale(describe_pd_state(pd), "pd"),
-            "beat": self._fade_if_stale(describe_heartbeat(pd, view.now), "pd"),
-            **_build_host(instance),
-            "docker": self._build_docker_state(instance),
-            "probe": self._fade_if_stale(self._build_probe(name, view.cluster.get_port_probe(name)), "probes"),
-            "lead": _build_count(pd.leaders if pd else None, zero="dim" if pd is not None and pd.engine else "warn"),
-            "balance": (draw_share_bar(pd.leaders or 0, self._most_leaders) if pd else "", "area"),
-            "regions": _build_count(pd.regions if pd else None),
-            "slow": _build_slow_score(slow),
-            "address": (pd.address if pd else "—", "dim"),
-            **self._build_usage(instance),
-        }
-        return table.build_row(values)
-
-    def _build_plain_row(self, table: Grid, name: str) -> Line:
-        """Return the row of a load client or of a plain server, which has its title in place of PD's state."""
-        view = self.view
-        instance = view.cluster.instances.get(name)
-        role = find_role(view.cluster, name)
-        values: dict[str, Cell] = {
-            "pd": (role.traits.title, "dim"),
-            **_build_host(instance),
-            "docker": self._build_docker_state(instance),
-            **self._build_usage(instance),
-        }
-        glyph = ("●", "info") if instance and instance.state == "running" else ("○", "dim")
-        if role is not Role.LOAD:
-            glyph = self._build_glyph(name)
-            values["probe"] = self._fade_if_stale(self._build_probe(name, view.cluster.get_port_probe(name)), "probes")
-        return table.build_row({"name": _build_name(glyph, name, list_injected_kinds(view)), **values})
-
-    def _build_probe(self, name: str, probe: Probe | None) -> Span:
-        """Return the state of the probe; the round trip changes only when the difference means something."""
-        if probe is not None and probe.reach is Reach.OK and probe.rtt_ms is not None:
-            probe = replace(probe, rtt_ms=self._steady((name, "round trip"), probe.rtt_ms, probe.at, ROUND_TRIP_NOISE))
-        return describe_probe(probe, self.view.now)
-
-    def _build_usage(self, instance: Instance | None) -> dict[str, Span]:
-        stats = instance.stats if instance is not None else None
-        if instance is None or stats is None:
-            return {"cpu": ("—", "dim"), "mem": ("—", "dim")}
-        flows = [
-            None if rate is None else self._steady((instance.service, way), rate, stats.at, FLOW_NOISE)
-            for way, rate in (("in", stats.rx_rate), ("out", stats.tx_rate))
-        ]
-        flow = "  ".join(("—" if rate is None else format_bytes(rate)).rjust(4) for rate in flows)
-        cpu = "—"
-        memory = self._steady((instance.service, "memory"), stats.mem, stats.at, MEMORY_NOISE)
-        if stats.cpu_pct is not None:
-            cpu = f"{self._steady((instance.service, 'cpu'), stats.cpu_pct, stats.at, CPU_NOISE):.0f}%"
-        throttled = bool(stats.throttled_pct and stats.throttled_pct > 10)
-        near = bool(
-            stats.mem_limit and stats.mem > NEAR_LIMIT_SHARE * stats.mem_limit
-        )  # the kernel may kill a process soon
-        return {
-            "cpu": (cpu, "warn" if throttled else "t"),
-            "mem": (format_bytes(memory), "warn" if near else "t"),
-            "flow": (flow, "dim"),
-        }
-
-    def _build_glyph(self, name: str) -> Span:
-        """Return the glyph of a server, or that for an unknown state if all sources are stale."""
-        blind = all(is_source_stale(self.view, source) for source in (self._engine, "pd", "probes"))
-        return ("○", "dim") if blind else choose_glyph(self.view.cluster, name, self.view.now)
-
-    def _build_docker_state(self, instance: Instance | None) -> Span:
-        return self._fade_if_stale(
-            describe_instance(instance, engine_asked=bool(self.view.cluster.instances)), self._engine
-        )
-
-    def _fade_if_stale(self, word: Span, source: str) -> Span:
-        """Return the word in grey if its source is stale: it may no longer be true."""
-        return (word[0], "faint") if is_source_stale(self.view, source) else word
-
-    def _build_host_line(self, hosts: list[str], columns: int) -> Line:
-        """Return each host with the number of its components that run, or since when its engine is silent."""
-        instances = self.view.cluster.instances.values()
-        parts = list[Line]()
-        for host in hosts:
-            here = [c for c in instances if c.host == host]
-            source = self.view.cluster.sources.get(f"docker@{host}")
-            if source is not None and not source.ok:
-                state: Span = (f"no engine {format_age(self.view.now - source.since)}", "warn")
-            else:
-                running = sum(c.state == "running" for c in here)
-                state = (f"{running}/{len(here)}", "t" if running == len(here) else "bad")
-            parts.append(line((f"{host} ", "dim"), state))
-        return join_parts([line(("hosts ", "head"), parts[0][0], *parts[0][1:]), *parts[1:]], columns, (" · ", "faint"))
-
-    def _build_zone_line(self, columns: int) -> Line:
-        """Return each zone with the number of its components that run."""
-        running_by_zone: dict[str, list[bool]] = {}
-        for instance in self.view.cluster.instances.values():
-            if instance.zone:
-                running_by_zone.setdefault(instance.zone, []).append(instance.state == "running")
-        parts = [
-            line((f"{zone} ", "dim"), (f"{sum(states)}/{len(states)}", "t" if all(states) else "bad"))
-            for zone, states in sorted(running_by_zone.items(), key=lambda item: natural_sort_key(item[0]))
-        ]
-        return join_parts([line(("zones ", "head"), *parts[0]), *parts[1:]], columns, (" · ", "faint"))
-
-    def _build_region_line(self, columns: int) -> Line:
-        regions = self.view.cluster.regions
-        if regions.total is None and not regions.counts:
-            return line(("regions ", "head"), ("not answered yet", "dim"))
-        full, brief = (self._build_region_counts(words) for words in (_REGION_WORDS, _REGION_BRIEF))
-        for parts, gap in ((full, " · "), (full, "  "), (brief, "  ")):
-            row = join_parts(parts, 1000, (gap, "faint"))
-            if measure_width(row) <= columns:
-                return row
-        return join_parts(brief, columns, (" ", "faint"))
-
-    def _build_region_counts(self, words: tuple[str, ...]) -> list[Line]:
-        """Return the number of regions and the count for each kind of trouble, under these names."""
-        regions = self.view.cluster.regions
-        total = "—" if regions.total is None else format_count(regions.total)
-        parts: list[Line] = [line(("regions ", "head"), (total, "strong"))]
-        for word, kind in zip(words, REGION_KINDS, strict=True):
-            n = regions.counts.get(kind)
-            if not n:
-                tone = "dim"
-            elif kind in ("down-peer", "miss-peer"):
-                tone = "bad"
-            else:
-                tone = "warn"
-            parts.append(line((f"{word} ", "dim"), ("—" if n is None else format_count(n), tone)))
-        return parts
+    def on_click(self, event: events.Click) -> None:
+        """Select the component under the mouse; a double click chooses it."""
+        name = self._canvas.find_name(event.x - BODY_OFFSET[0], event.y - BODY_OFFSET[1])
+        if self._content is not None and self.select_row(name) and event.chain > 1:
+            self.action_choose()
 
     # frame
 
     def build_status(self) -> Line:
-        stale_source = find_stalest_source(self.view, ("docker", "kube", "pd", "probe", "tikv"))
-        if stale_source is None:
+        selected = line(("▸ ", "accent"), (self.cursor, "t")) if self._content is not None and self.cursor else ()
+        switch = line(("v", "key"), (" map" if self.shows_table else " table", "dim"))
+        return super().build_status() or join_parts([selected, switch], self.body_width)
+
+    def build_footer(self) -> Line:
+        """Return what the map cannot draw, then the legend of what it draws now."""
+        content = self._content
+        if content is None:
             return EMPTY_LINE
-        source, seconds = stale_source
-        why = f" {source.error}" if source.error else ""
-        return line((f"{source.name} stale {format_age(seconds)}", "warn"), (why, "dim"))
+        parts = list[Line]()
+        if content.leaderless:
+            total = pluralize(self.view.cluster.region_list.total, "region")
+            parts.append(line(LOST_LEADER_CELL, (f" {content.leaderless} of {total} have no leader", "bad")))
+        elif troubles := find_troubles(self.view.cluster):
+            parts.append(line(("▲ ", "warn"), (troubles[0].text, "t")))
+        states = {node.get_link_state(link) for node in content.nodes for link in Links}
+        legend = [*(LINK_MARKS[state] for state in LINK_MARKS if state in states)]
+        if any(node.is_injected for node in content.nodes):
+            legend.append((INJECTED_MARK, "injected"))
+        if any(len(node.stores) == 1 for node in content.nodes):
+            legend += [(LEADER_CELL, "leader"), (FOLLOWER_CELL, "follower")]
+        parts += [line(glyph, (f" {word}", "dim")) for glyph, word in legend]
+        return join_parts(parts, self.body_width - 2, ("  ", "t"))
 
     def build_summary(self) -> list[Line]:
-        view = self.view
-        cluster = view.cluster
-        if not cluster.stores:
-            return [line((_describe_wait(view) or "no store has answered yet", "dim"))]
-        up = sum(choose_glyph(cluster, name, view.now)[0] == "●" for name in cluster.stores)
-        total = len(cluster.stores)
-        hurt = sum(cluster.regions.counts.get(kind, 0) for kind in REGION_KINDS)
-        stale = self.build_status()
-        return [
-            stale,
-            line((f"{up}/{total} stores up", "ok" if up == total else "bad")),
-            line((f"PD leader {cluster.leader}", "t")) if cluster.leader else line(("no PD leader", "bad")),
-            line((f"{format_count(hurt)} regions unhealthy", "warn")) if hurt else line(("regions ok", "t")),
-        ]
-
-
-def _describe_wait(view: View) -> str:
-    return f"waiting for {view.starting}" if view.starting else ""
+        ailments = build_story(self.view).ailments
+        ailing = [line(choose_ailment_glyph(each), f" {name} {each.word}") for name, each in ailments.items()]
+        return [self.build_staleness(), *ailing] if ailing else super().build_summary()

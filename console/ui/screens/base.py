@@ -35,6 +35,7 @@ class ConsoleScreen(Screen[None], inherit_bindings=False):
 
     BINDINGS = build_bindings(Where.SCREEN)
     AUTO_FOCUS = ""
+    HAS_CHART: ClassVar[bool] = False  # whether it always shows the chart, and so the check under that
     MAIN_LIST: ClassVar[type[Listing] | None] = None
     PLACES: ClassVar[tuple[Where, ...]] = (Where.OVER, Where.SCREEN)
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
@@ -91,7 +92,7 @@ class ConsoleScreen(Screen[None], inherit_bindings=False):
 
     def compose(self) -> ComposeResult:
         yield Header().data_bind(ConsoleScreen.view, ConsoleScreen.quiet)
-        yield Bars().data_bind(ConsoleScreen.view)
+        yield Bars(has_chart=self.HAS_CHART).data_bind(ConsoleScreen.view)
         yield from self.compose_body()
         yield Footer()
 

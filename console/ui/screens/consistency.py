@@ -7,13 +7,16 @@ from itertools import groupby
 from textual.app import ComposeResult
 from textual.reactive import reactive
 
-from console.model import consistency
 from console.model.consistency import CheckPreview, CheckRequest, CheckState, Ending, Operation, format_counts
+from console.model.private_text import hide_private
 from console.model.view import Sight, View
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.overlays.base import Overlay
+from console.ui.panes.check_line import DONE_LOOK, LOOK_BY_CELL
+from console.ui.panes.throughput import ThroughputChart
 from console.ui.styled_text import EMPTY_LINE, Line, clip, join_parts, line, pad, wrap
+from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row
 
 from .base import ConsoleScreen
@@ -21,16 +24,9 @@ from .kinds import PlayableScreen
 
 LABEL_WIDTH = 10
 SECONDS_PER_CELL = (0.25, 0.5, 1.0, 2.0, 5.0, 15.0, 60.0)
+MAX_OWN_ZOOM = 2  # beyond a second a cell, the lanes scroll
 AXIS_STEP = 20  # cells between two times
-# The glyph, the style and the word of each cell that is not plainly done.
-_LOOK_BY_CELL = {
-    consistency.WAITING_CELL: ("─", "dim", "waiting"),
-    consistency.FAILED_CELL: ("x", "warn", "not done"),
-    consistency.UNKNOWN_CELL: ("?", "act", "unknown"),
-    consistency.EVIDENCE_CELL: ("!", "alarm", "contradiction"),
-    consistency.IDLE_CELL: (" ", "t", ""),
-}
-_DONE_LOOK = ("▪", "ok", "done")
+MIN_CHART_SCREEN_ROWS = 36
 
 
 class CheckDialog(Overlay):
@@ -91,9 +87,9 @@ def draw_lanes(view: View, check: CheckState, cell_s: float, columns: int) -> li
     axis = line(*_label(""), ((" " * indent + times)[:cells], "dim"))
     rows = [axis, line(*_label("faults"), *_draw_faults(view, began, end, cell_s))]
     for client, lane in enumerate(check.draw_lanes(began, cell_s, cells)):
-        looks = groupby(_LOOK_BY_CELL.get(cell, _DONE_LOOK) for cell in lane)
+        looks = groupby(LOOK_BY_CELL.get(cell, DONE_LOOK) for cell in lane)
         rows.append(line(*_label(f"client {client}"), *((look[0] * len(list(run)), look[1]) for look, run in looks)))
-    legend = (line((g, style), (f" {word}", "dim")) for g, style, word in (_DONE_LOOK, *_LOOK_BY_CELL.values()) if word)
+    legend = (line((g, style), (f" {word}", "dim")) for g, style, word in (DONE_LOOK, *LOOK_BY_CELL.values()) if word)
     return [*rows, line(*_label(""), *join_parts(legend, cells, ("  ", "t")))]
 
 
@@ -151,7 +147,22 @@ class Lanes(Listing):
     """The lanes, and under them the contradiction."""
 
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
-    zoom = 1  # in `SECONDS_PER_CELL`
+    _chosen_zoom: int | None = None  # in `SECONDS_PER_CELL`
+
+    @property
+    def zoom(self) -> int:
+        """The scale that the operator has chosen; until then the finest one that shows the whole check."""
+        check = self.view.cluster.consistency
+        if self._chosen_zoom is not None:
+            return self._chosen_zoom
+        length_s = check.ticks[-1].ended - check.began if check is not None and check.ticks else 0.0
+        cells = self.body_width - LABEL_WIDTH
+        return next((n for n in range(MAX_OWN_ZOOM) if SECONDS_PER_CELL[n] * cells >= length_s), MAX_OWN_ZOOM)
+
+    def change_zoom(self, steps: int) -> None:
+        """Show more time in a cell, or less."""
+        self._chosen_zoom = min(max(self.zoom + steps, 0), len(SECONDS_PER_CELL) - 1)
+        self.rebuild()
 
     def watch_view(self) -> None:
         self.rebuild()
@@ -177,7 +188,7 @@ class Lanes(Listing):
             ("result", f"{format_counts(judgement)}; {check.not_done:,} not done"),
             ("writes", f"stalled for {check.longest_gap_s:.1f} s at the longest, in one of the key ranges"),
             ("trouble", check.trouble),
-            ("history", check.history),
+            ("history", hide_private(check.history) if self.view.is_presented else check.history),
         )
         for label, text in facts:
             rows += (
@@ -191,6 +202,7 @@ class Lanes(Listing):
 class ConsistencyScreen(PlayableScreen, inherit_bindings=False):
     """The screen for `C`, once a check has begun."""
 
+    CSS_PATH = find_style_sheets("consistency")
     MAIN_LIST = Lanes
     BINDINGS = [
         binding for where in (Where.DEMO, Where.REPLAY, Where.CHECK, Where.SCREEN) for binding in build_bindings(where)
@@ -198,6 +210,10 @@ class ConsistencyScreen(PlayableScreen, inherit_bindings=False):
 
     def compose_body(self) -> ComposeResult:
         yield Lanes().data_bind(ConsoleScreen.view)
+        yield ThroughputChart().data_bind(ConsoleScreen.view)
+
+    def on_resize(self) -> None:  # type: ignore[override]
+        self.query_one(ThroughputChart).display = self.app.size.height >= MIN_CHART_SCREEN_ROWS
 
     def list_places(self) -> tuple[Where, ...]:
         return (*self.list_playing_places(), Where.CHECK, Where.OVER, Where.SCREEN)
@@ -227,6 +243,4 @@ class ConsistencyScreen(PlayableScreen, inherit_bindings=False):
         self.console.operator.control_check("fresh" if check is not None and check.stale_reads else "stale")
 
     def action_scale(self, steps: int) -> None:
-        lanes = self.query_one(Lanes)
-        lanes.zoom = min(max(lanes.zoom + steps, 0), len(SECONDS_PER_CELL) - 1)
-        lanes.rebuild()
+        self.query_one(Lanes).change_zoom(steps)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from textual import events, on
+from textual import on
 from textual.app import ComposeResult
 from textual.layout import Layout
 from textual.timer import Timer
@@ -13,10 +13,11 @@ from textual.widget import Widget
 from console.model.component import natural_sort_key
 from console.model.view import Sight, View
 from console.ui.keys import Key, Where, build_bindings, list_keys
-from console.ui.layout import LayoutInput, PaneLayout, can_open_pane, choose_strip_height, is_wide
+from console.ui.layout import COMPACT_SCREEN, LayoutInput, PaneLayout, has_size
+from console.ui.messages import RevertRequested
 from console.ui.panes.base import Pane
 from console.ui.panes.diagnosis import DiagnosisView
-from console.ui.panes.faults import Faults, count_fault_rows
+from console.ui.panes.faults import Faults
 from console.ui.panes.strip import Strip
 from console.ui.panes.throughput import Throughput
 from console.ui.panes.timer import DetectionTimer
@@ -30,17 +31,15 @@ ONCE_MORE = "esc again ends the demo"
 ONCE_MORE_S = 3.0
 
 
-def _summarize_for_layout(view: View) -> tuple[int, ...]:
-    """Return everything in a view that the layout depends on."""
-    cluster = view.cluster
-    components = len(cluster.stores), len(cluster.members), len(cluster.instances), len(cluster.sql_servers)
-    return *components, count_fault_rows(view), view.diagnosis is None
+def _list_what_keys_need(view: View) -> tuple[bool, ...]:
+    """Return whether there is a fault to revert, evidence to show, and something for a card."""
+    return bool(view.active), view.diagnosis is not None, bool(view.timers or view.cluster.consistency)
 
 
 class Panes(Widget):
-    """The container of the five panes."""
+    """The container of the five panes and the timeline."""
 
-    def __init__(self, arrangement: Layout, *panes: Pane) -> None:
+    def __init__(self, arrangement: Layout, *panes: Widget) -> None:
         super().__init__(*panes)
         self._arrangement = arrangement
 
@@ -53,6 +52,7 @@ class Panes(Widget):
 class Dashboard(PlayableScreen, inherit_bindings=False):
     """The main screen, which shows the whole cluster and starts every action."""
 
+    HAS_CHART = True
     # Replay and demo come first: without a record or a chapter, their keys have another meaning.
     BINDINGS = [
         *build_bindings(Where.DEMO),
@@ -72,37 +72,30 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
 
     def compose_body(self) -> ComposeResult:
         self.topology = Topology(id="topology")
+        self.faults = Faults(id="faults")
+        self.diagnosis = DiagnosisView(id="diagnosis")
         self.panes: tuple[Pane, ...] = (
             self.topology,
             Throughput(id="throughput"),
-            Faults(id="faults"),
-            DetectionTimer(self.console.get_session_time, id="timer"),
-            DiagnosisView(id="diagnosis"),
+            self.faults,
+            DetectionTimer(id="timer"),
+            self.diagnosis,
         )
         for pane in self.panes:
             pane.data_bind(ConsoleScreen.view)
-        yield Panes(PaneLayout(self.build_layout_input), *self.panes)
-        yield Strip(id="strip").data_bind(ConsoleScreen.view)
+        layout = PaneLayout(lambda: LayoutInput(self.open_pane, self.zoomed))
+        yield Panes(layout, *self.panes, Strip(id="strip").data_bind(ConsoleScreen.view))
 
     def set_up(self) -> None:
         self.panes[self.open_pane].focus()
 
-    def build_layout_input(self) -> LayoutInput:
-        """Return the input of the layout besides the size."""
-        view = self.view
-        topology_rows = self.topology.count_wanted_rows()
-        return LayoutInput(
-            self.open_pane, self.zoomed, topology_rows, count_fault_rows(view), view.diagnosis is not None
-        )
-
-    def on_resize(self, event: events.Resize) -> None:
-        self.query_one(Strip).styles.height = choose_strip_height(event.size.height)
+    def on_resize(self) -> None:  # type: ignore[override]
         self.call_after_refresh(self.refresh_chrome)  # the size decides whether `enter` opens a pane
 
     def watch_view(self, old: View, new: View) -> None:
         super().watch_view(old, new)
-        if _summarize_for_layout(old) != _summarize_for_layout(new):
-            self.call_after_refresh(self.refresh_layout)
+        if _list_what_keys_need(old) != _list_what_keys_need(new):
+            self.refresh_chrome()
         if new.sight is not old.sight:
             self.call_after_refresh(self._open_sight)
 
@@ -127,8 +120,8 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
 
     @property
     def folded(self) -> bool:
-        """True if every pane is one line, because the screen has no room for an open one."""
-        return not (self.zoomed or is_wide(self.size) or can_open_pane(self.query_one(Panes).size.height))
+        """True if the pane with the focus has only one line, so that it opens on the whole screen."""
+        return not self.zoomed and self.pane.collapsed
 
     @property
     def target(self) -> str:
@@ -145,8 +138,12 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         return (*places, Where.DASHBOARD, Where.SCREEN, Where.LIST)
 
     def footer_keys(self) -> list[tuple[Key, bool]]:
-        """Return the keys for the footer. In a drill the key for the next chapter buys a hint, and says so."""
-        keys = super().footer_keys()
+        """Return the keys that have something to act on.
+
+        In a drill the key for the next chapter buys a hint, and says so.
+        """
+        needed = dict(zip(("undo", "evidence", "card"), _list_what_keys_need(self.view), strict=True))
+        keys = [(key, works) for key, works in super().footer_keys() if needed.get(key.id, True)]
         if self.view.drill is None or self.overlay is not None:
             return keys
         hint = next(key.label for key in list_keys(Where.DRILL) if key.action == "next")
@@ -158,8 +155,9 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
             index = self.panes.index(focused)
             if index != self.open_pane:
                 self.open_pane = index
-                if self.zoomed or not is_wide(self.size) or count_fault_rows(self.view):
+                if self.zoomed or not has_size(self.size, COMPACT_SCREEN):
                     self.refresh_layout()
+                    self.call_after_refresh(self.refresh_chrome)
             if self.overlay is not None:  # a click beside a dialog closes it
                 self.close_overlay()
 
@@ -201,9 +199,9 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         injection = next((i for i in self.view.active if i.id == pane.injection), None)
         if injection is not None:
             self.console.show_details(injection.targets[0].service if injection.targets else injection.component)
-        elif pane.kind and self.console.read_only:
+        elif self.console.read_only:
             self.console.show_notice(self.console.read_only_message, "warn")
-        elif pane.kind:
+        else:
             await self.action_inject()
 
     @on(Listing.Moved)
@@ -222,29 +220,57 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         return super().check_action(action, parameters)
 
     async def action_inject(self) -> None:
-        """Inject into the selected target; with the catalogue in focus, inject the selected kind."""
-        from console.ui.overlays.inject import KindPicker, TargetPicker, can_inject
-        from console.ui.overlays.preview import PreviewForm
+        """Open the catalogue for the selected target."""
+        from console.ui.overlays.inject import KindPicker
 
-        kind = self.pane.kind if isinstance(self.pane, Faults) else ""
-        entry = next((e for e in self.view.faults if e.fault.kind == kind), None)
         if not self.console.connected:
             self.console.show_notice("not connected yet", "warn")
-        elif entry is not None and not entry.availability.ok:
-            self.console.show_notice(f"{kind} cannot work here: {entry.availability.reason}", "warn")
-        elif entry is not None and can_inject(self.view, entry.fault, self.target):
-            fault = entry.fault
-            await self.open_overlay(PreviewForm(fault, self.target, build_previous=lambda: TargetPicker(fault)))
-        elif entry is not None:
-            await self.open_overlay(TargetPicker(entry.fault))
         elif self.target:
             await self.open_overlay(KindPicker(self.target))
         else:
             self.console.show_notice("no target yet: wait until stores and PD members appear in the topology", "warn")
 
+    def action_undo(self) -> None:
+        """Revert the only fault. Of several, revert the selected one once the operator can see which that is."""
+        active = self.view.active
+        if not active:
+            self.console.show_notice("nothing is injected", "info")
+        elif len(active) == 1:
+            self.post_message(RevertRequested(active[0].id))
+        elif self.pane is self.faults and not self.folded:
+            self.post_message(RevertRequested(self.faults.injection))
+        else:
+            self._show_pane(self.faults)
+            self.console.show_notice("several faults are live: j and k select one, x reverts it", "info")
+
+    def action_table(self) -> None:
+        self.topology.switch_form()
+        self._show_pane(self.topology)
+
+    def action_evidence(self) -> None:
+        is_shown = self.zoomed and self.pane is self.diagnosis
+        self._show_pane(self.diagnosis)
+        if is_shown or not self.zoomed:
+            self.action_zoom()
+
+    def action_card(self) -> None:
+        from console.ui.screen_copies import save_card
+
+        self.console.show_notice(*save_card(self.console.view, self.console.screenshot_dir))
+
+    def _show_pane(self, pane: Pane) -> None:
+        """Give a pane the focus, and the whole screen if its place has only one line."""
+        is_one_line = pane.collapsed and not self.zoomed and has_size(self.size, COMPACT_SCREEN)
+        self.open_pane = self.panes.index(pane)
+        self.set_focus(pane)
+        if is_one_line:
+            self.action_zoom()
+        self.refresh_layout()
+
     def action_pane(self, number: int) -> None:
+        is_all_folded = all(pane.collapsed for pane in self.panes)
         self.panes[number - 1].focus()
-        if self.folded:
+        if is_all_folded:
             self.action_zoom()
 
     def action_unfold(self) -> None:
@@ -257,14 +283,14 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         self.panes[(self.open_pane - 1) % len(self.panes)].focus()
 
     def action_pane_left(self) -> None:
-        self._focus_neighbour({3: 0, 4: 1} if count_fault_rows(self.view) else {1: 0, 3: 2, 4: 2})
+        self._focus_neighbour(self.topology)
 
     def action_pane_right(self) -> None:
-        self._focus_neighbour({0: 3, 1: 4, 2: 4} if count_fault_rows(self.view) else {0: 1, 2: 4})
+        self._focus_neighbour(self.diagnosis)
 
-    def _focus_neighbour(self, neighbours: dict[int, int]) -> None:
-        if is_wide(self.size) and not self.zoomed and self.open_pane in neighbours:
-            self.panes[neighbours[self.open_pane]].focus()
+    def _focus_neighbour(self, pane: Pane) -> None:
+        if has_size(self.size, COMPACT_SCREEN) and not self.zoomed:
+            pane.focus()
 
     def action_retry(self) -> None:
         self.console.connect()
@@ -273,7 +299,9 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         self.console.show_screen("regions")
 
     def zoom_stores(self) -> None:
-        """Show Topology on the whole screen, with a store selected."""
+        """Show the table of Topology on the whole screen, with a store selected."""
+        if not self.topology.shows_table:
+            self.topology.switch_form()
         self.set_focus(self.topology)
         if self.target not in self.view.cluster.stores:
             self.topology.select_row(min(self.view.cluster.stores, key=natural_sort_key, default=""))
@@ -282,7 +310,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
 
     def action_zoom(self) -> None:
         self.zoomed = not self.zoomed
-        self.query_one(Strip).display = not self.zoomed
+        self.diagnosis.shows_evidence = self.zoomed
         self.refresh_layout()
         self.call_after_refresh(self.refresh_chrome)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 
 from textual import on
@@ -35,6 +36,7 @@ from .base import ConsoleScreen
 
 RELOAD_PERIOD_S = 2.0
 USAGE_WIDTH = 46
+_LEAD_PATTERN = re.compile(r"(\[\d{4}/[^]]{1,40}\] )(\[[A-Z]{4,5}\])( \[[^] ]{1,60}:\d+\])?")
 VANTAGE_COLUMNS = (
     Column("who", "VANTAGE POINT", 16, 100),
     Column("says", "STATE", 16, 95),
@@ -84,7 +86,7 @@ def list_vantage_reports(view: View, component: str) -> list[VantageReport]:
             _report_probe(f"pd {name}", probe, now) for name, probe in sorted(cluster.get_probes(component).items())
         ]
         details = f"leader {member.leader or '—'} · term {format_optional(member.term)}"
-        out.append(VantageReport("other members", count_healthy_votes(component, cluster.members), None, details))
+        out.append(VantageReport("other members", count_healthy_votes(component, cluster), None, details))
     kind = list_injected_kinds(view).get(component)
     if kind:
         out.append(VantageReport("this console", (f"◆ {kind}", "act")))
@@ -214,7 +216,7 @@ class LogTail(LogListing):
         if self.details is None or self.details.error:
             return []
         texts = (text for text in self.details.log if not self.filter_text or is_match(self.filter_text, text))
-        return [LogEntry(text, _choose_log_style(text)) for text in texts]
+        return [LogEntry(text, _choose_log_style(text), lead=_colour_lead(text)) for text in texts]
 
     def describe_empty(self, columns: int) -> list[Line]:
         if self.details is None:
@@ -225,6 +227,15 @@ class LogTail(LogListing):
 
     def action_reload(self) -> None:
         self.post_message(self.ReloadRequested(""))
+
+
+def _colour_lead(text: str) -> Line:
+    """Return the time, the level and the place in the source code with which a line of TiKV, PD or TiDB begins."""
+    match = _LEAD_PATTERN.match(text)
+    if match is None:
+        return EMPTY_LINE
+    style = _choose_log_style(text)
+    return line((match[1], "dim"), (match[2], "info" if style == "t" else style), (match[3] or "", "dim"))
 
 
 def _choose_log_style(text: str) -> str:

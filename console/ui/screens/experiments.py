@@ -25,7 +25,7 @@ EXPERIMENT_COLUMNS = (
     Column("scope", "SCOPE", 19, 70),
     Column("failure", "FAILURE", 8, 50),
     Column("targets", "TARGETS", 7, 40, right=True),
-    Column("title", "TITLE", 40, 30),
+    Column("title", "TITLE", 40, 90),
 )
 
 

@@ -222,7 +222,7 @@ def build_incident_cells(
         "id": (incident.id, "t"),
         "component": (incident.component, "strong"),
         "ticket": build_summary_cell(ticket),
-        "said": ("—", "dim") if diagnosis is None else (f"{diagnosis.fault} {diagnosis.confidence:.2f}", "t"),
+        "said": ("—", "dim") if diagnosis is None else (f"{diagnosis.fault} {100 * diagnosis.confidence:.0f} %", "t"),
         "began": (format_clock(incident.began), "t"),
         "over": ("—" if incident.ended is None else format_clock(incident.ended), "dim"),
         "findings": (str(len(incident.findings)), "dim"),
@@ -423,7 +423,7 @@ class IncidentsScreen(LoadedScreen):
         message.stop()
         shown = self.query_one(IncidentList)
         if not shown.tickets_loaded:  # a key that comes before the first answer is meant for the same ticket
-            await self._load_data()
+            await self._load_or_explain()
         ticket = shown.find_ticket(shown.cursor)
         if ticket is None:
             self.console.show_notice(shown.problem or NO_TICKET, "warn")

@@ -29,6 +29,8 @@ from textual.message import Message
 from textual.message_pump import MessagePump
 from textual.widget import Widget
 
+from .plain_characters import make_plain
+
 # Ctrl+r as terminals send it: the control character, Kitty's protocol (not its release) and xterm's modifyOtherKeys.
 _KILL_SEQUENCES = re.compile(
     rb"\x12|\x1b\[(?:114|82)(?::\d{0,9}){0,2};(\d{1,3})(?::[12])?(?:;[\d:]{0,40})?u|\x1b\[27;(\d{1,3});114~"
@@ -244,7 +246,7 @@ class TerminalDriver(LinuxDriver):
                 return
             data = "".join(self._frame_parts)
             self._frame_parts = None
-        super().write(data)
+        super().write(make_plain(data) if getattr(self._app, "is_ascii", False) else data)
 
     def suspend_process_group(self) -> None:
         """Release the terminal and then stop the process group.

@@ -27,7 +27,8 @@ from console.ui.styled_text import (
 )
 
 from .board import Board
-from .chart import MARK_GLYPHS, MARK_STYLES, draw_large_digits
+from .chart import MARK_GLYPHS, MARK_STYLES
+from .large_digits import draw_large_digits
 
 NOTICE_GLYPHS = {"good": "●", "warn": "▲", "bad": "✖", "info": "▸"}
 MAX_CAPTION_ROWS = 3
@@ -138,8 +139,6 @@ def build_chapter_bar(chapter: Chapter, columns: int, now: float = 0.0) -> list[
         goes_on = " skips "
     elif chapter.number == chapter.total:
         goes_on = " ends it "
-    else:
-        goes_on = goes_on
     tail = line(("space", "key"), (goes_on, "dim")) if chapter.waiting else _build_countdown(chapter, now)
     head = line((f" {chapter.number}/{chapter.total} {chapter.title} ", "chip-act"), " ")
     if chapter.figure:
@@ -208,17 +207,18 @@ def _build_playback_status(playback: Playback) -> Line:
     return line((f" {passed[-1]:<10}"[:11], MARK_STYLES.get(passed[-1], "info"))) if passed else line(" " * 11)
 
 
-def build_bars(view: View, columns: int) -> list[Line]:
-    """Return all bars of a view, top first."""
+def build_bars(view: View, columns: int, *, has_chart: bool = False) -> list[Line]:
+    """Return all bars of a view, top first. On a screen with a chart, the check stands under that."""
     out: list[Line] = []
     if view.disarmed:
         out += build_disarmed_bar(view.disarmed, columns)
     if view.unsent_alert:
         out += build_unsent_bar(view.unsent_alert, columns)
-    if view.cluster.consistency is not None:
+    if view.cluster.consistency is not None and not has_chart:
         out += build_check_bar(view.cluster.consistency, columns)
     if view.chapter is not None:
-        out += build_chapter_bar(view.chapter, columns, view.now)
+        caption = build_chapter_bar(view.chapter, columns, view.now)
+        out += [*caption, *[EMPTY_LINE] * (1 + MAX_CAPTION_ROWS - len(caption))]  # so that the panes keep their places
     if view.playback is not None:
         out += build_playback_bar(view.playback, columns)
     return out
@@ -228,6 +228,10 @@ class Bars(Board):
     """The widget for all bars; it is as high as its content, and hidden if it has none."""
 
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
+
+    def __init__(self, *, has_chart: bool = False) -> None:
+        super().__init__()
+        self._has_chart = has_chart
 
     def on_mount(self) -> None:
         self._rows_wanted = 0
@@ -239,7 +243,7 @@ class Bars(Board):
     def rebuild(self) -> None:
         if not self.is_mounted:
             return
-        rows = build_bars(self.view, self.app.size.width)
+        rows = build_bars(self.view, self.app.size.width, has_chart=self._has_chart)
         if len(rows) != self._rows_wanted:
             self._rows_wanted = len(rows)
             self.styles.height = len(rows)

@@ -1,57 +1,58 @@
-"""Draw large digits and the throughput plot as text; in the plot a gap, a zero and a dip look different."""
+"""Draw a course of clients as a chart of text. Its scale is the usual rate, and what is missing of that is red."""
 
 from __future__ import annotations
 
 import math
 from collections.abc import Callable, Sequence
-from functools import lru_cache
-from itertools import groupby
+from dataclasses import dataclass
 
+from console.model.client_account import MIN_NORMAL_SHARE
+from console.model.client_course import ClientCourse, Loss
 from console.model.cluster import Interval
-from console.ui.formatting import format_axis_number
-from console.ui.styled_text import Line, Span, count_cells
+from console.model.text import format_duration
+from console.ui.formatting import format_axis_number, format_clock, round_to_two_digits
+from console.ui.styled_text import Line, Span, merge_spans
 
-# the three rows of each character, five half-block pixels high
-_DIGIT_SHAPES = {
-    "0": ("█▀█", "█ █", "▀▀▀"),
-    "1": ("▀█ ", " █ ", "▀▀▀"),
-    "2": ("▀▀█", "█▀▀", "▀▀▀"),
-    "3": ("▀▀█", " ▀█", "▀▀▀"),
-    "4": ("█ █", "▀▀█", "  ▀"),
-    "5": ("█▀▀", "▀▀█", "▀▀▀"),
-    "6": ("█▀▀", "█▀█", "▀▀▀"),
-    "7": ("▀▀█", "  █", "  ▀"),
-    "8": ("█▀█", "█▀█", "▀▀▀"),
-    "9": ("█▀█", "▀▀█", "▀▀▀"),
-    "k": ("█ ▄", "██ ", "▀ ▀"),
-    "M": ("█▄█", "█▀█", "▀ ▀"),
-    "-": ("   ", "▀▀▀", "   "),
-    ":": ("▄", "▄", " "),
-    ".": (" ", " ", "▀"),
-    ",": (" ", " ", " "),  # a gap, because a comma of half blocks looks like a point
-    " ": ("   ", "   ", "   "),
-}
 BLOCK_GLYPHS = " ▁▂▃▄▅▆▇█"
-MARK_STYLES = {"fault": "bad", "detected": "warn", "reverted": "ok", "recovered": "ok"}
+MARK_STYLES = {"fault": "act", "detected": "warn", "reverted": "info", "recovered": "info"}
 MARK_GLYPHS = {"fault": "◆", "detected": "▲", "reverted": "●", "recovered": "●"}
-IntervalMeasure = Callable[[Interval], float | None]
-_SCALE_STEPS = (1, 1.2, 1.5, 2, 3, 4, 5, 6, 8, 10)
-MIN_WORD_ROWS = 4  # rows; in a lower plot the words of the marks would hide the data
-MAX_DUE_S = 2.0  # a client that reports less often leaves the end of the plot empty
+LOSS_CELL: Span = ("░", "area-zero")
+CATCH_UP_CELL: Span = ("↑", "area")
+_BLANK: Span = (" ", "t")
+MIN_WORD_ROWS = 6  # in a lower chart the marks stand on the axis, without their words
 AXIS_WIDTH = 6  # cells of the scale at the left, including its line
-PLOT_REACH_S = 90.0
+CHART_REACH_S = 120.0
 SPARKLINE_STEP_S = 2
 POINT_LIFETIME_S = 12.0  # a point is drawn until the next one, but at most for so long
+IntervalMeasure = Callable[[Interval], float | None]
 Points = Sequence[tuple[float, float]]  # time and value, oldest first
+Marks = Sequence[tuple[float, str]]  # time and a key of `MARK_GLYPHS`
 
 
-@lru_cache(maxsize=32)
-def draw_large_digits(text: str, style: str) -> tuple[Line, Line, Line]:
-    """Return three lines that show the text in large digits; characters without a shape are left out."""
-    shapes = [_DIGIT_SHAPES[ch] for ch in text if ch in _DIGIT_SHAPES]
-    rows = (" ".join(shape[n] for shape in shapes) for n in range(3))
-    top, middle, bottom = (((row, style),) for row in rows)
-    return (top, middle, bottom)
+@dataclass(frozen=True, slots=True)
+class TimeAxis:
+    """The time that so many columns show."""
+
+    began: float
+    ended: float
+    columns: int
+
+    @property
+    def step_s(self) -> float:
+        """The seconds of a column."""
+        return (self.ended - self.began) / self.columns
+
+    def find_column(self, t: float) -> int:
+        """Return the column of a time. One that is newer than the data is in the last; an older one is below zero."""
+        return min(self.columns - 1, math.floor((t - self.began) / self.step_s))
+
+
+def fit_time_axis(intervals: Sequence[Interval], now: float, columns: int, reach_s: float = CHART_REACH_S) -> TimeAxis:
+    """Return an axis that the intervals fill, however few they are. It goes on to `now` once they have stopped."""
+    last = intervals[-1]
+    ended = max(last.t, now - 2 * last.seconds)
+    began = max(intervals[0].t - intervals[0].seconds, ended - reach_s)
+    return TimeAxis(min(began, ended - 1), ended, columns)
 
 
 def draw_sparkline(values: Sequence[float | None]) -> str:
@@ -73,38 +74,21 @@ def draw_sparkline(values: Sequence[float | None]) -> str:
     return "".join(level)
 
 
-def draw_throughput_line(intervals: Sequence[Interval], now: float, columns: int) -> Line:
-    """Draw the last throughput in one row, from zero; a column in which nothing was served has another colour."""
-    values = fill_columns(intervals, now, columns, SPARKLINE_STEP_S)
-    top = max((v for v in values if v is not None), default=0.0)
+def draw_throughput_line(course: ClientCourse, now: float, columns: int) -> Line:
+    """Draw the last throughput in one row, from zero to the usual rate; a loss has another glyph and colour."""
+    axis = fit_time_axis(course.intervals, now, columns, columns * SPARKLINE_STEP_S)
+    values = fill_columns(course.intervals, axis)
+    top = _choose_top(course, values)
+    lost = {column for loss in course.losses for column in _find_columns(loss, axis)}
     cells: list[Span] = []
-    for value in values:
+    for column, value in enumerate(values):
         if value is None:
             cells.append(("·", "faint"))
-        elif value:
-            cells.append((BLOCK_GLYPHS[1 + round(5 * value / top)], "area"))
+        elif column in lost:
+            cells.append(LOSS_CELL)
         else:
-            cells.append(("_", "area-zero"))
-    return _merge_spans(cells)
-
-
-def round_up_scale(value: float) -> float:
-    """Return the next round number, so that the scale seldom changes."""
-    if value <= 10:
-        return 10.0
-    base = 10.0 ** math.floor(math.log10(value))
-    return next(step * base for step in _SCALE_STEPS if step * base >= value * 0.999)
-
-
-def choose_column_seconds(columns: int, reach_s: float = PLOT_REACH_S) -> int:
-    """Return the whole seconds for one column, so that the plot shows at least `reach_s` seconds where it can."""
-    return max(1, min(4 if reach_s <= PLOT_REACH_S else 10, math.ceil(reach_s / max(1, columns))))
-
-
-def find_right_end(intervals: Sequence[Interval], now: float, step: int) -> int:
-    """Return the end of the newest column in seconds. A column that no summary can cover yet would flicker."""
-    due = min(MAX_DUE_S, intervals[-1].seconds) if intervals else 0.0
-    return (math.floor((now - due) / step) + 1) * step
+            cells.append((BLOCK_GLYPHS[1 + round(5 * min(1.0, value / top))], "area"))
+    return merge_spans(cells)
 
 
 def read_ops(interval: Interval) -> float:
@@ -118,184 +102,181 @@ def read_mean_ms(interval: Interval) -> float | None:
 
 
 def fill_columns(
-    intervals: Sequence[Interval], now: float, columns: int, step: int, measure: IntervalMeasure = read_ops
+    intervals: Sequence[Interval], axis: TimeAxis, measure: IntervalMeasure = read_ops
 ) -> list[float | None]:
-    """Return one value for each column, newest last, or None where no interval covers it.
-
-    Columns begin at multiples of `step`.
-    """
-    end = find_right_end(intervals, now, step)
-    start = end - columns * step
-    sums = [0.0] * columns
-    seen = [0.0] * columns
-    for interval in reversed(intervals):
-        if interval.t <= start:
+    """Return the mean value of each column, or None where no interval covers it."""
+    step_s = axis.step_s
+    sums = [0.0] * axis.columns
+    covered = [0.0] * axis.columns
+    for n in reversed(range(len(intervals))):
+        interval = intervals[n]
+        ended = interval.t
+        if ended <= axis.began:
             break
+        began = ended - interval.seconds
+        if n and began - intervals[n - 1].t < interval.seconds:  # a report that comes a little late leaves no gap
+            began = intervals[n - 1].t
         value = measure(interval)
-        began = interval.t - interval.seconds
         if value is None:
             continue
-        for n in range(max(0, int((began - start) // step)), min(columns, int((interval.t - start) // step) + 1)):
-            left = start + n * step
-            cover = min(interval.t, left + step) - max(began, left)
-            if cover > 0:
-                sums[n] += value * cover
-                seen[n] += cover
-    least = min(0.2, step / 2)
-    return [sums[n] / seen[n] if seen[n] > least else None for n in range(columns)]
+        for column in range(max(0, axis.find_column(began)), axis.find_column(ended) + 1):
+            left = axis.began + column * step_s
+            cover = max(0.0, min(ended, left + step_s) - max(began, left))
+            sums[column] += value * cover
+            covered[column] += cover
+    return [total / seconds if seconds > step_s / 5 else None for total, seconds in zip(sums, covered, strict=True)]
 
 
-def draw_plot(
-    intervals: Sequence[Interval],
-    marks: Sequence[tuple[float, str]],
-    now: float,
-    columns: int,
-    rows: int,
-    measure: IntervalMeasure = read_ops,
-    *,
-    points: Points = (),
-    reach_s: float = PLOT_REACH_S,
-) -> list[Line]:
-    """Draw `rows` lines of `columns` cells: plot, axis and time scale.
+def is_catching_up(ops: float, usual: float | None) -> bool:
+    """Return whether a rate is as far above the usual one as a loss is below it."""
+    return usual is not None and 0 < usual < MIN_NORMAL_SHARE * ops
 
-    Columns with failed operations have another colour; `points` are a line over the area; the words of the marks have
-    their own row where there is room.
-    """
-    width = columns - AXIS_WIDTH
-    height = rows - 2
-    if width < 8 or height < 1:
+
+def draw_chart(course: ClientCourse, marks: Marks, axis: TimeAxis, rows: int) -> list[Line]:
+    """Draw `rows` lines: the words of the marks where there is room, the area, and the time axis."""
+    stems = _place_marks(marks, axis)
+    has_words = rows >= MIN_WORD_ROWS
+    height = rows - (2 if has_words else 1)
+    if height < 1:
         return []
-    step = choose_column_seconds(width, reach_s)
-    end = find_right_end(intervals, now, step)
-    values = fill_columns(intervals, now, width, step, measure)
-    failed: list[float | None] = [None] * width
-    if any(i.errors for i in intervals):
-        failed = fill_columns(intervals, now, width, step, lambda i: float(i.errors))
-    over = _find_point_levels(points, end, width, step)
-    top = round_up_scale(max([v for v in (*values, *over) if v is not None], default=0.0))
-    stems = _place_marks(marks, end, width, step)
-    words = (
-        [(" " * AXIS_WIDTH, "t"), *_merge_spans(_draw_mark_words(stems, width))]
-        if stems and height > MIN_WORD_ROWS
-        else []
-    )
-    height -= bool(words)
-    canvas = _draw_area(values, ["area-zero" if errors else "area" for errors in failed], top, height)
-    _draw_line(canvas, over, top)
-    for column, label in stems:
-        for row in canvas:
-            row[column] = ("│", MARK_STYLES.get(label, "info"))
-    out = [tuple(words)] if words else []
-    out += [_draw_scale(y, height, top) + _merge_spans(row) for y, row in enumerate(canvas)]
-    out.append(_draw_axis(values, stems))
-    out.append(_draw_time_scale(width, step))
-    return out
+    values = fill_columns(course.intervals, axis)
+    top = _choose_top(course, values)
+    canvas = _draw_area(values, top, height)
+    for column, value in enumerate(values):
+        if value is not None and is_catching_up(value, course.usual):
+            canvas[0][column] = CATCH_UP_CELL
+    for loss in course.losses:
+        _fill_loss(canvas, _find_columns(loss, axis))
+    for loss in course.losses:
+        _label_loss(canvas, loss, _find_columns(loss, axis), is_present=loss is course.present_loss)
+    lines = [((" " * AXIS_WIDTH, "t"), *merge_spans(_draw_mark_words(stems, axis.columns)))] if has_words else []
+    unit = "%" if course.is_by_reads else ""
+    lines += _add_scale(canvas, format_axis_number(top) + unit)
+    return [*lines, _draw_axis(axis, values, () if has_words else stems)]
 
 
-def _find_point_levels(points: Points, end: int, wide: int, step: int) -> list[float | None]:
-    """Return a value for each column: the highest of its points, otherwise the last earlier one while it is valid."""
-    out: list[float | None] = [None] * wide
-    start = end - wide * step
-    last = None
-    n = 0
-    for column in range(wide):
-        until = start + (column + 1) * step
-        here = None
-        while n < len(points) and points[n][0] < until:
-            last = points[n]
-            here = last[1] if here is None else max(here, last[1])
-            n += 1
-        held = last is not None and until - last[0] <= POINT_LIFETIME_S
-        if here is not None and held:
-            out[column] = here
-        elif held and last is not None:
-            out[column] = last[1]
-        else:
-            out[column] = None
-    return out
-
-
-def _draw_line(canvas: list[list[Span]], levels: Sequence[float | None], top: float) -> None:
-    high = len(canvas)
+def draw_latencies(intervals: Sequence[Interval], points: Points, axis: TimeAxis, rows: int) -> list[Line]:
+    """Draw the mean latency as an area, and the points as a line over it."""
+    values = fill_columns(intervals, axis, read_mean_ms)
+    levels = _find_point_levels(points, axis)
+    highest = max((value for value in (*values, *levels) if value is not None), default=0.0)
+    top = _round_up_scale(highest)
+    canvas = _draw_area(values, top, rows - 1)
     for column, level in enumerate(levels):
         if level is not None:
-            canvas[max(0, min(high - 1, high - 1 - int(level / top * high)))][column] = ("━", "info")
+            canvas[max(0, len(canvas) - 1 - int(level / top * len(canvas)))][column] = ("━", "info")
+    return [*_add_scale(canvas, format_axis_number(top)), _draw_axis(axis, values, ())]
 
 
-def _draw_area(values: Sequence[float | None], styles: Sequence[str], top: float, high: int) -> list[list[Span]]:
-    """Return the cells of the filled area, top row first."""
-    levels = [round(value / top * high * 8) or 1 if value else 0 for value in values]  # above zero always shows
-    glyphs = {
-        level: [BLOCK_GLYPHS[max(0, min(8, level - 8 * y))] for y in reversed(range(high))] for level in set(levels)
-    }
-    return [[(glyphs[level][y], style) for level, style in zip(levels, styles, strict=True)] for y in range(high)]
+def _choose_top(course: ClientCourse, values: Sequence[float | None]) -> float:
+    """Return the rate at the top of the scale: the usual one, or the highest while none is known."""
+    highest = max((value for value in values if value is not None), default=0.0)
+    return round_to_two_digits(course.usual or highest) or 1.0
 
 
-def _place_marks(marks: Sequence[tuple[float, str]], end: int, wide: int, step: int) -> list[tuple[int, str]]:
-    """Return column and label of the visible marks; a mark that is newer than the data is in the last column."""
-    start = end - wide * step
-    taken = set[int]()
-    out = []
-    for t, label in sorted(m for m in marks if start <= m[0]):
-        column = min(wide - 1, int((t - start) // step))
-        while column in taken and column + 1 < wide:  # keep a fault and its detection in the same second apart
-            column += 1
-        taken.add(column)
-        out.append((column, label))
-    return out
+def _round_up_scale(value: float) -> float:
+    """Return the next of 1, 2, 5, 10, 20 and so on, so that the scale seldom changes."""
+    base = 10.0 ** math.floor(math.log10(max(1.0, value)))
+    return next(step * base for step in (1, 2, 5, 10) if step * base >= value)
 
 
-def _draw_mark_words(stems: Sequence[tuple[int, str]], wide: int) -> list[Span]:
+def _find_point_levels(points: Points, axis: TimeAxis) -> list[float | None]:
+    """Return a value for each column: that of the latest point, as long as it is valid."""
+    levels: list[float | None] = [None] * axis.columns
+    for t, value in points:
+        for column in range(max(0, axis.find_column(t)), axis.find_column(t + POINT_LIFETIME_S) + 1):
+            levels[column] = value
+    return levels
+
+
+def _draw_area(values: Sequence[float | None], top: float, height: int) -> list[list[Span]]:
+    """Return the cells of the filled area, top row first. In halves of a cell, a steady rate stands still."""
+    halves = [max(1, round(2 * height * value / top)) if value else 0 for value in values]
+    cells = (_BLANK, ("▄", "area"), ("█", "area"))
+    return [[cells[max(0, min(2, level - 2 * y))] for level in halves] for y in reversed(range(height))]
+
+
+def _find_columns(loss: Loss, axis: TimeAxis) -> range:
+    """Return the columns of a loss that are still in sight; the shortest has one."""
+    first = axis.find_column(loss.began + axis.step_s / 2)
+    last = max(first, axis.find_column(loss.ended - axis.step_s / 2))
+    return range(max(0, first), last + 1)
+
+
+def _fill_loss(canvas: list[list[Span]], columns: range) -> None:
+    for column in columns:
+        canvas[0][column] = LOSS_CELL
+        for row in canvas:
+            if row[column] == _BLANK:
+                row[column] = LOSS_CELL
+
+
+def _label_loss(canvas: list[list[Span]], loss: Loss, columns: range, *, is_present: bool) -> None:
+    """Write the length of a loss on it, or beside it where it is too narrow."""
+    if not columns:
+        return
+    stall = loss.stall
+    is_stall = bool(stall.present_s) or stall.has_happened
+    stalled_s = stall.present_s if is_present and stall.present_s else stall.longest_s
+    seconds = format_duration(stalled_s if is_stall else loss.ended - loss.began)
+    text = f" {'stalled' if is_stall else 'slowed'} {seconds} "
+    if len(seconds) <= len(columns) < len(text):
+        text = seconds.center(min(len(columns), len(seconds) + 2))
+    depth = max(sum(row[column] == LOSS_CELL for row in canvas) for column in columns)
+    row = canvas[max(0, depth - 1) // 2]
+    if len(text) <= len(columns):
+        left = columns.start + (len(columns) - len(text)) // 2
+    elif columns.start >= len(text):
+        left = columns.start - len(text)
+    else:
+        left = columns.stop
+    if left + len(text) <= len(row):
+        row[left : left + len(text)] = [(character, "chip-bad") for character in text]
+
+
+def _place_marks(marks: Marks, axis: TimeAxis) -> list[tuple[int, str]]:
+    """Return column and label of the visible marks. Those of the same moment stand side by side, in their order."""
+    stems = list[tuple[int, str]]()
+    limit = axis.columns
+    for t, label in sorted((mark for mark in marks if axis.began <= mark[0]), reverse=True):
+        limit = min(limit - 1, axis.find_column(t))
+        if limit >= 0:
+            stems.insert(0, (limit, label))
+    return stems
+
+
+def _draw_mark_words(stems: Sequence[tuple[int, str]], width: int) -> list[Span]:
     """Return a row with a glyph for every mark, and its word beside it where there is room."""
-    row: list[Span] = [(" ", "t")] * wide
+    row = [_BLANK] * width
     for column, label in stems:
-        row[column] = (MARK_GLYPHS.get(label, "·"), MARK_STYLES.get(label, "info"))
+        row[column] = _draw_mark(label)
     for column, label in stems:
-        size = count_cells(label)
-        style = MARK_STYLES.get(label, "info")
-        for left in (column + 2, column - 1 - size):
-            beside = [n for n in range(left - 1, left + size + 1) if 0 <= n < wide and n != column]
-            if left >= 0 and left + size <= wide and all(row[n][0] == " " for n in beside):
-                row[left : left + size] = [(ch, style) for ch in label]
+        for left in (column + 2, column - 1 - len(label)):
+            beside = [n for n in range(left - 1, left + len(label) + 1) if 0 <= n < width and n != column]
+            if left >= 0 and left + len(label) <= width and all(row[n] == _BLANK for n in beside):
+                row[left : left + len(label)] = [(character, row[column][1]) for character in label]
                 break
     return row
 
 
-def _draw_scale(y: int, high: int, top: float) -> Line:
-    """Return the scale at the left of a row, with a number in some rows."""
-    middle = high // 2 if high >= 4 and high % 2 == 0 else None
-    if y == 0:
-        return ((format_axis_number(top).rjust(AXIS_WIDTH - 2), "dim"), (" ┤", "faint"))
-    if y == middle:
-        return ((format_axis_number(top / 2).rjust(AXIS_WIDTH - 2), "dim"), (" ┤", "faint"))
-    return ((" " * (AXIS_WIDTH - 2), "dim"), (" │", "faint"))
+def _draw_mark(label: str) -> Span:
+    return (MARK_GLYPHS.get(label, "·"), MARK_STYLES.get(label, "info"))
 
 
-def _draw_axis(values: Sequence[float | None], stems: Sequence[tuple[int, str]]) -> Line:
-    """Return the zero line: thin for data, heavy for zero throughput, dotted where data are missing."""
-    row: list[Span] = []
-    for value in values:
-        if value is None:
-            row.append(("╌", "faint"))
-        else:
-            row.append(("━", "area-zero") if value < 0.5 else ("─", "faint"))
+def _add_scale(canvas: Sequence[Sequence[Span]], top: str) -> list[Line]:
+    """Return the rows with the scale at their left."""
+    first: Line = ((top.rjust(AXIS_WIDTH - 2), "dim"), (" ┤", "faint"))
+    other: Line = ((" " * (AXIS_WIDTH - 1) + "│", "faint"),)
+    return [(other if y else first) + merge_spans(row) for y, row in enumerate(canvas)]
+
+
+def _draw_axis(axis: TimeAxis, values: Sequence[float | None], stems: Sequence[tuple[int, str]]) -> Line:
+    """Return the zero line with the time at its left end. It is dotted where data are missing."""
+    row: list[Span] = [("╌" if value is None else "─", "faint") for value in values]
     for column, label in stems:
-        row[column] = ("┴", MARK_STYLES.get(label, "info"))
-    return (("0".rjust(AXIS_WIDTH - 2), "dim"), (" └", "faint"), *_merge_spans(row))
-
-
-def _draw_time_scale(wide: int, step: int) -> Line:
-    """Return the time scale, from the oldest column to now."""
-    left = f"−{wide * step} s"
-    middle = f"−{wide * step // 2} s"
-    room = wide - len(left) - len("now")
-    at = wide - wide // 2 - len(middle) // 2
-    if at <= len(left) + 2 or at + len(middle) + 5 > wide:
-        return ((" " * AXIS_WIDTH + left + " " * room + "now", "dim"),)
-    row = left.ljust(at) + middle
-    return ((" " * AXIS_WIDTH + row + "now".rjust(wide - len(row)), "dim"),)
-
-
-def _merge_spans(row: Sequence[Span]) -> Line:
-    """Join neighbouring cells of the same style into spans."""
-    return tuple(("".join(text for text, _ in group), style) for style, group in groupby(row, key=lambda s: s[1]))
+        row[column] = _draw_mark(label)
+    began = format_clock(axis.began)
+    for left, text in ((0, began), (axis.columns - len("now"), "now")):
+        if not any(left <= column < left + len(text) for column, _ in stems):
+            row[left : left + len(text)] = [(character, "dim") for character in text]
+    return (("0".rjust(AXIS_WIDTH - 2), "dim"), (" └", "faint"), *merge_spans(row))

@@ -8,14 +8,14 @@ from textual import events
 from textual.message import Message
 from textual.reactive import reactive
 
-from console.model.client_account import find_telling_round, measure_present_stall
-from console.model.view import Level, Mode, View
+from console.model.story import Harm, build_story
+from console.model.view import Mode, View
 from console.ui.formatting import format_age, format_clock, shorten_number
 from console.ui.host import BLANK_VIEW
 from console.ui.status_words import (
-    LEVEL_STYLES,
+    HARM_TONES,
     LoadState,
-    choose_state_word,
+    choose_console_word,
     find_last_interval,
     find_load_state,
     has_active_faults,
@@ -24,9 +24,10 @@ from console.ui.styled_text import Line, clean_text, clip, count_cells, line, me
 
 from .board import Board
 
-_MODE_STYLE = {Mode.LIVE: "chip-act", Mode.SIMULATED: "badge", Mode.REPLAY: "chip-info"}
+_MODE_STYLE = {Mode.LIVE: "chip-info", Mode.SIMULATED: "badge", Mode.REPLAY: "chip-info"}
 _MODE_BRIEF = {Mode.SIMULATED: "SIM"}
-_KILL_LABELS = ((100, " ctrl+r KILL SWITCH "), (14, " ctrl+r KILL "), (0, " KILL "))  # (minimum columns, text)
+# The minimum columns, and the text.
+_KILL_LABELS = ((140, " KILL SWITCH: ctrl+r reverts all "), (60, " ctrl+r revert all "), (10, " ctrl+r "), (0, " ^R "))
 MIN_WIDE_COLUMNS = 60  # columns; in a narrower header the gaps are smaller
 MAX_PROJECT_WIDTH = 18
 MAX_REASON_WIDTH = 30  # cells for a reason; the timeline has the whole sentence
@@ -50,19 +51,18 @@ def build_header_parts(
     Args:
         clock: Shown in place of the time of the view.
     """
-    state, style = choose_state_word(view, failed)
-    judged = connected and not view.starting and state != Level.BLIND.value
+    word, style = choose_console_word(view, failed)
     out: list[Part] = [
         (PartForm(20, line(("Chaos Console", "title"))),),
         (PartForm(90, line((clip(clean_text(view.project), MAX_PROJECT_WIDTH), "accent"))),),
         _build_mode(view) if connected else (PartForm(99, line((" OFFLINE ", "badge-quiet"))),),
-        (PartForm(101, line((f" {state} ", style))),),
-        (PartForm(98, line((clip(clean_text(view.journal), MAX_REASON_WIDTH), "bad"))),),
+        _build_state(view) if connected and not view.starting else (),
+        _build_chips((word, 100), style=style) if word else (),
+        (PartForm(96, line((clip(clean_text(view.journal), MAX_REASON_WIDTH), "bad"))),),
         _build_chips(("READ-ONLY", 79), ("RO", 97), style="badge") if read_only or view.read_only else (),
-        _build_chips((view.level.value, 96), style=LEVEL_STYLES[view.level]) if judged else (),
         (PartForm(95, line((f"no data {format_age(quiet)}", "warn"))),) if quiet else (),
         _build_detection(view) if connected else (),
-        (PartForm(92, _build_load(view)),),
+        (PartForm(60, _build_load(view)),),
         (PartForm(40, line((f"{len(view.active)}/{view.limit}", "strong"), (" injected", "dim"))),)
         if connected
         else (),
@@ -76,9 +76,25 @@ def _build_chips(*words: tuple[str, int], style: str) -> Part:
 
 
 def _build_mode(view: View) -> Part:
-    return _build_chips(
-        (view.mode.value, 78), (_MODE_BRIEF.get(view.mode, view.mode.value), 99), style=_MODE_STYLE[view.mode]
-    )
+    words = view.mode.value
+    brief = _MODE_BRIEF.get(view.mode, words)
+    if view.was_simulated:
+        words = f"{Mode.SIMULATED.value} {words}"
+        brief = f"{_MODE_BRIEF[Mode.SIMULATED]} {brief}"
+    return _build_chips((words, 78), (brief, 99), style=_MODE_STYLE[view.mode])
+
+
+def _build_state(view: View) -> Part:
+    """Return the state of the cluster. While somebody is to find the fault, only what clients and data suffer."""
+    state = build_story(view).state
+    if view.is_opinion_hidden and state.harm < Harm.SLOWED:
+        return ()
+    style = "chip-quiet" if state.harm is Harm.NONE else f"chip-{HARM_TONES[state.harm]}"
+    words = state.words.upper()
+    if words.endswith((" S", " MIN", " H")):
+        head, _, unit = words.rpartition(" ")
+        words = f"{head} {unit.lower()}"
+    return _build_chips((words, 98), style=style)
 
 
 def _build_detection(view: View) -> Part:
@@ -90,9 +106,13 @@ _LOAD_OFF_WORDS = {LoadState.OFF: "load off", LoadState.DONE: "load off", LoadSt
 
 
 def _build_load(view: View) -> Line:
-    """Return the workload as a word or a number. The servers' counters lag behind a stall, so it takes their place."""
-    if find_telling_round(view.cluster) is not None and measure_present_stall(view.cluster):
-        return line(("reads stalled", "bad"))
+    """Return the workload as a word or a number.
+
+    The servers' counters lag behind a stall, so they are left out then.
+    """
+    story = build_story(view)
+    if story.course.is_by_reads and story.client_state is not None:
+        return ()
     last = find_last_interval(view)
     state = find_load_state(view)
     if state is LoadState.SILENT:

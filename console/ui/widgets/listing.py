@@ -164,6 +164,10 @@ class Listing(Board, can_focus=True):
         """Return all rows, for a body of this width in cells."""
         return []
 
+    def list_keys(self) -> list[str]:
+        """Return all that can be selected."""
+        return [r.key for r in self._all_rows if r.key]
+
     def build_heading(self) -> Line:
         """Return the title in the upper border."""
         return EMPTY_LINE
@@ -205,7 +209,7 @@ class Listing(Board, can_focus=True):
         self._all_rows = self.build_rows(self.body_width)
         if self.follows_end and not self.follow:
             self.new_rows += max(0, len(self._all_rows) - before)
-        keys = [r.key for r in self._all_rows if r.key]
+        keys = self.list_keys()
         if self.cursor not in keys:
             self.cursor = keys[0] if keys else ""
         self.redraw()

@@ -45,6 +45,7 @@ class LogEntry:
     text: str
     style: str = "t"
     head: Line = EMPTY_LINE
+    lead: Line = EMPTY_LINE  # the beginning of the text, where that has styles of its own
 
     @property
     def plain_text(self) -> str:
@@ -96,7 +97,9 @@ class LogListing(Listing):
             for n, part in enumerate(wrap(entry.text, columns - indent)):
                 at = max(at, plain.find(part, at))
                 self._origins.append(_RowOrigin(number, at if n else 0, indent if n else 0))
-                rows.append(Row(line(*(entry.head if n == 0 else pad(EMPTY_LINE, indent)), (part, entry.style))))
+                lead = entry.lead if n == 0 and part.startswith(get_plain_text(entry.lead)) else EMPTY_LINE
+                rest = (part.removeprefix(get_plain_text(lead)), entry.style)
+                rows.append(Row(line(*(entry.head if n == 0 else pad(EMPTY_LINE, indent)), *lead, rest)))
                 at += len(part)
         return rows or [Row(EMPTY_LINE), *(Row(text) for text in self.describe_empty(columns))]
 

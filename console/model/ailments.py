@@ -1,0 +1,112 @@
+"""What is wrong with a component, in the few words that fit into its box on the map, and which of its links suffer."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import Enum, Flag, auto
+
+from .cluster import Cluster
+from .component_health import ComponentHealth, Condition
+from .vocabulary import FaultWord
+
+
+class Links(Flag):
+    """The links of a component, by what is at their other end."""
+
+    NONE = 0
+    PD = auto()
+    PEERS = auto()  # the others of its role
+    CLIENTS = auto()
+    ALL = PD | PEERS | CLIENTS
+
+
+class LinkState(Enum):
+    """The state of a link, the worst first."""
+
+    CUT = auto()
+    UNUSED = auto()  # the process at one end does not run
+    LOSSY = auto()
+    SLOW = auto()
+    WELL = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class Ailment:
+    """The evidence against one component."""
+
+    word: str
+    detail: str = ""
+    links: Links = Links.NONE  # those that are in `link_state`
+    link_state: LinkState = LinkState.WELL
+    is_sure: bool = True
+    is_over: bool = False  # its cause has ended, and the component has not recovered yet
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the component takes no part in its Raft groups."""
+        return self.get_link_state(Links.PEERS) in (LinkState.CUT, LinkState.UNUSED)
+
+    def get_link_state(self, link: Links) -> LinkState:
+        """Return the state of one of the component's links."""
+        return self.link_state if link in self.links else LinkState.WELL
+
+
+def _down(word: str) -> Ailment:
+    return Ailment(word, links=Links.ALL, link_state=LinkState.UNUSED)
+
+
+DEAD = _down("dead")
+FROZEN = _down("frozen")
+SILENT = _down("silent")
+CUT_OFF = Ailment("cut off", "entirely", Links.ALL, LinkState.CUT)
+IMPAIRED = Ailment("impaired")  # also for every fault without a row below
+UNSEEN = Ailment("no sign", "for now", is_sure=False)  # its signs have ended, and its fault has not
+RECOVERING = Ailment("recovering", is_over=True)
+_AILMENT_BY_FAULT: Mapping[str, Ailment] = {
+    FaultWord.KILL: DEAD,
+    FaultWord.CRASH: _down("crashed"),
+    FaultWord.CRASH_LOOP: _down("crash loop"),
+    FaultWord.STOP: _down("stopped"),
+    FaultWord.RESTART: _down("restarting"),
+    FaultWord.PLANNED: _down("replaced"),
+    FaultWord.PAUSE: FROZEN,
+    FaultWord.CLIENT_PAUSED: FROZEN,
+    FaultWord.PARTITION: CUT_OFF,
+    FaultWord.ISOLATE_PD: Ailment("cut off", "from PD", Links.PD, LinkState.CUT),
+    FaultWord.ISOLATE_PEERS: Ailment("cut off", "from peers", Links.PEERS, LinkState.CUT),
+    FaultWord.ONE_WAY: Ailment("cut off", "one way", Links.PEERS, LinkState.CUT),
+    FaultWord.ISOLATE_CLIENTS: Ailment("cut off", "to clients", Links.CLIENTS, LinkState.CUT),
+    FaultWord.DNS: Ailment("no address", "in DNS", Links.CLIENTS, LinkState.CUT),
+    FaultWord.LOSS: Ailment("lossy", "network", Links.ALL, LinkState.LOSSY),
+    FaultWord.FLAPPING: Ailment("flapping", "network", Links.ALL, LinkState.LOSSY),
+    FaultWord.LATENCY: Ailment("slow", "network", Links.ALL, LinkState.SLOW),
+    FaultWord.BANDWIDTH: Ailment("throttled", "network", Links.ALL, LinkState.SLOW),
+    FaultWord.CPU: Ailment("low on CPU"),
+    FaultWord.MEMORY: Ailment("low on RAM"),
+    FaultWord.DISK_SLOW: Ailment("slow disk"),
+    FaultWord.DISK_FULL: Ailment("disk full"),
+    FaultWord.EVICTION: Ailment("drained"),
+    FaultWord.STORE_LIMIT: Ailment("limited"),
+    FaultWord.OVERLOAD: Ailment("overloaded"),
+    FaultWord.HOT_KEYS: Ailment("hot region"),
+    FaultWord.LEADER_TRANSFER: Ailment("resigned"),
+}
+_AILMENT_BY_STATE = {"exited": DEAD, "dead": DEAD, "removed": DEAD, "restarting": DEAD, "paused": FROZEN}
+
+
+def get_ailment(fault: str) -> Ailment:
+    """Return the ailment of a component with this diagnosis."""
+    return _AILMENT_BY_FAULT.get(fault, IMPAIRED)
+
+
+def read_ailment(cluster: Cluster, health: ComponentHealth) -> Ailment | None:
+    """Return the ailment that a component shows without any diagnosis; None if it is not failing."""
+    if not health.failing:
+        return None
+    instance = cluster.instances.get(health.name)
+    if instance is not None and instance.state in _AILMENT_BY_STATE:
+        return _AILMENT_BY_STATE[instance.state]
+    if instance is not None and instance.networks == ():
+        return CUT_OFF
+    return SILENT if health.condition is Condition.LOST else IMPAIRED

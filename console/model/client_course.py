@@ -1,0 +1,119 @@
+"""What clients got over time: the series of the chart, its usual level, and the stretches below that."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import groupby
+from statistics import median
+
+from .client_account import (
+    MIN_NORMAL_SHARE,
+    MIN_RESUMED_SHARE,
+    MIN_STALL_S,
+    RECENT_INTERVALS,
+    USUAL_INTERVALS,
+    Stall,
+    find_telling_round,
+    measure_load_stall,
+    measure_read_stall,
+)
+from .cluster import Cluster, Interval
+from .incident import Incident
+from .reads import ReadRound
+
+ALL_REGIONS_PERCENT = 100.0
+
+
+@dataclass(frozen=True, slots=True)
+class Loss:
+    """A stretch of time in which clients got less than usual."""
+
+    began: float
+    ended: float  # the end of its latest interval
+    stall: Stall
+
+
+@dataclass(frozen=True, slots=True)
+class ClientCourse:
+    """The course of the best source on clients."""
+
+    intervals: Sequence[Interval] = ()
+    usual: float | None = None  # None until enough was counted outside of incidents
+    losses: tuple[Loss, ...] = ()
+    present_loss: Loss | None = None  # the last of the losses, if it still goes on
+    is_by_reads: bool = False  # the rate of an interval is then the percentage of regions that served the console
+
+
+def trace_clients(cluster: Cluster, incidents: Sequence[Incident]) -> ClientCourse:
+    """Return the course of what clients got. The servers' counters cannot tell a loss, so their course has none."""
+    if find_telling_round(cluster) is not None:
+        return _trace_reads(cluster.reads.rounds)
+    intervals = cluster.workload.intervals
+    times_in_trouble = [(i.began, math.inf if i.ended is None else i.ended) for i in incidents if not i.flicker]
+    # The times of an incident are known only to about an interval.
+    marked = [
+        (i, any(began - i.seconds < i.t <= end + i.seconds for began, end in times_in_trouble)) for i in intervals
+    ]
+    losses = list[Loss]()
+    usual = None
+    for run in _split_into_runs(marked):
+        calm = [interval.ops for interval, is_in_trouble in run if not is_in_trouble][-USUAL_INTERVALS:]
+        usual = median(calm) if len(calm) >= RECENT_INTERVALS else None
+        if not cluster.workload.by_stores:
+            losses += _find_losses(run, usual or 0.0)
+    is_present = bool(losses) and losses[-1].ended == intervals[-1].t and _is_counting(cluster)
+    return ClientCourse(intervals, usual, tuple(losses), losses[-1] if is_present else None)
+
+
+MarkedInterval = tuple[Interval, bool]  # with whether it lies in an incident
+
+
+def _split_into_runs(marked: Sequence[MarkedInterval]) -> list[list[MarkedInterval]]:
+    """Split the intervals where the load was off: the next one may have another rate."""
+    runs = list[list[MarkedInterval]]()
+    counted_until = -math.inf
+    for interval, is_in_trouble in marked:
+        has_paused = interval.t - counted_until > RECENT_INTERVALS * interval.seconds
+        if not runs or (has_paused and not is_in_trouble):
+            runs.append([])
+        runs[-1].append((interval, is_in_trouble))
+        counted_until = interval.t
+    return runs
+
+
+def _find_losses(run: Sequence[MarkedInterval], usual: float) -> list[Loss]:
+    """Return the losses of one run of a client. Without an incident only a deep fall counts: a rate may waver."""
+
+    def is_low(marked: MarkedInterval) -> bool:
+        interval, is_in_trouble = marked
+        return interval.ops <= (MIN_NORMAL_SHARE if is_in_trouble else MIN_RESUMED_SHARE) * usual
+
+    stretches = ([interval for interval, _ in group] for low, group in groupby(run, is_low) if low)
+    losses = (Loss(low[0].t - low[0].seconds, low[-1].t, measure_load_stall(low, usual)) for low in stretches)
+    return [loss for loss in losses if loss.ended - loss.began > MIN_STALL_S]
+
+
+def _is_counting(cluster: Cluster) -> bool:
+    last = cluster.workload.intervals[-1]
+    return not cluster.workload.finished and cluster.t - last.t <= RECENT_INTERVALS * last.seconds
+
+
+def _trace_reads(rounds: Sequence[ReadRound]) -> ClientCourse:
+    stretches = [list(group) for is_stall, group in groupby(rounds, lambda result: result.is_stall) if is_stall]
+    losses = tuple(Loss(each[0].t - each[0].waited_s, each[-1].t, measure_read_stall(each)) for each in stretches)
+    intervals = [_convert_round(result) for result in rounds]
+    return ClientCourse(intervals, ALL_REGIONS_PERCENT, losses, losses[-1] if rounds[-1].is_stall else None, True)
+
+
+def _convert_round(result: ReadRound) -> Interval:
+    return Interval(
+        t=result.t,
+        seconds=result.seconds,
+        count=len(result.served),
+        ops=result.serving_percent,
+        mean_us=None if result.slowest_ms is None else 1000 * result.slowest_ms,
+        errors=len(result.stalled),
+        p99_us=None,
+    )

@@ -1,0 +1,50 @@
+"""What came of each fault of a session, for the list of earlier faults and for the closing card."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from .client_account import build_account
+from .view import Timer, View
+
+UNANNOUNCED_PREFIX = "seen: "  # begins the title of a timer whose incident no injection explains
+
+
+@dataclass(frozen=True, slots=True)
+class FaultOutcome:
+    """One fault, or one incident without a fault, and what was measured of it."""
+
+    title: str
+    detected_s: float | None  # None if it was not detected, or began before the session
+    pd_noticed_s: float | None
+    clients: str  # what they felt, in a few words
+    is_injected: bool
+    is_in_force: bool
+    began_before_session: bool
+
+    @property
+    def detection(self) -> str:
+        """How soon it was seen, in a few words."""
+        if self.began_before_session:
+            return "there before the session"
+        return "not seen" if self.detected_s is None else f"seen in {self.detected_s:.1f} s"
+
+
+def build_outcome(timer: Timer, view: View) -> FaultOutcome:
+    """Return the outcome of a timer's fault; of one that still runs, as far as it is known."""
+    account = timer.clients or build_account(view.cluster, timer.zero, None)
+    clients = account.summarize()
+    is_unfinished = timer.running and any(part and part.stall.present_s for part in (account.load, account.reads))
+    diagnosis = view.verdicts.get(timer.incident)
+    title = timer.title
+    if not timer.injection and diagnosis is not None and title.startswith(UNANNOUNCED_PREFIX):
+        title = f"{diagnosis.fault} {diagnosis.component}"
+    return FaultOutcome(
+        title=title,
+        detected_s=None if timer.detected is None or timer.before else max(0.0, timer.detected - timer.zero),
+        pd_noticed_s=None if timer.pd_noticed is None or timer.before else max(0.0, timer.pd_noticed - timer.zero),
+        clients=f"{clients} or more" if is_unfinished and account.stalled_s else clients,
+        is_injected=bool(timer.injection),
+        is_in_force=timer.running and timer.reverted is None,
+        began_before_session=timer.before,
+    )

@@ -1,0 +1,185 @@
+"""The story that a view tells: its causes, the ailing components, the clients' course, and the one state of it all.
+
+Header, map, chart, timer and diagnosis all draw from the same story, so that none of them contradicts another.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from enum import IntEnum, auto
+
+from .ailments import DEAD, RECOVERING, UNSEEN, Ailment, get_ailment, read_ailment
+from .client_account import build_account
+from .client_course import ClientCourse, trace_clients
+from .cluster import Cluster
+from .cluster_level import find_lost_majority
+from .component import SERVER_ROLES, Role
+from .component_health import judge_components
+from .consistency import Verdict
+from .diagnosis import Diagnosis
+from .incident import Incident
+from .text import format_duration
+from .view import Level, View
+from .vocabulary import FaultWord
+
+
+class Harm(IntEnum):
+    """What clients and data suffer, the least first."""
+
+    NONE = auto()
+    RECOVERING = auto()
+    UNKNOWN = auto()  # the console cannot observe the cluster
+    DEGRADED = auto()  # something is wrong, and no measured client suffers from it
+    SLOWED = auto()
+    STALLED = auto()  # or a majority is lost, which stalls every client that comes
+    VIOLATED = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class State:
+    """The one state of the cluster."""
+
+    harm: Harm
+    words: str  # such as `a store lost` or `clients stalled for 9 s`
+
+
+@dataclass(frozen=True, slots=True)
+class OpenCause:
+    """An incident that has not ended, with the rules' diagnosis."""
+
+    incident: Incident
+    diagnosis: Diagnosis
+    reverted: float | None  # when the fault that caused it was reverted, even if its signs still linger
+    is_in_force: bool = False  # that fault is not reverted, even if its signs have ended
+
+    @property
+    def is_over(self) -> bool:
+        """Whether only the recovery is left."""
+        return self.reverted is not None or self.diagnosis.is_over
+
+
+@dataclass(frozen=True, slots=True)
+class Story:
+    """All that the panes say about a view."""
+
+    causes: tuple[OpenCause, ...]
+    ailments: Mapping[str, Ailment]  # by component; one that is well has none
+    course: ClientCourse
+    client_state: State | None  # None while no measured client suffers
+    state: State
+
+
+class _LastStory:
+    """The story that was built last: every pane asks for that of the same view."""
+
+    told: tuple[View, Story] | None = None
+
+
+def build_story(view: View) -> Story:
+    """Return the story of a view."""
+    if _LastStory.told is not None and _LastStory.told[0] is view:
+        return _LastStory.told[1]
+    causes = _list_open_causes(view)
+    ailments = {} if view.level is Level.BLIND else _find_ailments(view.cluster, causes)
+    course = trace_clients(view.cluster, view.incidents)
+    client_state = _judge_clients(view.cluster, course, causes)
+    story = Story(causes, ailments, course, client_state, _judge_state(view, causes, ailments, client_state))
+    _LastStory.told = (view, story)
+    return story
+
+
+def _list_open_causes(view: View) -> tuple[OpenCause, ...]:
+    # An incident may have several faults. It is reverted once all of them are, unless it shows a new sign since.
+    reverted_at = dict[str, float]()
+    for timer in view.timers:
+        reverted = float("inf") if timer.reverted is None else timer.reverted
+        reverted_at[timer.incident] = max(reverted, reverted_at.get(timer.incident, reverted))
+    causes = list[OpenCause]()
+    for incident in view.incidents:
+        if incident.ended is None and incident.id in view.verdicts:
+            reverted = reverted_at.get(incident.id, float("inf"))
+            is_reverted = reverted <= view.now and all((f.again or f.seen) <= reverted for f in incident.facts)
+            is_in_force = incident.id in view.causes and reverted > view.now
+            causes.append(
+                OpenCause(incident, view.verdicts[incident.id], reverted if is_reverted else None, is_in_force)
+            )
+    return tuple(causes)
+
+
+def _find_ailments(cluster: Cluster, causes: Sequence[OpenCause]) -> dict[str, Ailment]:
+    """Return the ailments: a diagnosis where one names the component, else what the component shows itself."""
+    healths = (health for role in SERVER_ROLES for health in judge_components(cluster, role, voters=False))
+    shown = {health.name: ailment for health in healths if (ailment := read_ailment(cluster, health)) is not None}
+    ailments = dict(shown)
+    # Later entries win: a cause that lasts over one that has ended, and a sure one over a suspicion.
+    for cause in sorted(causes, key=lambda each: (not each.is_over, each.incident.sure)):
+        diagnosis = cause.diagnosis
+        for name in cause.incident.components or diagnosis.component.split(","):
+            if name not in cluster.probes and name not in cluster.stores and name not in cluster.instances:
+                continue  # it is the data, the host, or PD as a whole
+            ailment = _choose_ailment(cause, name, shown.get(name))
+            ailments[name] = ailment if cause.incident.sure else replace(ailment, is_sure=False)
+    return ailments
+
+
+def _choose_ailment(cause: OpenCause, name: str, shown: Ailment | None) -> Ailment:
+    if cause.is_over:
+        return UNSEEN if cause.is_in_force else RECOVERING
+    fault = cause.diagnosis.fault
+    if fault == FaultWord.QUORUM_LOSS:  # the further hypotheses name the fault of each component
+        fault = next((each.fault for each in cause.diagnosis.hypotheses if each.component == name), fault)
+    ailment = get_ailment(fault)
+    is_named = fault not in (FaultWord.UNKNOWN, FaultWord.QUORUM_LOSS)
+    if shown is not None and (not is_named or (shown is DEAD and not ailment.is_lost)):
+        return shown
+    return ailment
+
+
+def _judge_clients(cluster: Cluster, course: ClientCourse, causes: Sequence[OpenCause]) -> State | None:
+    who = "reads" if course.is_by_reads else "clients"
+    loss = course.present_loss
+    if loss is not None and loss.stall.present_s:
+        return State(Harm.STALLED, f"{who} stalled for {format_duration(loss.stall.present_s)}")
+    began = min((cause.incident.began for cause in causes), default=None)
+    if loss is not None or (began is not None and build_account(cluster, began, None).is_slowed):
+        return State(Harm.SLOWED, f"{who} slowed")
+    return None
+
+
+def _judge_state(
+    view: View, causes: Sequence[OpenCause], ailments: Mapping[str, Ailment], client_state: State | None
+) -> State:
+    """Return the worst that holds."""
+    check = view.cluster.consistency
+    if check is not None and check.judgement.verdict is Verdict.VIOLATED:
+        return State(Harm.VIOLATED, "data violated")
+    if view.level is Level.BLIND:
+        return State(Harm.UNKNOWN, "state unknown")
+    if client_state is not None and client_state.harm is Harm.STALLED:
+        return client_state
+    if find_lost_majority(view.cluster) is not None:
+        return State(Harm.STALLED, "majority lost")
+    if client_state is not None:
+        return client_state
+    if words := _describe_ailing(view.cluster, ailments):
+        return State(Harm.DEGRADED, words)
+    if causes and all(cause.is_over and not cause.is_in_force for cause in causes):
+        return State(Harm.RECOVERING, "recovering")
+    if causes or view.level is not Level.GREEN:
+        return State(Harm.DEGRADED, "degraded")
+    return State(Harm.NONE, "healthy")
+
+
+def _describe_ailing(cluster: Cluster, ailments: Mapping[str, Ailment]) -> str:
+    """Return the worst ailments of servers in words, as in `2 stores lost`; empty if no server ails."""
+    present = {name: ailment for name, ailment in ailments.items() if not ailment.is_over}
+    sure = {name for name, ailment in present.items() if ailment.is_sure}
+    groups = {"lost": {name for name in sure if present[name].is_lost}, "impaired": sure, "suspect": set(present)}
+    roles = sorted(SERVER_ROLES, key=lambda role: role is not Role.STORE)
+    for word, names in groups.items():
+        for role in roles if names else ():
+            count = sum(health.name in names for health in judge_components(cluster, role, voters=False))
+            if count:
+                return f"a {role.traits.title} {word}" if count == 1 else f"{count} {role.plural} {word}"
+    return ""

@@ -1,0 +1,303 @@
+"""What the map shows: a node for each store or group of stores, labels for the other servers, and the clients."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from console.model.ailments import UNSEEN, Ailment, Links, LinkState
+from console.model.cluster import Cluster
+from console.model.component import Role, natural_sort_key
+from console.model.component_health import (
+    ComponentHealth,
+    Condition,
+    judge_components,
+    list_components,
+    list_plain_servers,
+)
+from console.model.region_health import FRESH_CHANGE_S, PeerState, RegionHealth, is_list_current, judge_regions
+from console.model.story import Story, build_story
+from console.model.text import pluralize
+from console.model.view import Level, View
+from console.ui.formatting import format_count, round_to_two_digits
+from console.ui.status_words import HARM_TONES, LoadState, find_load_state
+from console.ui.styled_text import Line, Span, clean_text, join_parts, line, measure_width
+from console.ui.vantage_words import choose_ailment_glyph, choose_ailment_tone
+
+from .canvas import INJECTED_MARK
+
+MAX_SINGLE_STORES = 6  # more are grouped by zone or by host
+_MAX_COUNTED_CELLS = 120  # more than a box can show
+LEADER_CELL: Span = ("★", "accent")
+NEW_LEADER_CELL: Span = ("★", "chip-info")
+LOST_LEADER_CELL: Span = ("?", "bad")
+FOLLOWER_CELL: Span = ("·", "dim")
+EMPTY_CELL: Span = (" ", "t")
+UNKNOWN_GLYPH: Span = ("○", "dim")
+_WELL_GLYPH: Span = ("●", "dim")
+
+
+@dataclass(frozen=True, slots=True)
+class Node:
+    """One store, or one group of stores."""
+
+    title: str
+    stores: tuple[str, ...]
+    cells: tuple[Span, ...]  # one for each region, or in a group for each store, the most telling first
+    status: Span  # its ailment, or how much it leads
+    detail: Span
+    ailment: Ailment | None = None  # the worst of its stores
+    is_injected: bool = False
+    is_selected: bool = False
+
+    @property
+    def tone(self) -> str:
+        """The style of its frame."""
+        return "dim" if self.ailment is None else choose_ailment_tone(self.ailment)
+
+    def get_link_state(self, link: Links) -> LinkState:
+        """Return the state of one of its links."""
+        return LinkState.WELL if self.ailment is None else self.ailment.get_link_state(link)
+
+    def build_title(self, room: int) -> Line:
+        """Return its name in so many cells, with the mark of an injection. A long name keeps its end."""
+        if self.is_injected:
+            room -= 1
+        name = self.title if len(self.title) <= room else f"…{self.title[len(self.title) - room + 1 :]}"
+        return line((name, "selected" if self.is_selected else "strong"), INJECTED_MARK if self.is_injected else "")
+
+    def fit_cells(self, room: int) -> list[Span]:
+        """Return at most so many cells. Of more, each stands for an equal share, and the first kind always shows."""
+        if len(self.cells) <= room:
+            return list(self.cells)
+        ranked = sorted(self.cells, key=lambda cell: (cell == EMPTY_CELL, cell[1] == "dim"))
+        return [ranked[n * len(ranked) // room] for n in range(room)]
+
+
+@dataclass(frozen=True, slots=True)
+class Label:
+    """A server that is drawn without a box."""
+
+    name: str
+    text: Line
+    ailment: Ailment | None
+    is_notable: bool  # it ails, leads, is selected or has a fault, so it is the last to be left out
+
+
+@dataclass(frozen=True, slots=True)
+class MapContent:
+    """All that the map shows."""
+
+    pd_title: Line  # before the members
+    members: tuple[Label, ...]
+    nodes: tuple[Node, ...]
+    servers: tuple[Label, ...]  # those of the plain roles, such as TiDB
+    clients: Line
+    injected_cuts: frozenset[frozenset[str]]  # the pairs of stores between which a cut was injected
+    leaderless: int | None  # regions; None without a present list of all of them
+
+    def is_cut_injected(self, left: Node, right: Node) -> bool:
+        """Return whether a cut was injected between two nodes."""
+        return any(
+            not pair.isdisjoint(left.stores) and not pair.isdisjoint(right.stores) for pair in self.injected_cuts
+        )
+
+
+def _name_ailment(ailment: Ailment) -> Span:
+    return (ailment.word if ailment.is_sure or ailment is UNSEEN else f"{ailment.word}?", choose_ailment_tone(ailment))
+
+
+def find_worse_link(left: Node, right: Node) -> LinkState:
+    """Return the state of the link between two nodes."""
+    return min(left.get_link_state(Links.PEERS), right.get_link_state(Links.PEERS), key=lambda state: state.value)
+
+
+def join_labels(labels: Sequence[Label], room: int, gap: Span) -> list[tuple[str, Line]]:
+    """Return the labels that fit, with their names and with gaps between them; the notable ones stay longest."""
+    kept = list(labels)
+    while True:
+        pieces: list[tuple[str, Line]] = []
+        for label in kept:
+            pieces += [("", (gap,)), (label.name, label.text)]
+        if len(kept) < len(labels):
+            pieces.append(("", line((f" +{len(labels) - len(kept)}", "dim"))))
+        if len(kept) <= 1 or sum(measure_width(text) for _, text in pieces[1:]) <= room:
+            return pieces[1:]
+        kept.remove(min(reversed(kept), key=lambda label: (label.ailment is not None, label.is_notable)))
+
+
+class MapReader:
+    """Reads the content of the map from a view.
+
+    Args:
+        selected: The component that the operator has selected.
+    """
+
+    def __init__(self, view: View, selected: str) -> None:
+        self._view = view
+        self._cluster = view.cluster
+        self._story = build_story(view)
+        self._selected = selected
+        shown = () if view.blind else view.active  # with --blind the map shows only what the console has found
+        self._injected = {target.service for injection in shown for target in injection.targets}
+        self._cuts = frozenset(
+            frozenset((target.service, other)) for i in shown for target in i.targets for other in i.far_side
+        )
+        self._injected.update(*self._cuts)
+        listed = view.cluster.region_list
+        self._regions = judge_regions(view.cluster) if listed.is_whole and is_list_current(view.cluster) else None
+
+    def read_content(self, max_nodes: int) -> MapContent:
+        """Return the content, with at most so many nodes."""
+        cluster = self._cluster
+        members = judge_components(cluster, Role.PD)
+        regions = self._regions
+        leader = self._story.ailments.get(cluster.leader or "")
+        is_leaderless = leader is not None and leader.is_lost
+        return MapContent(
+            pd_title=line(("PD ", "strong"), ("(no leader) " if is_leaderless else "", "bad")),
+            members=tuple(self._build_label(health.name, health) for health in members),
+            nodes=tuple(self._build_nodes(max_nodes)),
+            servers=tuple(self._build_label(name, None) for name in list_plain_servers(cluster)),
+            clients=self._describe_clients(),
+            injected_cuts=self._cuts,
+            leaderless=None if regions is None else sum(self._is_leaderless(health) for health in regions),
+        )
+
+    def _build_label(self, name: str, health: ComponentHealth | None) -> Label:
+        ailment = self._story.ailments.get(name)
+        is_leader = name == self._cluster.leader and (ailment is None or not ailment.is_lost)
+        if ailment is not None:
+            glyph = choose_ailment_glyph(ailment)
+        elif self._view.level is Level.BLIND or (health is not None and health.condition is Condition.UNKNOWN):
+            glyph = UNKNOWN_GLYPH
+        else:
+            glyph = LEADER_CELL if is_leader else _WELL_GLYPH
+        word = () if ailment is None else (" ", _name_ailment(ailment))
+        mark = INJECTED_MARK if name in self._injected else ""
+        text = line(glyph, " ", (name, "selected" if name == self._selected else "t"), mark, *word)
+        return Label(name, text, ailment, is_leader or bool(mark) or name == self._selected)
+
+    def _build_nodes(self, max_nodes: int) -> list[Node]:
+        """Return a node for each group. If they are too many, those without any news share the last node."""
+        stores = list_components(self._cluster, Role.STORE, voters=False)
+        groups = _group_stores(self._cluster, stores)
+        if len(groups) > max_nodes:
+            notable = {*self._story.ailments, *self._injected, self._selected}
+            ailing = self._story.ailments.keys()
+            ranked = sorted(
+                groups, key=lambda title: (ailing.isdisjoint(groups[title]), notable.isdisjoint(groups[title]))
+            )
+            shown = set(ranked[: max_nodes - 1])
+            others = [name for title in ranked[max_nodes - 1 :] for name in groups[title]]
+            groups = {title: names for title, names in groups.items() if title in shown} | {"others": others}
+        return [
+            self._build_store(title) if names == [title] else self._build_group(title, names)
+            for title, names in groups.items()
+        ]
+
+    def _build_store(self, name: str) -> Node:
+        ailment = self._story.ailments.get(name)
+        cells = self._list_region_cells(name, is_lost=ailment is not None and ailment.is_lost)
+        store = self._cluster.stores.get(name)
+        pd = store.pd if store is not None else None
+        if ailment is not None:
+            status = _name_ailment(ailment)
+            detail = (ailment.detail, choose_ailment_tone(ailment)) if ailment.detail else ("", "dim")
+        elif self._view.level is Level.BLIND or pd is None:
+            status = ("unknown", "dim")
+            detail = ("", "dim")
+        else:
+            leaders = pd.leaders if self._regions is None else sum(cell[0] == LEADER_CELL[0] for cell in cells)
+            status = (_describe_leaders(leaders), "dim")
+            detail = ("" if pd.state in ("Up", None) else f"PD: {pd.state}", "dim")
+        is_injected = name in self._injected
+        return Node(clean_text(name), (name,), cells, status, detail, ailment, is_injected, name == self._selected)
+
+    def _list_region_cells(self, name: str, *, is_lost: bool) -> tuple[Span, ...]:
+        """Return a cell for each region. A region has the same place in every store, so its leader is seen to move."""
+        if self._regions is not None:
+            return tuple(self._draw_peer(health, name, is_lost=is_lost) for health in self._regions)
+        store = self._cluster.stores.get(name)
+        if store is None or store.pd is None or not store.pd.regions:
+            return ()
+        count = min(store.pd.regions, _MAX_COUNTED_CELLS)
+        leaders = min(count, math.ceil((store.pd.leaders or 0) * count / store.pd.regions))
+        return (*[LOST_LEADER_CELL if is_lost else LEADER_CELL] * leaders, *[FOLLOWER_CELL] * (count - leaders))
+
+    def _draw_peer(self, health: RegionHealth, name: str, *, is_lost: bool) -> Span:
+        if name not in health.peers:
+            return EMPTY_CELL
+        if health.peers[name] is PeerState.LEADER and not is_lost:
+            change = health.region.change
+            is_new = change is not None and change.of_leader and self._view.now - change.t < FRESH_CHANGE_S
+            return NEW_LEADER_CELL if is_new else LEADER_CELL
+        pd = self._cluster.stores[name].pd
+        return LOST_LEADER_CELL if pd is not None and pd.id == health.region.leader else FOLLOWER_CELL
+
+    def _is_leaderless(self, health: RegionHealth) -> bool:
+        ailment = self._story.ailments.get(health.leader or "")
+        return health.leader is None or (ailment is not None and ailment.is_lost)
+
+    def _build_group(self, title: str, names: list[str]) -> Node:
+        ailments = self._story.ailments
+        ailing = sorted((name for name in names if name in ailments), key=lambda name: _rank_ailment(ailments[name]))
+        well_glyph = UNKNOWN_GLYPH if self._view.level is Level.BLIND else _WELL_GLYPH
+        cells = (*(choose_ailment_glyph(ailments[name]) for name in ailing), *[well_glyph] * (len(names) - len(ailing)))
+        worst = ailments[ailing[0]] if ailing else None
+        status: Span = (pluralize(len(names), "store"), "dim")
+        detail: Span = ("", "dim")
+        if worst is not None:
+            word, tone = _name_ailment(worst)
+            alike = sum(ailments[name].word == worst.word for name in ailing)
+            status = (f"{alike} {word}", tone)
+            detail = (clean_text(ailing[0]) + (f" +{len(ailing) - 1}" if ailing[1:] else ""), tone)
+        is_injected = not self._injected.isdisjoint(names)
+        return Node(clean_text(title), tuple(names), cells, status, detail, worst, is_injected, self._selected in names)
+
+    def _describe_clients(self) -> Line:
+        loads = list_components(self._cluster, Role.LOAD)
+        mark = INJECTED_MARK if self._injected.intersection(loads) else ""
+        head = line(("clients", "selected" if self._selected in loads else "strong"), mark)
+        ailment = next((self._story.ailments[name] for name in loads if name in self._story.ailments), None)
+        words = _describe_service(self._view, self._story) if ailment is None else _name_ailment(ailment)
+        return join_parts([head, line(words)], 1000, (": ", "dim"))
+
+
+def _describe_leaders(count: int | None) -> str:
+    if count is None:
+        return ""
+    return pluralize(count, "leader") if count else "no leader"
+
+
+def _rank_ailment(ailment: Ailment) -> tuple[bool, bool, int]:
+    return ailment.is_over, not ailment.is_sure, ailment.link_state.value
+
+
+def _group_stores(cluster: Cluster, stores: Sequence[str]) -> Mapping[str, list[str]]:
+    """Return the stores by the title of their node: their own name, or if they are many their zone or host."""
+    groups = dict[str, list[str]]()
+    for name in stores:
+        instance = cluster.instances.get(name) if len(stores) > MAX_SINGLE_STORES else None
+        place = "" if instance is None else instance.zone or instance.host
+        groups.setdefault(place or name, []).append(name)
+    return {title: groups[title] for title in sorted(groups, key=natural_sort_key)}
+
+
+def _describe_service(view: View, story: Story) -> Span:
+    """Return what clients get, as far as that is measured."""
+    course = story.course
+    if story.client_state is not None:
+        words = story.client_state.words.removeprefix("clients ")
+        if course.present_loss is not None and not course.present_loss.stall.present_s:
+            words = f"{format_count(round_to_two_digits(course.intervals[-1].ops))} ops/s, {words}"
+        return (words, HARM_TONES[story.client_state.harm])
+    if course.is_by_reads:
+        return ("own reads are served", "dim")
+    state = find_load_state(view)
+    if state is LoadState.FLOWS:
+        return ("served", "dim")
+    if state is LoadState.ZERO:
+        return ("0 ops/s", "warn")
+    return ("none runs" if state in (LoadState.OFF, LoadState.DONE) else "not measured", "dim")

@@ -1,0 +1,42 @@
+"""The consistency check as one line under the chart, on the chart's time axis."""
+
+from __future__ import annotations
+
+from console.model import consistency
+from console.model.consistency import CheckState, Verdict, format_counts
+from console.ui.styled_text import Line, Span, line, merge_spans
+from console.ui.widgets.chart import AXIS_WIDTH, TimeAxis
+
+# The glyph, the style and the word of each cell that is not plainly done, the worst first.
+LOOK_BY_CELL = {
+    consistency.EVIDENCE_CELL: ("!", "alarm", "contradiction"),
+    consistency.UNKNOWN_CELL: ("?", "act", "unknown"),
+    consistency.FAILED_CELL: ("x", "warn", "not done"),
+    consistency.WAITING_CELL: ("─", "dim", "waiting"),
+    consistency.IDLE_CELL: (" ", "t", ""),
+}
+DONE_LOOK = ("▪", "area", "done")
+
+
+def draw_check_line(check: CheckState, axis: TimeAxis) -> Line:
+    """Return a line in which each cell shows the worst that any client of the check met in its time."""
+    cells = list[Span]()
+    for column in zip(*check.draw_lanes(axis.began, axis.step_s, axis.columns), strict=True):
+        met = set(column) - {consistency.IDLE_CELL}
+        worst = next((look for cell, look in LOOK_BY_CELL.items() if cell in met), DONE_LOOK)
+        cells.append((worst[0], worst[1]) if met else (" ", "t"))
+    return (("data".ljust(AXIS_WIDTH), "dim"), *merge_spans(cells))
+
+
+def describe_check(check: CheckState) -> list[Line]:
+    """Return the verdict of the check so far, then what limits it."""
+    judgement = check.judgement
+    if judgement.verdict is Verdict.VIOLATED:
+        verdict = line((format_counts(judgement), "bad"))
+    elif judgement.checked or not check.is_running:
+        verdict = line((format_counts(judgement), "t" if judgement.verdict is Verdict.VALID else "warn"))
+    else:
+        verdict = line(("the check is starting", "dim"))
+    limit = check.trouble or (check.describe_unled() if check.is_running else "")
+    stale = "stale reads" if check.stale_reads and check.is_running else ""
+    return [verdict, line((limit, "warn")), line((stale, "warn")), line(("C", "key"), (" lanes", "dim"))]

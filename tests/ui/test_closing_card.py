@@ -1,0 +1,81 @@
+"""Test the card that is left of a session, and that it names nothing private."""
+
+from __future__ import annotations
+
+import asyncio
+import xml.etree.ElementTree as ET
+
+import pytest
+
+from console.model.changed_copy import replace
+from console.model.crash import Crash, LastWords
+from console.model.private_text import hide_private
+from console.ui.closing_card import ClosingCard
+
+from . import fakes
+from .driving import open_app
+from .playing import play
+
+STEPS = ("check", 4, "kill tikv1", 22, "revert", 25, "pause pd0", 6, "revert", 6)
+
+
+def test_the_card_has_each_fault_with_what_was_measured() -> None:
+    view = play(*STEPS)[-1]
+    rows = [" ".join(row.split()) for row in ClosingCard(view).format_text().splitlines()]
+    stalled_s = view.verdicts[view.timers[0].incident].stalled_s
+    assert rows[0] == "Chaos Console: 2 faults on a simulated TiKV cluster of 3 stores"
+    assert rows[3].startswith("kill tikv1 0.1 s ")
+    assert rows[3].endswith(f"stalled {stalled_s:.0f} s")
+    assert rows[4].startswith("pause pd0 ")
+    assert rows[4].endswith("felt nothing")
+    assert rows[-1].endswith("no violation")
+
+
+def test_a_stall_that_goes_on_is_not_called_its_length() -> None:
+    during = next(view for view in play(*STEPS) if view.timer and view.now - view.timer.zero > 6)
+    assert "s or more" in ClosingCard(during).format_text()
+
+
+def test_a_session_in_which_nothing_happened_leaves_no_card() -> None:
+    assert not ClosingCard(fakes.build_view()).has_content
+
+
+def test_without_a_check_the_card_says_nothing_of_the_data() -> None:
+    assert "data     not checked" in ClosingCard(fakes.build_explained()).format_text()
+
+
+async def test_one_key_saves_a_picture_and_a_page(tmp_path) -> None:
+    view = (await asyncio.to_thread(play, *STEPS))[-1]
+    async with open_app(view=view, screenshot_dir=tmp_path / "cards") as d:
+        await d.press("S")
+    page, picture = sorted((tmp_path / "cards").iterdir())
+    assert f"]({picture.name})" in page.read_text()
+    assert "| kill tikv1 | 0.1 s |" in page.read_text()
+    assert "░" in "".join(ET.parse(picture).getroot().itertext())
+    assert 'url("http' not in picture.read_text()
+
+
+def test_hosts_paths_and_markup_of_a_crash_stay_off_the_card() -> None:
+    view = fakes.build_explained()
+    stores = {"db7.corp.example": replace(view.cluster.stores["tikv0"], name="db7.corp.example")}
+    words = LastWords("cannot open /home/ann/data/db/LOCK of 10.0.3.7:20160 <b>[x](y)", "server.rs:12")
+    cluster = replace(view.cluster, stores=stores, crashes=(Crash("db7.corp.example", 1.0, words),))
+    card = ClosingCard(replace(view, cluster=cluster, project="anns-lab"))
+    for text in (card.format_text(), card.format_markdown("card.svg"), card.draw_svg()):
+        assert not [word for word in ("corp", "/ann", "anns", "10.0.3.7") if word in text]
+        assert "server.rs:12" in text
+    assert "<b>" not in card.format_markdown("card.svg") + card.draw_svg()
+
+
+@pytest.mark.parametrize(
+    ("text", "shown"),
+    [
+        ("kill switch (by ann@box pid 4711)", "kill switch (by the operator)"),
+        ("DOCKER_HOST=unix:///tmp/x/docker.sock", "DOCKER_HOST=an address"),
+        ("flight record: /home/ann/.local/records/a.jsonl", "flight record: a.jsonl"),
+        ("tikv1 runs as process 77 at db.example.org:20160", "tikv1 runs as its process at an address"),
+        ("3,000 ops/s after 1.5 s (raft.rs:701), TiKV 8.5.7", "3,000 ops/s after 1.5 s (raft.rs:701), TiKV 8.5.7"),
+    ],
+)
+def test_what_is_private_is_hidden_and_the_rest_stays(text: str, shown: str) -> None:
+    assert hide_private(text) == shown

@@ -1,0 +1,140 @@
+"""Test the map of the cluster on simulated faults: which store ails, how, and on which links."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace as replace_field
+
+import pytest
+
+from console.model.changed_copy import replace
+from console.model.cluster import Instance, Store
+from console.model.component import Role
+from console.model.view import View
+from console.session.game_master import remove_opinion
+from console.ui.widgets.header import Header
+from tests.marks import parametrize_first_quick
+
+from . import fakes, parts
+from .driving import open_app
+from .playing import play
+
+
+async def play_to_end(*steps: str | int, **options) -> View:
+    return (await asyncio.to_thread(play, *steps, **options))[-1]
+
+
+async def read_map(view: View, size: tuple[int, int] = (120, 40)) -> str:
+    async with open_app(view=view, size=size) as d:
+        return d.read_text("#topology")
+
+
+def read_inside(text: str) -> str:
+    return "\n".join(text.splitlines()[1:-1])
+
+
+@parametrize_first_quick(
+    ("fault", "word", "mark", "links"),
+    [
+        ("isolate-peers", "from peers", "✖", 2),
+        ("isolate-clients", "to clients", "✖", 1),
+        ("partition", "entirely", "✖", 4),
+        ("latency", "slow", "≈", 4),
+        ("loss", "lossy", "%", 4),
+        ("pause", "frozen", "×", 4),
+        ("kill", "dead", "×", 4),
+    ],
+)
+async def test_the_store_and_its_links_show_the_fault_without_colour(fault, word, mark, links) -> None:
+    view = await play_to_end(f"{fault} tikv1", 25)
+    for size in ((80, 24), (120, 40), (160, 48)):
+        inside = read_inside(await read_map(view, size))
+        assert word in inside
+        assert inside.count(mark) == links
+        assert inside.count("┏") == 1
+        assert "━ tikv1◆ ━" in inside
+
+
+async def test_leaders_are_seen_to_leave_and_to_arrive() -> None:
+    views = await asyncio.to_thread(play, "isolate-peers tikv1", 25)
+    during = next(view for view in views if view.verdicts and view.now - view.timer.zero > 6)
+    assert "4 of 12 regions have no leader" in await read_map(during)
+    after = read_inside(await read_map(views[-1]))
+    assert "?" not in after
+    assert after.count("★") == 12 + 1, "all regions and PD have a leader"
+
+
+async def test_a_cut_between_two_is_marked_on_its_link_and_reverted_by_its_name() -> None:
+    view = await play_to_end("cut-between tikv0~tikv1", 3)
+    async with open_app(view=view) as d:
+        assert read_inside(d.read_text("#topology")).count("◆") == 3
+        assert "Nothing seen yet of cut-between tikv0~tikv1" in d.read_text("#diagnosis")
+        await d.press("colon")
+        await d.type_text("revert tikv1~tikv0")
+        await d.press("enter")
+        assert "nothing is injected" not in d.notice
+
+
+async def test_blind_shows_only_what_the_console_has_found() -> None:
+    assert "◆" not in await read_map(await play_to_end("cut-between tikv0~tikv1", 3, blind=True))
+
+
+async def test_a_drill_is_told_neither_the_link_nor_the_state() -> None:
+    view = await play_to_end("isolate-peers tikv1", 25)
+    async with open_app(view=replace_field(remove_opinion(view), injections=())) as d:
+        assert not {"✖", "┏", "?"} & set(d.read_text("#topology"))
+        assert "HEALTHY" not in d.read_text(Header)
+        assert "LOST" not in d.read_text(Header)
+
+
+@pytest.mark.parametrize("size", [(80, 24), (120, 40), (160, 48)])
+async def test_six_stores_are_all_shown(size) -> None:
+    text = await read_map(await play_to_end("kill tikv4", 3, stores=6), size)
+    assert all(f"tikv{n}" in read_inside(text) for n in range(6))
+    assert text.count("dead") == 1
+
+
+def build_many_stores(count: int, **place) -> View:
+    view = fakes.build_view()
+    pd = view.cluster.stores["tikv0"].pd
+    names = [f"tikv{n}" for n in range(count)]
+    instances = {
+        name: Instance(name, name, Role.STORE, "running", **{key: value(n) for key, value in place.items()})
+        for n, name in enumerate(names)
+    }
+    instances["tikv700"] = replace(instances["tikv700"], state="exited")
+    stores = {name: Store(name, replace(pd, id=n + 1)) for n, name in enumerate(names)}
+    return replace(view, cluster=replace(view.cluster, stores=stores, instances=instances))
+
+
+@pytest.mark.parametrize(
+    ("place", "title"),
+    [({"zone": lambda n: f"z{n % 3}"}, "z1"), ({"host": lambda n: f"h{n // 4}"}, "h175"), ({}, "tikv700")],
+)
+async def test_the_one_dead_store_of_a_thousand_is_in_sight(place, title) -> None:
+    inside = read_inside(await read_map(build_many_stores(1000, **place), (80, 24)))
+    assert all(word in inside for word in (title, "tikv700", "dead"))
+
+
+async def test_a_tidb_stands_between_the_stores_and_the_clients() -> None:
+    view = fakes.build_view()
+    instances = {**view.cluster.instances, "tidb0": replace(parts.build_container("tidb0", "paused"), role=Role.TIDB)}
+    text = await read_map(replace(view, cluster=replace(view.cluster, instances=instances)))
+    assert "‖ tidb0 frozen ─ clients" in text
+
+
+async def test_the_keys_select_on_the_map_and_v_shows_the_table() -> None:
+    async with open_app(view=fakes.build_view()) as d:
+        await d.press("j")
+        assert "▸ tikv1" in d.read_text("#topology")
+        await d.press("v")
+        assert "PD STATE" in d.read_text("#topology")
+        await d.press("v", "f")
+        assert d.overlay.target == "tikv1"
+
+
+async def test_a_click_selects_a_box() -> None:
+    async with open_app(view=fakes.build_view()) as d:
+        y, row = next((y, row) for y, row in enumerate(d.read_text("#topology").splitlines()) if "─ tikv2" in row)
+        await d.pilot.click("#topology", offset=(row.index("tikv2"), y + 1))
+        assert d.app.current.target == "tikv2"
