@@ -7,6 +7,7 @@ import contextlib
 import ssl
 from typing import Any
 
+from console.faults.fault_catalogue import BACKGROUND_KINDS
 from console.faults.lab import Lab, read_loop_time
 from console.faults.store_endpoint import open_store_endpoint
 from console.model.consistency import Ending, format_database
@@ -71,13 +72,17 @@ class KeySpace:
                     await asyncio.sleep(SPREAD_STEP_S)
 
     async def keep_spreading(self) -> None:
-        """PD moves leaders as it likes, and gives none to a store that has just returned. A fault is not opposed."""
+        """PD moves leaders as it likes, and gives none to a store that has just returned.
+
+        A fault is not opposed, but for a background fault: the faults above it have to meet operations too.
+        """
         journal = Journal(self._db, self._order.lab)
         while True:
             await asyncio.sleep(SPREAD_PERIOD_S)
             with contextlib.suppress(TimeoutError, PlatformError, StorageError):
                 async with asyncio.timeout(SPREAD_TIMEOUT_S):
-                    if any(not each.state.undone for each in await journal.list_live()):
+                    faults = [each for each in await journal.list_live() if each.kind not in BACKGROUND_KINDS]
+                    if any(not each.state.undone for each in faults):
                         self.unled = ()  # A lack of leaders is then the fault's doing, and would betray a secret one.
                     elif await self._find_unled():
                         await self._spread_leaders()

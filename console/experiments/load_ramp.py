@@ -68,7 +68,7 @@ def mark_peaks(steps: Sequence[Step | None]) -> tuple[list[Step | None], dict[in
             wrong[n] = f"no peak is measured before it: an {OVERLOAD_KIND} step without a rate comes first"
         elif n in shares and open_step:
             wrong[n] = f"{open_step!r} is still in effect: a revert_all step must come between"
-        if step is not None and (step.reverts or step.injects):
+        if step is not None and (step.reverts or step.injects) and not step.reverted_kind:
             open_step = "" if step.reverts else step.name
         marked.append(step)
     return marked, wrong

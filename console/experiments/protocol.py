@@ -372,8 +372,10 @@ class Execution:
             return self._report_failure("load before the peak", str(error))
 
     async def _revert_between(self, step: Step) -> bool:
-        """Revert the present injections and verify that, before the method goes on."""
-        self.state.reverts = await self._context.revert(f"the experiment's step {step.name!r}")
+        """Revert the present injections, or those of one kind, and verify that before the method goes on."""
+        self.state.reverts = await self._context.revert(f"the experiment's step {step.name!r}", step.reverted_kind)
+        for revert in self.state.reverts:
+            self.state.reverted_at.setdefault(revert.injection, self._context.now())
         self._add_mark("reverted", f"{step.name}: {self.state.rollback.value}")
         reverted = self.state.rollback is Outcome.COMPLETE
         return reverted or self._report_failure(step.name, f"rollback {self.state.rollback.value}")

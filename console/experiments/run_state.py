@@ -151,11 +151,12 @@ class RunContext(Protocol):
 
     async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal: ...
 
-    async def revert(self, reason: str) -> tuple[Revert, ...]:
-        """Revert and verify all injections of this experiment.
+    async def revert(self, reason: str, kind: str = "") -> tuple[Revert, ...]:
+        """Revert and verify the injections of this experiment.
 
         Args:
             reason: What ends them.
+            kind: Only those of this kind.
         """
 
     def is_still_injected(self, injections: Sequence[Injection]) -> bool:
@@ -225,6 +226,7 @@ class RunState:
         default_factory=list
     )  # failed probes of the method, and other failures that end nothing
     reverts: tuple[Revert, ...] = ()
+    reverted_at: dict[str, float] = field(default_factory=dict)  # by injection, if a step of the method reverted it
     phase: str = "baseline"
     refusal: Refusal | None = None
     unsteady: list[str] = field(default_factory=list)
@@ -245,11 +247,11 @@ class RunState:
 
     def list_ordered_ends(self) -> list[OrderedEnd]:
         """Return when the faults of this run may end processes: each from its call until its revert is verified."""
-        reverted = [mark.t for mark in self.marks if mark.what in ("reverted", "put back")]
+        put_back = next((mark.t for mark in self.marks if mark.what == "put back"), math.inf)
         ordered = []
         for injection in self.injections:
             called = injection.called or self.began or 0.0
-            until = min((t for t in reverted if t >= called), default=math.inf)
+            until = self.reverted_at.get(injection.id, put_back)
             ordered += list_ordered_ends(injection, called, until)
         if self.revert_began is None:
             return ordered

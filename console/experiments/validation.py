@@ -356,9 +356,18 @@ class _Checker:
         step = Step(
             str(raw["name"]), raw, before_s=before, after_s=after, reverts=own_function == "revert_all", path=path
         )
+        if own_function == "revert":
+            return self._read_revert(path, step, self.substitution(provider.get("arguments")))
         if own_function != "inject":
             return step
         return self._read_injection(path, step, self.substitution(provider.get("arguments")) or {})
+
+    def _read_revert(self, path: str, step: Step, arguments: Any) -> Step | None:
+        kind = str(read_mapping(arguments).get("kind"))
+        if kind not in FAULTS:
+            self.add_problem(f"{path}/provider/arguments", "expected the kind of fault to revert, as in {kind: kill}")
+            return None
+        return replace(step, reverts=True, reverted_kind=kind)
 
     def _resolve_reference(self, path: str, raw: Any) -> Any:
         """Return the activity that `{ref: NAME}` refers to, in the method or the hypothesis."""
@@ -510,7 +519,7 @@ def _find_failure_type(steps: Sequence[Step]) -> str:
 
 
 def build_action(name: str, function: str, arguments: Mapping[str, Any] | None = None) -> dict[str, Any]:
-    """Return an action that calls `inject` or `revert_all`."""
+    """Return an action that calls `inject`, `revert` or `revert_all`."""
     provider: dict[str, Any] = {"type": "python", "module": ACTIONS_MODULE, "func": function}
     return {
         "type": "action",

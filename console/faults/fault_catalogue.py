@@ -335,8 +335,9 @@ _ALL_FAULTS = (
             family="control plane",
             title=title,
             signature=f"a scheduler in the list; {signs}",
-            help=f"{about} The scheduler is removed on revert.",
+            help=f"{about} It may run beneath other faults. The scheduler is removed on revert.",
             targets=(Role.PD,),
+            is_background=True,
             failure_type="error",
             takes_away=False,
             default_duration_s=60,
@@ -469,3 +470,4 @@ _ALL_FAULTS = (
     ),
 )
 FAULTS: dict[str, Fault] = {fault.kind: fault for fault in _ALL_FAULTS}
+BACKGROUND_KINDS = frozenset(kind for kind, fault in FAULTS.items() if fault.is_background)

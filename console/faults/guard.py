@@ -18,6 +18,7 @@ from console.model.text import pluralize
 from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, MISSING_PERMISSION, InstanceFacts
 from console.tikv.placement_rules import Placement, VoterLayout, VoterRule
 
+from .fault_catalogue import BACKGROUND_KINDS
 from .replica_shortage import ReplicaShortage
 
 MAX_DURATION_S = 600.0
@@ -203,9 +204,8 @@ def _check_stuck_injections(situation: Situation) -> str | None:
 
 
 def _check_conflict(situation: Situation) -> str | None:
-    target_ids = {t.id for t in situation.targets}
     for injection in situation.live:
-        if target_ids & {t.container_id for t in injection.targets}:
+        if _is_in_conflict(situation, injection):
             if injection.state.undone:
                 return (
                     f"{injection.component} is still being watched: {injection.kind} "
@@ -215,8 +215,19 @@ def _check_conflict(situation: Situation) -> str | None:
     return None
 
 
+def _is_in_conflict(situation: Situation, injection: Injection) -> bool:
+    """A background fault belongs to all of PD, whichever member was named. So only its own kind is in its way."""
+    if situation.fault.is_background or injection.kind in BACKGROUND_KINDS:
+        return injection.kind == situation.fault.kind
+    target_ids = {t.id for t in situation.targets}
+    return any(t.container_id in target_ids for t in injection.targets)
+
+
 def _check_blast_radius(situation: Situation) -> str | None:
-    carrying = {t.container_id for i in situation.live if not i.state.undone for t in i.targets}
+    if situation.fault.is_background and len(situation.targets) == 1:
+        return None
+    counted = [i for i in situation.live if not i.state.undone and i.kind not in BACKGROUND_KINDS]
+    carrying = {t.container_id for i in counted for t in i.targets}
     at_once = list(situation.targets)[:1] if situation.fault.one_by_one else situation.targets
     after = len(carrying | {t.id for t in at_once})
     if after > situation.limit:

@@ -154,7 +154,8 @@ class Step:
     after_s: float = 0.0
     percent: float | None = None  # target load of all clients together, as a share of the peak
     peak: bool = False  # an unthrottled load; later load steps are shares of its throughput
-    reverts: bool = False  # the console's own activity that reverts all injections of this run so far
+    reverts: bool = False  # the console's own activity that reverts the injections of this run so far
+    reverted_kind: str = ""  # it reverts only those of this kind
     path: str = ""  # its place in the file, as in `method/0`
 
     @property
@@ -178,6 +179,8 @@ class Step:
         if self.injects:
             share = "" if self.percent is None else f", all clients together at {self.percent:g} % of the peak"
             return f"{self.kind} on {self.target}{share}"
+        if self.reverted_kind:
+            return f"revert {self.reverted_kind}"
         return "revert all injections" if self.reverts else self.name
 
 

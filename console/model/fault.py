@@ -53,6 +53,8 @@ class Fault:
     majority: bool = False  # the fault has an effect only on a majority of its targets' group
     one_by_one: bool = False  # the targets are taken in turn, so the quorum has to survive the loss of one at a time
     momentary: bool = False  # the fault ends with the call, so there is nothing to revert
+    # It keeps PD's scheduling busy and harms no server, so it runs beneath other faults and counts as no target.
+    is_background: bool = False
     mechanism: str = ""  # how a platform causes it
 
     @property

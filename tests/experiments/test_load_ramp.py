@@ -95,7 +95,7 @@ class LoadedWorld(FakeWorld):
     def is_still_injected(self, injections: Sequence[Injection]) -> bool:
         return not self.ends
 
-    async def revert(self, reason: str) -> tuple[Revert, ...]:
+    async def revert(self, reason: str, kind: str = "") -> tuple[Revert, ...]:
         self.extra = 0.0
         return await super().revert(reason)
 
@@ -191,7 +191,7 @@ async def test_the_steps_can_be_judged_without_the_peak() -> None:
     assert isinstance(found, Experiment)
 
     class Tired(LoadedWorld):
-        async def revert(self, reason: str) -> tuple[Revert, ...]:
+        async def revert(self, reason: str, kind: str = "") -> tuple[Revert, ...]:
             self.most = 6500
             return await super().revert(reason)
 

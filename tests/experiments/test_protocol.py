@@ -14,10 +14,10 @@ import yaml
 from console.experiments import library
 from console.experiments.analysis import RunSetting, judge_run
 from console.experiments.chaoslib_journal import build_journal
-from console.experiments.parser import parse_document
+from console.experiments.parser import ExperimentDocument, parse_document
 from console.experiments.protocol import Execution
 from console.experiments.run_state import RunInterruptedError, RunState
-from console.experiments.validation import check_experiment
+from console.experiments.validation import build_action, check_experiment
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Interval, Member, PdStore, Probe, Regions, SourceHealth, Store, Workload
 from console.model.experiment import Experiment, HypothesisState, Run, Runtime, Sample, Status, Step
@@ -120,8 +120,8 @@ class FakeWorld:
         target = Target("tikv1", "c1", "lab-tikv1-1", "x")
         return (Injection("j1", "lab", request.kind, (target,), state=InjectionState.VERIFIED, called=self.t),)
 
-    async def revert(self, reason: str) -> tuple[Revert, ...]:
-        self.calls.append("put back")
+    async def revert(self, reason: str, kind: str = "") -> tuple[Revert, ...]:
+        self.calls.append(f"put back {kind}".strip())
         self.revert_reason = reason
         if self.injected is None:
             return ()
@@ -444,7 +444,7 @@ async def test_the_count_of_logged_secrets_is_not_taken_for_a_secret() -> None:
 
 async def test_a_slow_revert_does_not_count_as_service_during_the_fault() -> None:
     class SlowRevertWorld(FakeWorld):
-        async def revert(self, reason: str) -> tuple[Revert, ...]:
+        async def revert(self, reason: str, kind: str = "") -> tuple[Revert, ...]:
             reverts = await super().revert(reason)
             for _ in range(30):
                 await self.sleep(1.0)
@@ -453,3 +453,18 @@ async def test_a_slow_revert_does_not_count_as_service_during_the_fault() -> Non
     experiment = build_experiment(abort_if=["throughput < 90% for 2 s"], success_criteria=["throughput >= 50%"])
     run = await run_experiment(SlowRevertWorld(loss=1.0), experiment)
     assert [(v.actual, v.passed) for v in run.verdicts] == [("0%", False)]
+
+
+async def test_a_step_reverts_one_kind_and_leaves_the_others() -> None:
+    method = [
+        build_action("shuffle", "inject", {"kind": "shuffle-leader", "target": "pd-leader"}),
+        build_action("kill", "inject", {"kind": "kill", "target": "tikv1"}),
+        build_action("return", "revert", {"kind": "kill"}),
+    ]
+    experiment = check_experiment(ExperimentDocument("x.yaml", {**build_experiment().raw, "method": method}))
+    world = FakeWorld()
+    await run_experiment(world, experiment)
+    assert [call for call in world.calls if call.startswith("put back")] == ["put back kill", "put back"]
+    method[2] = build_action("return", "revert", {"kind": "kil"})
+    (problem,) = check_experiment(ExperimentDocument("x.yaml", {**build_experiment().raw, "method": method}))
+    assert "the kind of fault to revert" in str(problem)

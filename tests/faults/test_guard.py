@@ -305,3 +305,19 @@ def test_the_majority_is_that_of_the_ruled_voters(placement: Placement, targets:
     )
     refused = find_refusal(situation)
     assert refused is None if reason is None else (refused.code, reason in refused.reason) == ("QUORUM", True)
+
+
+def test_shuffling_and_merging_run_together_and_beneath_one_other_fault() -> None:
+    shuffling = replace(build_live_injection("pd0"), kind="shuffle-leader")
+    pause = build_live_injection("tikv1")
+    assert find_refusal_code(build_situation("random-merge", ("pd0",), live=(shuffling, pause))) is None
+    assert find_refusal_code(build_situation("kill", ("pd0",), live=(shuffling,))) is None
+    assert find_refusal_code(build_situation("kill", ("tikv2",), live=(shuffling,))) is None
+    assert find_refusal_code(build_situation("shuffle-leader", ("pd1",), live=(shuffling,))) == "CONFLICT"
+    assert find_refusal_code(build_situation("kill", ("pd1",), live=(shuffling, pause))) == "BLAST_RADIUS"
+
+
+def test_the_majority_holds_above_a_background_fault_too() -> None:
+    shuffling = replace(build_live_injection("pd0"), kind="shuffle-region")
+    situation = build_situation("kill", ("tikv1", "tikv2"), live=(shuffling,), limit=2)
+    assert find_refusal_code(situation) == "QUORUM"

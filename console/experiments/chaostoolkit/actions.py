@@ -1,4 +1,4 @@
-"""Actions for Chaos Toolkit: inject one of the console's faults, revert everything."""
+"""Actions for Chaos Toolkit: inject one of the console's faults, revert one kind or everything."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any
 
 from .command import console, failed
 
-__all__ = ["inject", "revert_all"]
+__all__ = ["inject", "revert", "revert_all"]
 
 
 def inject(
@@ -32,10 +32,21 @@ def inject(
     return console(words, configuration)
 
 
+def revert(kind: str, configuration: Mapping[str, Any] | None = None, secrets: Mapping[str, Any] | None = None) -> Any:
+    """Revert the injections of one kind and verify that. Other faults go on."""
+    del secrets
+    ids = [injection["id"] for injection in console(["injections"], configuration) if injection["kind"] == kind]
+    return [result for each in ids for result in _run_revert([each], configuration)]
+
+
 def revert_all(configuration: Mapping[str, Any] | None = None, secrets: Mapping[str, Any] | None = None) -> Any:
     """Revert all injections, verify that, and leave the console armed."""
     del secrets
-    results = console(["revert", "--keep-armed"], configuration, ok=(0, 4))
+    return _run_revert(["--keep-armed"], configuration)
+
+
+def _run_revert(words: list[str], configuration: Mapping[str, Any] | None) -> Any:
+    results = console(["revert", *words], configuration, ok=(0, 4))
     bad = [r for r in results if r.get("outcome") != "COMPLETE"]
     if bad:
         raise failed(f"rollback {bad[0]['outcome']}: {bad[0]['detail']}")

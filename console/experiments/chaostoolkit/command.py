@@ -18,7 +18,7 @@ def console(words: list[str], configuration: Mapping[str, Any] | None, ok: tuple
     where = [f"--docker-host={given['docker_host']}"] if given.get("docker_host") else []
     if given.get("project"):
         where.append(f"--project={given['project']}")
-    if words[0] in ("revert", "arm"):
+    if words[0] in ("revert", "arm", "injections"):
         where = []  # these know every lab of this machine
     command = build_own_command("console", *words, *where, "--json")
     try:

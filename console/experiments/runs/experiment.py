@@ -59,7 +59,7 @@ class SessionContext:
         self._session = session
         self._actor = actor
         self._experiment = experiment
-        self._ids: list[str] = []
+        self._injections: list[Injection] = []
         self._watched_since = session.now() if watched_since is None else watched_since
         self._was_armed = actor.disarmed == ""
         self._canary = Canary()
@@ -119,11 +119,12 @@ class SessionContext:
                 break
             await asyncio.sleep(1)  # a busy machine delays answers; a run of minutes need not end for that
         if not isinstance(done, Refusal):
-            self._ids += [i.id for i in done]
+            self._injections += done
         return done
 
-    async def revert(self, reason: str) -> tuple[Revert, ...]:
-        return await self._session.operations.revert_injections(self._ids, reason)
+    async def revert(self, reason: str, kind: str = "") -> tuple[Revert, ...]:
+        ids = [injection.id for injection in self._injections if kind in ("", injection.kind)]
+        return await self._session.operations.revert_injections(ids, reason)
 
     def is_still_injected(self, injections: Sequence[Injection]) -> bool:
         return {i.id for i in injections} <= {i.id for i in self._actor.live if i.state is InjectionState.VERIFIED}

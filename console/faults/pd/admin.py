@@ -9,6 +9,8 @@ from console.model.observation import PROXY_AWAY
 from console.model.platform import PlatformError
 
 ORDER_TIMEOUT_S = 4.0  # a request may have to wait for a new leader
+# A member answers so while PD changes its leader, and the same request succeeds a few seconds later.
+_LEADERLESS_ERRORS = ("ErrRedirect", "ErrLeaderNil", "ErrNotBootstrapped", "ErrServerNotStarted")
 
 
 async def ask(lab: Lab, method: str, path: str, body: Any = None) -> Any:
@@ -16,9 +18,8 @@ async def ask(lab: Lab, method: str, path: str, body: Any = None) -> Any:
     answer = await lab.pd.ask_any(method, path, body, deadline_s=ORDER_TIMEOUT_S)
     if answer.ok:
         return answer.body
-    raise PlatformError(
-        f"PD: {method} {path}: {answer.failure}", answer.status or None, away=answer.status in (0, PROXY_AWAY)
-    )
+    is_away = answer.status in (0, PROXY_AWAY) or any(name in answer.text for name in _LEADERLESS_ERRORS)
+    raise PlatformError(f"PD: {method} {path}: {answer.failure}", answer.status or None, away=is_away)
 
 
 async def find_leader(lab: Lab) -> str:

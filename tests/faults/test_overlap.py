@@ -1,0 +1,26 @@
+"""Test faults that run beneath others, through a whole session in virtual time."""
+
+from __future__ import annotations
+
+import asyncio
+
+from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
+from console.model.fault import InjectionRequest, Outcome, Refusal
+
+
+def test_the_kill_switch_removes_schedulers_while_pd_has_no_leader() -> None:
+    async def play() -> None:
+        async with open_virtual_session(1) as session:
+            schedulers = get_world_lab(session).world.pd.schedule.schedulers
+            before = set(schedulers)
+            await asyncio.sleep(5)
+            for kind in ("shuffle-leader", "random-merge", "kill"):
+                done = await session.operations.inject(InjectionRequest(kind, "pd-leader"))
+                assert not isinstance(done, Refusal), done
+            assert len(schedulers) == len(before) + 2
+            await asyncio.sleep(1)
+            reverts = await session.operations.revert_all("kill switch")
+            assert [revert.outcome for revert in reverts] == [Outcome.COMPLETE] * 3
+            assert set(schedulers) == before
+
+    run_in_virtual_time(play())
