@@ -51,6 +51,7 @@ async def find_refusal(lab: Lab, instances: Sequence[InstanceFacts], writer: str
         return forbidden
     if sql_servers:
         return await _check_sql_servers(lab, sql_servers, writer)
+    is_raw = is_raw or await lab.find_scratch() is not None
     return await _find_tidb(lab) or _check_clients(instances, is_raw, writer)
 
 

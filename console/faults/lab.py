@@ -25,6 +25,7 @@ from console.tikv.pd_client import PdClient
 from console.tikv.tls import NO_TLS, TlsAccess, load_tls
 
 from .pd_queries import MEMBERS_CACHE_S, PdQueries
+from .scratch.record import ScratchRecord
 
 ASK_TIMEOUT_S = 2.0
 GRACE_S = 10  # until an instance that is restarted by hand is killed
@@ -131,6 +132,10 @@ class Lab(ABC):
     async def read_clock_lead(self, host: str) -> float:
         """Return how many seconds the clock of a host is ahead of this machine's."""
         return 0.0
+
+    async def find_scratch(self) -> ScratchRecord | None:
+        """Return the record of this very cluster if it is a scratch lab, else None. Raises PlatformError."""
+        return None
 
     async def count_cores(self) -> int | None:
         """Return the number of cores of this host; None if the platform does not say. Raises PlatformError."""

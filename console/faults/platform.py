@@ -20,6 +20,7 @@ from console.settings import Settings
 from .fault_catalogue import FAULTS
 from .kind import FaultKind, LabT
 from .lab import Lab
+from .scratch.host import ScratchHost
 
 NOT_OFFERED = "the platform of this cluster has no way to cause it"
 
@@ -89,6 +90,8 @@ def describe_sweep(swept: Iterable[tuple[Orphan, str]]) -> list[tuple[str, bool]
 
 class Platform(ABC, Generic[LabT]):
     """The base of platforms: it opens a lab by its address, and offers the faults that work there."""
+
+    scratch_host: ScratchHost | None = None  # None where the console cannot make a cluster
 
     def __init__(self, kinds: Iterable[FaultKind[Any, Any]], reasons: Mapping[str, str] | None = None) -> None:
         """Offer these kinds, in the order of the catalogue. Of two with one word the later counts.

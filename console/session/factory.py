@@ -18,6 +18,7 @@ from console.faults.actor import Actor
 from console.faults.lab import Lab, build_tls
 from console.faults.lab_control import Policy
 from console.faults.platform import Platform, WantedLab, find_platform
+from console.faults.scratch.record import find_standing_record
 from console.faults.watchdog import ensure_watchdog_running
 from console.model.exit_codes import ExitCode
 from console.model.fault import DETACHED_OWNER
@@ -56,11 +57,14 @@ async def open_session(options: Options) -> Session:
     """Return a session that is not yet started. Raises OpenError.
 
     If a cluster was named (`--live`, `--project`, `--docker-host`, `--pd`, DOCKER_HOST, a docker context), the session
-    is for that cluster or an error is raised. A simulated cluster replaces it only if none was named and none was
-    found; the session then says why.
+    is for that cluster or an error is raised. Otherwise a scratch lab that is up comes first. A simulated cluster is
+    used only if none was named and none was found; the session then says why.
     """
     if options.pd:
         return await _open_pd_only(options)
+    is_named = options.wanted_address or options.project or options.sim
+    if not is_named and (scratch := find_standing_record()) is not None:
+        options = replace(options, address=scratch.address, project=scratch.name)
     try:
         platform = find_platform(options.wanted_address)
     except PlatformError as error:

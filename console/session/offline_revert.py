@@ -98,6 +98,16 @@ async def revert_labs(
     return reverts
 
 
+async def revert_faults_of(project: str, reason: str) -> list[str]:
+    """Revert all faults of a lab that is about to be removed, and return a line for each result and each failure.
+
+    Raises StorageError.
+    """
+    done = await revert_labs(None, project=project, disarm=False, reason=reason)
+    results = [f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in done.results]
+    return [*results, *done.failed, *done.unreachable, *done.write_errors]
+
+
 async def list_damage_warnings(db: Database) -> list[str]:
     """Return the warnings about a damaged journal, for every command that reads it, until somebody has acknowledged
     the damage."""

@@ -10,15 +10,20 @@ import time
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import click
 
 from console.boundary.shapes import read_mapping
 from console.cli.common import CommandError, Seconds, T, build_options, run_async, start_session
+from console.cli.scratch import build_request, place_options, remove_scratch_labs, start_standing_lab
+from console.faults.scratch.lifecycle import ScratchRequest
+from console.faults.scratch.record import read_record
 from console.model.cluster_level import LOADING_WORDS, describe_wait
 from console.model.component import Role
 from console.model.exit_codes import ExitCode
 from console.model.platform import PlatformError
+from console.model.scratch import DEFAULT_STORES, SETTING_FORM, ScratchSpec
 from console.model.text import clean_line
 from console.session.live import Session
 from console.session.offline_revert import close_removed_lab, revert_labs
@@ -43,9 +48,34 @@ ENGINE_DEADLINE_S = 20.0  # nobody watches a cluster meanwhile, and a busy engin
 @click.option("--project", default="chaos-console", show_default=True, help="Compose project name.")
 @click.option("--profile", multiple=True, metavar="NAME", help="observability, or tidb: TiDB in place of go-ycsb.")
 @click.option("--timeout", type=Seconds(10, 1800), default=240.0, help="Seconds to wait without progress.")
-def up(project: str, profile: tuple[str, ...], timeout: float) -> int:
-    """Start the lab and wait until it can take a fault."""
+@click.option("--scratch", is_flag=True, help="Start a lab that may be ruined; the options below describe it.")
+@click.option("--stores", type=int, metavar="N", help=f"The number of its stores; {DEFAULT_STORES} by default.")
+@click.option("--version", metavar="V", default="", help="Its version of PD and TiKV.")
+@click.option("--set", "settings", multiple=True, metavar=SETTING_FORM, help="A setting of all stores, or of SERVER.")
+@place_options
+def up(project: str, profile: tuple[str, ...], timeout: float, scratch: bool, **of_scratch: Any) -> int:
+    """Start the lab and wait until it can take a fault.
+
+    \b
+    Examples:
+      chaos-console up
+      chaos-console up --scratch --programs ~/tikv/bin --stores 4
+      chaos-console up --scratch --set tikv0:raftstore.raft-election-timeout-ticks=60 --set pd:lease=3
+    """
+    if scratch and (profile or project != DEFAULT_PROJECT):
+        raise CommandError("a scratch lab has no --profile, and chooses its own --project", ExitCode.USAGE)
+    if scratch:
+        return run_async(start_standing_lab(_describe_scratch(**of_scratch), timeout))
+    if of_scratch["programs"] is not None or of_scratch["stores"] is not None or any(of_scratch.values()):
+        raise CommandError("--stores, --version, --set, --programs and --docker need --scratch", ExitCode.USAGE)
     return run_async(_start_lab(project, profile, timeout))
+
+
+def _describe_scratch(
+    stores: int | None, version: str, settings: tuple[str, ...], programs: str | None, in_docker: bool
+) -> ScratchRequest:
+    spec = ScratchSpec(DEFAULT_STORES if stores is None else stores, version, settings)
+    return build_request(spec, programs, in_docker=in_docker)
 
 
 async def _start_lab(project: str, profiles: tuple[str, ...], timeout_s: float) -> int:
@@ -130,11 +160,14 @@ async def _explain_client(session: Session) -> str:
 
 
 @click.command()
-@click.option("--project", default="chaos-console", show_default=True, help="Compose project name.")
-@click.option("--volumes", is_flag=True, help="Remove the data, too.")
-def down(project: str, volumes: bool) -> int:
+@click.option("--project", help=f"Compose project name; {DEFAULT_PROJECT} unless a scratch lab is up.")
+@click.option("--volumes", is_flag=True, help="Remove the data, too. That of a scratch lab always goes.")
+def down(project: str | None, volumes: bool) -> int:
     """Revert what is injected, then stop and remove the lab."""
-    return run_async(_remove_lab(project, volumes))
+    may_be_scratch = project is None or read_record(project) is not None
+    if may_be_scratch and run_async(remove_scratch_labs(project)):
+        return ExitCode.OK
+    return run_async(_remove_lab(project or DEFAULT_PROJECT, volumes))
 
 
 async def _remove_lab(project: str, volumes: bool) -> int:

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from console.faults.scratch.record import read_record
 from console.model.component import Role
 from console.model.exit_codes import ExitCode
 from console.model.platform import OpenError
@@ -19,6 +20,7 @@ from .local import LocalLab
 from .membership import ClusterIdAnswer, ask_cluster_id, wait_for_cluster_ids
 from .ports import locate_instance
 from .roster import read_roster
+from .scratch_lab import ScratchLab, find_scratch_name
 
 
 class _PlacedServer(NamedTuple):
@@ -30,6 +32,8 @@ class _PlacedServer(NamedTuple):
 
 async def find_local_lab(tag: str, tls: TlsAccess) -> LocalLab:
     """Return the only cluster of this machine, or that with this tag or cluster id. Raises OpenError."""
+    if read_record(tag) is not None:
+        return ScratchLab(tag)
     found = await asyncio.to_thread(find_servers)
     client = PdClient(use_fixed_members({}), tls=tls)
     try:
@@ -40,6 +44,8 @@ async def find_local_lab(tag: str, tls: TlsAccess) -> LocalLab:
     chosen = _choose_clusters(tags, tag)
     if len(chosen) == 1:
         (cluster_id,) = chosen
+        if read_record(cluster_id) is not None:
+            return ScratchLab(cluster_id)
         name_without_tag = cluster_id if len(tags) > 1 else "local"
         return LocalLab(cluster_id, tags[cluster_id] or name_without_tag, tls)
     if tags:
@@ -60,6 +66,7 @@ async def _place_servers(
         for path in get_cluster_folder().glob("*.json")
         for server in read_roster(path.stem)
     }
+    stored |= {server.process: _PlacedServer(name, server) for server in found if (name := find_scratch_name(server))}
     placed = [stored[server.process] for server in found if server.process in stored]
     new = [server for server in found if server.instance.role is Role.PD and server.process not in stored]
     located = {server.process: await asyncio.to_thread(locate_instance, server) for server in new}

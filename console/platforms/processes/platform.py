@@ -15,6 +15,7 @@ from console.faults.pd.control import CONTROL_PLANE_KINDS
 from console.faults.pd.placement import PLACEMENT_KINDS
 from console.faults.platform import DoctorCheck, Platform, WantedLab
 from console.faults.process import SignalPlan, SignalUndo
+from console.faults.scratch.record import NAME_PATTERN
 from console.model.exit_codes import ExitCode
 from console.model.fault import Availability
 from console.model.platform import LOCAL_SCHEME, TIUP_SCHEME, OpenError, PlatformError
@@ -28,6 +29,8 @@ from .limits import LIMIT_KINDS
 from .local import LocalLab
 from .local_choice import find_local_lab
 from .network import NETWORK_KINDS, find_match_obstacle
+from .scratch_host import ProcessScratchHost
+from .scratch_lab import ScratchLab
 from .shell import Shell
 from .tiup import TiupLab
 from .topology import find_cluster_folder
@@ -127,6 +130,8 @@ KINDS: tuple[FaultKind[Any, Any], ...] = (
 class ProcessPlatform(Platform[ProcessLab]):
     """The processes of this machine, and the clusters of TiUP."""
 
+    scratch_host = ProcessScratchHost()
+
     def __init__(self) -> None:
         super().__init__(KINDS, MISSING_KINDS)
 
@@ -134,6 +139,8 @@ class ProcessPlatform(Platform[ProcessLab]):
         return address.startswith((LOCAL_SCHEME, TIUP_SCHEME))
 
     def open_lab(self, lab_id: str, address: str, project: str, settings: Settings) -> ProcessLab:
+        if address.startswith(LOCAL_SCHEME) and NAME_PATTERN.fullmatch(name := address.removeprefix(LOCAL_SCHEME)):
+            return ScratchLab(name)
         if address.startswith(LOCAL_SCHEME):
             return LocalLab(address.removeprefix(LOCAL_SCHEME), project, build_tls(settings))
         return TiupLab(find_cluster_folder(address.removeprefix(TIUP_SCHEME)), settings)

@@ -35,6 +35,11 @@ def update_roster(cluster_id: str, servers: Iterable[LocalServer]) -> None:
             write_whole(_get_path(cluster_id), msgspec.json.encode(kept))
 
 
+def remove_roster(cluster_id: str) -> None:
+    """Forget the servers of a cluster that is gone. Raises OSError."""
+    _get_path(cluster_id).unlink(missing_ok=True)
+
+
 def remove_secrets(server: LocalServer) -> LocalServer:
     """Return a server as it may be stored for good. One that has lost a secret cannot be started from that."""
     line = " ".join(server.command)

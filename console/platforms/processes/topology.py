@@ -92,9 +92,14 @@ class Deployment:
     has_ssh: bool
 
 
+def get_tiup_home() -> Path:
+    """Return the folder in which TiUP keeps its programs and clusters."""
+    return Path(os.environ.get("TIUP_HOME") or Path.home() / ".tiup")
+
+
 def find_cluster_folder(name: str) -> Path:
     """Return the folder of a cluster; an absolute path is the folder itself. Raises PlatformError."""
-    clusters = Path(os.environ.get("TIUP_HOME") or Path.home() / ".tiup", "storage", "cluster", "clusters").absolute()
+    clusters = Path(get_tiup_home(), "storage", "cluster", "clusters").absolute()
     is_name = os.path.isabs(name) or _NAME_PATTERN.fullmatch(name)
     if not is_name or not os.path.isfile(clusters / name / "meta.yaml"):
         known = ", ".join(sorted(path.parent.name for path in clusters.glob("*/meta.yaml"))) or "none"

@@ -1,0 +1,100 @@
+"""The options of a scratch lab, and the part of `up`, `down` and `experiment run` that starts and removes one."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Iterator
+
+import click
+
+from console.faults.scratch.lifecycle import ProgressListener, ScratchRequest
+from console.faults.scratch.record import ScratchRecord, find_standing_record, read_record
+from console.model.exit_codes import ExitCode
+from console.model.platform import DEFAULT_PLATFORM, PlatformError
+from console.model.scratch import ScratchSpec, ScratchSpecError
+from console.model.text import clean_line, pluralize
+from console.session import scratch_labs
+from console.storage import StorageError
+
+from .common import CommandError, F
+
+PROCESS_PLATFORM = "processes"
+
+
+def place_options(command: F) -> F:
+    """Add the options that say where a scratch lab runs."""
+    command = click.option("--docker", "in_docker", is_flag=True, help="Run the scratch lab in Docker.")(command)
+    return click.option(
+        "--programs",
+        metavar="[DIR]",
+        is_flag=False,
+        flag_value="",
+        help="Run the scratch lab as bare processes, from pd-server and tikv-server in DIR or of TiUP.",
+    )(command)
+
+
+def build_request(spec: ScratchSpec, programs: str | None, *, in_docker: bool) -> ScratchRequest:
+    """Return the lab that the options ask for. Raises CommandError."""
+    if programs is not None and in_docker:
+        raise CommandError("--programs and --docker exclude each other", ExitCode.USAGE)
+    try:
+        spec.check()
+    except ScratchSpecError as error:
+        raise CommandError(str(error), ExitCode.USAGE) from error
+    if programs is not None:
+        return ScratchRequest(spec, PROCESS_PLATFORM, programs)
+    return ScratchRequest(spec, DEFAULT_PLATFORM if in_docker else "")
+
+
+@contextlib.contextmanager
+def report_failure(what: str) -> Iterator[None]:
+    """Turn a failure of a scratch lab into one line that begins with `what`."""
+    try:
+        yield
+    except (PlatformError, StorageError, OSError) as error:
+        raise CommandError(f"{what}: {error}", ExitCode.NOT_RUN) from error
+
+
+def build_progress_printer(*, err: bool = False) -> ProgressListener:
+    """Return a function that prints a step of a lab's start with the seconds since now."""
+    began = time.monotonic()
+    return lambda step: click.echo(f"  {time.monotonic() - began:5.1f} s  {step}", err=err)
+
+
+def describe_lab(record: ScratchRecord) -> str:
+    """Return a lab's name and what it consists of."""
+    stores = pluralize(record.spec.stores, "store")
+    return clean_line(f"{record.name} ({stores} of {record.programs['tikv']}, PD at {record.pd_urls['pd0']})", 400)
+
+
+async def start_standing_lab(request: ScratchRequest, timeout_s: float) -> int:
+    """Carry out `up --scratch`. Raises CommandError."""
+    if (standing := find_standing_record()) is not None:
+        message = f"the scratch lab {standing.name} is there already; `chaos-console down` removes it with its data"
+        raise CommandError(message, ExitCode.REFUSED)
+    with report_failure("no scratch lab was started"):
+        await scratch_labs.remove_abandoned_labs()
+        record = await scratch_labs.start_lab(request, build_progress_printer(), timeout_s)
+    click.echo(f"the scratch lab {describe_lab(record)} is ready")
+    click.echo("every command that names no other cluster now opens it; `chaos-console down` removes it with its data")
+    return ExitCode.OK
+
+
+async def remove_scratch_labs(name: str | None) -> bool:
+    """Remove a scratch lab, and those that dead consoles have left. Returns whether there was one.
+
+    Raises CommandError.
+
+    Args:
+        name: None for the lab of `up --scratch`.
+    """
+    with report_failure("the scratch lab was not removed"):
+        names = await scratch_labs.remove_abandoned_labs()
+        if (record := read_record(name) if name else find_standing_record()) is not None:
+            for line in await scratch_labs.remove_lab(record.name):
+                click.echo(f"  {clean_line(line, 600)}")
+            names.append(record.name)
+    for removed in names:
+        click.echo(f"the scratch lab {removed} is removed, with its data")
+    return bool(names)

@@ -1,0 +1,53 @@
+"""What a platform does for a scratch lab."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from typing import NamedTuple
+
+from console.model.scratch import ScratchSpec
+
+from .record import ScratchRecord
+
+
+class ScratchPlace(NamedTuple):
+    """Where a new lab will run, and of what it is made."""
+
+    address: str  # of the lab on its platform
+    programs: dict[str, str]  # the file or the image of `pd` and of `tikv`
+
+
+class ScratchHost(ABC):
+    """The part of a platform that makes and removes scratch labs. Every call raises PlatformError or OSError."""
+
+    @abstractmethod
+    async def choose_place(self, name: str, spec: ScratchSpec, folder: str) -> ScratchPlace:
+        """Find what a lab needs, and change nothing.
+
+        Args:
+            folder: The programs that the operator has named; empty for the platform's own choice.
+        """
+
+    @abstractmethod
+    async def start_servers(self, record: ScratchRecord) -> tuple[str, ...]:
+        """Start all servers without data, and return the ids of their instances. It does not wait for their answer."""
+
+    @abstractmethod
+    async def destroy_servers(self, record: ScratchRecord) -> None:
+        """Kill all servers and delete their data. It does nothing where they are gone already."""
+
+    async def forget_lab(self, record: ScratchRecord) -> None:
+        """Remove what the platform keeps of a lab outside its folder."""
+        return
+
+    @abstractmethod
+    async def list_ended(self, record: ScratchRecord) -> list[str]:
+        """Return the names of the servers that do not run."""
+
+    @abstractmethod
+    async def read_log_end(self, record: ScratchRecord, server: str, lines: int) -> str:
+        """Return the last lines of a server's log."""
+
+    @abstractmethod
+    def format_option(self, record: ScratchRecord) -> str:
+        """Return the option by which `up --scratch` and `experiment run` make a lab in the same place."""

@@ -1,0 +1,122 @@
+"""The life of a scratch lab: it is made, made anew after a fault has ruined it, and removed."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from console.model.platform import PlatformError, list_platform_names
+from console.model.scratch import MEMBER_NAMES, ScratchSpec
+from console.model.text import clean_line, join_words
+from console.tikv.address import PD_API
+from console.tikv.pd_client import PdClient, use_fixed_members
+
+from ..lab import read_loop_time
+from ..platform import load_platform
+from .host import ScratchHost
+from .readiness import advance_lab, list_unknown_keys
+from .record import ScratchRecord, choose_ports, lock_lab, write_record
+
+READY_TIMEOUT_S = 240.0
+POLL_S = 0.5
+ProgressListener = Callable[[str], None]
+
+
+@dataclass(frozen=True, slots=True)
+class ScratchRequest:
+    """A scratch lab that somebody asks for."""
+
+    spec: ScratchSpec
+    platform: str = ""  # empty for the first that has the programs
+    programs: str = ""  # the folder of the programs; empty for the platform's own choice
+
+
+def get_host(record: ScratchRecord) -> ScratchHost:
+    """Return the host of a lab."""
+    host = load_platform(record.platform).scratch_host
+    assert host is not None, "it has made this lab"
+    return host
+
+
+async def plan_lab(name: str, request: ScratchRequest, *, is_temporary: bool) -> ScratchRecord:
+    """Return the record of a new lab, and change nothing. Raises PlatformError with what each platform lacks."""
+    reasons = []
+    # The default platform comes last: it would download what another one may have installed.
+    for platform in [request.platform] if request.platform else reversed(list_platform_names()):
+        host = load_platform(platform).scratch_host
+        if host is None:
+            continue
+        try:
+            place = await host.choose_place(name, request.spec, request.programs)
+        except PlatformError as error:
+            reasons.append(str(error))
+        else:
+            ports = choose_ports(request.spec)
+            return ScratchRecord(name, platform, request.spec, ports, place.programs, place.address, is_temporary)
+    raise PlatformError("; ".join(reasons))
+
+
+async def build_lab(
+    record: ScratchRecord, tell: ProgressListener = lambda _: None, timeout_s: float = READY_TIMEOUT_S
+) -> ScratchRecord:
+    """Replace whatever there is of a lab by new servers, and wait until they can take a fault.
+
+    The caller holds the lab's lock. Raises PlatformError and OSError.
+    """
+    host = get_host(record)
+    record = write_record(replace(record, generation=record.generation + 1, is_ready=False))
+    await host.destroy_servers(record)
+    record = write_record(replace(record, instances=await host.start_servers(record)))
+    pd = PdClient(use_fixed_members(record.pd_urls))
+    try:
+        await _wait_until_ready(record, pd, tell, timeout_s)
+        if unknown := await list_unknown_keys(pd, record.spec, _map_config_urls(record)):
+            raise PlatformError(f"the servers do not know the setting {join_words(unknown[:3])}")
+    finally:
+        await pd.close()
+    return write_record(replace(record, is_ready=True))
+
+
+async def _wait_until_ready(record: ScratchRecord, pd: PdClient, tell: ProgressListener, timeout_s: float) -> None:
+    host = get_host(record)
+    deadline = read_loop_time() + timeout_s
+    told = ""
+    while missing := await advance_lab(pd, record.spec):
+        if missing != told:
+            tell(missing)
+            told = missing
+        if ended := await host.list_ended(record):
+            last_line = (await host.read_log_end(record, ended[0], 1)).strip()
+            raise PlatformError(f"{ended[0]} has ended at its start: {clean_line(last_line, 400) or 'it said nothing'}")
+        if read_loop_time() > deadline:
+            raise PlatformError(f"the lab is not ready after {timeout_s:g} s: {missing}")
+        await asyncio.sleep(POLL_S)
+
+
+def _map_config_urls(record: ScratchRecord) -> dict[str, str]:
+    members = {name: f"{record.pd_urls[name]}{PD_API}/config" for name in MEMBER_NAMES}
+    stores = {
+        name: f"http://127.0.0.1:{record.ports[name].second}/config?full=true" for name in record.spec.store_names
+    }
+    return members | stores
+
+
+async def mark_ending(name: str) -> None:
+    """Keep every revert from making the lab anew. Raises OSError."""
+    async with lock_lab(name) as record:
+        if record is not None:
+            write_record(replace(record, is_ending=True))
+
+
+async def destroy_lab(name: str) -> None:
+    """Remove a lab with its data and its record. Raises PlatformError and OSError."""
+    async with lock_lab(name) as record:
+        if record is not None:
+            host = get_host(record)
+            await host.destroy_servers(record)
+            await host.forget_lab(record)
+            await asyncio.to_thread(shutil.rmtree, record.folder)

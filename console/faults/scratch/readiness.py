@@ -1,0 +1,115 @@
+"""Brings a new scratch lab into shape: all replicas in place, and leaders on every store."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+
+from console.boundary.shapes import read_list, read_mapping
+from console.model.finite_number import parse_whole
+from console.model.scratch import ScratchSpec
+from console.tikv.pd_client import PdClient
+from console.tikv.raw_client import RegionRoute, parse_region
+from console.tikv.region_answers import is_learner
+
+REGIONS_PER_STORE = 2
+SPLIT_DEADLINE_S = 10.0
+_KEY_GROUP_BYTES = 8
+
+
+async def advance_lab(pd: PdClient, spec: ScratchSpec) -> str | None:
+    """Ask PD for the next step towards a lab that can take a fault. Returns what is still missing, or None."""
+    stores = await _list_stores(pd)
+    if stores is None:
+        return "PD has no leader, or no store has reached it"
+    if len(stores) < spec.stores:
+        return f"{len(stores)} of {spec.stores} stores are up"
+    rows = read_list(read_mapping((await pd.ask_any("GET", "/regions")).body).get("regions"))
+    regions = [region for row in rows if (region := parse_region(row)) is not None]
+    replicas = await _read_replicas(pd, spec)
+    if not regions or not all(_is_whole(row, replicas) for row in rows):
+        return f"not every region has its {replicas} replicas"
+    starts = {region.start for region in regions}
+    if missing := [key.hex() for key in list_split_keys(spec) if key not in starts]:
+        await pd.ask_any("POST", "/regions/split", {"split_keys": missing}, deadline_s=SPLIT_DEADLINE_S)
+        return "the regions are being split"
+    if idle := [store for store in stores if all(region.leader != store for region in regions)]:
+        await _move_leaders(pd, regions, idle)
+        return "not every store leads a region"
+    return None
+
+
+def list_split_keys(spec: ScratchSpec) -> list[bytes]:
+    """Return the borders of the regions. They divide the keys of go-ycsb, which begin with `user` and a digit."""
+    count = REGIONS_PER_STORE * spec.stores
+    return [_encode_key(b"usertable:user%d" % (100 + 900 * part // count)) for part in range(1, count)]
+
+
+def _encode_key(key: bytes) -> bytes:
+    """Return a key in the form of transactions, whose clients cannot read any other border. Raw clients take any."""
+    encoded = b""
+    for start in range(0, len(key) + 1, _KEY_GROUP_BYTES):
+        group = key[start : start + _KEY_GROUP_BYTES]
+        padding = _KEY_GROUP_BYTES - len(group)
+        encoded += group + bytes(padding) + bytes([0xFF - padding])
+    return encoded
+
+
+async def _list_stores(pd: PdClient) -> list[int] | None:
+    answer = await pd.ask_any("GET", "/stores")
+    if not answer.ok:
+        return None
+    stores = [
+        read_mapping(read_mapping(row).get("store")) for row in read_list(read_mapping(answer.body).get("stores"))
+    ]
+    return [parse_whole(store.get("id")) or 0 for store in stores if store.get("state_name") == "Up"]
+
+
+async def _read_replicas(pd: PdClient, spec: ScratchSpec) -> int:
+    wanted = parse_whole(read_mapping((await pd.ask_any("GET", "/config/replicate")).body).get("max-replicas"))
+    return min(wanted or spec.replicas, spec.stores)
+
+
+def _is_whole(row: object, replicas: int) -> bool:
+    region = read_mapping(row)
+    voters = [peer for peer in map(read_mapping, read_list(region.get("peers"))) if not is_learner(peer)]
+    return len(voters) >= replicas and not region.get("pending_peers")
+
+
+async def _move_leaders(pd: PdClient, regions: Sequence[RegionRoute], idle: Sequence[int]) -> None:
+    """Ask for a region for each idle store, from the stores that lead most. PD declines a step that is under way."""
+    led = Counter(region.leader for region in regions)
+    left = list(regions)
+    for store in idle:
+        region = max(left, key=lambda r: (led[r.leader] > 1, store in r.peers, led[r.leader]))
+        left.remove(region)
+        led[region.leader] -= 1
+        step: dict[str, object] = {"name": "transfer-leader"}
+        if store not in region.peers:
+            follower = next((peer for peer in region.peers if peer != region.leader), region.leader)
+            step = {"name": "transfer-peer", "from_store_id": follower}
+        await pd.ask_any("POST", "/operators", {**step, "region_id": region.id, "to_store_id": store})
+
+
+async def list_unknown_keys(pd: PdClient, spec: ScratchSpec, config_urls: dict[str, str]) -> list[str]:
+    """Return the settings that a server does not show as its own. TiKV and PD ignore a key that they do not know.
+
+    Args:
+        config_urls: The address at which each server shows its configuration.
+    """
+    unknown = []
+    for server, url in config_urls.items():
+        chosen = spec.list_chosen(server)
+        answer = await pd.ask_member(server, url, "GET", "", deadline_s=SPLIT_DEADLINE_S) if chosen else None
+        if answer is not None and answer.ok:
+            unknown += [f"{server}:{key}" for key in chosen if not _has_key(answer.body, key)]
+    return unknown
+
+
+def _has_key(config: object, key: str) -> bool:
+    for part in key.split("."):
+        table = read_mapping(config)
+        if part not in table:
+            return False
+        config = table[part]
+    return True

@@ -1,0 +1,155 @@
+"""The record of a scratch lab in the data folder. It alone makes a cluster a scratch lab: no label or name does."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import fcntl
+import os
+import random
+import re
+import secrets
+import socket
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import msgspec
+
+from console.boundary import caps
+from console.boundary.text_file import read_file
+from console.model.data_folder import make_private_folder
+from console.model.platform import PlatformError
+from console.model.scratch import MEMBER_NAMES, ScratchSpec
+from console.settings import get_state_dir
+
+SCRATCH_FOLDER = "scratch"  # in the data folder
+NAME_PATTERN = re.compile(r"scratch-[0-9a-f]{6}")
+LOCK_POLL_S = 0.1
+# Above TiKV's usual ports, and below those that the kernel hands out while a server is down.
+_PORTS = range(21_000, 23_000)
+
+
+class ServerPorts(msgspec.Struct, frozen=True):
+    """The ports of one server on the loopback."""
+
+    client: int
+    second: int  # of a member that of its peers, of a store that of its status
+
+
+class ScratchRecord(msgspec.Struct, frozen=True):
+    """All that is needed to find a scratch lab, to make it anew, and to remove it."""
+
+    name: str  # also the name of its project
+    platform: str
+    spec: ScratchSpec
+    ports: dict[str, ServerPorts]  # by server
+    programs: dict[str, str]  # the file or the image of `pd` and of `tikv`
+    address: str  # of the lab on its platform
+    is_temporary: bool = False  # it ends with the command that has made it
+    generation: int = 0  # counts how often it was made anew
+    is_ready: bool = False  # this generation has come up in full
+    is_ending: bool = False  # it is being removed, so no revert makes it anew
+    instances: tuple[str, ...] = ()  # the ids that the platform gave to the servers of this generation
+
+    @property
+    def folder(self) -> Path:
+        """The folder that holds the record, and the files of bare processes."""
+        return get_lab_folder(self.name)
+
+    @property
+    def pd_urls(self) -> dict[str, str]:
+        """The addresses of PD's members, by their names."""
+        return {name: f"http://127.0.0.1:{self.ports[name].client}" for name in MEMBER_NAMES}
+
+
+def get_lab_folder(name: str) -> Path:
+    """Return the folder of a scratch lab."""
+    return get_state_dir().absolute() / SCRATCH_FOLDER / name
+
+
+def create_name() -> str:
+    """Return the name of a new scratch lab."""
+    return f"scratch-{secrets.token_hex(3)}"
+
+
+def choose_ports(spec: ScratchSpec) -> dict[str, ServerPorts]:
+    """Return free ports for every server. Those of other scratch labs are taken, also while a server is down."""
+    taken = {port for lab in list_records() for ports in lab.ports.values() for port in (ports.client, ports.second)}
+    shuffled = random.SystemRandom().sample(_PORTS, len(_PORTS))
+    free = (port for port in shuffled if port not in taken and _is_free(port))
+    try:
+        return {name: ServerPorts(next(free), next(free)) for name in spec.server_names}
+    except StopIteration:
+        raise PlatformError(f"too few ports from {_PORTS.start} to {_PORTS.stop - 1} are free") from None
+
+
+def _is_free(port: int) -> bool:
+    with socket.socket() as probe:
+        try:
+            probe.bind(("127.0.0.1", port))
+        except OSError:
+            return False
+    return True
+
+
+def read_record(name: str) -> ScratchRecord | None:
+    """Return the record of a scratch lab; None if there is no such lab."""
+    if not NAME_PATTERN.fullmatch(name):
+        return None
+    try:
+        record = msgspec.json.decode(read_file(get_lab_folder(name) / "lab.json", caps.OWN_FILE), type=ScratchRecord)
+    except (OSError, msgspec.MsgspecError, caps.ExcessError):
+        return None
+    return record if record.name == name else None
+
+
+def list_records() -> list[ScratchRecord]:
+    """Return the records of all scratch labs of this data folder."""
+    folders = sorted((get_state_dir() / SCRATCH_FOLDER).glob("scratch-*"))
+    return [record for folder in folders if (record := read_record(folder.name))]
+
+
+def find_standing_record() -> ScratchRecord | None:
+    """Return the lab of `up --scratch`, which stays until `down`; None if there is none."""
+    return next((record for record in list_records() if not record.is_temporary), None)
+
+
+def make_lab_folder(name: str) -> Path:
+    """Create the folder of a lab unless it exists. Raises OSError."""
+    folder = get_lab_folder(name)
+    make_private_folder(folder.parent.parent)
+    make_private_folder(folder.parent)
+    return make_private_folder(folder)
+
+
+def write_record(record: ScratchRecord) -> ScratchRecord:
+    """Store a record, so that a reader sees the old or the new one, and return it. Raises OSError."""
+    draft = record.folder / f"lab.json.{os.getpid()}"
+    draft.write_bytes(msgspec.json.encode(record))
+    draft.replace(record.folder / "lab.json")
+    return record
+
+
+@contextlib.asynccontextmanager
+async def lock_lab(name: str) -> AsyncIterator[ScratchRecord | None]:
+    """Yield the present record of a lab, while no other task or process makes the lab anew or removes it."""
+    try:
+        folder = os.open(get_lab_folder(name), os.O_RDONLY | os.O_DIRECTORY)
+    except FileNotFoundError:
+        yield None
+        return
+    try:
+        while not try_lock(folder):  # noqa: ASYNC110 - the holder may be another process
+            await asyncio.sleep(LOCK_POLL_S)
+        yield read_record(name)
+    finally:
+        os.close(folder)
+
+
+def try_lock(descriptor: int) -> bool:
+    """Lock a file until it is closed or its process dies; return False if somebody else has the lock."""
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True

@@ -1,0 +1,147 @@
+"""The description of a scratch lab: a cluster that the console makes for itself, and that may be ruined."""
+
+from __future__ import annotations
+
+import json
+import math
+import re
+import tomllib
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from .text import clean_line
+
+DEFAULT_STORES = 3
+MAX_STORES = 9
+MAX_SETTINGS = 100
+MAX_SETTING_LENGTH = 500
+MEMBER_NAMES = ("pd0", "pd1", "pd2")
+MAX_REPLICAS = 3
+SETTING_FORM = "[SERVER:]KEY=VALUE"
+VERSION_PATTERN = re.compile(r"v?\d{1,3}\.\d{1,3}\.\d{1,3}(?:-[\w.-]{1,40})?|nightly", re.ASCII)
+_SETTING_PATTERN = re.compile(r"(?:(\w+):)?([\w-]+(?:\.[\w-]+)*)=(.+)", re.ASCII)
+# Such a key could lead a server to files or servers that are not the lab's, and an experiment file may be a stranger's.
+_OUTWARD_KEY_PATTERN = re.compile(
+    r"(?:^|[.-])(?:dir|path|file|filename|addr|address|urls?|endpoints?|join|initial-cluster)$|^security\."
+)
+# The defaults fit three stores and three members into two cores and a few gigabytes.
+_STORE_DEFAULTS: Mapping[str, object] = {
+    "memory-usage-limit": "1500MB",
+    "storage.reserve-space": "0MB",
+    "storage.reserve-raft-space": "0MB",
+    "storage.block-cache.capacity": "128MB",
+    "rocksdb.max-open-files": 256,
+    "raftdb.max-open-files": 256,
+}
+_MEMBER_DEFAULTS: Mapping[str, object] = {
+    # PD would merge the lab's empty regions into one.
+    "schedule.max-merge-region-size": 0,
+    "schedule.max-merge-region-keys": 0,
+    # The disk is shared with everything else on the machine, and PD gives a store on a full one no replica.
+    "schedule.low-space-ratio": 0.99,
+    "schedule.high-space-ratio": 0.98,
+}
+
+
+class ScratchSpecError(ValueError):
+    """The description of a scratch lab has a mistake; the message is one line."""
+
+
+class ServerSetting(NamedTuple):
+    """One value of the configuration of some servers."""
+
+    servers: str  # the name of one server, or `tikv` or `pd` for all of that kind
+    key: str  # with dots between its tables
+    value: object
+
+
+@dataclass(frozen=True, slots=True)
+class ScratchSpec:
+    """What a scratch lab consists of, on whatever platform."""
+
+    stores: int = DEFAULT_STORES
+    version: str = ""  # empty for whichever the platform has
+    settings: tuple[str, ...] = ()  # each in the form of `SETTING_FORM`
+
+    @property
+    def store_names(self) -> tuple[str, ...]:
+        """The names of its stores."""
+        return tuple(f"tikv{number}" for number in range(self.stores))
+
+    @property
+    def server_names(self) -> tuple[str, ...]:
+        """The names of PD's members and of the stores."""
+        return (*MEMBER_NAMES, *self.store_names)
+
+    @property
+    def replicas(self) -> int:
+        """The number of replicas of a region, unless a setting says otherwise."""
+        return min(self.stores, MAX_REPLICAS)
+
+    @property
+    def tag(self) -> str:
+        """The version as images and TiUP spell it; empty without one."""
+        return f"v{self.version}" if self.version[:1].isdigit() else self.version
+
+    def check(self) -> None:
+        """Raise ScratchSpecError unless a lab can be made of this."""
+        if not 1 <= self.stores <= MAX_STORES:
+            raise ScratchSpecError(f"a scratch lab has 1 to {MAX_STORES} stores, not {self.stores}")
+        if self.version and not VERSION_PATTERN.fullmatch(self.version):
+            raise ScratchSpecError(f"{clean_line(self.version, 60)!r} is no version such as v8.5.5 or nightly")
+        if len(self.settings) > MAX_SETTINGS:
+            raise ScratchSpecError(f"a scratch lab takes at most {MAX_SETTINGS} settings")
+        for setting in map(parse_setting, self.settings):
+            if setting.servers not in ("tikv", "pd", *self.server_names):
+                names = ", ".join(self.server_names)
+                raise ScratchSpecError(f"the lab has no server {setting.servers!r}; there are tikv, pd, {names}")
+        for name in self.server_names:
+            try:
+                tomllib.loads(self.format_config(name))
+            except tomllib.TOMLDecodeError as error:
+                raise ScratchSpecError(f"a key of {name} is set both as a value and as a table") from error
+
+    def list_chosen(self, server: str) -> dict[str, object]:
+        """Return the values that the settings give to one server. Its own settings win over those of its kind."""
+        parsed = [parse_setting(text) for text in self.settings]
+        kind = "pd" if server in MEMBER_NAMES else "tikv"
+        return {s.key: s.value for servers in (kind, server) for s in parsed if s.servers == servers}
+
+    def format_config(self, server: str) -> str:
+        """Return the configuration file of one server."""
+        defaults = _STORE_DEFAULTS
+        if server in MEMBER_NAMES:
+            defaults = {**_MEMBER_DEFAULTS, "replication.max-replicas": self.replicas}
+        # PD reads no dotted keys, so each table gets a heading.
+        lines_by_table: dict[str, list[str]] = {"": []}
+        for dotted_key, value in {**defaults, **self.list_chosen(server)}.items():
+            table, _, key = dotted_key.rpartition(".")
+            lines_by_table.setdefault(table, [f"[{table}]"]).append(f"{key} = {json.dumps(value)}")
+        return "".join(f"{line}\n" for table in sorted(lines_by_table) for line in lines_by_table[table])
+
+
+def parse_setting(text: str) -> ServerSetting:
+    """Read `tikv0:raftstore.KEY=VALUE`. Without a server it is for all stores. Raises ScratchSpecError."""
+    found = _SETTING_PATTERN.fullmatch(text)
+    if found is None or len(text) > MAX_SETTING_LENGTH or not (text.isascii() and text.isprintable()):
+        example = "tikv0:raftstore.raft-log-gc-count-limit=100"
+        raise ScratchSpecError(f"the setting {clean_line(text, 80)!r} is not {SETTING_FORM}, as in {example}")
+    servers, key, value = found.groups()
+    if _OUTWARD_KEY_PATTERN.search(key.lower()):
+        raise ScratchSpecError(f"{key} cannot be set: a scratch lab chooses its own files and addresses")
+    return ServerSetting(servers or "tikv", key, _parse_value(key, value))
+
+
+def _parse_value(key: str, text: str) -> object:
+    """Return a number, a truth value or a list as TOML reads it. Anything else, such as `50s`, is a text."""
+    try:
+        value = tomllib.loads(f"value = {text}")["value"]
+    except (tomllib.TOMLDecodeError, RecursionError):
+        return text
+    items = value if isinstance(value, list) else [value]
+    for item in items:
+        is_number = isinstance(item, int) or (isinstance(item, float) and math.isfinite(item))
+        if not is_number and not isinstance(item, str):
+            raise ScratchSpecError(f"{key} takes a number, a text, true, false or a list of those")
+    return value

@@ -1,0 +1,53 @@
+"""A scratch lab of bare processes as a lab. It is known by its folder, because PD's cluster id changes when it is made
+anew."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Iterable, Sequence
+from pathlib import Path
+
+from console.faults.scratch.record import ScratchRecord, get_lab_folder, read_record
+from console.model.component import Role
+from console.tikv.tls import NO_TLS
+
+from .census import Census
+from .discovery import LocalServer
+from .local import LocalLab
+from .scratch_host import DATA_FOLDER
+
+
+class _ScratchCensus(Census):
+    """The servers of a scratch lab: the members whose data lies in its folder, and the stores that name them."""
+
+    async def _list_members(
+        self, running: Sequence[LocalServer], found: Sequence[LocalServer], known_ids: Collection[str]
+    ) -> list[LocalServer]:
+        servers = (*running, *found)
+        return [s for s in servers if s.instance.role is Role.PD and find_scratch_name(s) == self._cluster_id]
+
+
+class ScratchLab(LocalLab):
+    """The processes that the console has started for itself. They need no consent."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(name, name, NO_TLS)
+        self._census = _ScratchCensus(name, self.pd)
+
+    @property
+    def is_allowed(self) -> bool:
+        return read_record(self.project) is not None
+
+    def _find_covered_users(self, known: Iterable[LocalServer]) -> frozenset[int]:
+        return frozenset({os.getuid()})
+
+    async def find_scratch(self) -> ScratchRecord | None:
+        return read_record(self.project)
+
+
+def find_scratch_name(server: LocalServer) -> str | None:
+    """Return the scratch lab of this data folder that holds a server's data; None if there is none."""
+    data = Path(server.instance.data).parent
+    name = data.parent.name
+    is_own = server.owner.uid == os.getuid() and data == get_lab_folder(name) / DATA_FOLDER
+    return name if is_own and read_record(name) is not None else None

@@ -1,0 +1,134 @@
+"""Starts and removes scratch labs, with the journal and the audit log. A temporary one also goes if its console dies.
+
+Run as a module, it is the process that waits for the death of that console.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import fcntl
+import os
+import subprocess
+import sys
+from collections.abc import AsyncIterator
+from dataclasses import asdict
+
+from console.faults.scratch import lifecycle
+from console.faults.scratch.lifecycle import ProgressListener, ScratchRequest
+from console.faults.scratch.record import (
+    ScratchRecord,
+    create_name,
+    get_lab_folder,
+    list_records,
+    lock_lab,
+    make_lab_folder,
+    try_lock,
+    write_record,
+)
+from console.faults.watchdog_process import open_log
+from console.model.own_process import build_own_command, build_own_environment
+from console.settings import get_state_dir
+from console.storage import audit
+from console.storage.database import DATABASE_FILE, open_database
+
+from .factory import describe_operator
+from .offline_revert import close_removed_lab, revert_faults_of
+
+OWNER_FILE = "owner"  # in the folder of a temporary lab; its console holds a lock on it
+
+
+async def start_lab(request: ScratchRequest, tell: ProgressListener, timeout_s: float) -> ScratchRecord:
+    """Start a lab that stays until it is removed.
+
+    Raises PlatformError, StorageError and OSError, and leaves nothing then.
+    """
+    record = await lifecycle.plan_lab(create_name(), request, is_temporary=False)
+    make_lab_folder(record.name)
+    try:
+        return await _build_first(record, tell, timeout_s)
+    except BaseException:
+        await remove_lab(record.name)
+        raise
+
+
+@contextlib.asynccontextmanager
+async def run_temporary_lab(request: ScratchRequest, tell: ProgressListener) -> AsyncIterator[ScratchRecord]:
+    """Yield a lab that is removed with the end of the block or of this process.
+
+    Raises PlatformError, StorageError, OSError.
+    """
+    await remove_abandoned_labs()
+    record = await lifecycle.plan_lab(create_name(), request, is_temporary=True)
+    with open(make_lab_folder(record.name) / OWNER_FILE, "wb") as owner:  # noqa: ASYNC230 - an empty file
+        try_lock(owner.fileno())
+        remover = _spawn_remover(record.name)
+        try:
+            yield await _build_first(record, tell, lifecycle.READY_TIMEOUT_S)
+        finally:
+            await remove_lab(record.name)
+            remover.kill()
+            remover.wait()
+
+
+async def _build_first(record: ScratchRecord, tell: ProgressListener, timeout_s: float) -> ScratchRecord:
+    await _audit("scratch-up", record.name, platform=record.platform, programs=record.programs, **asdict(record.spec))
+    async with lock_lab(record.name):
+        return await lifecycle.build_lab(write_record(record), tell, timeout_s)
+
+
+async def remove_lab(name: str) -> list[str]:
+    """Revert the faults of a lab, and remove it with its data. Returns a line for each revert.
+
+    Raises PlatformError, StorageError, OSError.
+    """
+    await lifecycle.mark_ending(name)
+    try:
+        # A rule of the firewall or a limit would outlive the servers.
+        lines = await revert_faults_of(name, "the lab is removed")
+    finally:
+        await lifecycle.destroy_lab(name)
+    await close_removed_lab(name, with_data=True)
+    await _audit("scratch-down", name)
+    return lines
+
+
+async def remove_abandoned_labs() -> list[str]:
+    """Remove the temporary labs that have outlived both their console and its remover, and return their names."""
+    removed = []
+    for record in list_records():
+        if not record.is_temporary:
+            continue
+        with contextlib.suppress(FileNotFoundError), open(record.folder / OWNER_FILE, "rb") as owner:  # noqa: ASYNC230
+            if try_lock(owner.fileno()):
+                await remove_lab(record.name)
+                removed.append(record.name)
+    return removed
+
+
+async def _audit(action: str, name: str, **details: object) -> None:
+    async with open_database(get_state_dir()) as db:
+        await audit.append(db, describe_operator(), action, {"lab": name, **details})
+
+
+def _spawn_remover(name: str) -> subprocess.Popen[bytes]:
+    with open(open_log(get_state_dir() / DATABASE_FILE), "ab") as log:
+        return subprocess.Popen(
+            build_own_command(__spec__.name, name),
+            stdin=subprocess.DEVNULL,
+            stdout=log,
+            stderr=log,
+            start_new_session=True,
+            env=build_own_environment(),
+        )
+
+
+def _remove_after_owner(name: str) -> None:
+    with contextlib.suppress(FileNotFoundError):
+        owner = os.open(get_lab_folder(name) / OWNER_FILE, os.O_RDONLY)
+        fcntl.flock(owner, fcntl.LOCK_EX)
+        asyncio.run(remove_lab(name))
+
+
+if __name__ == "__main__":
+    _remove_after_owner(sys.argv[1])
