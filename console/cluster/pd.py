@@ -378,7 +378,7 @@ def _are_names_known(cluster: Cluster) -> bool:
 
 
 def fold_etcd(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `etcd`: `{leader, term}` from the member's own memory; a new term is the earliest sign of an election."""
+    """Fold `etcd`: `{leader, term, applied}` from the member's own memory. A new term is an election's first sign."""
     cluster, answer = fold_answer(cluster, obs, "etcd")
     if answer.reach is not Reach.OK or not isinstance(answer.body, Mapping):
         return cluster
@@ -386,6 +386,10 @@ def fold_etcd(cluster: Cluster, obs: Observation) -> Cluster:
     term = _read_int(answer.body.get("term"))
     if term is not None and term != member.term:
         member = replace(member, term=term)
+    applied = _read_int(answer.body.get("applied"))
+    if applied != member.applied:
+        member = replace(member, applied=applied, applied_at=obs.t)
+    member = replace(member, has_etcd_leader=answer.body.get("leader") not in (None, "", "0"))
     return _add_member(cluster, member)
 
 

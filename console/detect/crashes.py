@@ -29,10 +29,13 @@ class OrderedEnd(NamedTuple):
     since: float
     until: float
     revert_began: float = math.inf  # no fault ends a process that was started after that
+    is_over_disk: bool = False  # only the end that a store gives itself over a hung disk is meant
 
 
 def list_ordered_ends(injection: Injection, since: float, until: float = math.inf) -> list[OrderedEnd]:
     """Return the ends that an injection orders between two times; none if it leaves processes running."""
+    if injection.kind == FaultWord.DISK_HANG:
+        return [OrderedEnd(target.service, since, until, is_over_disk=True) for target in injection.targets]
     if injection.kind not in _ENDING_FAULTS:
         return []
     return [OrderedEnd(target.service, since, until) for target in injection.targets]
@@ -46,12 +49,16 @@ def list_crashes(
     *,
     allows_kills: bool,
 ) -> tuple[Crash, ...]:
-    """Return the crashes from `since` on, oldest first. Last words always tell a crash, since no fault orders a panic.
+    """Return the crashes from `since` on, oldest first.
+
+    Last words tell a crash, except those of a store that gives up a disk which a fault has hung.
 
     Args:
         allows_kills: A SIGKILL of unknown origin is somebody's fault by hand, and no crash.
     """
-    crashes = [crash for crash in cluster.crashes if crash.t >= since]
+    hangs = [end for end in ordered if end.is_over_disk]
+    ordered = [end for end in ordered if not end.is_over_disk]
+    crashes = [crash for crash in cluster.crashes if crash.t >= since and not _is_expected(crash, hangs)]
     for incident in incidents:
         told = {f.component for f in incident.findings if f.symptom is Symptom.CRASHED}
         for end in incident.facts:
@@ -65,6 +72,12 @@ def list_crashes(
             if is_server and t >= since and not _is_ordered(end.component, t, ordered, cluster):
                 crashes.append(Crash(end.component, t, LastWords(_describe_silent_end(end))))
     return tuple(sorted(crashes, key=lambda crash: crash.t))
+
+
+def _is_expected(crash: Crash, hangs: Sequence[OrderedEnd]) -> bool:
+    if not crash.words.is_over_hung_disk:
+        return False
+    return any(end.component == crash.component and end.since <= crash.t <= end.until + MOMENT_S for end in hangs)
 
 
 def _is_ordered(component: str, t: float, ordered: Sequence[OrderedEnd], cluster: Cluster) -> bool:

@@ -94,6 +94,7 @@ _BY_ANSWERS = Timing(10.0, 1.0)
 _BY_COUNT = Timing(10.0, 1.0, needs_s=0.0)  # a kernel's count needs no confirmation
 _BY_SAMPLE = Timing(15.0, MOMENT_S, is_exact=False)
 _TWO_SCRAPES = replace(_BY_SAMPLE, needs_s=8.0)  # any process of the host can make a store wait for one
+_BY_STANDSTILL = replace(_BY_SAMPLE, needs_s=0.0)  # its detector has waited already
 _DRAWN_OUT = replace(_TWO_SCRAPES, late_s=15.0)
 _CATCHING_UP = replace(_TWO_SCRAPES, late_s=45.0)  # a store that was away gets its leaders back
 _AFTER_RETRIES = replace(_BY_SAMPLE, slack_s=25.0)  # a load is told from the clients' retries only once those are over
@@ -196,6 +197,9 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.DISK_WAITS: _sign(
         Witness.WAITS, _TWO_SCRAPES, Kind.DISK, _WORK_KINDS & ~Kind.PATH,
         "a write to {its} log [takes|took] {value} ms (normally {usual} ms)"),
+    Symptom.DISK_HANGS: _sign(
+        Witness.METRICS, _BY_STANDSTILL, Kind.DISK, _NO_KIND,
+        "{it} [answers|answered], but [finishes|finished] no write"),
     Symptom.DISK_FULL: _sign(
         Witness.METRICS, _BY_THE_MINUTE, Kind.DISK, _NO_KIND, "{it} [reports|reported] no space for writes"),
     Symptom.NO_SPACE: _sign(Witness.PD, _BY_THE_MINUTE, Kind.DISK, _NO_KIND, "PD [sees|saw] no space left on {it}"),

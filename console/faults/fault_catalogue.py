@@ -277,6 +277,17 @@ _ALL_FAULTS = (
         takes_away=False,
     ),
     Fault(
+        kind=FaultWord.DISK_HANG,
+        family="resource",
+        title="Hung disk",
+        signature="it answers and counts as healthy, but finishes no write; others take over what it leads; "
+        "a store of TiKV 8.5.7 or later ends itself after 60 s",
+        help="No write reaches the disk any more, while the process runs on. "
+        "A store that has ended itself over it is started again on revert.",
+        targets=_STORE_OR_PD,
+        failure_type="resource",
+    ),
+    Fault(
         kind=FaultWord.DISK_FULL,
         family="resource",
         title="Disk fill",

@@ -85,6 +85,7 @@ _AILMENT_BY_FAULT: Mapping[str, Ailment] = {
     FaultWord.CPU: Ailment("low on CPU"),
     FaultWord.MEMORY: Ailment("low on RAM"),
     FaultWord.DISK_SLOW: Ailment("slow disk"),
+    FaultWord.DISK_HANG: Ailment("hung disk"),
     FaultWord.DISK_FULL: Ailment("disk full"),
     FaultWord.EVICTION: Ailment("drained"),
     FaultWord.STORE_LIMIT: Ailment("limited"),

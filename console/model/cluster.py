@@ -211,6 +211,9 @@ class Member(Struct, frozen=True):
     health: Mapping[str, bool] = EMPTY_MAPPING  # its view of every member
     health_since: Mapping[str, float] = EMPTY_MAPPING
     error_code: int | None = None  # HTTP status of the latest leader-served answer when it was an error
+    applied: int | None = None  # the last entry of etcd's log that it has written and applied
+    applied_at: float = 0.0  # when it first told that entry
+    has_etcd_leader: bool = False  # by its own word
 
 
 class Regions(Struct, frozen=True):

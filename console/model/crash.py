@@ -5,6 +5,8 @@ from __future__ import annotations
 from msgspec import Struct
 
 LAST_WORDS_KIND = "last-words"  # of the observation
+# TiKV logs the first, and then panics with the second (docs/facts/tikv.md 3.4).
+_HUNG_DISK_WORDS = ("fail-fast: disk probe timed out", "fail-fast: TiKV self-killed due to disk unavailability")
 
 
 class LastWords(Struct, frozen=True):
@@ -18,6 +20,11 @@ class LastWords(Struct, frozen=True):
     def summary(self) -> str:
         """The message with its place."""
         return f"{self.message} ({self.place})" if self.place else self.message
+
+    @property
+    def is_over_hung_disk(self) -> bool:
+        """Whether a store has ended itself on purpose, because its disk did not answer."""
+        return self.message.startswith(_HUNG_DISK_WORDS)
 
 
 class Crash(Struct, frozen=True):

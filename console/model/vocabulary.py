@@ -63,6 +63,7 @@ class Symptom(StrEnum):
     HOST_WAITS = "host-waits"  # all stores together, so the cause is their common host
     FEWER_CORES = "fewer-cores"
     DISK_FULL = "disk-full"
+    DISK_HANGS = "disk-hangs"  # also of a PD member, by its progress in etcd's log
     PEERS_LOST = "peers-lost"
     PEERS_SLOW = "peers-slow"
     PD_LOST = "pd-lost"
@@ -155,6 +156,7 @@ class FaultWord(StrEnum):
     SHUFFLE_LEADER = "shuffle-leader"
     SHUFFLE_REGION = "shuffle-region"
     RANDOM_MERGE = "random-merge"
+    DISK_HANG = "disk-hang"
     # These can be injected, but no diagnosis uses them: SAME_AS names the word that a correct diagnosis uses instead.
     CORRUPT = "corrupt"
     DUPLICATE = "duplicate"
@@ -242,8 +244,13 @@ SAME_AS: Mapping[str, SameAs] = MappingProxyType(
 
 
 # A fault with a word of its own for which another word is also correct: a connection needs both directions, so a store
-# that does not receive from its peers cannot talk to them either.
-ALSO_CORRECT: Mapping[str, FaultWord] = MappingProxyType({FaultWord.ONE_WAY: FaultWord.ISOLATE_PEERS})
+# that does not receive from its peers cannot talk to them either. A store whose disk hangs ends itself.
+ALSO_CORRECT: Mapping[str, FaultWord] = MappingProxyType(
+    {
+        FaultWord.ONE_WAY: FaultWord.ISOLATE_PEERS,
+        FaultWord.DISK_HANG: FaultWord.CRASH,
+    }
+)
 
 
 def find_answer_word(injected: str) -> str:

@@ -67,6 +67,7 @@ _PLAIN_SERIES = {
     "tikv_grpc_msg_duration_seconds_count": _PlainSeries("grpc_n"),
     "tikv_raftstore_append_log_duration_seconds_sum": _PlainSeries("append_s"),
     "tikv_raftstore_append_log_duration_seconds_count": _PlainSeries("append_n"),
+    "tikv_raftstore_disk_probe_duration_seconds_count": _PlainSeries("probe_n", _Label("disk", "raft")),
     "tikv_raftstore_commit_log_duration_seconds_sum": _PlainSeries("commit_s"),
     "tikv_raftstore_commit_log_duration_seconds_count": _PlainSeries("commit_n"),
     "tikv_raftstore_request_wait_time_duration_secs_sum": _PlainSeries("wait_s"),

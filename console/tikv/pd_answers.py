@@ -137,9 +137,12 @@ def reduce_leader(body: Any) -> dict[str, Any] | None:
 
 
 def reduce_etcd(body: Any) -> dict[str, Any]:
-    """Reduce `/v3/maintenance/status` to `{leader, term}`; its numbers are strings."""
+    """Reduce `/v3/maintenance/status` to `{leader, term, applied}`; its numbers are strings."""
     answer = _require_mapping(body)
-    return {"leader": str(answer.get("leader", "")), "term": parse_whole(answer.get("raftTerm")) or 0}
+    reduced = {"leader": str(answer.get("leader", "")), "term": parse_whole(answer.get("raftTerm")) or 0}
+    if applied := parse_whole(answer.get("raftAppliedIndex")):
+        reduced["applied"] = applied
+    return reduced
 
 
 def reduce_count(body: Any) -> int:

@@ -33,6 +33,7 @@ WINS = {
     FaultWord.FLAPPING: ("tikv1", "running silent flaps"),
     FaultWord.CPU: ("tikv1", f"{WELL} throttled fewer-cores slow fallen part"),
     FaultWord.DISK_SLOW: ("tikv1", f"{WELL} disk-waits slow-score fallen"),
+    FaultWord.DISK_HANG: ("tikv1", f"{WELL} disk-hangs slow-score leaders-left stalled"),
     FaultWord.DISK_FULL: ("tikv1", f"{WELL} disk-full no-space stalled"),
     FaultWord.LEADER_TRANSFER: ("pd0", "leader-moved"),
     FaultWord.UNSTABLE_LEADER: ("pd", "leader-unstable"),

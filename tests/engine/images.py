@@ -17,7 +17,7 @@ from typing import IO
 ENGINE_FOLDER = Path(__file__).parent
 NETTOOLS_FOLDER = ENGINE_FOLDER.parents[1] / "console" / "platforms" / "docker" / "nettools"
 SHELL_PROGRAM = "busybox"
-NETWORK_TOOLS = (SHELL_PROGRAM, "tc", "ip", "iptables")
+NETWORK_TOOLS = (SHELL_PROGRAM, "tc", "ip", "iptables", "strace")
 STANDIN_SCRIPTS = {"pd-server": "pd.py", "tikv-server": "store.py", "go-ycsb": "go-ycsb.py"}
 CURL_SCRIPT = b'#!/bin/sh\nexec wget -q -O - "$2"\n'  # health checks call it as curl -sf URL
 _SKIPPED = re.compile(r"/(site-packages|test|tests|idlelib|ensurepip|lib2to3|tkinter|turtledemo|config-[^/]*)(/|$)")

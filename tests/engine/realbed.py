@@ -29,7 +29,7 @@ PATIENCE_S = 120.0  # seven interpreters start beside all other tests, on a mach
 PD_ENDPOINTS = ",".join(f"{m}:2379" for m in MEMBERS)
 NETEM_WORDS = ("qdisc", "add", "dev", "lo", "root", "netem", "delay", "1ms")
 _NETWORK_KINDS = [n for n, k in KINDS.items() if k.spec.family == "network" and n != "partition"]
-HELPER_KINDS = (*_NETWORK_KINDS, "cpu-stress", "disk-full", "disk-slow")
+HELPER_KINDS = (*_NETWORK_KINDS, "cpu-stress", "disk-full", "disk-slow", "disk-hang")
 
 
 class RealBed(Bed):

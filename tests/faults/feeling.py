@@ -137,6 +137,15 @@ async def _has_write_limit(s: InjectedFault) -> bool:
     return str(int(s.params["kilobytes"]) * 1024) in await s.bed.read_throttle(s.target)
 
 
+async def _has_held_syncs(s: InjectedFault) -> bool:
+    (helper,) = await s.bed.list_helpers(s.injection)
+    raw = await s.bed.inspect_named(helper)
+    if not raw["State"]["Running"] or s.bed.kind == "sim":
+        return bool(raw["State"]["Running"]) and "hang" in raw["Args"]
+    status = await s.bed.run_docker("exec", helper, "cat", "/proc/1/status")
+    return re.search(r"^TracerPid:\s+[1-9]", status, re.MULTILINE) is not None
+
+
 async def _has_new_leader(s: InjectedFault) -> bool:
     return bool((await s.bed.read_pd_state())["leader"] != s.told["leader"])
 
@@ -228,6 +237,7 @@ EFFECT_CHECKS: dict[str, Callable[[InjectedFault], Awaitable[bool]]] = {
     "cpu-stress": _has_cpu_stress,
     "memory": _has_memory_limit,
     "disk-slow": _has_write_limit,
+    "disk-hang": _has_held_syncs,
     "disk-full": _has_filled_disk,
     "leader-transfer": _has_new_leader,
     "eviction": _is_evicted,

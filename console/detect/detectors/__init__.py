@@ -3,6 +3,7 @@
 from console.detect.ledger import Detector
 
 from .clients import ClientLatencyDetector, ClientLogDetector, ThroughputDetector, ViolationDetector
+from .hung_disks import HungDiskDetector
 from .instances import CrashDetector, InstanceDetector, LimitDetector
 from .load import CarrierDetector, ForeignLoadDetector
 from .metrics import MetricsDetector
@@ -19,7 +20,7 @@ from .store_links import StoreLinksDetector
 DETECTORS: tuple[type[Detector], ...] = (
     *(LimitDetector, InstanceDetector, CrashDetector),
     *(PortDetector, PatchyDetector, RoundTripDetector, EgressDetector, PathDetector),
-    *(MetricsDetector, StoreLinksDetector, SlowScoreDetector),
+    *(MetricsDetector, StoreLinksDetector, SlowScoreDetector, HungDiskDetector),
     *(PdConfigDetector, PdMemberDetector, PdLeaderDetector, PdStoreDetector, PdPeersDetector),
     *(ThroughputDetector, ClientLatencyDetector, ClientLogDetector, CarrierDetector, ForeignLoadDetector),
     *(OwnReadsDetector, SlowHoldDetector, ViolationDetector),

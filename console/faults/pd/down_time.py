@@ -14,6 +14,7 @@ from typing import Any, Final
 from console.boundary.shapes import read_mapping
 from console.faults.kind import Check, SettingsUndo
 from console.faults.lab import Lab
+from console.faults.store_status import finish_all, list_running, read_raft_settings, write_raft_settings
 from console.model.component import Role
 from console.model.fault import Injection
 from console.model.platform import PlatformError
@@ -80,7 +81,7 @@ async def verify_down_time(lab: Lab, undo: SettingsUndo) -> list[Check]:
     now = await _read_pd(lab)
     wrong = [
         c.service
-        for c in await _list_running(lab, plan["stores"])
+        for c in await list_running(lab, plan["stores"])
         if await _read_store(lab, c) != plan["stores"][c.service]
     ]
     return [
@@ -90,30 +91,8 @@ async def verify_down_time(lab: Lab, undo: SettingsUndo) -> list[Check]:
 
 
 async def _write_all(lab: Lab, of_pd: str, by_store: Mapping[str, Mapping[str, str]]) -> None:
-    """Try every server, and raise the first failure afterwards."""
-
-    async def write_store(store: InstanceFacts) -> None:
-        values = {f"raftstore.{name}": value for name, value in by_store[store.service].items()}
-        await _ask_store(lab, store, "POST", "/config?persist=false", values)
-
-    async def write_stores() -> None:
-        _raise_first(
-            await asyncio.gather(*map(write_store, await _list_running(lab, by_store)), return_exceptions=True)
-        )
-
     write_pd = pd_admin.ask(lab, "POST", "/config", {f"schedule.{PD_SETTING}": of_pd})
-    _raise_first(await asyncio.gather(write_pd, write_stores(), return_exceptions=True))
-
-
-def _raise_first(results: Sequence[object]) -> None:
-    for result in results:
-        if isinstance(result, BaseException):
-            raise result
-
-
-async def _list_running(lab: Lab, names: Mapping[str, object]) -> list[InstanceFacts]:
-    """Return those of the stores that run. One that has ended has forgotten the values: they are not in its file."""
-    return [c for c in await lab.list_reachable() if c.service in names and c.running]
+    await finish_all((write_pd, write_raft_settings(lab, by_store)))
 
 
 async def _read_pd(lab: Lab) -> str:
@@ -121,7 +100,7 @@ async def _read_pd(lab: Lab) -> str:
 
 
 async def _read_store(lab: Lab, store: InstanceFacts) -> dict[str, str]:
-    section = read_mapping(read_mapping(await _ask_store(lab, store, "GET", "/config")).get("raftstore"))
+    section = await read_raft_settings(lab, store)
     return {name: _read_duration(store.service, section, name) for name in _SHARE_BY_STORE_SETTING}
 
 
@@ -132,12 +111,3 @@ def _read_duration(owner: str, section: Mapping[str, Any], name: str) -> str:
     except ValueError as error:
         raise PlatformError(f"{owner} does not tell its {name}, so that could not be restored") from error
     return text
-
-
-async def _ask_store(lab: Lab, store: InstanceFacts, method: str, path: str, body: Any = None) -> Any:
-    if (url := lab.build_url(store, Role.STORE.health_port)) is None:
-        raise PlatformError(f"the status port of {store.service} cannot be reached from here; publish it")
-    answer = await lab.pd.ask_member(store.service, url, method, path, body, deadline_s=pd_admin.ORDER_TIMEOUT_S)
-    if not answer.ok:
-        raise PlatformError(f"{method} {path}: {answer.failure}", away=not answer.status)
-    return answer.body

@@ -19,6 +19,7 @@ from .engine import Engine, EngineError, find_endpoints
 from .engine.project import ComposeProject
 from .faults import drift, orphans
 from .faults.data import DATA_KINDS
+from .faults.disk_hang import DiskHang
 from .faults.network import Partition
 from .faults.overload import WORKLOAD_KINDS
 from .faults.resource import RESOURCE_KINDS
@@ -46,6 +47,7 @@ KINDS: tuple[FaultKind[Any, Any], ...] = (
     Partition(),
     *SHAPING_KINDS,
     *RESOURCE_KINDS,
+    DiskHang(),
     *CONTROL_PLANE_KINDS,
     *PLACEMENT_KINDS,
     *WORKLOAD_KINDS,

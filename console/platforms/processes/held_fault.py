@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from abc import abstractmethod
-from typing import ClassVar, NamedTuple, TypeVar
+from typing import ClassVar, NamedTuple, TypeVar, cast
 
 from console.faults.kind import (
     Check,
@@ -19,6 +19,7 @@ from console.faults.kind import (
     find_restart,
     require_instance,
 )
+from console.faults.process import SignalUndo
 from console.model.fault import Availability
 from console.model.platform import PlatformError
 from console.observe.instance_facts import InstanceFacts
@@ -55,6 +56,12 @@ HOST_NEEDS = {
         "has iptables and python3, which latency needs",
         "lacks a working iptables or python3",
         "install both; they delay the packets of one process",
+    ),
+    "strace": HostNeed(
+        "strace -qq -o /dev/null -e trace=fsync -e inject=fsync:delay_enter=1 true",
+        "has strace, which disk-hang needs",
+        "lacks a working strace 4.22 or later",
+        "install strace; the kernel must let root trace a process",
     ),
 }
 # `dissolve GROUP HOME` moves the processes of a control group and of those below it home, and removes them.
@@ -165,6 +172,13 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
         for result in await asyncio.gather(*reverts, return_exceptions=True):  # a silent host keeps no other waiting
             if result is not None:
                 raise result
+
+    async def start_ended(self, lab: ProcessLab, undo: HostUndoT) -> None:
+        """Start a target that the fault has ended. Its plan has to include that of `ProcessLab.plan_signal`."""
+        of_signal = cast("SignalUndo", {**undo, "ends_process": True})
+        lab.recall_server(of_signal, will_start=True)
+        await lab.start(undo["container"])
+        await lab.end_signal(of_signal)
 
     async def verify(self, lab: ProcessLab, undo: HostUndoT) -> list[Check]:
         if holding := await self._list_holding(lab, undo):

@@ -5,11 +5,11 @@ from __future__ import annotations
 import re
 import shlex
 from shlex import quote
-from typing import ClassVar, NamedTuple, NotRequired, cast
+from typing import ClassVar, NamedTuple, NotRequired
 
 from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import Order, require_instance
-from console.faults.process import ReturnPlan, SignalUndo
+from console.faults.process import ReturnPlan
 from console.model.finite_number import parse_whole
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
@@ -169,10 +169,7 @@ class Limit(HostFault[LimitUndo]):
     async def revert(self, lab: ProcessLab, undo: LimitUndo) -> None:
         await super().revert(lab, undo)
         if self.spec.kind == FaultWord.MEMORY and not (await require_instance(lab, undo)).running:
-            lab.recall_server(undo, will_start=True)
-            await lab.start(undo["container"])
-            undo["ends_process"] = True
-            await lab.end_signal(cast("SignalUndo", undo))  # It has every key; only more of them are required.
+            await self.start_ended(lab, undo)
 
     def describe_revert(self, undo: LimitUndo) -> str:
         how = f"{undo['file']} is set back" if undo["group"] == undo["home"] else "it returns to its control group"

@@ -23,7 +23,8 @@ from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts
 from console.settings import Settings
 
-from .held_fault import HOST_NEEDS, check_need, require_same_process
+from .disk_hang import DiskHang
+from .held_fault import HOST_NEEDS, HostFault, check_need, require_same_process
 from .lab import ProcessLab
 from .limits import LIMIT_KINDS
 from .local import LocalLab
@@ -118,10 +119,10 @@ MISSING_KINDS: Mapping[str, str] = {
     FaultWord.CPU_STRESS: "the cores are the whole host's; the nearest fault is cpu",
     FaultWord.DUPLICATE_STORE: "it needs a container of the console's own",
 }
+_HOST_KINDS: tuple[HostFault[Any], ...] = (*NETWORK_KINDS, *LIMIT_KINDS, DiskHang())
 KINDS: tuple[FaultKind[Any, Any], ...] = (
     *_SIGNAL_KINDS,
-    *NETWORK_KINDS,
-    *LIMIT_KINDS,
+    *_HOST_KINDS,
     *CONTROL_PLANE_KINDS,
     *PLACEMENT_KINDS,
 )
@@ -211,5 +212,5 @@ def _describe_need(shell: Shell, need: str, found: Availability, needs_root: boo
         return DoctorCheck(need, True, f"{shell.title} {HOST_NEEDS[need].present}")
     if need == "root" and needs_root:
         return DoctorCheck(need, False, f"{found.reason}, so no fault of a server works there", found.remedy)
-    faults = ", ".join(kind.spec.kind for kind in (*NETWORK_KINDS, *LIMIT_KINDS) if need in kind.needs)
+    faults = ", ".join(kind.spec.kind for kind in _HOST_KINDS if need in kind.needs)
     return DoctorCheck(need, None, f"{found.reason}, which rules out {faults}", found.remedy)

@@ -25,7 +25,6 @@ from .staged_changes import (
     UnstageableError,
     add_moderate_load,
     add_placement_conflict,
-    build_disk_act,
     build_load_act,
     build_shuffle_act,
     build_start,
@@ -222,6 +221,12 @@ def block_dns(world: World, targets: Sequence[SimContainer], _severity: float) -
     return combine_undos([_hold_fault(world, t, ["dns"]) for t in targets])
 
 
+def hang_disk(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
+    """Hold every sync of the targets. The undo also starts a store that has ended itself."""
+    releases = [world.hang_disk(target) for target in targets]
+    return combine_undos([*releases, *(build_start(world, target) for target in targets)])
+
+
 def add_harmless_rules(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
     """Do everything that a fault does, but without an effect: the rules concern an address that nobody has."""
     with world.kernel.change():
@@ -279,7 +284,7 @@ ACT_BY_NAME: dict[str, Act] = {
     FaultWord.DISK_SLOW: slow_disk,
     FaultWord.DISK_FULL: fill_disk,
     "memory-tight": limit_memory_tightly,
-    "disk-hang": build_disk_act(hung=True),
+    FaultWord.DISK_HANG: hang_disk,
     FaultWord.LEADER_TRANSFER: transfer_pd_leader,
     FaultWord.EVICTION: evict_leaders,
     FaultWord.SCHEDULING_STOPPED: stop_scheduling,

@@ -253,6 +253,14 @@ class World:
         applies."""
         self.engine.end_process(container, code, oom)
 
+    def hang_disk(self, container: SimContainer) -> Callable[[], None]:
+        """Hold every sync of the server in a container. Returns a function that lets go."""
+        server = container.process
+        if not isinstance(server, StoreNode | PdMember):
+            return lambda: None
+        server.set_disk(hung=True)
+        return lambda: server.set_disk(hung=False)
+
     # -- updates -----------------------------------------------------------------------------------------------------
 
     def _update_containers(self) -> None:

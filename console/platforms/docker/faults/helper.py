@@ -59,6 +59,7 @@ class HelperSpec:
     binds: tuple[str, ...] = ()
     cgroup_parent: str = ""
     sees_control_groups: bool = False  # from a namespace of its own, version 2 lets no process move to another group
+    sees_processes_of: str = ""  # the container whose process namespace it enters
 
 
 def build_labels(lab: DockerLab, injection: str, seconds: float, *, held: bool = True) -> dict[str, str]:
@@ -89,6 +90,8 @@ def _build_container_config(spec: HelperSpec, labels: dict[str, str]) -> dict[st
         host["CgroupParent"] = spec.cgroup_parent
     if spec.sees_control_groups:
         host["CgroupnsMode"] = "host"
+    if spec.sees_processes_of:
+        host["PidMode"] = f"container:{spec.sees_processes_of}"
     return {"HostConfig": host, "Labels": labels, "StopSignal": "SIGTERM"}
 
 
@@ -161,6 +164,13 @@ async def is_process_alive(lab: DockerLab, undo: InstanceUndo) -> bool:
     rules and limits."""
     facts = await lab.inspect_instance(str(undo["container"]))
     return facts is not None and facts.running and facts.started_at == undo["started_at"]
+
+
+async def require_own_processes(lab: DockerLab, target: InstanceFacts) -> None:
+    """Raise EngineError if a helper that sees the target's processes would see those of others too."""
+    mode = str(((await lab.engine.inspect(target.id)).get("HostConfig") or {}).get("PidMode") or "")
+    if mode not in ("", "private"):
+        raise EngineError(f"{target.service} shares its processes with others (pid: {mode}), which would be hit too")
 
 
 async def find_data_volume(lab: DockerLab, target: InstanceFacts) -> str | None:

@@ -288,6 +288,20 @@ class PodDiskSlow(_DiskFault):
         return {"action": "latency", "delay": f"{delay_ms}ms"}
 
 
+class PodDiskHang(_DiskFault):
+    """Every sync on the data volume waits for as long as the fault lasts."""
+
+    slows_store: ClassVar[bool] = True
+    spec = FAULTS[FaultWord.DISK_HANG].done_by(
+        "Chaos Mesh I/O latency on each fsync of the data volume",
+        about="No write reaches the data volume any more. The kubelet starts a store that has ended itself over it, "
+        "and that ends the fault. An early revert may not free a sync that waits already. " + _DATA_WARNING,
+    )
+
+    def build_action(self, order: Order) -> dict[str, Any]:
+        return {"action": "latency", "delay": f"{math.ceil(order.duration_s)}s", "methods": ["fsync"]}
+
+
 class PodDiskFull(_DiskFault):
     """Writes fail as on a full disk. TiKV and PD end when a write to their log fails, so this is a crash."""
 
@@ -355,5 +369,6 @@ CHAOS_KINDS: tuple[ChaosFault, ...] = (
     PodDnsFailure(),
     PodCpuStress(),
     PodDiskSlow(),
+    PodDiskHang(),
     PodDiskFull(),
 )

@@ -68,7 +68,8 @@ class UsageBooking:
                 follower["cpu"].add(share * CPU_PER_COPY)
                 follower["rx"].add(share * COPY_BYTES)
                 follower["write"].add(share * DISK_BYTES_PER_UPDATE)
-                node.counters.append.add(share, node.disk.sync_s)
+                if not node.disk.hung:
+                    node.counters.append.add(share, node.disk.sync_s)
 
     def book_client(self, client: SimContainer, ops: float) -> None:
         """Add the work of the load generator itself."""
@@ -264,6 +265,8 @@ class SimWorkload:
     def _book_operations(self, store: int, service: StoreService, ops: float) -> None:
         """Add `ops` operations to a store's own counters, whichever client did them."""
         node = self.raft.stores[store]
+        if node.disk.hung:
+            return
         reads = ops * self.kernel.spec.read_share
         node.counters.add_operations(
             reads,

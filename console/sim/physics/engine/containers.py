@@ -181,6 +181,7 @@ class SimContainer:
     log: ContainerLog = field(default_factory=ContainerLog)
     restart_timer: SimTimer | None = None
     shares_netns_of: str = ""  # id of the container whose network namespace it shares
+    shares_processes_of: str = ""  # id of the container whose process namespace it shares
     binds: tuple[str, ...] = ()
     volumes: dict[str, str] = field(default_factory=dict)  # mount point -> named volume
     volumes_from: str = ""  # id of the container whose volumes it mounts

@@ -50,6 +50,8 @@ class Elections:
         """Return whether etcd messages pass between two members that both take part."""
         if not a.serving or not b.serving:
             return False
+        if a.hung_since is not None or b.hung_since is not None:  # etcd sends and receives between two writes
+            return False
         return a is b or self.fabric.is_connected_both_ways(a.container, b.container, PEER_PORT)
 
     def has_quorum(self, member: PdMember) -> bool:
@@ -230,7 +232,8 @@ class Elections:
 
     def _forget_etcd_leader(self, member: PdMember) -> None:
         self._loss_timers.pop(member.name, None)
-        if member.serving and not self.has_quorum(member):
+        # A member whose disk hangs never gets to notice that etcd's leader is gone (docs/facts/tikv.md 3.4).
+        if member.serving and member.hung_since is None and not self.has_quorum(member):
             with self.kernel.change():
                 member.etcd_leader = None
             self.kernel.call_later(STEP_DOWN_S, lambda: self._forget_pd_leader(member))

@@ -43,11 +43,17 @@ class PdMember:
         self.on_stop: Callable[[PdMember], None] = lambda _: None
         self.has_silent_connection: Callable[[], bool] = lambda: False  # at its client port
         self.generation = 0
+        self.hung_since: float | None = None  # of its disk
 
     @property
     def serving(self) -> bool:
         """Whether the process takes part in the cluster."""
         return self.phase is MemberPhase.SERVING and self.container.running
+
+    def set_disk(self, *, hung: bool) -> None:
+        """Let the disk hang, or work again."""
+        with self.kernel.change():
+            self.hung_since = self.kernel.now if hung else None
 
     def is_listening(self, port: int, /) -> bool:
         """Return whether this is the client port or the peer port, and the process listens."""
@@ -103,6 +109,7 @@ class PdMember:
 
     def handle_exit(self) -> None:
         """Close the ports and forget the leaders."""
+        self.hung_since = None
         self.generation += 1
         self.phase = MemberPhase.DOWN
         self.leader = self.etcd_leader = None

@@ -18,7 +18,7 @@ from .program import Result
 if TYPE_CHECKING:
     from console.sim.physics.world import World
 
-PROBED_ABILITIES = ("iptables", "statistic", "comment", "nfqueue", "python", "tbf", "netem")
+PROBED_ABILITIES = ("iptables", "statistic", "comment", "nfqueue", "python", "strace", "tbf", "netem")
 FILL_FILE_PREFIX = "/fill/.chaos-console-fill-"
 
 
@@ -96,6 +96,8 @@ def _apply_fault(
         return _do_nothing
     if fault == "burn" and args:
         return machine.burn_cpu(container, int(parse_number(args[0])))
+    if fault == "hang" and args:
+        return machine.hang_disk(machine.engine.containers.get(container.shares_processes_of, container))
     if fault == "write" and len(args) >= 3:
         machine.write_control_file(args[0], args[1])
         return _do_nothing

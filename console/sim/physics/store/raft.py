@@ -81,9 +81,13 @@ class Raft:
 
     def can_commit(self, region: Region, store: int) -> bool:
         """Return whether this store could commit as the region's leader."""
-        if store not in region.peers or not self.is_up(store):
+        if store not in region.peers or not self.is_up(store) or self.stores[store].disk.hung:
             return False
-        return sum(self.is_linked(store, peer) for peer in region.peers) >= region.majority
+        return sum(self._can_copy(store, peer) for peer in region.peers) >= region.majority
+
+    def _can_copy(self, leader: int, peer: int) -> bool:
+        """Return whether a peer gets the leader's entries and writes them."""
+        return self.is_linked(leader, peer) and not self.stores[peer].disk.hung
 
     def get_wire_delay(self, a: int, b: int) -> float:
         """Return the seconds that traffic shaping adds to a round trip between two stores."""
@@ -128,7 +132,7 @@ class Raft:
 
     def _catch_up_peers(self, region: Region) -> None:
         """Remove reachable peers from the pending set, and report the region when they have caught up."""
-        for store in [s for s in region.pending if self.is_linked(region.leader, s)]:
+        for store in [s for s in region.pending if self._can_copy(region.leader, s)]:
             region.pending.discard(store)
             self.kernel.call_later(self._draw_delay(CATCH_UP_DURATION_S), lambda: self._report_region(region))
 
@@ -188,7 +192,7 @@ class Raft:
         region.term = region.term + 1
         leadership = f"[term={region.term}] [raft_id={region.peers[store]}] [region_id={region.id}"
         self.stores[store].write_log("INFO", f'raft.rs:1223] ["became leader at term {region.term}"] {leadership}')
-        region.pending = {s for s in region.peers if not self.is_linked(store, s)}
+        region.pending = {s for s in region.peers if not self._can_copy(store, s)}
         self._mark_healthy(region)
         for hook in self.on_leader:
             hook(region, old)

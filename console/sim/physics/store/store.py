@@ -29,6 +29,8 @@ HEARTBEAT_THREADS = 5  # threads of the store that pass on a heartbeat
 HEARTBEAT_RETRY_LIMIT_S = 6.0
 GRACEFUL_SHUTDOWN_S = 20.0  # docs/facts/tikv.md 2.2: server.graceful-shutdown-timeout
 EXIT_S = (0.15, 0.4)
+DISK_HANG_TIMEOUT_S = 60.0  # docs/facts/tikv.md 3.4: raftstore.disk-hang-timeout
+FAIL_FAST_DELAY_S = 1.6  # until the next test of the disk has begun, and its checker has looked
 SIGHUP = 1
 SIGINT = 2
 SIGTERM = 15
@@ -56,6 +58,7 @@ class StoreNode:
         self.config: dict[str, object] = {}  # changes by its status port
         self.started_wall = 0
         self.disk = Disk(kernel.spec.store_disk)
+        self.hung_since = 0.0
         self.slow_score = SlowScore(kernel, self.disk, self.send_heartbeat_now)
         self.meters = Meters()
         self.counters = StoreCounters()
@@ -72,11 +75,16 @@ class StoreNode:
         return self.joined and not self.grpc_paused and self.container.running
 
     @property
+    def replicating(self) -> bool:
+        """Whether the store takes part in its Raft groups, for which it has to write its log."""
+        return self.serving and not self.disk.hung
+
+    @property
     def undisturbed(self) -> bool:
         """Whether the store serves over an unaltered network, so that its connections need not be checked."""
         container = self.container
         return (
-            self.serving
+            self.replicating
             and not len(container.netns)
             and any(e.address and self.name in e.aliases for e in container.endpoints.values())
         )
@@ -178,6 +186,7 @@ class StoreNode:
         """Close the ports and stop the counters."""
         self._generation += 1
         self.joined = self.stopping = self.grpc_paused = False
+        self.disk.hung = False  # whatever held the syncs of the process has ended with it
         self.meters.stop(self.kernel.now)
 
     def handle_pause(self, paused: bool) -> None:
@@ -241,10 +250,25 @@ class StoreNode:
 
     def set_disk(self, **changes: float | int | bool) -> None:
         """Change fields of `Disk`, for faults without an engine call."""
+        was_hung = self.disk.hung
         with self.kernel.change():
             for name, value in changes.items():
                 setattr(self.disk, name, value)
         self.slow_score.start_scoring()
+        if self.disk.hung and not was_hung:
+            self.hung_since = self.kernel.now
+            self.kernel.call_later(DISK_HANG_TIMEOUT_S + FAIL_FAST_DELAY_S, self._end_if_still_hung)
+
+    def count_disk_tests(self) -> int:
+        """Return how many tests of its disk the process has finished; it makes one a second."""
+        until = self.hung_since if self.disk.hung else self.kernel.now
+        return max(0, int(until - (self.container.started_at or 0.0)))
+
+    def _end_if_still_hung(self) -> None:
+        if self.disk.hung and self.container.running and self.kernel.now - self.hung_since >= DISK_HANG_TIMEOUT_S:
+            words = "fail-fast: disk probe timed out, shutting down to avoid serving on an unhealthy disk"
+            self.write_log("FATAL", f'fail_fast.rs:222] ["{words}"] [timeout=60s] [disk=raft')
+            self.engine.end_process(self.container, 1)
 
     # -- log -------------------------------------------------------------------------------------------------------
 

@@ -43,6 +43,8 @@ def create_container(world: World, name: str, body: bytes) -> SimContainer:
     container.volumes = _parse_volumes(container.binds)
     container.volumes_from = _find_volumes_owner(world, read_strings(host, "VolumesFrom", "HostConfig"))
     container.cgroup_parent = read_text(host, "CgroupParent", "HostConfig")
+    if (pid_mode := read_text(host, "PidMode", "HostConfig")).startswith("container:"):
+        container.shares_processes_of = world.engine.find_container(pid_mode.removeprefix("container:")).id
     container.auto_remove = read_flag(host, "AutoRemove", "HostConfig")
     stop = read_text(config, "StopSignal", "Config")
     container.stop_signal = parse_signal(stop) if stop else 15

@@ -253,6 +253,8 @@ class ChaosController:
             return ["burn", str((spec["stressors"].get("cpu") or {"workers": 1})["workers"])]
         if resource == "dnschaos":
             return ["dns"]
+        if resource == "iochaos" and spec.get("methods") == ["fsync"]:
+            return ["hang", HOLD_S]
         if resource == "iochaos" and action == "latency":
             found = (
                 run_chx(self._world, target, ["chx", "device", "/fill", f"/docker/{target.id}"]).out.strip().split("\t")

@@ -98,7 +98,8 @@ def answer_etcd_range(world: World, asked: Mapping[str, Any]) -> WireAnswer:
 def answer_etcd_status(world: World, member: PdMember) -> WireAnswer:
     """`POST /v3/maintenance/status`: etcd's view from local memory. Numbers are strings, and zeros are left out."""
     leader = world.pd.members.get(member.etcd_leader or "")
-    index = str(1000 + int(world.now * 3))
+    written_until = world.now if member.hung_since is None else member.hung_since
+    index = str(1000 + int(written_until * 3))
     view: dict[str, Any] = {
         "header": {
             "cluster_id": str(world.pd.id),

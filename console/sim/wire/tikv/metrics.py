@@ -145,6 +145,10 @@ def _add_raft(world: World, node: StoreNode, page: MetricsPage) -> None:
         "Total number of reporting failure messages",
         [({"type": "unreachable", "store_id": str(s)}, n) for s, n in sorted(numbers.unreachable.items())],
     )
+    name = "tikv_raftstore_disk_probe_duration_seconds"
+    page.begin_family(name, "histogram", "Bucketed histogram of fail-fast disk probe duration.")
+    tests = node.count_disk_tests()
+    page.add_histogram(name, {"disk": "raft", "outcome": "success"}, (), (), tests, tests * node.disk.sync_s)
     name = "tikv_pd_request_duration_seconds"
     page.begin_family(name, "histogram", "Bucketed histogram of PD requests duration")
     beats = world.pd.stores.metas[node.id].heartbeats if node.id in world.pd.stores.metas else 0

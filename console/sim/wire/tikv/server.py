@@ -123,6 +123,7 @@ class StatusPort:
                 "pd-store-heartbeat-tick-interval": "10s",
                 "max-peer-down-duration": "10m",
                 "peer-stale-state-check-interval": "5m",
+                "disk-hang-timeout": "1m",
                 "hibernate-regions": True,
                 "capacity": f"{self.node.disk.capacity >> 30}GiB",
             },

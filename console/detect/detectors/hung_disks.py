@@ -1,0 +1,85 @@
+"""Detector of hung disks: a server that answers, and gets nothing onto its disk (docs/facts/tikv.md 3.4)."""
+
+from __future__ import annotations
+
+from console.detect.ledger import Detector, Ledger, Samples
+from console.detect.symptoms import Witness
+from console.model.cluster import Cluster, Member, StoreMetrics
+from console.model.observation import Reach
+from console.model.vocabulary import Symptom
+
+from .metrics import FRESH_SCRAPE_S
+
+MAX_SCRAPE_GAP_S = 8.0  # two scrapes that are further apart may have a pause of the whole process between them
+MIN_RISING_SCORE = 2  # a healthy store has a slow score of 1
+MIN_SIGNS = 2
+MIN_BEHIND_S = 8.0  # PD's leader writes every 3 s, and a member that is cut off gives up its leader within 6 s
+
+
+class HungDiskDetector(Detector):
+    """Detector over the stores' counts of finished writes, and the progress of each PD member in etcd's log."""
+
+    raises = (Symptom.DISK_HANGS,)
+
+    def __init__(self) -> None:
+        self._samples = Samples()
+        self._still_since: dict[str, float] = {}  # by store: the last scrape that counted a write
+        self._scores: dict[str, float] = {}  # by store: the slow score of the last scrape
+        self._behind: dict[str, tuple[int | None, float]] = {}  # by member: the entry at which it lags, and since when
+
+    def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
+        """Judge every store with a new scrape, and every member."""
+        for name, metrics in self._samples.take_scrapes(cluster):
+            self._judge_store(name, metrics, cluster, ledger)
+        for name in list(self._still_since):
+            if not _is_observed(name, cluster):
+                self._clear_store(name, cluster.t, ledger)
+        for member in cluster.members.values():
+            self._judge_member(member, cluster, ledger)
+
+    def _judge_store(self, name: str, metrics: StoreMetrics, cluster: Cluster, ledger: Ledger) -> None:
+        score = metrics.values.get("slow_score", 0.0)
+        is_score_rising = score >= max(MIN_RISING_SCORE, self._scores.get(name, 0.0))
+        self._scores[name] = score
+        if metrics.rates.get("append_n") != 0 or metrics.rates.get("probe_n"):
+            self._clear_store(name, metrics.at - metrics.seconds / 2, ledger)
+            return
+        has_run = name in self._still_since or metrics.seconds <= MAX_SCRAPE_GAP_S
+        since = self._still_since.setdefault(name, metrics.at - min(metrics.seconds, FRESH_SCRAPE_S))
+        # A store that finishes no write may be idle. Each of these says that it has something to write.
+        signs = (
+            "probe_n" in metrics.rates,  # from 8.5.7 on it tests its disk every second, unless that is turned off
+            is_score_rising,
+            any(store.metrics.rates.get("append_n") for store in cluster.stores.values() if store.metrics),
+        )
+        if has_run and sum(signs) >= MIN_SIGNS:
+            ledger.report(Symptom.DISK_HANGS, name, since, is_extreme=True)
+
+    def _clear_store(self, name: str, t: float, ledger: Ledger) -> None:
+        self._still_since.pop(name, None)
+        ledger.clear(Symptom.DISK_HANGS, name, t)
+
+    def _judge_member(self, member: Member, cluster: Cluster, ledger: Ledger) -> None:
+        name = member.name
+        probe = cluster.get_probe(name, "etcd")
+        newest = max((other.applied or 0 for other in cluster.members.values()), default=0)
+        is_behind = member.applied is not None and member.applied < newest
+        if not is_behind or not member.has_etcd_leader or probe.lost:
+            self._behind.pop(name, None)
+            ledger.clear(Symptom.DISK_HANGS, name, cluster.t, Witness.MEMBERS)
+            return
+        if name not in self._behind or self._behind[name][0] != member.applied:
+            self._behind[name] = (member.applied, cluster.t)
+            ledger.clear(Symptom.DISK_HANGS, name, cluster.t, Witness.MEMBERS)
+        _, since = self._behind[name]
+        if probe.reach is Reach.OK and probe.at - max(since, probe.since) >= MIN_BEHIND_S:
+            ledger.report(Symptom.DISK_HANGS, name, member.applied_at, witness=Witness.MEMBERS, is_extreme=True)
+
+
+def _is_observed(name: str, cluster: Cluster) -> bool:
+    """Return whether a store still runs and serves its metrics."""
+    instance = cluster.instances.get(name)
+    if instance is not None and instance.state != "running":
+        return False
+    store = cluster.stores.get(name)
+    return store is not None and store.metrics is not None and cluster.t - store.metrics.at <= FRESH_SCRAPE_S

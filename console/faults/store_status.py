@@ -1,0 +1,61 @@
+"""Requests to the status ports of stores on behalf of faults: their settings and their counters."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Collection, Iterable, Mapping
+from typing import Any
+
+from console.boundary.shapes import read_mapping
+from console.model.component import Role
+from console.model.platform import PlatformError
+from console.observe.instance_facts import InstanceFacts
+
+from .lab import Lab
+from .pd.admin import ORDER_TIMEOUT_S
+
+
+async def read_config(lab: Lab, store: InstanceFacts) -> Mapping[str, Any]:
+    """Return the present configuration of a store, by section. Raises PlatformError."""
+    return read_mapping(await _ask_store(lab, store, "GET", "/config"))
+
+
+async def read_raft_settings(lab: Lab, store: InstanceFacts) -> Mapping[str, Any]:
+    """Return the section `raftstore` of a store's configuration. Raises PlatformError."""
+    return read_mapping((await read_config(lab, store)).get("raftstore"))
+
+
+async def write_raft_settings(lab: Lab, by_store: Mapping[str, Mapping[str, str]]) -> None:
+    """Change settings of the section `raftstore` in the memory of the stores that run. Raises PlatformError."""
+
+    async def write_store(store: InstanceFacts) -> None:
+        values = {f"raftstore.{name}": value for name, value in by_store[store.service].items()}
+        await _ask_store(lab, store, "POST", "/config?persist=false", values)
+
+    await finish_all(map(write_store, await list_running(lab, by_store)))
+
+
+async def list_running(lab: Lab, names: Collection[str]) -> list[InstanceFacts]:
+    """Return those of the stores that run. One that has ended has forgotten its changes: they are not in its file."""
+    return [c for c in await lab.list_reachable() if c.service in names and c.running]
+
+
+async def finish_all(calls: Iterable[Awaitable[object]]) -> None:
+    """Try every call, and raise the first failure afterwards."""
+    for result in await asyncio.gather(*calls, return_exceptions=True):
+        if isinstance(result, BaseException):
+            raise result
+
+
+def _build_status_url(lab: Lab, store: InstanceFacts) -> str:
+    if (url := lab.build_url(store, Role.STORE.health_port)) is None:
+        raise PlatformError(f"the status port of {store.service} cannot be reached from here; publish it")
+    return url
+
+
+async def _ask_store(lab: Lab, store: InstanceFacts, method: str, path: str, body: Any = None) -> Any:
+    url = _build_status_url(lab, store)
+    answer = await lab.pd.ask_member(store.service, url, method, path, body, deadline_s=ORDER_TIMEOUT_S)
+    if not answer.ok:
+        raise PlatformError(f"{method} {path}: {answer.failure}", away=not answer.status)
+    return answer.body
