@@ -49,7 +49,7 @@ def test_every_script_is_played() -> None:
 def test_the_detection_is_a_moment_of_its_own() -> None:
     captions = {v.chapter.caption for v in play_demo(load_scripts()["store-pause"], seed=2).frames if v.chapter}
     assert any(c.startswith("DETECTED after ") and c.endswith("PD has not noticed yet.") for c in captions)
-    assert any("PD reported the cluster as healthy for" in c and "kind ✓ component ✓" in c for c in captions)
+    assert any("PD noticed after" in c and "kind ✓ component ✓" in c for c in captions)
 
 
 @pytest.mark.thorough
